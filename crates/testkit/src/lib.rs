@@ -8,13 +8,15 @@
 mod command;
 pub mod history;
 mod memory;
+mod ports;
 mod process;
 mod seeds;
 mod transcript;
 
 pub use command::Command;
 pub use memory::{Peak, kept_memory, peak_memory};
-pub use process::{Process, free_ports};
+pub use ports::free_ports;
+pub use process::Process;
 pub use seeds::{Arbitrary, for_each_seed};
 pub use transcript::{check, check_each};
 

@@ -1,7 +1,6 @@
 //! A real process under test: started, listened to, stopped or killed; never left behind.
 
 use std::io::{BufRead, BufReader, Read};
-use std::net::TcpListener;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -131,13 +130,6 @@ fn listen(stream: impl Read + Send + 'static, output: Shared) {
         lock(output).streams_ended += 1;
         changed.notify_all();
     });
-}
-
-/// Loopback ports that were free a moment ago, all different: for addresses that must be known before a node
-/// listens. Where a node can listen on port 0, that is better.
-pub fn free_ports<const N: usize>() -> [u16; N] {
-    let listeners = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
-    listeners.map(|listener| listener.local_addr().expect("it is bound").port())
 }
 
 #[cfg(test)]

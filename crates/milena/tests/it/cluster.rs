@@ -1,6 +1,5 @@
 //! Several nodes on loopback: a quorum of three, roles alone and together, the loss of the active controller.
 
-use std::net::{Ipv4Addr, TcpListener};
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -11,19 +10,12 @@ use milena_protocol::describe_quorum_request::{PartitionData, TopicData};
 use milena_protocol::describe_quorum_response::PartitionData as Described;
 use milena_protocol::{CreateTopicsRequest, DescribeQuorumRequest};
 use milena_storage::format::InitialControllers;
+use milena_testkit::free_ports;
 
 use crate::node::{Home, Node, PATIENCE};
 use crate::wire::Wire;
 
 const NOT_CONTROLLER: i16 = 41;
-
-/// Ports that were free a moment ago.
-pub fn free_ports(count: usize) -> Vec<u16> {
-    let bind = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
-    let held: Vec<TcpListener> = (0..count).map(|_| bind()).collect();
-    let port = |l: &TcpListener| l.local_addr().expect("it is bound").port();
-    held.iter().map(port).collect()
-}
 
 /// A node of this id and these roles, not formatted yet. Controllers listen on their own of the given ports.
 pub fn home(id: usize, roles: &str, controllers: &[u16]) -> Home {
@@ -98,7 +90,7 @@ pub fn all_caught_up(address: &str, replicas: usize) -> Option<Described> {
 /// Two controllers, a node that is both, and a broker.
 #[test]
 fn a_quorum_goes_on_without_its_active_controller() {
-    let ports = free_ports(3);
+    let ports = free_ports::<3>();
     let voters = static_voters(&ports);
     let roles = ["controller", "controller", "broker,controller", "broker"];
     let homes = roles.iter().enumerate().map(|(at, roles)| {
@@ -171,7 +163,7 @@ fn wait_voters(address: &str, ids: &[i32], replicas: usize) -> Described {
 /// KIP-853: a second controller is added by the tool, a third joins by itself, the first is removed while it leads.
 #[test]
 fn a_quorum_grows_and_loses_its_first_leader() {
-    let ports = free_ports(3);
+    let ports = free_ports::<3>();
     let servers: Vec<String> = ports.iter().map(|p| format!("127.0.0.1:{p}")).collect();
     let servers = servers.join(",");
     let roles = ["broker,controller", "controller", "controller"];

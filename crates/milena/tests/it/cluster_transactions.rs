@@ -7,7 +7,7 @@ use milena_protocol::create_topics_request::{CreatableReplicaAssignment, Creatab
 use milena_protocol::{CreateTopicsRequest, FindCoordinatorRequest, Str};
 use milena_storage::format::InitialControllers;
 
-use crate::cluster::{free_ports, home, static_voters, until};
+use crate::cluster::{home, static_voters, until};
 use crate::node::{Home, Node};
 use crate::transactional::{
     NEW, OLD, Producer, committed, ends, last_stable, offset_of_group, read,
@@ -60,7 +60,7 @@ fn create(wire: &mut Wire, name: &str, brokers: &[i32]) {
 
 /// A controller that is a broker too, and two brokers.
 fn three() -> Vec<Home> {
-    let ports = free_ports(1);
+    let ports = milena_testkit::free_ports::<1>();
     let voters = static_voters(&ports);
     let roles = ["broker,controller", "broker", "broker"];
     let homes = roles.iter().enumerate().map(|(at, roles)| {

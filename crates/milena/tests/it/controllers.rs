@@ -16,7 +16,7 @@ use milena_protocol::{
 };
 use milena_storage::format::InitialControllers;
 
-use crate::cluster::{all_caught_up, describe, free_ports, home, static_voters, until};
+use crate::cluster::{all_caught_up, describe, home, static_voters, until};
 use crate::node::{Home, Node};
 use crate::wire::Wire;
 
@@ -25,7 +25,7 @@ const ROUNDS: usize = 6;
 
 /// Three controllers, then brokers.
 fn homes(brokers: usize) -> Vec<Home> {
-    let ports = free_ports(3);
+    let ports = milena_testkit::free_ports::<3>();
     let voters = static_voters(&ports);
     let cluster = Uuid([7; 16]).to_string();
     let homes = (1..=3 + brokers).map(|id| {
@@ -230,7 +230,7 @@ fn what_several_nodes_refuse() {
 
 #[test]
 fn strangers_are_refused_by_name() {
-    let ports = free_ports(3);
+    let ports = milena_testkit::free_ports::<3>();
     let servers = format!("127.0.0.1:{}", ports[0]);
     let member = |id: usize, roles: &str| {
         home(id, roles, &ports)

@@ -4,7 +4,6 @@ use std::process::Command;
 
 use milena_records::Codec;
 
-use crate::cluster::free_ports;
 use crate::node::{Home, PATIENCE};
 use crate::replication::cluster::Cluster;
 use crate::tools::tool;
@@ -44,7 +43,7 @@ fn a_node_that_is_well_has_no_problem_and_a_wrong_address_is_found() {
     node.stop();
 
     // Nobody listens there, as for clients outside of a container.
-    let ports = free_ports(2);
+    let ports = milena_testkit::free_ports::<2>();
     let listeners = format!(
         "PLAINTEXT://127.0.0.1:{},CONTROLLER://127.0.0.1:{}",
         ports[0], ports[1]

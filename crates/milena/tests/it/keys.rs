@@ -19,7 +19,7 @@ use milena_protocol::{
 use milena_records::{Codec, Compression};
 use milena_storage::format::InitialControllers;
 
-use crate::cluster::{free_ports, home, static_voters, until};
+use crate::cluster::{home, static_voters, until};
 use crate::node::{Home, Node};
 use crate::transactional::now_ms;
 use crate::wire::{Outcome, Wire, batch, produce};
@@ -624,7 +624,7 @@ fn a_broker_leaves_by_asking_only_where_it_is_to() {
 #[test]
 fn an_idle_controller_writes_only_where_it_is_to_and_where_others_follow() {
     let no_ops = |value: &str, is_followed: bool| {
-        let ports = free_ports(1);
+        let ports = milena_testkit::free_ports::<1>();
         let node = |id, roles| {
             let home = home(id, roles, &ports)
                 .with("controller.quorum.voters", &static_voters(&ports))

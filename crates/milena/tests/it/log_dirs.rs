@@ -20,7 +20,7 @@ use milena_protocol::{
 use milena_records::Codec;
 use milena_storage::format::InitialControllers;
 
-use crate::cluster::{free_ports, home, static_voters, until};
+use crate::cluster::{home, static_voters, until};
 use crate::node::{Home, Node};
 use crate::replication::cluster::Client;
 use crate::replication::records::{Writer, numbers};
@@ -343,7 +343,7 @@ fn directories_are_chosen_and_refused() {
 /// what it lost. A broker that nobody lets serve in time ends too.
 #[test]
 fn a_broker_ends_where_no_controller_hears_of_it() {
-    let ports = free_ports(1);
+    let ports = milena_testkit::free_ports::<1>();
     let voters = static_voters(&ports);
     let member = |id: usize, roles: &str| {
         let home = home(id, roles, &ports).with("controller.quorum.voters", &voters);

@@ -8,7 +8,7 @@ use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfi
 use milena_protocol::{CreateTopicsRequest, MetadataRequest};
 use milena_storage::format::InitialControllers;
 
-use crate::cluster::{describe, free_ports, home, static_voters, until};
+use crate::cluster::{describe, home, static_voters, until};
 use crate::node::Home;
 use crate::wire::Wire;
 
@@ -61,7 +61,7 @@ fn leader(address: &str, name: &str) -> Option<i32> {
 
 #[test]
 fn a_broker_goes_on_with_a_controller_that_has_an_older_log() {
-    let ports = free_ports(1);
+    let ports = milena_testkit::free_ports::<1>();
     let homes: Vec<Home> = ["controller", "broker"]
         .iter()
         .enumerate()

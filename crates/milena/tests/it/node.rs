@@ -242,6 +242,21 @@ impl Home {
     }
 }
 
+/// A test that fails shows the end of each node's log: the directory goes with the test.
+impl Drop for Home {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            let log = self.log();
+            let lines: Vec<&str> = log.lines().collect();
+            let last = lines[lines.len().saturating_sub(60)..].join("\n");
+            println!(
+                "-- the log of the node in {}:\n{last}",
+                self.path().display()
+            );
+        }
+    }
+}
+
 /// A node that was started and may not serve yet.
 pub struct Starting<'a> {
     home: &'a Home,

@@ -19,7 +19,7 @@ use milena_protocol::{
 };
 use milena_storage::format::InitialControllers;
 
-use crate::cluster::{free_ports, home, static_voters, until};
+use crate::cluster::{home, static_voters, until};
 use crate::node::{Home, Node};
 use crate::wire::Wire;
 
@@ -65,7 +65,7 @@ impl Cluster {
     pub fn start_each(network: Network, more: impl Fn(Home) -> Home) -> Cluster {
         let turn = NEXT_TURN.fetch_add(1, Ordering::Relaxed) % TURNS.len();
         let turn = TURNS[turn].lock().unwrap_or_else(PoisonError::into_inner);
-        let ports = free_ports(3);
+        let ports = milena_testkit::free_ports::<3>();
         let voters = match &network {
             Network::Loopback => static_voters(&ports),
             Network::Spaces(spaces) => spaces.voters(),

@@ -11,7 +11,7 @@ use milena_storage::format::InitialControllers;
 
 use super::cluster::Client;
 use super::write;
-use crate::cluster::{free_ports, home, static_voters, until};
+use crate::cluster::{home, static_voters, until};
 use crate::node::{Home, Node};
 
 const TOPIC: &str = "eligible";
@@ -28,7 +28,7 @@ struct Brokers {
 
 impl Brokers {
     fn start(more: &[(&str, &str)]) -> Brokers {
-        let ports = free_ports(1);
+        let ports = milena_testkit::free_ports::<1>();
         let homes = (1..=4).map(|id| {
             let roles = if id == 1 { "controller" } else { "broker" };
             let home = home(id, roles, &ports)

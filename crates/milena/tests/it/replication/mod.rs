@@ -93,8 +93,12 @@ const NOT_ENOUGH_REPLICAS: i16 = 19;
 /// The error code of a produce at whoever leads the topic's partition 0.
 fn write(client: &Client, topic: &str, first: i64, count: i64, acks: i16) -> i16 {
     let (_, leader) = until("a leader", || client.leader(topic, 0));
+    write_at(&leader, topic, first, count, acks)
+}
+
+fn write_at(leader: &str, topic: &str, first: i64, count: i64, acks: i16) -> i16 {
     let request = produce(topic, 0, &batch(NO_PRODUCER, first, count), acks);
-    let answer = Wire::connect(&leader).call(&request, 9);
+    let answer = Wire::connect(leader).call(&request, 9);
     answer.responses[0].partition_responses[0].error_code
 }
 
@@ -108,35 +112,31 @@ fn in_sync(client: &Client, topic: &str) -> usize {
 #[test]
 fn what_one_leader_alone_had_is_truncated() {
     let (parted, both) = ("parted", "both");
-    let mut cluster = Cluster::start();
+    // The paused follower stays in sync however slow the machine is. The killed leader's session ends when its port refuses.
+    let mut cluster = Cluster::start_with(&[
+        ("broker.session.timeout.ms", "15000"),
+        ("replica.lag.time.max.ms", "30000"),
+    ]);
     let client = cluster.client();
     client.create_topic(parted, &[&[1, 2]], 1);
     client.create_topic(both, &[&[1, 2]], 2);
     assert_eq!(write(&client, both, 0, 10, -1), 0);
     let committed = 100;
     assert_eq!(write(&client, parted, 0, committed, -1), 0);
-    let follower = cluster.node(2);
-    follower.pause();
+    let leader = cluster.node(1).address.clone();
+    cluster.node(2).pause();
     // The fetch that waits at the leader may take the first batch with it; there is no other while the follower stands.
-    assert_eq!(write(&client, parted, 400, 1, 1), 0);
-    assert_eq!(write(&client, parted, 500, 50, 1), 0);
-    let end = Wire::connect(&cluster.node(1).address).list_offset(parted, 0, -1);
+    assert_eq!(write_at(&leader, parted, 400, 1, 1), 0);
+    assert_eq!(write_at(&leader, parted, 500, 50, 1), 0);
+    let end = Wire::connect(&leader).list_offset(parted, 0, -1);
     assert_eq!((end.0, end.2), (0, committed), "nobody may read further");
-    let in_time = in_sync(&client, parted) == 2;
     cluster.kill(1);
     cluster.node(2).resume();
-    let leads = until("the follower leads, or may not", || {
-        let (partitions, _) = client.topic(parted)?;
-        match partitions[0].leader_id {
-            2 => Some(true),
-            -1 if partitions[0].isr_nodes == [1] => Some(false),
-            _ => None,
-        }
-    });
-    if !in_time || !leads {
-        // The machine was so slow that the follower has left the in-sync replicas: there is nothing to see.
-        println!("not run: the follower's session ended too early");
-        return;
+    for topic in [parted, both] {
+        until("the follower leads", || {
+            let (error, ..) = Wire::connect(&cluster.node(2).address).list_offset(topic, 0, -2);
+            (error == 0).then_some(())
+        });
     }
     assert_eq!(write(&client, both, 10, 10, -1), NOT_ENOUGH_REPLICAS);
     assert_eq!(write(&client, parted, 1000, 70, -1), 0);

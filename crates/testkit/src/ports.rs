@@ -1,0 +1,60 @@
+//! Ports for addresses that must be known before a node listens, and stay its own while it is down.
+//!
+//! A port that the system chose could go to the next connection, or the next listener on port 0, as soon as it is closed. So these ports
+//! lie below the system's range, and none is given twice. A process claims them in blocks, by listening on each block's first port.
+
+use std::net::{Ipv4Addr, TcpListener};
+use std::ops::Range;
+use std::sync::Mutex;
+
+const PORTS: Range<u16> = 23_000..32_700;
+const BLOCK: u16 = 50;
+
+struct Claimed {
+    blocks: Vec<TcpListener>,
+    left: Range<u16>,
+}
+
+static CLAIMED: Mutex<Claimed> = Mutex::new(Claimed {
+    blocks: Vec::new(),
+    left: 0..0,
+});
+
+/// Free loopback ports that no other test gets. Where a node can listen on port 0, that is better.
+pub fn free_ports<const N: usize>() -> [u16; N] {
+    let mut claimed = CLAIMED.lock().expect("no panic while held");
+    [(); N].map(|()| claimed.next())
+}
+
+impl Claimed {
+    fn next(&mut self) -> u16 {
+        loop {
+            if let Some(port) = self.left.find(|port| listen(*port).is_some()) {
+                return port;
+            }
+            let mut firsts = PORTS.step_by(BLOCK.into());
+            let block = firsts.find_map(|first| Some((first, listen(first)?)));
+            let (first, block) = block.expect("a block of ports is free");
+            self.blocks.push(block);
+            self.left = first + 1..first + BLOCK;
+        }
+    }
+}
+
+fn listen(port: u16) -> Option<TcpListener> {
+    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn no_port_is_given_twice() {
+        let (first, second) = (free_ports::<70>(), free_ports::<70>());
+        let all: BTreeSet<u16> = first.into_iter().chain(second).collect();
+        assert_eq!(all.len(), 140);
+    }
+}
