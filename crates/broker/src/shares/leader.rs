@@ -436,6 +436,14 @@ impl ShareLeader {
         self.tell(News::Buried(letter), out);
     }
 
+    /// Whether records may be delivered: see [`Deliveries::confirm`]. A silent broker is replaced when its session ends, so the lease is
+    /// half a session. A partition without followers has no successor.
+    pub fn is_confirmed(&self, now: Now) -> bool {
+        let lease = self.waiting.partitions.view.settings.broker_session_timeout / 2;
+        !self.hosted.partition.role().isr_may_change
+            || self.with(|deliveries, _| deliveries.confirm(lease, now)) == Some(true)
+    }
+
     /// Whether this broker still leads the partition, in the same epoch.
     pub fn still_leads(&self) -> bool {
         let role = self.hosted.partition.leader_view();

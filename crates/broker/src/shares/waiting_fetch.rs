@@ -296,6 +296,10 @@ impl WaitingFetch {
             if read.slice.is_none() {
                 return Ok(None);
             }
+            if !leader.is_confirmed(now) {
+                leader.settle(now, out);
+                return Ok(None);
+            }
             let got = self.take(leader, (from, &read), &rules, records_max, now)?;
             leader.settle(now, out);
             if got.is_some() {

@@ -63,6 +63,10 @@ pub struct Deliveries {
     flush_at: Instant,
     /// After a write that failed: before it nothing is written that nobody waits for.
     retry_at: Instant,
+    /// When the newest write began that the store took: no other leader had taken over by then.
+    confirmed_at: Option<Instant>,
+    /// A fetch waits for the next write that the store takes.
+    awaits_confirmation: bool,
     letters: Vec<DeadLetter>,
     /// Something became available, or there is room for more.
     has_news: bool,
@@ -90,6 +94,8 @@ impl Deliveries {
             writes: 0,
             flush_at: Instant::NEVER,
             retry_at: Instant::ZERO,
+            confirmed_at: None,
+            awaits_confirmation: false,
             letters: Vec::new(),
             has_news: false,
         };

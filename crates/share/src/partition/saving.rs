@@ -16,6 +16,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub(super) struct Writing {
     number: u64,
+    begun: Instant,
     /// What it tells of, but for what has changed since.
     offsets: Offsets,
 }
@@ -87,6 +88,21 @@ impl Deliveries {
         self.flush_at = now.mono;
     }
 
+    /// Whether the store took a write that began within the last `lease`. If not, a write becomes due, and its answer is news.
+    ///
+    /// A leader that was paused or cut off does not know that it was replaced, and would deliver what the group has accepted at its
+    /// successor. The store knows: it refuses the old leader's writes. A busy partition writes all the time and never waits here.
+    pub fn confirm(&mut self, lease: Duration, now: Now) -> bool {
+        if self.confirmed_at.is_some_and(|at| now.mono < at + lease) {
+            return true;
+        }
+        self.awaits_confirmation = true;
+        if self.writing.is_none() {
+            self.flush_at = self.flush_at.min(self.retry_at.max(now.mono));
+        }
+        false
+    }
+
     /// Whether the store knows all.
     pub fn is_saved(&self) -> bool {
         self.writing.is_none() && self.unsaved.is_empty() && self.flush_at == Instant::NEVER
@@ -113,6 +129,7 @@ impl Deliveries {
         };
         self.writing = Some(Writing {
             number: self.writes,
+            begun: now.mono,
             offsets,
         });
         Some(write)
@@ -134,7 +151,10 @@ impl Deliveries {
                 false => self.not_stored(run, rules, now),
             }
         }
-        if !is_stored {
+        if is_stored {
+            self.confirmed_at = Some(writing.begun);
+            self.has_news |= std::mem::take(&mut self.awaits_confirmation);
+        } else {
             self.retry_at = now.mono + RETRY_AFTER;
             self.flush_at = self.flush_at.min(self.retry_at);
         }

@@ -583,3 +583,29 @@ fn a_million_locked_records_are_small() {
     let for_500 = bytes * 10;
     assert!(for_500 < 36 << 20, "{for_500} bytes");
 }
+
+#[test]
+fn a_leader_is_confirmed_from_the_beginning_of_a_write_that_the_store_took() {
+    let (rules, lease) = (DeliveryRules::default(), Duration::from_secs(4));
+    let at = |seconds: u64| Now::from_millis(seconds * 1000, 0);
+    let mut deliveries = Deliveries::load(0, &Batches::default(), Pile::default(), &rules, at(0));
+    assert!(!deliveries.confirm(lease, at(0)));
+    let write = deliveries.next_write(at(0)).expect("the store is asked");
+    assert!(!deliveries.confirm(lease, at(1)));
+    deliveries.written(write.number, true, &rules, at(1));
+    assert!(deliveries.take_news(), "the fetch looks again");
+    assert!(deliveries.confirm(lease, at(3)));
+    assert_eq!(deliveries.next_write(at(100)), None, "nobody fetches");
+
+    // The process is paused before it reads the answer.
+    assert!(!deliveries.confirm(lease, at(100)));
+    let write = deliveries.next_write(at(100)).expect("the store is asked");
+    deliveries.written(write.number, true, &rules, at(200));
+    assert!(!deliveries.confirm(lease, at(200)));
+
+    let write = deliveries.next_write(at(200)).expect("the store is asked");
+    deliveries.written(write.number, false, &rules, at(200));
+    assert!(!deliveries.confirm(lease, at(200)));
+    assert_eq!(deliveries.next_write(at(200)), None, "a pause comes first");
+    assert!(deliveries.next_write(at(201)).is_some());
+}

@@ -5,10 +5,13 @@ use std::collections::BTreeMap;
 use milena_base::TopicIdPartition;
 
 use crate::partition_checks::{Check, PartitionChecks, broken};
-use crate::plan::Time;
+use crate::plan::{MILLI, Time};
 
 /// `group.share.delivery.count.limit` in a run.
 pub const DELIVERIES_MAX: i16 = 10;
+
+/// How long a leader delivers after the store last confirmed it: half of `broker.session.timeout.ms` in a run.
+const LEASE: Time = 1_500 * MILLI;
 
 /// How a record's story ends, as far as anybody knows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -70,14 +73,14 @@ impl Stories {
         if !(1..=DELIVERIES_MAX).contains(&count) {
             return broken("deliveries-are-counted", told());
         }
-        // A leader that was replaced and does not know it may give out what its successor is done with.
         let led = by.led.filter(|led| checks.leader(id) == Some(*led));
         let epoch = led
             .filter(|(_, node)| *node == by.node)
             .map(|(epoch, _)| epoch);
-        if epoch.is_some()
-            && let End::Sure(at) = story.end
-            && at <= by.asked
+        // A leader that was replaced and does not know it stops when its lease ends.
+        let lease = if epoch.is_some() { 0 } else { LEASE };
+        if let End::Sure(at) = story.end
+            && at + lease <= by.asked
         {
             return broken("what-is-done-stays-done", told());
         }
