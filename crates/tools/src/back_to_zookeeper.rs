@@ -1,16 +1,17 @@
 //! `kafka-storage back-to-zookeeper`: the directories of a stopped node become those of its old broker again.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use milena_base::Offset;
 use milena_config::NodeConfig;
 use milena_config::zookeeper::{Place, ZooKeeperStart};
 use milena_disk::{Disk, OsDisk};
 use milena_image::{ConfigResource, Image, Loader};
+use milena_log::names::DirectoryKind;
 use milena_node::zookeeper::OldCluster;
-use milena_protocol::{ConfigRecord, Str};
-use milena_storage::format::give_back;
-use milena_storage::metadata_log::metadata_partition_dir;
+use milena_protocol::{ConfigRecord, MetadataRecord, Str};
+use milena_storage::format::{Ensemble, give_back};
+use milena_storage::metadata_log::{bootstrap_records, metadata_partition_dir};
 use milena_storage::takeover::unfinished;
 
 use crate::metadata_shell::replay;
@@ -30,26 +31,24 @@ pub(crate) fn run(parsed: &Parsed) -> Result<i32, String> {
     };
     let config = NodeConfig::from_properties(&start.node_properties(&Place::default()));
     let (config, _) = config.map_err(|error| error.to_string())?;
-    let request = storage::request(parsed, &config)?;
-    let mut dirs: Vec<PathBuf> = request.log_dirs.clone();
-    dirs.push(request.metadata_dir.clone());
-    dirs.sort();
-    dirs.dedup();
+    let mut request = storage::request(parsed, &config)?;
+    let dirs = request.directories();
     let locks = dirs.iter().map(|dir| {
         let locked = OsDisk.lock(&dir.join(".lock"));
         locked.map_err(|_| format!("{} is in use: stop the node first", dir.display()))
     });
     let _locks = locks.collect::<Result<Vec<_>, _>>()?;
     let node = storage::known_node(&request)?.ok_or("the directories belong to no node")?;
-    let mut image = last_metadata(&metadata_partition_dir(&request.metadata_dir))?;
-    if !unfinished::is_unfinished(&image) {
-        return Err("the cluster was not taken over from ZooKeeper, or that is final: old brokers can't read all of it".into());
-    }
-    forget_own_default(&mut image, &config)?;
+    request.node = node;
+    let ensemble = Ensemble::load(&OsDisk, &dirs).map_err(|fault| fault.to_string())?;
+    let image = metadata_to_tell(&ensemble, &request.metadata_dir, &config)?;
+    refuse_strays(&ensemble)?;
     let mut cluster = OldCluster::find(start)?;
-    cluster.tell_last(&image, |why| out(format_args!("Waiting: {why}\n")))?;
-    give_back(&OsDisk, &dirs, &request.metadata_dir).map_err(|fault| fault.to_string())?;
-    let left = cluster.note_returned(&image, node.0, parsed.has("last"))?;
+    cluster.tell_last(&request, image.as_ref(), |why| {
+        out(format_args!("Waiting: {why}\n"))
+    })?;
+    give_back(&OsDisk, &ensemble, &request.metadata_dir).map_err(|fault| fault.to_string())?;
+    let left = cluster.note_returned(node.0, parsed.has("last"))?;
     out(format_args!(
         "The directories are those of the old broker {node} again.\n"
     ));
@@ -63,10 +62,54 @@ pub(crate) fn run(parsed: &Parsed) -> Result<i32, String> {
             )
         }
     });
-    if left.is_empty() {
+    if let Some(image) = image.filter(|_| left.is_empty()) {
         tell_defaults(&image);
     }
     Ok(0)
+}
+
+/// `None` where the node has never had metadata, or an earlier run has told it.
+fn metadata_to_tell(
+    ensemble: &Ensemble,
+    dir: &Path,
+    config: &NodeConfig,
+) -> Result<Option<Image>, String> {
+    if ensemble.formatted.iter().all(|(_, meta)| meta.version == 0) {
+        return Ok(None);
+    }
+    let mut image = last_metadata(&metadata_partition_dir(dir))?;
+    let has_served = !image.cluster.brokers.is_empty();
+    if !has_served {
+        image = first_metadata(dir)?;
+    }
+    match (unfinished::is_unfinished(&image), has_served) {
+        (true, _) => forget_own_default(&mut image, config).map(|()| Some(image)),
+        (false, false) => Ok(None),
+        (false, true) => Err("the cluster was not taken over from ZooKeeper, or that is final: old brokers can't read all of it".into()),
+    }
+}
+
+/// The metadata that the directories were formatted with.
+fn first_metadata(dir: &Path) -> Result<Image, String> {
+    let mut image = Image::default();
+    for bytes in bootstrap_records(&OsDisk, dir).map_err(|fault| fault.to_string())? {
+        let record = MetadataRecord::decode(&bytes).map_err(|error| error.to_string())?;
+        image.replay(&record).map_err(|error| error.to_string())?;
+    }
+    Ok(image)
+}
+
+/// Only the operator may decide that their records are of no use.
+fn refuse_strays(ensemble: &Ensemble) -> Result<(), String> {
+    let strays = ensemble.partitions(&OsDisk, DirectoryKind::Stray);
+    match strays.map_err(|fault| fault.to_string())?.first() {
+        None => Ok(()),
+        Some(first) => Err(format!(
+            "old brokers do not start beside folders whose names end in -stray, such as {}: they belong to no topic, so remove them or \
+             move them out of the log directories first",
+            first.path.display()
+        )),
+    }
 }
 
 /// With eligible leader replicas the controller writes the file's own `min.insync.replicas` down for all brokers. Old brokers read the file.

@@ -28,6 +28,9 @@ const PING_XID: i32 = -2;
 /// Before the next server is tried once all have been.
 const PAUSE: Duration = Duration::from_millis(500);
 
+/// So often each server may close the connection instead of a greeting, before it counts as one that has lost its data.
+const TURNED_AWAY_MAX: usize = 2;
+
 /// What the owner has to do.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Do {
@@ -84,6 +87,8 @@ pub struct Session {
     id: i64,
     password: Vec<u8>,
     last_zxid: i64,
+    /// Connections in a row that ended before the server's greeting.
+    turned_away: usize,
     state: State,
     input: Vec<u8>,
     waiting: VecDeque<(u64, Request)>,
@@ -108,6 +113,7 @@ impl Session {
             id: 0,
             password: vec![0; PASSWORD_BYTES],
             last_zxid: 0,
+            turned_away: 0,
             state: State::Apart {
                 until: Instant::ZERO,
             },
@@ -208,6 +214,11 @@ impl Session {
         if self.state == State::Over {
             return;
         }
+        self.turned_away += usize::from(matches!(self.state, State::Greeting { .. }));
+        if self.turned_away >= TURNED_AWAY_MAX * self.address.servers.len() {
+            // A server turns away every client that has seen more than it has: one with an empty volume would do so for ever.
+            self.last_zxid = 0;
+        }
         self.turn = self.turn.wrapping_add(1);
         let all_tried = self.turn.is_multiple_of(self.address.servers.len());
         let pause = if all_tried { PAUSE } else { Duration::ZERO };
@@ -252,6 +263,7 @@ impl Session {
         from.int()?;
         let (timeout, id) = (from.int()?, from.long()?);
         let password = from.buffer()?.unwrap_or_default();
+        self.turned_away = 0;
         let Some(timeout) = u64::try_from(timeout).ok().filter(|ms| *ms > 0 && id != 0) else {
             // The session is over: the next greeting asks for a new one, at the same server.
             (self.id, self.password) = (0, vec![0; PASSWORD_BYTES]);

@@ -68,7 +68,38 @@ fn there_and_back(version: &'static str, brokers: i32) -> Result<(), String> {
     check(&at, &mut olds)?;
     transact(&at)?;
     println!("  {version}: records, offsets and transactions of both times are there");
-    nodes.iter_mut().rev().try_for_each(OldBroker::stop)
+    // Brokers before 2.8 write the topic's node anew, without its id.
+    let alter = ["--alter", "--topic", "later", "--partitions", "2"];
+    olds.ok("kafka-topics", &[&alter[..], &old_there[..2]].concat(), "")?;
+    nodes.iter_mut().rev().try_for_each(OldBroker::stop)?;
+    there_again(&mut nodes)
+}
+
+/// A second take-over keeps the topic that was made during the first.
+fn there_again(nodes: &mut [OldBroker]) -> Result<(), String> {
+    nodes.iter_mut().try_for_each(OldBroker::start_milena)?;
+    nodes.iter().try_for_each(OldBroker::serves)?;
+    let read = [
+        "kafka-console-consumer",
+        "--topic",
+        "later",
+        "--from-beginning",
+    ];
+    let all = ["--max-messages", "10", "--timeout-ms", "60000"];
+    let said = tool(
+        &[
+            &read[..],
+            &all,
+            &["--bootstrap-server", &nodes[0].address()],
+        ]
+        .concat(),
+    )?;
+    match said.lines().count() >= 10 {
+        true => nodes.iter_mut().try_for_each(OldBroker::stop),
+        false => Err(format!(
+            "records are missing after a second take-over: {said}"
+        )),
+    }
 }
 
 fn read_some(at: &str, group: &str) -> Result<(), String> {

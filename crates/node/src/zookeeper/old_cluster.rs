@@ -70,6 +70,13 @@ impl OldCluster {
         (port, wanted.first().copied().unwrap_or(port))
     }
 
+    /// How many brokers are registered there, old ones or Milena's.
+    pub fn count_brokers(mut self) -> Result<usize, String> {
+        let brokers = running(&mut self.client).map_err(|why| self.at_zookeeper(&why));
+        self.client.close();
+        Ok(brokers?.len())
+    }
+
     /// Changes nothing.
     pub fn look(&mut self, request: &FormatRequest, options: &Options) -> Result<Look, String> {
         let tree = &mut self.client;
@@ -98,11 +105,18 @@ impl OldCluster {
 
     /// Makes the tree say what the metadata of a stopped node does. A node that was killed seems to run until its session ends: `say`
     /// tells that it is waited for.
-    pub fn tell_last(&mut self, image: &Image, say: impl Fn(&str)) -> Result<(), String> {
+    pub fn tell_last(
+        &mut self,
+        request: &FormatRequest,
+        image: Option<&Image>,
+        say: impl Fn(&str),
+    ) -> Result<(), String> {
+        let id = cluster_id(&mut self.client, &*self.disk, request);
+        let id = id.map_err(|why| self.at_zookeeper(&why))?;
         let begun = self.clock.now().mono;
         let mut is_said = false;
         loop {
-            let told = tell_last(&mut self.client, image);
+            let told = tell_last(&mut self.client, &id, image);
             let is_over = self.clock.now().mono.since(begun) > self.start.session_timeout * 2;
             match told {
                 Err(Trouble::Waits(why)) if !is_over => {
@@ -118,13 +132,8 @@ impl OldCluster {
     }
 
     /// Notes that a node's directories are its old broker's again. Gives the ids of the brokers that have yet to go.
-    pub fn note_returned(
-        mut self,
-        image: &Image,
-        node: i32,
-        is_last: bool,
-    ) -> Result<Vec<i32>, String> {
-        let left = note_returned(&mut self.client, image, node, is_last);
+    pub fn note_returned(mut self, node: i32, is_last: bool) -> Result<Vec<i32>, String> {
+        let left = note_returned(&mut self.client, node, is_last);
         let left = left.map_err(|why| self.at_zookeeper(&why))?;
         self.client.close();
         Ok(left)

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 
 use milena_base::{BrokerId, Uuid};
 use milena_disk::{Disk, read_all};
+use milena_log::PartitionDir;
 use milena_log::meta_properties::{self, MetaProperties};
+use milena_log::names::{DirectoryKind, parse_directory};
 use milena_raft::Fault;
 
 /// The largest size of a `meta.properties` file.
@@ -47,6 +49,33 @@ impl Ensemble {
         self.formatted
             .iter()
             .find_map(|(_, meta)| meta.cluster_id.as_deref())
+    }
+
+    /// The partitions' directories of one kind, in all directories that are formatted.
+    pub fn partitions(
+        &self,
+        disk: &dyn Disk,
+        kind: DirectoryKind,
+    ) -> Result<Vec<PartitionDir>, Fault> {
+        let mut found = Vec::new();
+        for (dir, _) in &self.formatted {
+            let entries = disk.list(dir);
+            let entries = entries.map_err(|error| Fault::io(dir.display().to_string(), error))?;
+            let named = entries
+                .iter()
+                .filter(|entry| entry.is_dir)
+                .filter_map(|entry| {
+                    let (partition, kind) = parse_directory(&entry.name)?;
+                    let path = dir.join(&entry.name);
+                    Some(PartitionDir {
+                        partition,
+                        kind,
+                        path,
+                    })
+                });
+            found.extend(named.filter(|dir| dir.kind == kind));
+        }
+        Ok(found)
     }
 }
 

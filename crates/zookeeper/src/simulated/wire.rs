@@ -58,7 +58,9 @@ impl Connection {
         from: &mut Reader<'_>,
     ) -> Result<Vec<u8>, Malformed> {
         from.int()?;
-        from.long()?;
+        if from.long()? > zookeeper.zxid {
+            return Err(Malformed("the client has seen more than this server"));
+        }
         let (timeout, wanted) = (from.int()?, from.long()?);
         let mut greeting = Writer::new();
         let session = match wanted {

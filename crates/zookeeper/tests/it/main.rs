@@ -41,7 +41,11 @@ impl Pair {
                     let Some(server) = &mut self.server else {
                         continue;
                     };
-                    let answer = server.received(zookeeper, &bytes).expect("it is read");
+                    let Ok(answer) = server.received(zookeeper, &bytes) else {
+                        self.server = None;
+                        self.session.ended(self.now);
+                        continue;
+                    };
                     let events = server.events(zookeeper);
                     // Pieces of any size are the same to the session.
                     for byte in [events, answer].concat() {
@@ -148,6 +152,21 @@ fn a_session_outlives_its_connection_and_not_its_timeout() {
     pair.settle(&mut zookeeper);
     assert_eq!(pair.seen, [Do::Began]);
     assert_ne!(pair.session.id(), first);
+}
+
+#[test]
+fn a_server_that_has_lost_its_data_gives_a_new_session() {
+    let mut pair = Pair::new("a:1");
+    let made = pair.ask(&mut ZooKeeper::default(), create("/a", Mode::Persistent));
+    assert!(made.is_ok());
+    pair.seen.clear();
+    pair.session.ended(pair.now);
+    let mut empty = ZooKeeper::default();
+    for _ in 0..3 {
+        pair.now += Duration::from_secs(1);
+        pair.settle(&mut empty);
+    }
+    assert_eq!(pair.seen, [Do::Began]);
 }
 
 #[test]

@@ -10,9 +10,9 @@ use milena_storage::takeover::{self, Options, TakenOver};
 use milena_zookeeper::Tree;
 use milena_zookeeper::nodes::{Running, State};
 
-use super::entry::{Member, TRIES_MAX, Trouble, busy, read_cluster, read_cluster_id};
+use super::entry::{Member, TRIES_MAX, Trouble, busy, read_cluster};
 use super::home::refused;
-use super::takeover::{check_stopped, look};
+use super::takeover::{check_stopped, cluster_of, look};
 
 /// Whose the old cluster is: by the directories, or where all are new, as for a controller of its own, by ZooKeeper.
 pub fn cluster_id(
@@ -22,11 +22,7 @@ pub fn cluster_id(
 ) -> Result<String, Trouble> {
     let ensemble = Ensemble::load(disk, &request.directories()).map_err(refused)?;
     verify(&ensemble, None, Some(request.node)).map_err(refused)?;
-    if let Some(id) = ensemble.cluster_id() {
-        return Ok(id.to_owned());
-    }
-    let known = read_cluster_id(tree)?;
-    known.ok_or_else(|| refused("it knows of no cluster"))
+    cluster_of(tree, disk, &ensemble)
 }
 
 /// Formats one node's directories. The first node puts up the fence; the others come to the same records.

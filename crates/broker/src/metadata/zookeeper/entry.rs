@@ -341,7 +341,7 @@ impl Member {
     fn is_elsewhere(&self, other: &str) -> Trouble {
         Trouble::Refused(format!(
             "it belongs to {other}, and this node's disk to cluster {}. Name that cluster's own ZooKeeper and path in \
-             zookeeper.connect, or give the node an empty disk",
+             zookeeper.connect. A path that nobody uses does as well, as in HOST:2181/again: the disk has all that counts",
             self.cluster_id
         ))
     }

@@ -16,8 +16,9 @@ use milena_storage::takeover::{self, TakenOver};
 use milena_zookeeper::Tree;
 use milena_zookeeper::nodes::Running;
 
-use super::entry::{Addresses, Entered, Member, Newcomer, Trouble, enter, is_of, read_cluster_id};
+use super::entry::{Addresses, Entered, Member, Newcomer, Trouble, enter, is_of};
 use super::own::Own;
+use super::takeover::cluster_of;
 
 /// See the module's words.
 pub struct Home {
@@ -94,9 +95,8 @@ impl Home {
         Ok(ensemble.formatted.iter().find_map(of))
     }
 
-    /// The cluster and id of a broker with ZooKeeper whose directories these are, or some of them. Before Kafka 2.4 the cluster's id was
-    /// in ZooKeeper alone.
-    fn old_broker(&self) -> Result<Option<(Option<String>, i32)>, String> {
+    /// The id of a broker with ZooKeeper whose directories these are, or some of them.
+    fn old_broker(&self) -> Result<Option<i32>, String> {
         let formatted = self.formatted()?.formatted;
         let Some((dir, meta)) = formatted.iter().find(|(_, meta)| meta.version == 0) else {
             return Ok(None);
@@ -105,7 +105,7 @@ impl Home {
             let file = dir.join(meta_properties::FILE);
             format!("{} lacks broker.id", file.display())
         })?;
-        Ok(Some((meta.cluster_id.clone(), node.0)))
+        Ok(Some(node.0))
     }
 
     /// Whether the directories are those of a broker with ZooKeeper.
@@ -156,14 +156,9 @@ impl Home {
         now: Now,
     ) -> Result<(Member, Addresses), Trouble> {
         self.undo_if_replaced(tree)?;
-        if let Some((cluster_id, node)) = self.old_broker().map_err(refused)? {
-            let cluster_id = match cluster_id {
-                Some(known) => known,
-                None => {
-                    let known = read_cluster_id(tree)?;
-                    known.ok_or_else(|| refused("it knows of no cluster"))?
-                }
-            };
+        if let Some(node) = self.old_broker().map_err(refused)? {
+            let ensemble = self.formatted().map_err(refused)?;
+            let cluster_id = cluster_of(tree, &*self.disk, &ensemble)?;
             return self.take_over(tree, cluster_id, node, prng, now);
         }
         let cluster_id = match &self.own.founding {
@@ -244,6 +239,12 @@ impl Home {
                 None => meta.version == 0,
             };
             let is_right = is_of_it && meta.node_id == Some(BrokerId(member.node));
+            if !is_right && meta.version == 0 {
+                let (dir, id, node) = (dir.display(), &member.cluster_id, member.node);
+                return Err(refused(format!(
+                    "{dir} has data that is not of broker {node} of cluster {id}"
+                )));
+            }
             if !is_right {
                 let removed = self.disk.remove_file(&dir.join(meta_properties::FILE));
                 let removed = removed.and_then(|()| self.disk.sync_dir(dir));

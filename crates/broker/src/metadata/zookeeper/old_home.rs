@@ -17,7 +17,7 @@ use tracing::info;
 
 use super::entry::{Addresses, Member, Newcomer, Trouble, read_cluster};
 use super::home::{Home, refused};
-use super::takeover::{check_stopped, enter, give_back, look};
+use super::takeover::{check_cluster, check_stopped, enter, give_back, look};
 
 /// By which an old broker keeps others out of its directory.
 const LOCK: &str = ".lock";
@@ -35,6 +35,7 @@ impl Home {
         self.check_id(node).map_err(refused)?;
         let locked = self.lock_all()?;
         let options = self.old_options(now).map_err(refused)?;
+        check_cluster(tree, &cluster_id)?;
         if read_cluster(tree)?.is_none() {
             look(tree, &cluster_id, &options)?;
             check_stopped(tree)?;

@@ -169,12 +169,14 @@ impl Register {
         }
     }
 
-    /// The node stops in order. Where it was the only one, its cluster is left.
+    /// The node stops in order. Where it was the only one, its cluster is left, and a new one may take the tree. Not so while old
+    /// brokers may come back: the tree is all the metadata that they have.
     pub fn leave(&self, tree: &mut dyn Tree) -> Result<(), Trouble> {
         let image = self.broker.view.image();
         let mut brokers = image.cluster.brokers.keys();
         let is_alone = brokers.all(|id| *id == self.member.node);
-        match is_alone && self.session != 0 && self.session == tree.session() {
+        let is_left = is_alone && !image.configs.is_migration_unfinished();
+        match is_left && self.session != 0 && self.session == tree.session() {
             true => self.member.leave(tree),
             false => Ok(()),
         }

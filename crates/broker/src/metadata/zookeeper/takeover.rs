@@ -6,7 +6,12 @@
 //! 3. The tree is read again, and becomes the first snapshot on this node's disk.
 //! 4. The cluster runs, and the others join. Before that nobody serves, and the old directories are as they were.
 
+use std::collections::BTreeSet;
+
 use milena_config::OWN_MIGRATION;
+use milena_disk::Disk;
+use milena_log::names::DirectoryKind;
+use milena_storage::format::Ensemble;
 use milena_storage::takeover::{OldTree, Options, TakenOver, Unread, metadata};
 use milena_zookeeper::nodes::{self, MIGRATION, State};
 use milena_zookeeper::{Code, Request, Tree};
@@ -37,8 +42,39 @@ pub fn look(
     metadata(&old, options).map_err(|stops| Trouble::Refused(stops.join("; ")))
 }
 
+/// The id of the cluster that these directories belong to. Before Kafka 2.4 it was in ZooKeeper alone: then the tree has to know at least
+/// half of the topics on the disk, since all others would be set aside. A few may be left of deletions.
+pub(super) fn cluster_of(
+    tree: &mut dyn Tree,
+    disk: &dyn Disk,
+    ensemble: &Ensemble,
+) -> Result<String, Trouble> {
+    if let Some(id) = ensemble.cluster_id() {
+        return Ok(id.to_owned());
+    }
+    let id = read_cluster_id(tree)?;
+    let id = id.ok_or_else(|| Trouble::Refused("it knows of no cluster".into()))?;
+    let here = ensemble.partitions(disk, DirectoryKind::Current);
+    let here = here.map_err(|fault| Trouble::Refused(fault.to_string()))?;
+    let here = here.into_iter().map(|dir| dir.partition.topic);
+    // Every cluster has the internal topics.
+    let here: BTreeSet<String> = here.filter(|topic| !topic.starts_with("__")).collect();
+    let known = BTreeSet::from_iter(tree.children(nodes::BROKER_TOPICS, false)?);
+    let unknown: Vec<&String> = here.difference(&known).collect();
+    if unknown.len() * 2 <= here.len() {
+        return Ok(id);
+    }
+    Err(Trouble::Refused(format!(
+        "its cluster {id} lacks {} of the {} topics on this disk, for example {}. Nothing was changed. Name the old broker's \
+         ZooKeeper and path in zookeeper.connect; if these topics were deleted, add the line cluster.id={id} to meta.properties",
+        unknown.len(),
+        here.len(),
+        unknown[0]
+    )))
+}
+
 /// ZooKeeper of another cluster, one that lost its state, or a wrong path.
-fn check_cluster(tree: &mut dyn Tree, cluster_id: &str) -> Result<(), Trouble> {
+pub(super) fn check_cluster(tree: &mut dyn Tree, cluster_id: &str) -> Result<(), Trouble> {
     let why = match read_cluster_id(tree)? {
         Some(known) if known == cluster_id => return Ok(()),
         Some(other) => format!("it belongs to cluster {other}"),
@@ -127,11 +163,14 @@ pub(super) fn enter(
 
 /// Takes the fence away: the old brokers can go on.
 pub fn give_back(tree: &mut dyn Tree) -> Result<(), Code> {
-    let mut paths = tree.children(nodes::RUNNING, false)?;
-    for path in &mut paths {
-        *path = format!("{}/{path}", nodes::RUNNING);
+    let mut paths = Vec::new();
+    for folder in tree.children(nodes::CLUSTER, false)? {
+        let folder = format!("{}/{folder}", nodes::CLUSTER);
+        let below = tree.children(&folder, false)?;
+        paths.extend(below.iter().map(|name| format!("{folder}/{name}")));
+        paths.push(folder);
     }
-    paths.extend([nodes::RUNNING, nodes::CLUSTER, nodes::CONTROLLER].map(str::to_owned));
+    paths.extend([nodes::CLUSTER, nodes::CONTROLLER].map(str::to_owned));
     let delete = paths.into_iter().map(|path| Request::Delete {
         path,
         version: milena_zookeeper::ANY_VERSION,

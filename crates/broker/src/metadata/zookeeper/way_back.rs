@@ -3,33 +3,72 @@
 
 use std::collections::BTreeSet;
 
-use milena_image::{Image, Provenance};
+use milena_image::Image;
 use milena_storage::takeover::way_back::{FOLDERS, nodes_of};
 use milena_zookeeper::{Code, Tree, nodes};
 
 use super::entry::{Trouble, read_cluster};
 use super::mirror::{Mirror, put, remove};
-use super::takeover::give_back;
+use super::takeover::{check_cluster, give_back};
 
 /// Below it each node that has given its directories back has one, under its id. Its data says which metadata the tree has.
 const RETURNED: &str = "/milena/returned";
 
-fn text_of(metadata: Provenance) -> String {
-    format!("{} {}", metadata.epoch.0, metadata.offset.0)
+/// The metadata that the tree has.
+struct Told {
+    /// Its epoch and offset.
+    at: (i32, i64),
+    /// The brokers that have to go back.
+    brokers: BTreeSet<i32>,
 }
 
-/// Epoch and offset.
-fn parsed(data: &[u8]) -> Option<(i32, i64)> {
-    let text = std::str::from_utf8(data).ok()?;
-    let (epoch, offset) = text.split_once(' ')?;
-    Some((epoch.parse().ok()?, offset.parse().ok()?))
+impl Told {
+    fn of(image: &Image) -> Told {
+        let mut brokers: BTreeSet<i32> = image.cluster.brokers.keys().copied().collect();
+        if brokers.is_empty() {
+            // This node has never served, so it does not know which of the old brokers were taken over.
+            let partitions = image
+                .topics
+                .iter()
+                .flat_map(|topic| topic.partitions.values());
+            brokers.extend(partitions.flat_map(|partition| partition.replicas.iter()));
+        }
+        let at = (image.provenance.epoch.0, image.provenance.offset.0);
+        Told { at, brokers }
+    }
+
+    fn text(&self) -> String {
+        let brokers: String = self.brokers.iter().map(|id| format!(" {id}")).collect();
+        format!("{} {}{brokers}", self.at.0, self.at.1)
+    }
+
+    fn read(tree: &mut dyn Tree) -> Result<Option<Told>, Code> {
+        Ok(tree.get(RETURNED)?.and_then(|(data, _)| {
+            let mut words = std::str::from_utf8(&data).ok()?.split(' ');
+            let at = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+            let brokers = words.map(|id| id.parse().ok()).collect::<Option<_>>()?;
+            Some(Told { at, brokers })
+        }))
+    }
 }
 
-/// Makes the tree say what the metadata of a stopped node does, unless that of another node was newer.
+fn not_told() -> Trouble {
+    Trouble::Refused(
+        "this node has no metadata to give back: begin with a node that has served".into(),
+    )
+}
+
+/// Makes the tree say what the metadata of a stopped node does, unless that of another node was newer. A node has no `image` if it
+/// never served, or has given its directories back already.
 ///
 /// # Errors
-/// A node of Milena still runs, or ZooKeeper does not answer.
-pub fn tell_last(tree: &mut dyn Tree, image: &Image) -> Result<(), Trouble> {
+/// The tree is another cluster's, a node of Milena still runs, or ZooKeeper does not answer.
+pub fn tell_last(
+    tree: &mut dyn Tree,
+    cluster_id: &str,
+    image: Option<&Image>,
+) -> Result<(), Trouble> {
+    check_cluster(tree, cluster_id)?;
     if read_cluster(tree)?.is_none() {
         return Err(Trouble::Refused(
             "it does not know that Milena has this cluster".into(),
@@ -42,9 +81,12 @@ pub fn tell_last(tree: &mut dyn Tree, image: &Image) -> Result<(), Trouble> {
             running.join(", ")
         )));
     }
-    let known = tree.get(RETURNED)?.and_then(|(data, _)| parsed(&data));
-    let own = image.provenance;
-    if known.is_some_and(|known| known >= (own.epoch.0, own.offset.0)) {
+    let known = Told::read(tree)?;
+    let Some(image) = image else {
+        return known.map(drop).ok_or_else(not_told);
+    };
+    let own = Told::of(image);
+    if known.is_some_and(|known| known.at >= own.at) {
         return Ok(());
     }
     let mut mirror = Mirror::default();
@@ -66,9 +108,9 @@ pub fn tell_last(tree: &mut dyn Tree, image: &Image) -> Result<(), Trouble> {
         }
         put(tree, path, &Some(data.clone()))?;
     }
-    raise_epoch(tree, own.epoch.0)?;
+    raise_epoch(tree, image.provenance.epoch.0)?;
     tree.make(RETURNED)?;
-    put(tree, RETURNED, &Some(text_of(own).into_bytes()))?;
+    put(tree, RETURNED, &Some(own.text().into_bytes()))?;
     Ok(())
 }
 
@@ -105,21 +147,15 @@ fn remove_others(
 
 /// Notes that a node's directories are the old broker's. Gives the ids of brokers that have not gone so far; when there are none, or with
 /// `is_last`, the old brokers may lead again.
-pub fn note_returned(
-    tree: &mut dyn Tree,
-    image: &Image,
-    node: i32,
-    is_last: bool,
-) -> Result<Vec<i32>, Trouble> {
+pub fn note_returned(tree: &mut dyn Tree, node: i32, is_last: bool) -> Result<Vec<i32>, Trouble> {
+    let told = Told::read(tree)?.ok_or_else(not_told)?;
     tree.make(&format!("{RETURNED}/{node}"))?;
     let gone = tree.children(RETURNED, false)?;
     let gone: BTreeSet<i32> = gone.iter().filter_map(|id| id.parse().ok()).collect();
-    let brokers = image.cluster.brokers.keys();
-    let left: Vec<i32> = brokers.filter(|id| !gone.contains(id)).copied().collect();
+    let left: Vec<i32> = told.brokers.difference(&gone).copied().collect();
     if !is_last && !left.is_empty() {
         return Ok(left);
     }
-    remove(tree, RETURNED)?;
     give_back(tree)?;
     Ok(Vec::new())
 }

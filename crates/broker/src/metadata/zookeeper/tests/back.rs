@@ -1,12 +1,15 @@
 //! What old brokers find in the tree when their cluster comes back to them.
 
+use std::path::Path;
+
 use milena_base::{Epoch, Offset, Timestamp};
 use milena_config::Secret;
 use milena_image::Image;
 use milena_protocol::{ConfigRecord, Str};
+use milena_storage::format::{Ensemble, give_back};
 use milena_storage::takeover::Options;
 
-use super::old::{CLUSTER, old_machine, old_zookeeper};
+use super::old::{CLUSTER, files, old_machine, old_zookeeper};
 use super::*;
 use crate::metadata::zookeeper::mirror::Mirror;
 use crate::metadata::zookeeper::{look, note_returned, tell_last};
@@ -101,17 +104,26 @@ fn no_epoch_and_no_producer_id_goes_back() {
     old_machine(1).run(&zookeeper);
     image.provenance.epoch = Epoch(40);
     image.provenance.offset = Offset(1000);
-    let runs = tell_last(&mut Visitor::new(&zookeeper), &image);
+    let runs = tell_last(&mut Visitor::new(&zookeeper), CLUSTER, Some(&image));
     assert!(matches!(runs, Err(Trouble::Waits(_))), "{runs:?}");
     zookeeper.borrow_mut().end_all_sessions();
     let mut tree = Visitor::new(&zookeeper);
-    tell_last(&mut tree, &image).expect("nobody runs");
+    let before = zookeeper.borrow().listed();
+    for (cluster, image) in [("another", Some(&image)), (CLUSTER, None)] {
+        let told = tell_last(&mut tree, cluster, image);
+        assert!(matches!(told, Err(Trouble::Refused(_))), "{told:?}");
+    }
+    assert_eq!(zookeeper.borrow().listed(), before);
+    tell_last(&mut tree, CLUSTER, Some(&image)).expect("nobody runs");
     // A node that stopped earlier knows less.
     let mut older = image.clone();
     older.provenance.offset = Offset(999);
     older.next_producer_id = Some(0);
-    tell_last(&mut tree, &older).expect("nobody runs");
-    note_returned(&mut tree, &image, 1, false).expect("it answers");
+    tell_last(&mut tree, CLUSTER, Some(&older)).expect("nobody runs");
+    assert_eq!(note_returned(&mut tree, 1, false), Ok(vec![2]));
+    // The other node is lost, and this one has given its metadata away by now.
+    tell_last(&mut tree, CLUSTER, None).expect("the tree has it");
+    assert_eq!(note_returned(&mut tree, 1, true), Ok(vec![]));
     let listed = zookeeper.borrow().listed();
     let number = |path: &str, key: &str| -> i64 {
         let found = listed[path].split_once(&format!("\"{key}\":"));
@@ -130,4 +142,27 @@ fn no_epoch_and_no_producer_id_goes_back() {
     for gone in [nodes::CONTROLLER, nodes::CLUSTER] {
         assert!(!listed.contains_key(gone), "{gone}");
     }
+}
+
+#[test]
+fn directories_go_back_without_topic_ids_also_those_of_a_node_that_was_added() {
+    let zookeeper = old_zookeeper();
+    let (old, added) = (old_machine(1), Machine::new(2));
+    let before = files(&old);
+    old.run(&zookeeper);
+    added.run(&zookeeper);
+    let id = Path::new("/b/orders-0/partition.metadata");
+    milena_disk::replace(&old.disk, id, b"an id").expect("it is written");
+    // The second time is that after an interruption.
+    for machine in [&old, &added, &old, &added] {
+        let ensemble = Ensemble::load(&machine.disk, &["/a".into(), "/b".into()]);
+        let ensemble = ensemble.expect("it can be read");
+        give_back(&machine.disk, &ensemble, Path::new("/a")).expect("it goes back");
+    }
+    assert_eq!(files(&old), before);
+    let meta = format!("version=0\nbroker.id=1001\ncluster.id={CLUSTER}\n").into_bytes();
+    assert_eq!(
+        Vec::from_iter(files(&added).into_values()),
+        [meta.clone(), meta]
+    );
 }

@@ -65,8 +65,10 @@ pub(super) fn old_machine(seed: u64) -> Machine {
     machine
 }
 
-fn files(machine: &Machine) -> Files {
-    machine.disk.files(std::path::Path::new("/"))
+pub(super) fn files(machine: &Machine) -> Files {
+    let mut files = machine.disk.files(std::path::Path::new("/"));
+    files.retain(|path, _| !path.ends_with(".lock"));
+    files
 }
 
 /// The old broker finds everything, or could with one file renamed.
@@ -75,7 +77,7 @@ fn check_kept(machine: &Machine, before: &Files, what: &str) {
     for (path, content) in before {
         let kept = now.get(path) == Some(content)
             || now.get(&format!("{path}.zookeeper")) == Some(content);
-        assert!(kept || path.ends_with(".lock"), "{what}: {path}");
+        assert!(kept, "{what}: {path}");
     }
 }
 
@@ -304,12 +306,37 @@ fn what_is_in_the_way_is_said_and_nothing_is_touched() {
     old_machine(1)
         .boot(&mut visitor)
         .expect("nothing is in its way");
-    let forbidden = move |asked: u32, _: &Shared| match asked >= 6 {
+    let forbidden = move |asked: u32, _: &Shared| match asked >= 7 {
         true => Err(Code::NoAuth),
         false => Ok(()),
     };
     let word = "may not read";
     check_refused(&old_zookeeper(), &old_machine(1), Box::new(forbidden), word);
+}
+
+#[test]
+fn old_directories_join_no_other_cluster() {
+    let other = zookeeper();
+    Machine::new(9).run(&other);
+    let machine = old_machine(1);
+    check_refused(
+        &other,
+        &machine,
+        Box::new(|_, _| Ok(())),
+        "it belongs to cluster",
+    );
+    // Before Kafka 2.4 only the topics tell whose directories these are.
+    for path in ["/a/meta.properties", "/b/meta.properties"] {
+        let meta = b"version=0\nbroker.id=1\n";
+        milena_disk::replace(&machine.disk, path.as_ref(), meta).expect("it is written");
+    }
+    check_refused(
+        &other,
+        &machine,
+        Box::new(|_, _| Ok(())),
+        "for example orders",
+    );
+    assert_eq!(machine.run(&old_zookeeper()).cluster_id, CLUSTER);
 }
 
 fn check_refused(
@@ -322,7 +349,6 @@ fn check_refused(
     let refused = machine.boot(&mut Visitor::with(zookeeper, before));
     let why = refused.expect_err(word).to_string();
     assert!(why.contains(word), "{why}");
-    let mut now = files(machine);
-    now.retain(|path, _| !path.ends_with(".lock"));
+    let now = files(machine);
     assert_eq!((zookeeper.borrow().listed(), now), known, "{word}");
 }
