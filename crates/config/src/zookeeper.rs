@@ -21,6 +21,9 @@ const DEFAULT_PROTOCOLS: &str =
 /// Nodes add themselves to the voters while there are fewer.
 const VOTERS_MAX: &str = "3";
 
+/// An empty value counts as none, except for this key: there it turns the check of host names off.
+const OFF_IF_EMPTY: &str = "ssl.endpoint.identification.algorithm";
+
 /// Keys that have another name today, or several.
 const RENAMED: &[(&str, &[&str])] = &[
     (
@@ -54,7 +57,7 @@ const OLD_AUTHORIZERS: &[&str] = &[
 const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 /// A start with `zookeeper.connect` and without `process.roles`.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct ZooKeeperStart {
     /// `zookeeper.connect`.
     pub connect: String,
@@ -77,6 +80,13 @@ pub struct ZooKeeperStart {
     /// The ports of each other broker that is known on this machine.
     pub(crate) neighbours: BTreeSet<Vec<u16>>,
     keys: BTreeMap<String, String>,
+}
+
+/// Keys alone: values may be passwords.
+impl std::fmt::Debug for ZooKeeperStart {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_set().entries(self.keys.keys()).finish()
+    }
 }
 
 /// What a properties file of that time leaves open.
@@ -152,7 +162,7 @@ impl ZooKeeperStart {
             return Err(ConfigError { problems });
         }
         let mut keys = properties.as_map().clone();
-        keys.retain(|_, value| !value.trim().is_empty());
+        keys.retain(|key, value| !value.trim().is_empty() || key.ends_with(OFF_IF_EMPTY));
         listeners_of_old_keys(&mut keys);
         let warnings = drop_old_keys(&mut keys);
         let start = ZooKeeperStart {
@@ -186,11 +196,34 @@ impl ZooKeeperStart {
         ports.collect()
     }
 
-    /// The address that the first listener takes, where it does not take all.
+    /// The address that the controller takes, where it does not take all: that of the listener between brokers.
     pub fn bind_host(&self) -> Option<String> {
-        let listeners = self.listeners();
-        let (_, host, _) = parts(listeners.split(',').next()?)?;
+        self.host_between_brokers(&self.listeners())
+    }
+
+    /// With TLS between brokers, the controller has to be found under the name in the broker's certificate: the one that it
+    /// advertises, or else the machine's.
+    pub fn certified_host(&self, of_machine: impl FnOnce() -> String) -> Option<String> {
+        let (_, protocol) = between_brokers(&self.keys, self.protocols());
+        protocol.to_uppercase().ends_with("SSL").then(|| {
+            let told = self.keys.get("advertised.listeners").cloned();
+            let told = told.unwrap_or_else(|| self.listeners());
+            self.host_between_brokers(&told).unwrap_or_else(of_machine)
+        })
+    }
+
+    /// The listener between containers has no host of its own: there the first listener's counts.
+    fn host_between_brokers(&self, listeners: &str) -> Option<String> {
+        let (between, _) = between_brokers(&self.keys, self.protocols());
+        let is_it = |listener: &&str| named(listener, &between) && !named(listener, CONTAINERS);
+        let listener = listeners.split(',').find(is_it);
+        let (_, host, _) = parts(listener.or_else(|| listeners.split(',').next())?)?;
         (!is_every_address(host)).then(|| host.to_owned())
+    }
+
+    fn protocols(&self) -> &str {
+        let protocols = self.keys.get("listener.security.protocol.map");
+        protocols.map_or(DEFAULT_PROTOCOLS, String::as_str)
     }
 
     /// The properties of the KRaft node that this one is.
@@ -215,8 +248,7 @@ impl ZooKeeperStart {
         });
         let told: Vec<String> = told.collect();
         let advertised = format!("{},{controller}://{host}:{port}", told.join(","));
-        let protocols = keys.get("listener.security.protocol.map");
-        let protocols = protocols.map_or(DEFAULT_PROTOCOLS, String::as_str);
+        let protocols = self.protocols();
         let (between, protocol) = between_brokers(&keys, protocols);
         let protocols = format!("{protocols},{controller}:{protocol}");
         protect_alike(&mut keys, &between, controller);
@@ -351,14 +383,14 @@ pub fn listeners_of_old_keys(keys: &mut BTreeMap<String, String>) {
     let (told_host, told_port) = (take("advertised.host.name"), take("advertised.port"));
     let port = port.unwrap_or_else(|| BROKER_PORT.to_string());
     let plaintext = |host: &str, port: &str| format!("PLAINTEXT://{host}:{port}");
-    if !keys.contains_key("advertised.listeners") && (told_host.is_some() || told_port.is_some()) {
+    let is_told =
+        !keys.contains_key("advertised.listeners") && (told_host.is_some() || told_port.is_some());
+    if is_told {
         let host = told_host.or_else(|| host.clone()).unwrap_or_default();
         let told = plaintext(&host, told_port.as_deref().unwrap_or(&port));
         keys.insert("advertised.listeners".into(), told);
-        keys.entry("listeners".into())
-            .or_insert_with(|| plaintext("", &port));
     }
-    if host.is_some() || port != BROKER_PORT.to_string() {
+    if is_told || host.is_some() || port != BROKER_PORT.to_string() {
         let listener = plaintext(host.as_deref().unwrap_or_default(), &port);
         keys.entry("listeners".into()).or_insert(listener);
     }
@@ -444,6 +476,23 @@ mod tests {
             ["CONTROLLER://127.0.0.2:9092", "CONTAINERS://172.18.0.3:0"]
         );
         assert_eq!(config.controller_listener_names(), ["QUORUM"]);
+    }
+
+    #[test]
+    fn a_broker_listens_on_its_host_name_alone() {
+        let (start, _) = start("zookeeper.connect=z host.name=10.0.0.1 advertised.host.name=kafka");
+        assert_eq!(start.listeners(), "PLAINTEXT://10.0.0.1:9092");
+        assert_eq!(start.certified_host(String::new), None);
+    }
+
+    #[test]
+    fn a_controller_has_the_hosts_of_the_listener_between_brokers() {
+        let text = "zookeeper.connect=z listeners=PLAINTEXT://127.0.0.1:1,SSL://10.0.0.1:2 security.inter.broker.protocol=SSL \
+                    advertised.listeners=PLAINTEXT://localhost:1,SSL://kafka1:2 ssl.endpoint.identification.algorithm=";
+        let (start, _) = start(text);
+        assert_eq!(start.bind_host().as_deref(), Some("10.0.0.1"));
+        assert_eq!(start.certified_host(String::new).as_deref(), Some("kafka1"));
+        assert_eq!(start.node_properties(&place()).get(OFF_IF_EMPTY), Some(""));
     }
 
     #[test]

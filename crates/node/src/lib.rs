@@ -14,6 +14,7 @@ mod edge;
 mod errands;
 mod excess;
 mod handshake;
+mod host;
 mod host_names;
 mod last_minute;
 mod limits;

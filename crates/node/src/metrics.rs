@@ -15,7 +15,7 @@ use tracing::{info, warn};
 
 use crate::edge::Edge;
 use crate::last_minute::{Mark, idle};
-use crate::limits::{cores, host_name};
+use crate::limits::cores;
 use crate::server::{NETWORK_THREADS, NETWORK_THREADS_MIN};
 use crate::{process, threads};
 
@@ -78,7 +78,7 @@ fn hosts(address: &Address, edge: &Edge) -> Vec<String> {
     let listeners = edge.broker.view.settings.listeners.iter();
     let advertised = listeners.map(|listener| listener.advertised_host.clone());
     advertised
-        .chain([address.host.clone(), host_name()])
+        .chain([address.host.clone(), crate::host::name()])
         .collect()
 }
 

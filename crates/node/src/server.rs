@@ -92,7 +92,7 @@ pub fn run_with(
     let no_randomness = |error| ServerError(format!("no randomness: {error}"));
     let bound = Bound {
         ports: listeners.iter().map(port).collect(),
-        host: limits::host_name(),
+        host: crate::host::advertised(&config),
         random: limits::random().map_err(no_randomness)?,
         kerberos: milena_kerberos::system(),
     };

@@ -18,7 +18,7 @@ use tracing::{info, warn};
 use super::Standing;
 use super::client::Client;
 use crate::clock::Clock;
-use crate::{limits, threads};
+use crate::{host, limits, threads};
 
 /// How long a node that needs no ZooKeeper waits for one: it may have news of the others' addresses.
 const NEWS_MAX: Duration = Duration::from_secs(1);
@@ -190,17 +190,20 @@ impl Entrance {
     fn own_host(&self) -> String {
         let seen = self.client.own_address();
         let seen = seen.filter(|address| !address.is_loopback()).or_else(named);
-        self.start.bind_host().unwrap_or_else(|| {
-            seen.map_or("127.0.0.1".to_owned(), |address| {
-                address.to_canonical().to_string()
+        let certified = self.start.certified_host(host::full_name);
+        certified
+            .or_else(|| self.start.bind_host())
+            .unwrap_or_else(|| {
+                seen.map_or("127.0.0.1".to_owned(), |address| {
+                    address.to_canonical().to_string()
+                })
             })
-        })
     }
 }
 
 /// The address that belongs to the machine's name.
 fn named() -> Option<IpAddr> {
-    let mut found = (limits::host_name(), 0).to_socket_addrs().ok()?;
+    let mut found = (host::name(), 0).to_socket_addrs().ok()?;
     found.find_map(|found| Some(found.ip()).filter(|address| !address.is_loopback()))
 }
 

@@ -1,0 +1,68 @@
+//! The names of this machine.
+
+use std::sync::OnceLock;
+use std::sync::mpsc::channel;
+use std::time::Duration;
+
+use dns_lookup::{AddrInfoHints, getaddrinfo};
+use milena_config::NodeConfig;
+use tracing::warn;
+
+/// A start waits so long for a silent name server.
+const LOOKUP_MAX: Duration = Duration::from_secs(2);
+
+/// What `hostname` prints.
+pub fn name() -> String {
+    let name = rustix::system::uname();
+    name.nodename().to_string_lossy().into_owned()
+}
+
+/// The name for listeners that advertise no host. A name server is asked only if there is such a listener.
+pub fn advertised(config: &NodeConfig) -> String {
+    let brokers = config.advertised_broker_listeners();
+    let controllers = config.advertised_controller_listeners();
+    match brokers
+        .iter()
+        .chain(&controllers)
+        .any(|told| told.host.is_empty())
+    {
+        true => full_name(),
+        false => name(),
+    }
+}
+
+/// The name with its domain: machines of other domains don't find the short one.
+pub fn full_name() -> String {
+    static FULL: OnceLock<String> = OnceLock::new();
+    let look_up = || {
+        let short = name();
+        let Some(canonical) = canonical(short.clone()) else {
+            warn!(
+                "this machine's name {short} has no address, so clients and other nodes may not find it: name a host in advertised.listeners"
+            );
+            return short;
+        };
+        // `/etc/hosts` often has the machine's name behind `localhost`.
+        match canonical.starts_with(&format!("{short}.")) {
+            true => canonical,
+            false => short,
+        }
+    };
+    FULL.get_or_init(look_up).clone()
+}
+
+fn canonical(name: String) -> Option<String> {
+    let look_up = move || {
+        let hints = AddrInfoHints {
+            flags: libc::AI_CANONNAME,
+            ..AddrInfoHints::default()
+        };
+        let mut found = getaddrinfo(Some(&name), None, Some(hints)).ok()?;
+        Some(found.next()?.ok()?.canonname.unwrap_or(name))
+    };
+    let (sender, found) = channel();
+    std::thread::Builder::new()
+        .spawn(move || sender.send(look_up()))
+        .ok()?;
+    found.recv_timeout(LOOKUP_MAX).ok()?
+}
