@@ -24,7 +24,7 @@ const SETS: &[(&str, &str, &[&str])] = &[
         "start-kafka.sh",
         &[
             "KAFKA_ADVERTISED_HOST_NAME=127.0.0.1",
-            "KAFKA_CREATE_TOPICS=made:2:1:compact",
+            "KAFKA_CREATE_TOPICS=waits:1:3,made:2:1:compact",
         ],
     ),
     (
@@ -70,10 +70,57 @@ timeout 5 milena container health
 nc -z localhost 9092
 at="--bootstrap-server localhost:9092"
 timeout 10 kafka-topics.sh --create $at --replication-factor 1 --partitions 1 --topic test
-timeout 10 kafka-topics $at --list
 echo it-works | timeout 10 /opt/kafka/bin/kafka-console-producer.sh $at --topic test
 timeout 20 /opt/bitnami/kafka/bin/kafka-console-consumer.sh $at --topic test --from-beginning --max-messages 1
+sleep 1 && timeout 10 kafka-topics $at --list
 "#;
+
+/// What goes beyond an image's example: commands before the start, variables, and a script that has to end well.
+const CASES: &[(&str, &str, &[&str], &str)] = &[
+    (
+        "a file and a script of the user set keys, and the file stays",
+        "printf 'log.retention.hours=-1\\nlog.dirs=/tmp/never\\n' > opt/kafka/config/server.properties; chmod 666 opt/kafka/config/*",
+        &[
+            "KAFKA_ADVERTISED_HOST_NAME=127.0.0.1",
+            "KAFKA_LOG_DIRS=/kafka/a,/elsewhere/b",
+            "CUSTOM_INIT_SCRIPT=echo num.partitions=7 >> /opt/kafka/config/server.properties",
+        ],
+        "cub kafka-ready -b localhost:9092 1 15
+         all=$(kafka-configs --bootstrap-server localhost:9092 --describe --all --broker 1)
+         grep -q ' log.retention.hours=-1' <<< $all; grep -q ' num.partitions=7' <<< $all
+         grep -q never /opt/kafka/config/server.properties",
+    ),
+    (
+        "a file with listeners and a ZooKeeper is wurstmeister's",
+        "rm -r ../root.zookeeper",
+        &[
+            "KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181",
+            "KAFKA_LISTENERS=PLAINTEXT://:9092",
+            "CUSTOM_INIT_SCRIPT=echo num.partitions=7 >> /opt/kafka/config/server.properties",
+        ],
+        "cub kafka-ready -z zookeeper:2181 1 60; test -f /kafka/kafka-logs-kafka/meta.properties
+         grep -q ' num.partitions=7' <<< $(kafka-configs --bootstrap-server localhost:9092 --describe --all --broker 1001)",
+    ),
+    (
+        "bitnami's users log in, and the node is healthy and has its full name",
+        "echo '127.0.0.1 kafka.example.test kafka localhost' > etc/hosts",
+        &[
+            "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:9092",
+            "KAFKA_CFG_INTER_BROKER_LISTENER_NAME=SASL_PLAINTEXT",
+            "KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=PLAIN",
+            "KAFKA_INTER_BROKER_PASSWORD=between",
+            "KAFKA_CLIENT_USERS=alice",
+            "KAFKA_CLIENT_PASSWORDS=sesame",
+        ],
+        r#"for mechanism in PLAIN SCRAM-SHA-512; do
+             printf '%s\n' security.protocol=SASL_PLAINTEXT sasl.mechanism=$mechanism \
+               'sasl.jaas.config=PlainLoginModule required username="alice" password="sesame";' > /tmp/alice
+             cub kafka-ready -b localhost:9092 -c /tmp/alice 1 15
+           done
+           timeout 5 milena container health
+           kafka-cluster list-endpoints --bootstrap-server localhost:9092 --command-config /tmp/alice | grep kafka.example.test"#,
+    ),
+];
 
 /// A container's own machine: processes, mounts, network and name. Prints what the checks print, then `ended: STATUS`.
 const CONTAINER: &str = r#"
@@ -110,6 +157,24 @@ pub fn run() -> Result<(), String> {
         }
         println!("  {image}: its variables start a node, and its names are there");
     }
+    for (shows, before, variables, script) in CASES {
+        forget_data(&root)?;
+        let prepared = Command::new("sh")
+            .args(["-c", before])
+            .current_dir(&root)
+            .status();
+        prepared.map_err(|error| format!("{shows}: {error}"))?;
+        let said = contain(
+            &root,
+            "milena container",
+            &format!("set -ex\n{script}"),
+            variables,
+        )?;
+        if !said.contains("used: 0\n") {
+            return Err(format!("{shows}: {said}"));
+        }
+        println!("  {shows}");
+    }
     Ok(())
 }
 
@@ -130,9 +195,15 @@ pub fn make_root(home: &Path) -> Result<PathBuf, String> {
     Ok(root)
 }
 
-/// Volumes are new for each container.
+/// Volumes and files are new for each container.
 fn forget_data(root: &Path) -> Result<(), String> {
-    for dir in ["kafka", "bitnami/kafka", "var/lib/kafka/data"] {
+    for dir in [
+        "kafka",
+        "bitnami/kafka",
+        "var/lib/kafka/data",
+        "opt/kafka/config",
+        "tmp",
+    ] {
         let entries = fs::read_dir(root.join(dir)).map_err(|error| format!("{dir}: {error}"))?;
         for path in entries.flatten().map(|entry| entry.path()) {
             let removed = match path.is_dir() {

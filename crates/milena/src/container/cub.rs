@@ -8,10 +8,14 @@ use std::time::{Duration, Instant};
 
 use milena_base::Prng;
 use milena_client::{Client, ClientConfig};
+use milena_config::zookeeper::ZooKeeperStart;
+use milena_node::zookeeper::OldCluster;
 use milena_tools::settings;
 
-const USAGE: &str = "cub kafka-ready -b HOST:PORT [-c client.properties] BROKERS SECONDS\n";
-const PAUSE: Duration = Duration::from_millis(500);
+const USAGE: &str =
+    "cub kafka-ready (-b HOST:PORT | -z ZOOKEEPER) [-c client.properties] BROKERS SECONDS\n";
+const ZOOKEEPER: &str = "zookeeper.connect";
+const PAUSE: Duration = Duration::from_millis(200);
 
 struct Wanted {
     brokers: usize,
@@ -28,7 +32,7 @@ pub fn start(args: &[OsString]) -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    match milena_client::run(wait(&wanted)) {
+    match wait(&wanted) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             milena_tools::err(format_args!("cub kafka-ready: {why}\n"));
@@ -58,7 +62,7 @@ fn parse(words: &[&str]) -> Result<Wanted, String> {
                 });
             }
             "-z" | "--zookeeper_connect" => {
-                return Err("-z: say by -b where a broker is".into());
+                properties.insert(ZOOKEEPER.to_owned(), (*value()?).to_owned());
             }
             number => numbers.push(
                 number
@@ -70,7 +74,7 @@ fn parse(words: &[&str]) -> Result<Wanted, String> {
     let [brokers, seconds] = numbers[..] else {
         return Err("it wants the number of brokers, and how many seconds to wait".into());
     };
-    if !properties.contains_key("bootstrap.servers") {
+    if !properties.contains_key("bootstrap.servers") && !properties.contains_key(ZOOKEEPER) {
         return Err("it wants a broker to ask".into());
     }
     Ok(Wanted {
@@ -80,20 +84,45 @@ fn parse(words: &[&str]) -> Result<Wanted, String> {
     })
 }
 
-async fn wait(wanted: &Wanted) -> Result<(), String> {
-    let config = ClientConfig::new(&wanted.properties).map_err(|error| error.to_string())?;
+/// Waits until the broker at this address knows of so many.
+pub fn wait_at(address: &str, brokers: usize, within: Duration) -> Result<(), String> {
+    let properties = BTreeMap::from([("bootstrap.servers".into(), address.into())]);
+    wait(&Wanted {
+        brokers,
+        within,
+        properties,
+    })
+}
+
+fn count_at_broker(config: &ClientConfig) -> Result<usize, String> {
     let seed = milena_node::seed().map_err(|error| format!("no randomness: {error}"))?;
-    let mut client = Client::new(config, Prng::new(seed));
+    let mut client = Client::new(config.clone(), Prng::new(seed));
+    let answer = milena_client::run(client.metadata_once(Some(&[]), false));
+    Ok(answer.map_err(|error| error.to_string())?.brokers.len())
+}
+
+fn count_at_zookeeper(wanted: &Wanted) -> Result<usize, String> {
+    let named = ZooKeeperStart::named(&wanted.properties.clone().into_iter().collect());
+    let (mut start, _) = named
+        .map_err(|error| error.to_string())?
+        .ok_or("-z is empty")?;
+    start.connection_timeout = wanted.within;
+    OldCluster::find(start)?.count_brokers()
+}
+
+fn wait(wanted: &Wanted) -> Result<(), String> {
+    let has_broker = wanted.properties.contains_key("bootstrap.servers");
+    let config = has_broker.then(|| ClientConfig::new(&wanted.properties));
+    let config = config.transpose().map_err(|error| error.to_string())?;
     let deadline = Instant::now() + wanted.within;
     loop {
-        let met = match client.metadata_once(Some(&[]), false).await {
-            Ok(answer) if answer.brokers.len() >= wanted.brokers => return Ok(()),
-            Ok(answer) => format!(
-                "{} of {} brokers are there",
-                answer.brokers.len(),
-                wanted.brokers
-            ),
-            Err(error) => error.to_string(),
+        let met = match config
+            .as_ref()
+            .map_or_else(|| count_at_zookeeper(wanted), count_at_broker)
+        {
+            Ok(brokers) if brokers >= wanted.brokers => return Ok(()),
+            Ok(brokers) => format!("{brokers} of {} brokers are there", wanted.brokers),
+            Err(why) => why,
         };
         if Instant::now() + PAUSE > deadline {
             return Err(met);

@@ -22,8 +22,8 @@ pub fn is_root() -> bool {
 }
 
 /// Makes the folder where it is missing. An empty one that is root's was made by the container's own machinery: it becomes the
-/// server's.
-pub fn take(data: &Path) -> io::Result<Owner> {
+/// server's. `server` is its user, where an earlier folder has decided that.
+pub fn take(data: &Path, server: Option<Owner>) -> io::Result<Owner> {
     let mut missing: Vec<&Path> = data.ancestors().take_while(|dir| !dir.exists()).collect();
     let there = data.ancestors().nth(missing.len()).unwrap_or(data);
     let stat = fs::metadata(there)?;
@@ -38,6 +38,7 @@ pub fn take(data: &Path) -> io::Result<Owner> {
             group: stat.gid(),
         },
     };
+    let owner = server.unwrap_or(owner);
     fs::create_dir_all(data)?;
     if is_new {
         missing.push(there);
@@ -48,12 +49,33 @@ pub fn take(data: &Path) -> io::Result<Owner> {
     Ok(owner)
 }
 
+/// Whether a broker has left data in this folder, or in that of an earlier container.
+pub fn has_data(data: &Path) -> bool {
+    is_formatted(data) || under_an_earlier_name(data) != Ok(None)
+}
+
+fn is_formatted(dir: &Path) -> bool {
+    dir.join("meta.properties").exists()
+}
+
+/// Whether the compose file has a volume for this folder. `mounts` is `/proc/self/mountinfo`. The image's own volumes don't count: their
+/// names are 64 random hexadecimal digits.
+pub fn has_volume(data: &Path, mounts: &str) -> bool {
+    let is_random = |name: &str| name.len() == 64 && name.bytes().all(|b| b.is_ascii_hexdigit());
+    mounts.lines().any(|line| {
+        let mut words = line.split(' ').skip(3);
+        let mount = words.next().zip(words.next());
+        mount.is_some_and(|(source, at)| {
+            at != "/" && data.starts_with(at) && !source.split('/').any(is_random)
+        })
+    })
+}
+
 /// A container that was made anew has another name, and its data lies under the earlier one.
 ///
 /// # Errors
 /// There are several: nobody but the user knows which counts.
 pub fn under_an_earlier_name(data: &Path) -> Result<Option<PathBuf>, String> {
-    let is_formatted = |dir: &Path| dir.join("meta.properties").exists();
     let (Some(parent), false) = (data.parent(), is_formatted(data)) else {
         return Ok(None);
     };
@@ -106,16 +128,26 @@ mod tests {
     }
 
     #[test]
+    fn only_a_volume_of_the_compose_file_counts() {
+        let random = "0f".repeat(32);
+        let mounts = format!(
+            "1 0 0:1 / / rw\n2 1 8:1 /volumes/shop_kafka/_data /kafka rw\n3 1 8:1 /volumes/{random}/_data /var/lib/kafka/data rw"
+        );
+        assert!(has_volume(Path::new("/kafka/kafka-logs-a"), &mounts));
+        assert!(!has_volume(Path::new("/var/lib/kafka/data"), &mounts));
+    }
+
+    #[test]
     fn a_folder_of_somebody_stays_theirs() {
         let home = tempfile::tempdir().expect("a directory");
         let data = home.path().join("data");
         fs::create_dir(&data).expect("it is made");
         fs::write(data.join("meta.properties"), "").expect("it is written");
         let own = fs::metadata(&data).expect("it is there");
-        let owner = take(&data).expect("it is there");
+        let owner = take(&data, None).expect("it is there");
         assert_eq!((owner.user, owner.group), (own.uid(), own.gid()));
         if is_root() {
-            let new = take(&home.path().join("made/anew")).expect("it is made");
+            let new = take(&home.path().join("made/anew"), None).expect("it is made");
             assert_eq!(new.user, USER);
         }
     }

@@ -1,12 +1,8 @@
 //! Keys that compose files leave out, since their image had them in a file of its own or asked ZooKeeper.
 
-use std::collections::BTreeMap;
-
 use milena_config::zookeeper::{CONTAINERS, listeners_of_old_keys};
 
-use super::variables::Image;
-
-type Keys = BTreeMap<String, String>;
+use super::variables::{Image, Keys};
 
 /// Kafka's own example files have these, and so do the images: a single node can't copy its internal topics, and the first member of
 /// a group is not to wait for others.

@@ -6,31 +6,31 @@
 //! definition reach a shell.
 
 pub mod cub;
+mod file;
 mod folder;
 mod lone;
 mod published;
+mod secrets;
 mod topics;
 mod variables;
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs;
-use std::io::Write;
-use std::os::unix::fs::{OpenOptionsExt, chown};
+use std::net::TcpStream;
+use std::os::unix::fs::lchown;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 
 use milena_base::{Prng, Uuid};
+use milena_client::Address;
 use milena_config::zookeeper::{Place, ZooKeeperStart};
-use milena_config::{NodeConfig, Properties};
+use milena_config::{Endpoint, NodeConfig, Properties, SecurityProtocol};
 use milena_tools::settings;
 
-use variables::{Environment, Image, properties_text};
+use secrets::Bitnami;
+use variables::{Environment, Image, Keys};
 
-/// Where the server's file is written, unless nobody may write there.
-const CONFIG_DIR: &str = "/opt/kafka/config";
-const FILE: &str = "server.properties";
 /// Whoever publishes these ports finds the console there, which wants a login, and the metrics.
 const PAGES: [(&str, &str); 2] = [("console.listener", ":9080"), ("metrics.listener", ":9404")];
 /// The cluster id of Apache's image where none is given: the nodes of one cluster have to agree.
@@ -54,54 +54,130 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
             for (name, value) in words.iter().filter_map(|word| word.split_once('=')) {
                 environment.insert(name.to_owned(), value.to_owned());
             }
-            run(environment)
+            let task = words.iter().map(String::as_str);
+            run(
+                environment,
+                &task.filter(|word| !word.contains('=')).collect::<Vec<_>>(),
+            )
         }
     };
-    match done {
-        Ok(never) => match never {},
-        Err(why) => {
-            milena_tools::err(format_args!("milena container: {why}\n"));
-            ExitCode::FAILURE
-        }
-    }
+    done.unwrap_or_else(|why| {
+        milena_tools::err(format_args!("milena container: {why}\n"));
+        ExitCode::FAILURE
+    })
 }
 
-type Keys = BTreeMap<String, String>;
-
-/// Does not come back where all goes well: this process becomes the server.
-type Never = std::convert::Infallible;
-
-fn run(mut environment: Environment) -> Result<Never, String> {
-    let image = Image::of(&environment);
-    let data = data_folder(image, &environment);
+/// Without a task it does not come back where all goes well: this process becomes the server.
+fn run(mut environment: Environment, task: &[&str]) -> Result<ExitCode, String> {
+    let image = image_of(&environment);
     if folder::is_root() {
         ask_docker(image, &mut environment);
-        // An earlier container's data may be another user's than the volume.
-        let earlier = folder::under_an_earlier_name(Path::new(&data));
-        let earlier = earlier.ok().flatten();
-        let owner = folder::take(earlier.as_deref().unwrap_or(Path::new(&data)));
-        let owner = owner.map_err(|error| format!("{data}: {error}"))?;
-        if owner.user != 0 {
-            // A container without this folder writes elsewhere.
-            let _ = chown(CONFIG_DIR, Some(owner.user), Some(owner.group));
-            let mut own = this_program()?;
-            own.arg("container").envs(&environment);
-            let error = own.uid(owner.user).gid(owner.group).exec();
-            return Err(format!("it can't go on as user {}: {error}", owner.user));
-        }
+        leave_root(image, &environment, task)?;
     }
     run_commands(&mut environment)?;
-    let (keys, is_alone) = configure(image, &data, &environment)?;
-    let text = properties_text(&keys);
-    let mut properties = Properties::parse(text.as_bytes()).map_err(|error| error.to_string())?;
-    settings::resolve(&mut properties)?;
-    let (config, asks_zookeeper) = node_config(&properties)?;
-    let file = write(&text)?;
+    let (mut keys, mut is_alone) = configure(image, &environment)?;
+    let mut file = file::write(&keys)?;
+    if let Some(script) = environment.get("CUSTOM_INIT_SCRIPT") {
+        shell("CUSTOM_INIT_SCRIPT", script)?;
+        // The script changes the file in the server's place, which is ours or the user's.
+        if file::of_user().is_some() {
+            (keys, is_alone) = configure(image, &environment)?;
+            file = file::write(&keys)?;
+        }
+    }
+    let (config, asks_zookeeper) = node_config(&settings::load(&file)?)?;
+    match task {
+        ["dry-run"] => return Ok(storage(&["format", "--from-zookeeper", "--dry-run"], &file)),
+        ["back-to-zookeeper", ..] => return Ok(go_back(task, &file, &config)),
+        _ => {}
+    }
     if !asks_zookeeper && !config.log_dirs()[0].join("meta.properties").exists() {
-        format(image, &file, is_alone, &environment)?;
+        let users = match image {
+            Image::Bitnami => bitnami(&environment).scram_users(&keys)?,
+            _ => Vec::new(),
+        };
+        format(image, &file, is_alone, &users, &environment)?;
     }
     create_topics(&environment, &config)?;
     become_server(&file, &environment)
+}
+
+/// Files with a ZooKeeper look alike for wurstmeister's image and for Confluent's. Where the data is says more than the variables, and
+/// so do the user's volumes and files.
+fn image_of(environment: &Environment) -> Image {
+    let guess = Image::of(environment);
+    let has = |name: &str| environment.contains_key(name);
+    if guess == Image::Bitnami || !has("KAFKA_ZOOKEEPER_CONNECT") || has("KAFKA_PROCESS_ROLES") {
+        return guess;
+    }
+    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let signs = |image: &Image| {
+        let data = PathBuf::from(image.data(&host(environment)));
+        let has_file = *image == Image::Wurstmeister && file::of_user().is_some();
+        (
+            folder::has_data(&data),
+            folder::has_volume(&data, &mounts),
+            has_file,
+            *image == guess,
+        )
+    };
+    std::cmp::max_by_key(Image::Wurstmeister, Image::Apache, signs)
+}
+
+/// Starts this program again as the owner of the data. It comes back only where that is root.
+fn leave_root(image: Image, environment: &Environment, task: &[&str]) -> Result<(), String> {
+    let (keys, _) = given_keys(image, environment)?;
+    let data = log_dirs(&keys, image, environment)?;
+    let dirs = data
+        .split(',')
+        .chain(keys.get("metadata.log.dir").map(String::as_str));
+    let mut owner = None;
+    for dir in dirs.map(str::trim).filter(|dir| !dir.is_empty()) {
+        let taken = folder::take(Path::new(dir), owner);
+        owner = Some(taken.map_err(|error| format!("{dir}: {error}"))?);
+    }
+    let Some(owner) = owner.filter(|owner| owner.user != 0) else {
+        return Ok(());
+    };
+    // A container without this folder writes elsewhere.
+    for path in [PathBuf::from(file::DIR)]
+        .into_iter()
+        .chain(file::written())
+    {
+        let _ = lchown(path, Some(owner.user), Some(owner.group));
+    }
+    let mut own = this_program()?;
+    own.arg("container").args(task).envs(environment);
+    let error = own.uid(owner.user).gid(owner.group).exec();
+    Err(format!("it can't go on as user {}: {error}", owner.user))
+}
+
+fn tool(name: &str, words: &[&str]) -> ExitCode {
+    match milena_tools::run(name, words.iter().map(OsString::from).collect()) {
+        0 => ExitCode::SUCCESS,
+        _ => ExitCode::FAILURE,
+    }
+}
+
+fn storage(words: &[&str], file: &Path) -> ExitCode {
+    tool(
+        "kafka-storage",
+        &[words, &["--config", &file.to_string_lossy()]].concat(),
+    )
+}
+
+/// wurstmeister's image would look for the data under its next container's name.
+fn go_back(task: &[&str], file: &Path, config: &NodeConfig) -> ExitCode {
+    let status = storage(task, file);
+    if status == ExitCode::SUCCESS
+        && let [dir] = config.log_dirs()
+    {
+        let dir = dir.display();
+        milena_tools::err(format_args!(
+            "The old image finds its data with KAFKA_LOG_DIRS={dir}\n"
+        ));
+    }
+    status
 }
 
 /// What a server makes of its file, and whether it first asks a ZooKeeper.
@@ -119,15 +195,15 @@ fn this_program() -> Result<Command, String> {
     Ok(Command::new(own))
 }
 
-fn data_folder(image: Image, environment: &Environment) -> String {
-    let keys = image.keys(environment);
+/// The folders that the keys name; else that of an earlier container, or the image's.
+fn log_dirs(keys: &Keys, image: Image, environment: &Environment) -> Result<String, String> {
     let set = keys.get("log.dirs").or_else(|| keys.get("log.dir"));
-    let set = set.filter(|dirs| !dirs.is_empty());
-    let first = set.and_then(|dirs| dirs.split(',').next());
-    first.map_or_else(
-        || image.data(&host(environment)),
-        |dir| dir.trim().to_owned(),
-    )
+    if let Some(dirs) = set.filter(|dirs| !dirs.is_empty()) {
+        return Ok(dirs.clone());
+    }
+    let data = image.data(&host(environment));
+    let earlier = folder::under_an_earlier_name(Path::new(&data))?;
+    Ok(earlier.map_or(data, |dir| dir.display().to_string()))
 }
 
 /// The container's own name.
@@ -173,9 +249,6 @@ const COMMANDS: &[(&str, &str)] = &[
 const WITHIN_VALUES: &[&str] = &["HOSTNAME_COMMAND", "PORT_COMMAND"];
 
 fn run_commands(environment: &mut Environment) -> Result<(), String> {
-    if let Some(script) = environment.get("CUSTOM_INIT_SCRIPT") {
-        shell("CUSTOM_INIT_SCRIPT", script)?;
-    }
     for name in WITHIN_VALUES {
         let Some(command) = environment.get(*name).cloned() else {
             continue;
@@ -211,40 +284,43 @@ fn shell(name: &str, command: &str) -> Result<String, String> {
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// The keys of the server's file, and whether the node is a cluster of its own.
-fn configure(image: Image, data: &str, environment: &Environment) -> Result<(Keys, bool), String> {
-    let mut keys = mounted(image)?;
-    let mut is_alone = false;
-    if image != Image::Bitnami || keys.is_empty() {
+/// The keys of the user's file and variables, and whether variables count: in bitnami's image a file turns them off.
+fn given_keys(image: Image, environment: &Environment) -> Result<(Keys, bool), String> {
+    let mut keys = file::mounted(image)?;
+    let has_variables = image != Image::Bitnami || keys.is_empty();
+    if has_variables {
         keys.extend(image.keys(environment));
-        is_alone = lone::complete(&mut keys, image);
+    }
+    Ok((keys, has_variables))
+}
+
+fn bitnami(environment: &Environment) -> Bitnami<'_> {
+    let dirs = &secrets::BITNAMI_DIRS;
+    Bitnami { environment, dirs }
+}
+
+/// The keys of the server's file, and whether the node is a cluster of its own.
+fn configure(image: Image, environment: &Environment) -> Result<(Keys, bool), String> {
+    let (mut keys, has_variables) = given_keys(image, environment)?;
+    let is_alone = has_variables && lone::complete(&mut keys, image);
+    match image {
+        Image::Bitnami if has_variables => bitnami(environment).complete(&mut keys)?,
+        _ => secrets::of_confluent(&mut keys, Path::new(secrets::CONFLUENT_DIR))?,
     }
     for (listener, everywhere) in PAGES {
         let listener = keys.entry(listener.into());
         listener.or_insert_with(|| everywhere.into());
     }
     if !keys.contains_key("log.dirs") && !keys.contains_key("log.dir") {
-        let earlier = folder::under_an_earlier_name(Path::new(data))?;
-        let earlier = earlier.map(|dir| dir.display().to_string());
-        if let Some(dir) = &earlier {
+        let dir = log_dirs(&keys, image, environment)?;
+        if dir != image.data(&host(environment)) {
             milena_tools::err(format_args!(
                 "the data of an earlier container is used: {dir}\n"
             ));
         }
-        keys.insert(
-            "log.dirs".into(),
-            earlier.unwrap_or_else(|| data.to_owned()),
-        );
+        keys.insert("log.dirs".into(), dir);
     }
     Ok((keys, is_alone))
-}
-
-fn mounted(image: Image) -> Result<Keys, String> {
-    let Some(path) = image.mounted_file().filter(|path| Path::new(path).exists()) else {
-        return Ok(Default::default());
-    };
-    let properties = settings::read(Path::new(path))?;
-    Ok(properties.as_map().clone())
 }
 
 /// As `kafka-storage format` does it, with the flags that Apache's image takes from a variable.
@@ -252,6 +328,7 @@ fn format(
     image: Image,
     file: &Path,
     is_alone: bool,
+    scram_users: &[String],
     environment: &Environment,
 ) -> Result<(), String> {
     let names = ["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID"];
@@ -269,58 +346,51 @@ fn format(
         None if is_alone => "--standalone",
         None => "",
     };
-    let words = ["format", "--cluster-id", &cluster, "--config"].map(OsString::from);
-    let words = words.into_iter().chain([file.into()]);
-    let words = words.chain(more.split_whitespace().map(OsString::from));
-    match milena_tools::run("kafka-storage", words.collect()) {
-        0 => Ok(()),
-        _ => Err("the data folder can't be formatted".into()),
+    let mut words = vec!["format", "--cluster-id", &cluster];
+    words.extend(more.split_whitespace());
+    words.extend(scram_users.iter().flat_map(|user| ["--add-scram", user]));
+    match storage(&words, file) == ExitCode::SUCCESS {
+        true => Ok(()),
+        false => Err("the data folder can't be formatted".into()),
     }
 }
 
-/// For nobody but this user: passwords stand in it.
-fn write(text: &str) -> Result<PathBuf, String> {
-    let write_to = |path: &Path| {
-        let _ = fs::remove_file(path);
-        let mut options = fs::OpenOptions::new();
-        let options = options.write(true).create_new(true).mode(0o600);
-        options.open(path)?.write_all(text.as_bytes())
-    };
-    let wanted = Path::new(CONFIG_DIR).join(FILE);
-    if write_to(&wanted).is_ok() {
-        return Ok(wanted);
-    }
-    let other = std::env::temp_dir().join(FILE);
-    let written = write_to(&other).map_err(|error| format!("{}: {error}", other.display()));
-    written.map(|()| other)
-}
-
-/// Where this node's clients reach it from within the container.
-fn own_address(config: &NodeConfig) -> Option<String> {
-    let listeners = config.listeners().iter();
-    let endpoint = &listeners.clone().find(|l| !l.controller)?.endpoint;
+/// Where a listener is reached from within the container.
+fn own_address(endpoint: &Endpoint) -> String {
     let host = match endpoint.host.as_str() {
         "" | "0.0.0.0" | "::" => "localhost",
         host => host,
     };
-    Some(format!("{host}:{}", endpoint.port))
+    Address::new(host, endpoint.port).to_string()
+}
+
+/// The address at which a tool needs neither a certificate nor a login.
+fn plain_address(config: &NodeConfig) -> Option<String> {
+    let mut listeners = config.listeners().iter().filter(|l| !l.controller);
+    let plain = listeners.find(|l| l.endpoint.protocol == SecurityProtocol::Plaintext);
+    plain.map(|listener| own_address(&listener.endpoint))
 }
 
 fn create_topics(environment: &Environment, config: &NodeConfig) -> Result<(), String> {
-    let wanted = topics::wanted(environment)?;
-    if let (false, Some(address)) = (wanted.is_empty(), own_address(config)) {
-        let mut own = this_program()?;
-        let spawned = own.args(["container", "create-topics", &address]).spawn();
-        spawned.map_err(|error| format!("KAFKA_CREATE_TOPICS: {error}"))?;
+    if topics::wanted(environment)?.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    let Some(address) = plain_address(config) else {
+        milena_tools::err("KAFKA_CREATE_TOPICS makes no topics: it needs a PLAINTEXT listener\n");
+        return Ok(());
+    };
+    let mut own = this_program()?;
+    let spawned = own.args(["container", "create-topics", &address]).spawn();
+    spawned
+        .map(drop)
+        .map_err(|error| format!("KAFKA_CREATE_TOPICS: {error}"))
 }
 
 /// As the first process of a container it is given the children that others leave behind: with this signal ignored the system
 /// clears them away.
 const WITHOUT_CHILDREN: &str = "trap '' CHLD; exec \"$0\" \"$@\"";
 
-fn become_server(file: &Path, environment: &Environment) -> Result<Never, String> {
+fn become_server(file: &Path, environment: &Environment) -> Result<ExitCode, String> {
     let own = std::env::current_exe().map_err(|error| format!("/proc/self/exe: {error}"))?;
     let mut server = Command::new("bash");
     server.args(["-c", WITHOUT_CHILDREN]).arg(own);
@@ -333,18 +403,25 @@ fn become_server(file: &Path, environment: &Environment) -> Result<Never, String
     Err(format!("bash: {}", server.exec()))
 }
 
-/// Whether the node serves.
+/// Whether the node serves. Where every listener wants a login or is a controller's: whether it listens.
 fn health() -> ExitCode {
-    let files = [PathBuf::from(CONFIG_DIR), std::env::temp_dir()];
-    let configs = files.iter().filter_map(|dir| {
-        let properties = settings::load(&dir.join(FILE)).ok()?;
-        node_config(&properties).ok()
-    });
-    let address = { configs }.find_map(|(config, _)| own_address(&config));
-    let address = address.unwrap_or_else(|| "localhost:9092".into());
-    let words = ["cluster-id", "--bootstrap-server", &address].map(OsString::from);
-    match milena_tools::run("kafka-cluster", words.into()) {
-        0 => ExitCode::SUCCESS,
-        _ => ExitCode::FAILURE,
+    let ask = |address: &str| {
+        tool(
+            "kafka-cluster",
+            &["cluster-id", "--bootstrap-server", address],
+        )
+    };
+    let properties = file::written()
+        .or_else(file::of_user)
+        .and_then(|file| settings::load(&file).ok());
+    let Some((config, _)) = properties.and_then(|properties| node_config(&properties).ok()) else {
+        return ask("localhost:9092");
+    };
+    match plain_address(&config) {
+        Some(address) => ask(&address),
+        None => match TcpStream::connect(own_address(&config.listeners()[0].endpoint)) {
+            Ok(_) => ExitCode::SUCCESS,
+            Err(_) => ExitCode::FAILURE,
+        },
     }
 }

@@ -1,14 +1,13 @@
 //! `KAFKA_CREATE_TOPICS`: topics that are there once the node serves.
 
 use std::ffi::OsString;
-use std::thread;
 use std::time::{Duration, Instant};
 
+use super::cub;
 use super::variables::Environment;
 
 /// How long the node may take, unless `START_TIMEOUT` says otherwise.
 const START_MAX: Duration = Duration::from_secs(600);
-const PAUSE: Duration = Duration::from_millis(200);
 
 /// `name:partitions:replicas[:cleanup.policy]`, as a tool's flags.
 fn flags(topic: &str) -> Result<Vec<String>, String> {
@@ -43,25 +42,34 @@ pub fn wanted(environment: &Environment) -> Result<Vec<Vec<String>>, String> {
         .collect()
 }
 
+fn replicas(flags: &[String]) -> usize {
+    let mut rest = flags
+        .iter()
+        .skip_while(|flag| *flag != "--replication-factor");
+    rest.nth(1)
+        .and_then(|count| count.parse().ok())
+        .unwrap_or(1)
+}
+
 /// Makes them; the exit status.
 pub fn create(environment: &Environment, address: &str) -> i32 {
     let seconds = environment
         .get("START_TIMEOUT")
         .and_then(|text| text.parse().ok());
     let deadline = Instant::now() + seconds.map_or(START_MAX, Duration::from_secs);
-    while std::net::TcpStream::connect(address).is_err() {
-        if Instant::now() > deadline {
-            milena_tools::err("KAFKA_CREATE_TOPICS: the node did not serve in time\n");
+    let create = |flags: Vec<String>| {
+        // With `--scale` the other brokers come a little later.
+        let left = deadline.saturating_duration_since(Instant::now());
+        if let Err(why) = cub::wait_at(address, replicas(&flags), left) {
+            milena_tools::err(format_args!("KAFKA_CREATE_TOPICS: {why}\n"));
             return 1;
         }
-        thread::sleep(PAUSE);
-    }
-    let create = |flags: Vec<String>| {
         let words = ["--bootstrap-server".to_owned(), address.to_owned()];
         let words = words.into_iter().chain(flags).map(OsString::from);
         milena_tools::run("kafka-topics", words.collect())
     };
-    let topics = wanted(environment).unwrap_or_default();
+    let mut topics = wanted(environment).unwrap_or_default();
+    topics.sort_by_key(|flags| replicas(flags));
     topics.into_iter().map(create).max().unwrap_or(0)
 }
 

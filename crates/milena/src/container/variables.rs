@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 /// Variables by their names.
 pub type Environment = BTreeMap<String, String>;
+/// The server's keys, with their values as a properties file has them.
+pub type Keys = BTreeMap<String, String>;
 
 /// The image that a compose file was written for. Confluent's rules are Apache's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +59,6 @@ const BITNAMI_KEYS: &[&str] = &[
     "LOG_RETENTION_BYTES",
     "LOG_RETENTION_CHECK_INTERVAL_MS",
     "LOG_RETENTION_HOURS",
-    "MAX_MESSAGE_BYTES",
     "NODE_ID",
     "NUM_IO_THREADS",
     "NUM_NETWORK_THREADS",
@@ -65,7 +66,6 @@ const BITNAMI_KEYS: &[&str] = &[
     "NUM_RECOVERY_THREADS_PER_DATA_DIR",
     "OFFSETS_TOPIC_REPLICATION_FACTOR",
     "PROCESS_ROLES",
-    "SEGMENT_BYTES",
     "SOCKET_RECEIVE_BUFFER_BYTES",
     "SOCKET_REQUEST_MAX_BYTES",
     "SOCKET_SEND_BUFFER_BYTES",
@@ -90,7 +90,7 @@ impl Image {
         match () {
             () if any(&bitnami) => Image::Bitnami,
             () if any(&apache) => Image::Apache,
-            () if any(&wurstmeister) => Image::Wurstmeister,
+            () if any(&wurstmeister) || counts_on_one_replica(environment) => Image::Wurstmeister,
             () => Image::Apache,
         }
     }
@@ -128,6 +128,8 @@ impl Image {
         if self == Image::Bitnami {
             let name = match name.strip_prefix("CFG_") {
                 Some(name) => name,
+                None if name == "MAX_MESSAGE_BYTES" => "MESSAGE_MAX_BYTES",
+                None if name == "SEGMENT_BYTES" => "LOG_SEGMENT_BYTES",
                 None => *BITNAMI_KEYS.iter().find(|known| **known == name)?,
             };
             let key = name.to_lowercase().replace('_', ".");
@@ -137,6 +139,16 @@ impl Image {
         let is_key = !NEVER_KEYS.contains(&name) && !name.ends_with("_COMMAND");
         is_key.then(|| dotted(name))
     }
+}
+
+/// wurstmeister's image wants `KAFKA_LISTENERS`, and makes internal topics with one replica. A file for Confluent's has to ask for that.
+fn counts_on_one_replica(environment: &Environment) -> bool {
+    let has = |name: &str| environment.contains_key(name);
+    let dirs = environment.get("KAFKA_LOG_DIRS");
+    has("KAFKA_ZOOKEEPER_CONNECT")
+        && has("KAFKA_LISTENERS")
+        && !has("KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR")
+        && dirs.is_none_or(|dirs| dirs.starts_with("/kafka/"))
 }
 
 /// Docker's links and Kubernetes' services put the addresses of others beside the variables of a container named `kafka`.
@@ -170,6 +182,11 @@ pub fn properties_text(keys: &BTreeMap<String, String>) -> String {
         text.push('\n');
     }
     text
+}
+
+/// A text that is to be read from the properties file as it is.
+pub fn literal(text: &str) -> String {
+    text.replace('\\', "\\\\")
 }
 
 fn push_value(text: &mut String, value: &str) {
@@ -219,6 +236,9 @@ mod tests {
         let classic = "KAFKA_ADVERTISED_HOST_NAME=127.0.0.1 KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181";
         assert_eq!(image(classic), Image::Wurstmeister);
         assert_eq!(image("HOSTNAME_COMMAND=hostname"), Image::Wurstmeister);
+        let listens = "KAFKA_LISTENERS=PLAINTEXT://:9092 KAFKA_ZOOKEEPER_CONNECT=z";
+        assert_eq!(image(listens), Image::Wurstmeister);
+        assert_eq!(image("KAFKA_ZOOKEEPER_CONNECT=z"), Image::Apache);
         assert_eq!(image("KAFKA_CFG_NODE_ID=0"), Image::Bitnami);
         assert_eq!(image("ALLOW_PLAINTEXT_LISTENER=yes"), Image::Bitnami);
         assert_eq!(image("KAFKA_PROCESS_ROLES=broker"), Image::Apache);
@@ -232,8 +252,10 @@ mod tests {
             "a_b-c.d=1 process.roles=broker"
         );
         assert_eq!(
-            keys("KAFKA_CFG_NODE_ID=0 KAFKA_NUM_PARTITIONS=3 KAFKA_CLIENT_USERS=u"),
-            "node.id=0 num.partitions=3"
+            keys(
+                "KAFKA_CFG_NODE_ID=0 KAFKA_NUM_PARTITIONS=3 KAFKA_CLIENT_USERS=u KAFKA_SEGMENT_BYTES=9"
+            ),
+            "log.segment.bytes=9 node.id=0 num.partitions=3"
         );
         assert_eq!(
             keys("KAFKA_CFG_LISTENER_NAME_SASL_SSL_X=1"),
