@@ -61,6 +61,24 @@ impl Entry {
     }
 }
 
+/// Refuses the modules of a line that `KAFKA_OPTS` does not allow. What else is wrong in it says [`parse_line`].
+pub fn refuse_disallowed(
+    line: &str,
+    system: &milena_config::SystemProperties,
+) -> Result<(), String> {
+    for Entry { module, .. } in &parse_line(line).unwrap_or_default() {
+        let is_in = |list: &Option<Vec<String>>| list.as_ref().map(|list| list.contains(module));
+        if is_in(&system.disallowed_login_modules) == Some(true)
+            || is_in(&system.allowed_login_modules) == Some(false)
+        {
+            return Err(format!(
+                "KAFKA_OPTS does not allow the login module {module}"
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// The modules of a line: `Module required option="value" …;`, one behind the other.
 pub fn parse_line(text: &str) -> Result<Vec<Entry>, String> {
     let mut tokens = Tokens::of(text)?;

@@ -252,8 +252,14 @@ impl Session {
         if !matches!(stage, Stage::Looking) {
             return Answer::Illegal; // another request has ended the login
         }
+        if let Ok(Step::Refusing(_, why)) = &step {
+            let (logins, mechanism) = (&login.logins, &state.mechanism);
+            logins
+                .failures
+                .say(login.peer, &logins.listener, mechanism, why, now.mono);
+        }
         let done = match step {
-            Ok(Step::Send(answer)) => {
+            Ok(Step::Send(answer) | Step::Refusing(answer, _)) => {
                 state.stage = Stage::UnderWay { exchange, again };
                 return Answer::Next(answer, 0);
             }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_auth::Logins;
-use milena_auth::jaas::JaasFile;
+use milena_auth::jaas::{JaasFile, refuse_disallowed};
 use milena_base::{Instant, Now, Timestamp};
 use milena_config::{SecurityProtocol, SystemProperties};
 use milena_net::Login;
@@ -80,6 +80,8 @@ impl Security {
                 Some(line) => Some(line),
                 None => jaas_of_file(&system).map_err(Error::Config)?,
             };
+            refuse_disallowed(line.as_deref().unwrap_or_default(), &system)
+                .map_err(Error::Config)?;
             let keys = |key: &str| match key {
                 JAAS => line.clone(),
                 _ => given(key),

@@ -52,6 +52,7 @@ pub use own_keys::{OwnKey, Owner, RETENTION_ON_FULL, switch};
 pub use properties::{Properties, PropertiesError};
 pub use providers::Sources;
 pub use release::ReleaseDelays;
+pub use sasl::is_default_login_class;
 pub use system_properties::SystemProperties;
 pub use text::settings_text;
 pub use topic::{CleanupPolicy, CompressionType, TimestampType, TopicSettings};

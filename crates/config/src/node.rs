@@ -73,7 +73,7 @@ impl fmt::Display for Warning {
 }
 
 /// The checked configuration of a node.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct NodeConfig {
     /// The values from the properties file and the command line. `node.id` and `broker.id` replace each other.
     pub(crate) originals: BTreeMap<String, String>,
@@ -90,6 +90,13 @@ pub struct NodeConfig {
     pub(crate) log_dirs: Vec<PathBuf>,
     pub(crate) metadata_log_dir: PathBuf,
     pub(crate) system_properties: SystemProperties,
+}
+
+/// Keys alone: values may be passwords.
+impl std::fmt::Debug for NodeConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_set().entries(self.originals.keys()).finish()
+    }
 }
 
 pub(crate) fn table() -> &'static Keys {

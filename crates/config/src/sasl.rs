@@ -18,7 +18,7 @@ const CLASSES: [(&str, &str); 5] = [
     ),
     (
         "sasl.login.callback.handler.class",
-        "set it for one mechanism, as listener.name.NAME.oauthbearer.sasl.login.callback.handler.class",
+        "Kafka's OAuthBearerLoginCallbackHandler fetches tokens, as listener.name.NAME.oauthbearer.sasl.login.callback.handler.class",
     ),
     ("sasl.login.class", "leave it out"),
     (
@@ -27,9 +27,62 @@ const CLASSES: [(&str, &str); 5] = [
     ),
 ];
 
+const KAFKAS_PACKAGE: &str = "org.apache.kafka.common.security.";
+/// What Kafka takes where no class is set.
+const DEFAULT_CLASSES: [&str; 11] = [
+    "authenticator.DefaultLogin",
+    "authenticator.SaslClientCallbackHandler",
+    "authenticator.SaslServerCallbackHandler",
+    "kerberos.KerberosClientCallbackHandler",
+    "kerberos.KerberosLogin",
+    "oauthbearer.internals.OAuthBearerRefreshingLogin",
+    "oauthbearer.internals.OAuthBearerSaslClientCallbackHandler",
+    "oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler",
+    "oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler",
+    "plain.internals.PlainServerCallbackHandler",
+    "scram.internals.ScramServerCallbackHandler",
+];
+
+/// Whether a class for logins does what is done without one.
+pub fn is_default_login_class(class: &str) -> bool {
+    let name = class.trim().strip_prefix(KAFKAS_PACKAGE);
+    class.trim().is_empty() || name.is_some_and(|name| DEFAULT_CLASSES.contains(&name))
+}
+
+/// The keys that set a class of others for one of this node's listeners. The handler that checks a mechanism's logins is left to
+/// that mechanism, which knows what to use instead.
+fn foreign_at_listeners<'a>(config: &'a NodeConfig, key: &str) -> Vec<&'a str> {
+    let is_at_listener = |full: &str| {
+        config.listeners().iter().any(|listener| {
+            let prefix = format!(
+                "listener.name.{}.",
+                listener.endpoint.listener.to_lowercase()
+            );
+            let mechanism = full
+                .strip_prefix(&prefix)
+                .and_then(|rest| rest.strip_suffix(key));
+            mechanism
+                .is_some_and(|mechanism| mechanism.is_empty() || !key.starts_with("sasl.server."))
+        })
+    };
+    let is_foreign = |class: &str| !class.is_empty() && !class.starts_with(KAFKAS_PACKAGE);
+    let set = config
+        .originals()
+        .iter()
+        .filter(|(full, _)| full.ends_with(key));
+    let set = set.filter(|(full, class)| is_foreign(class.trim()) && is_at_listener(full));
+    set.map(|(full, _)| full.as_str()).collect()
+}
+
 pub(crate) fn check(config: &NodeConfig, warnings: &mut Vec<Warning>, problems: &mut Vec<Problem>) {
     for (key, instead) in CLASSES {
-        if !config.has_default(key) && config.text(key) != Some("") {
+        let is_set =
+            !config.has_default(key) && !config.text(key).is_some_and(is_default_login_class);
+        for key in is_set
+            .then_some(key)
+            .into_iter()
+            .chain(foreign_at_listeners(config, key))
+        {
             let message = format!("a Java class can't be loaded here; {instead}");
             problems.push(config.problem(key, message));
         }

@@ -1,6 +1,7 @@
 //! The TLS configuration of this node's listeners and connections. It is read at the start, and again when configuration keys or
 //! certificate files change. Open connections keep the configuration that they began with.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -11,7 +12,8 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use milena_broker::{Lane, ShownCertificate};
 use milena_config::{NodeConfig, SecurityProtocol, TLS_STORES};
-use milena_tls::{Certificate, ClientTls, ServerTls};
+use milena_tls::{Certificate, ClientTls, ServerTls, Stores};
+use tokio_rustls::rustls::pki_types::UnixTime;
 use tracing::{info, warn};
 
 use crate::edge::Edge;
@@ -52,6 +54,16 @@ impl Listener<'_> {
             return self.config.originals().get(&own).cloned();
         }
         self.config.at_listener(self.name, key)
+    }
+
+    fn is_between_nodes(&self) -> bool {
+        let mut controllers = self.config.controller_listener_names().iter();
+        self.name == self.config.inter_broker_listener()
+            || controllers.any(|name| name == self.name)
+    }
+
+    fn make<T: TlsConfig>(&self) -> Result<(T, Stores), String> {
+        Ok((T::make(self)?, Stores::new(&|key| self.key(key), &read)?))
     }
 
     /// Warns where clients need a certificate, and any public authority may have signed it.
@@ -151,15 +163,18 @@ struct State {
     made_of: Source,
     /// A newer configuration that can't be used, and how often it was tried.
     tried: Option<(Source, u32)>,
-    /// The smallest of [`WARNINGS`] that was logged.
-    warned: Option<i64>,
+    stores: Stores,
+    /// The [`WARNINGS`] that were logged, each with the subject and end of its certificate.
+    warned: BTreeSet<(i64, String, i64)>,
 }
 
 impl<T: TlsConfig> Current<T> {
     fn new(config: &NodeConfig, name: &str) -> Result<Current<T>, String> {
         let listener = Listener { config, name };
         let made_of = listener.source();
-        let made = T::make(&listener).map_err(|why| format!("listener {name}: {why}"))?;
+        let (made, stores) = listener
+            .make::<T>()
+            .map_err(|why| format!("listener {name}: {why}"))?;
         if let [_, ..] = made.unusable_authorities() {
             let all = made
                 .unusable_authorities()
@@ -178,29 +193,36 @@ impl<T: TlsConfig> Current<T> {
             state: Mutex::new(State {
                 made_of,
                 tried: None,
-                warned: None,
+                stores,
+                warned: BTreeSet::new(),
             }),
         })
     }
 
-    /// Makes the configuration that these keys ask for; `None` where nothing has changed.
-    fn check(&self, config: &NodeConfig) -> Result<Option<T>, String> {
-        let listener = Listener {
-            config,
-            name: &self.listener,
-        };
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if listener.source() == state.made_of {
-            return Ok(None);
+    /// Makes the configuration that the listener's keys ask for, if it may follow the current one.
+    fn successor(&self, listener: &Listener<'_>, earlier: &Stores) -> Result<(T, Stores), String> {
+        let (made, stores) = listener.make::<T>()?;
+        made.check_successor_of(&self.now.load(), listener)?;
+        stores.check_dates(earlier, UnixTime::now())?;
+        if listener.is_between_nodes() {
+            stores.check_between_nodes(earlier, UnixTime::now())?;
         }
-        drop(state);
-        let made = T::make(&listener)?;
-        made.check_successor_of(&self.now.load(), &listener)?;
-        Ok(Some(made))
+        Ok((made, stores))
     }
 
-    /// Makes the configuration anew where keys or files have changed. Where the new one can't be used, the earlier one stays.
-    fn reload(&self, config: &NodeConfig, logs: bool) {
+    fn check(&self, config: &NodeConfig) -> Result<(), String> {
+        let name = &self.listener;
+        let listener = Listener { config, name };
+        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        match listener.source() == state.made_of {
+            true => Ok(()),
+            false => self.successor(&listener, &state.stores).map(drop),
+        }
+    }
+
+    /// Makes the configuration anew where keys or files have changed. Where the new one can't be used, the earlier one stays. Until the
+    /// node serves any configuration may follow: the properties file may name stores that were replaced long ago.
+    fn reload(&self, config: &NodeConfig, logs: bool, serves: bool) {
         let listener = Listener {
             config,
             name: &self.listener,
@@ -218,13 +240,13 @@ impl<T: TlsConfig> Current<T> {
         if tries >= TRIES {
             return;
         }
-        let made = T::make(&listener).and_then(|made| {
-            made.check_successor_of(&self.now.load(), &listener)?;
-            Ok(made)
-        });
+        let made = match serves {
+            true => self.successor(&listener, &state.stores),
+            false => listener.make(),
+        };
         let name = &self.listener;
         match made {
-            Ok(made) => {
+            Ok((made, stores)) => {
                 if let Some(own) = made.certificates().first().filter(|_| logs) {
                     let (subject, end) = (own.subject.escape_debug(), &own.end_date);
                     info!(
@@ -233,14 +255,14 @@ impl<T: TlsConfig> Current<T> {
                     );
                 }
                 self.now.store(Arc::new(made));
-                (state.made_of, state.tried, state.warned) = (source, None, None);
+                (state.made_of, state.tried, state.stores) = (source, None, stores);
             }
             Err(why) => {
                 if tries + 1 == TRIES && logs {
                     let why = why.escape_debug();
                     warn!(
                         listener = name,
-                        "the earlier certificate stays, since the new one can't be used: {why}"
+                        "the earlier certificate stays, and so does the trust store, since the new stores can't be used: {why}"
                     );
                 }
                 state.tried = Some((source, tries + 1));
@@ -248,34 +270,33 @@ impl<T: TlsConfig> Current<T> {
         }
     }
 
-    /// Warns where a certificate expires soon.
+    /// Warns where a certificate expires soon. Trust stores often keep authorities that expired long ago: those are passed over.
     fn warn(&self, now_seconds: i64) {
         let made = self.now.load();
-        let Some(first) = made.certificates().iter().min_by_key(|c| c.ends) else {
-            return;
-        };
-        let Some(days) = warning(first.ends - now_seconds) else {
-            return;
-        };
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if state.warned.is_some_and(|warned| warned <= days) {
-            return;
-        }
-        state.warned = Some(days);
-        let (name, subject, end) = (
-            &self.listener,
-            first.subject.escape_debug(),
-            &first.end_date,
-        );
-        match days {
-            0 => warn!(
-                listener = name,
-                "the certificate of {subject} expired on {end}: clients refuse it"
-            ),
-            _ => warn!(
-                listener = name,
-                "the certificate of {subject} expires on {end}, within {days} days"
-            ),
+        let State { stores, warned, .. } = &mut *state;
+        let authorities = stores.authorities().iter().filter(|c| c.ends > now_seconds);
+        for certificate in made.certificates().iter().chain(authorities) {
+            let Certificate {
+                subject,
+                ends,
+                end_date: end,
+                ..
+            } = certificate;
+            let due = warning(ends - now_seconds);
+            let due = due.filter(|days| warned.insert((*days, subject.clone(), *ends)));
+            let (listener, subject) = (&self.listener, subject.escape_debug());
+            match due {
+                None => {}
+                Some(0) => warn!(
+                    listener,
+                    "the certificate of {subject} expired on {end}: clients refuse it"
+                ),
+                Some(days) => warn!(
+                    listener,
+                    "the certificate of {subject} expires on {end}, within {days} days"
+                ),
+            }
         }
     }
 }
@@ -387,14 +408,18 @@ impl Certificates {
         Ok(())
     }
 
-    fn reload(&self, config: &NodeConfig, now_seconds: i64) {
+    fn reload(&self, config: &NodeConfig, now_seconds: i64, serves: bool) {
         for kept in self.servers() {
-            kept.reload(config, true);
+            kept.reload(config, true, serves);
             kept.warn(now_seconds);
         }
         for kept in self.to_brokers.iter().chain(&self.to_controllers) {
-            // Where this node has a listener of this name, its change is logged already.
-            kept.reload(config, !self.has_listener(&kept.listener));
+            // Where this node has a listener of this name, that one has logged already.
+            let logs = !self.has_listener(&kept.listener);
+            kept.reload(config, logs, serves);
+            if logs {
+                kept.warn(now_seconds);
+            }
         }
     }
 
@@ -428,17 +453,22 @@ pub fn check_changes_of(edge: &Arc<Edge>) {
     }));
 }
 
+/// Takes the keys and files as they are now.
+pub fn refresh(edge: &Edge) {
+    let now_seconds = edge.clock.now().wall.0 / 1000;
+    let (view, serves) = (&edge.broker.view, edge.serves());
+    edge.certificates
+        .reload(view.layers().current(), now_seconds, serves);
+    view.counts.certificates.set(edge.certificates.shown());
+}
+
 /// Checks keys and files until the node stops.
 pub async fn watch(edge: Arc<Edge>) {
     if edge.certificates.are_none() {
         return;
     }
     loop {
-        let now_seconds = edge.clock.now().wall.0 / 1000;
-        let view = &edge.broker.view;
-        edge.certificates
-            .reload(view.layers().current(), now_seconds);
-        view.counts.certificates.set(edge.certificates.shown());
+        refresh(&edge);
         tokio::time::sleep(PAUSE).await;
     }
 }

@@ -208,8 +208,7 @@ impl Task {
         }
     }
 
-    /// Logs why the connection is closed. A client that speaks TLS on a listener without TLS connects again and again: it is logged
-    /// once a minute.
+    /// Logs why the connection is closed. Such a client connects again and again: it is logged once a minute.
     fn say_refused(&self, why: &Refused) {
         let (peer, listener) = (self.peer.address, self.peer.end.listener);
         if self.peer.end.session.is_refused() {
@@ -218,12 +217,13 @@ impl Task {
         }
         let speaks_tls = matches!(why, Refused::FrameLength { announced, .. }
             if announced.to_be_bytes().starts_with(&TLS_HANDSHAKE));
-        if self.tls.is_some() || !speaks_tls {
-            return warn!(%peer, "connection closed: {why}");
-        }
-        if let Some(count) = self.edge.client_error_is_due(peer.ip()) {
-            let listener = self.edge.broker.view.listener_name(listener);
-            warn!(%peer, listener, count, "connection closed: it speaks TLS, and this listener does not");
+        let listener = self.edge.broker.view.listener_name(listener);
+        match self.edge.client_error_is_due(peer.ip()) {
+            None => debug!(%peer, listener, "connection closed: {why}"),
+            Some(count) if speaks_tls && self.tls.is_none() => {
+                warn!(%peer, listener, count, "connection closed: it speaks TLS, and this listener does not");
+            }
+            Some(count) => warn!(%peer, listener, count, "connection closed: {why}"),
         }
     }
 

@@ -157,6 +157,10 @@ impl Edge {
         let _ = self.served.subscribe().wait_for(|served| *served).await;
     }
 
+    pub fn serves(&self) -> bool {
+        *self.served.borrow()
+    }
+
     pub fn close(&self, end: &ClientEnd) {
         let id = end.connection;
         self.connections.close(id);
@@ -296,6 +300,8 @@ impl Edge {
             Post::WaiterDeadline => send(senders.waiters.send(true)),
             Post::BrokerEpoch(epoch) => self.broker.view.set_broker_epoch(epoch),
             Post::Unfenced => {
+                // The first client meets the stores that the metadata names, not those of the properties file.
+                crate::certificates::refresh(self);
                 self.served.send_replace(true);
                 send(senders.life.send(Life::Ready));
             }

@@ -8,8 +8,11 @@ use milena_tls::ServerTls;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::rustls::pki_types::UnixTime;
 use tokio_rustls::rustls::server::Acceptor;
-use tokio_rustls::rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
+use tokio_rustls::rustls::{
+    AlertDescription, CertificateError, Error, HandshakeKind, InvalidMessage, ServerConnection,
+};
 
 use crate::connection::close_gracefully;
 use crate::tls::Tls;
@@ -32,9 +35,14 @@ pub enum Refused {
     Because(String),
 }
 
-/// Makes the handshake. A client that is refused has been told so when this ends.
-pub async fn accept(stream: TcpStream, tls: &ServerTls) -> Result<Accepted, Refused> {
-    let within = timeout(LOGIN_MAX, shake_hands(stream, tls)).await;
+/// Makes the handshake. A client that is refused has been told so when this ends. With `has_sasl` the login names the client, not its
+/// certificate.
+pub async fn accept(
+    stream: TcpStream,
+    tls: &ServerTls,
+    has_sasl: bool,
+) -> Result<Accepted, Refused> {
+    let within = timeout(LOGIN_MAX, shake_hands(stream, tls, has_sasl)).await;
     let (stream, refused) = match within {
         Ok(Ok(accepted)) => return Ok(accepted),
         Ok(Err((stream, refused))) => (stream, refused),
@@ -54,7 +62,11 @@ pub async fn accept(stream: TcpStream, tls: &ServerTls) -> Result<Accepted, Refu
 
 type Failed = (Option<TcpStream>, Refused);
 
-async fn shake_hands(stream: TcpStream, tls: &ServerTls) -> Result<Accepted, Failed> {
+async fn shake_hands(
+    stream: TcpStream,
+    tls: &ServerTls,
+    has_sasl: bool,
+) -> Result<Accepted, Failed> {
     // A client that sends nothing costs no memory for a handshake.
     match stream.peek(&mut [0]).await {
         Ok(1..) => {}
@@ -71,7 +83,7 @@ async fn shake_hands(stream: TcpStream, tls: &ServerTls) -> Result<Accepted, Fai
     let (stream, session) = shaken
         .map_err(|(error, stream)| (Some(stream), refused(&error)))?
         .into_inner();
-    let name = tls.principal(session.peer_certificates().unwrap_or_default());
+    let name = certificate_name(&session, tls, has_sasl);
     let mut tls = Box::new(Tls::new(session.into()));
     match name {
         Ok(name) => Ok(Accepted {
@@ -83,6 +95,24 @@ async fn shake_hands(stream: TcpStream, tls: &ServerTls) -> Result<Accepted, Fai
             tls.close(&stream);
             Err((Some(stream), Refused::Because(why)))
         }
+    }
+}
+
+fn certificate_name(
+    session: &ServerConnection,
+    tls: &ServerTls,
+    has_sasl: bool,
+) -> Result<Option<String>, String> {
+    let shown = session.peer_certificates().unwrap_or_default();
+    // Each resumed session gives a new ticket: without this check a certificate would never expire.
+    if session.handshake_kind() == Some(HandshakeKind::Resumed) && !shown.is_empty() {
+        let checked = tls.check_client(shown, UnixTime::now());
+        checked.map_err(|error| reason(&io::Error::other(error)))?;
+    }
+    if has_sasl {
+        Ok(None)
+    } else {
+        tls.principal(shown)
     }
 }
 
@@ -107,6 +137,10 @@ pub fn reason(error: &io::Error) -> String {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
             "its certificate is signed by no authority in the trust store of this node".into()
         }
+        Error::InvalidCertificate(
+            CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+        ) => "the signature of its certificate can't be checked here: sign it with SHA-256 or SHA-384".into(),
         Error::InvalidCertificate(CertificateError::NotValidForName)
         | Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. }) => {
             "its certificate is for another host name than the one that this node connects to"

@@ -184,8 +184,13 @@ async fn accept_tls(
             certificate_name: None,
         });
     };
+    let view = &edge.broker.view;
+    let has_sasl = view
+        .layers()
+        .current()
+        .takes_logins(view.listener_name(listener));
     // Boxed, since it is large and not needed any more when requests are served.
-    let why = match Box::pin(handshake::accept(stream, &tls)).await {
+    let why = match Box::pin(handshake::accept(stream, &tls, has_sasl)).await {
         Ok(accepted) => return Some(accepted),
         Err(Refused::Gone) => return None,
         Err(Refused::Because(why)) => why,

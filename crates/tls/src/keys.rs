@@ -27,7 +27,8 @@ pub fn list(keys: Keys<'_>, key: &str) -> Vec<String> {
 /// Refuses what only a JVM could run.
 pub fn refuse_classes(keys: Keys<'_>) -> Result<(), String> {
     const KEY: &str = "ssl.engine.factory.class";
-    match text(keys, KEY) {
+    const DEFAULT: &str = "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory";
+    match text(keys, KEY).filter(|class| class != DEFAULT) {
         None => Ok(()),
         Some(class) => Err(format!(
             "{KEY}={class} is a Java class, which can't run here; give the certificate by ssl.keystore.location, or as PEM by \

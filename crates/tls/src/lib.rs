@@ -17,6 +17,7 @@ mod pem;
 mod server;
 mod signing;
 mod store;
+mod stores;
 mod trust;
 
 use std::path::Path;
@@ -26,6 +27,7 @@ pub use client::ClientTls;
 pub use keys::{list, text};
 pub use server::ServerTls;
 pub use signing::sign;
+pub use stores::Stores;
 
 /// Kafka's keys without a listener's prefix, for example `ssl.keystore.location`.
 pub type Keys<'a> = &'a dyn Fn(&str) -> Option<String>;

@@ -40,6 +40,8 @@ pub enum Wrong {
 struct Passwords {
     store: Option<String>,
     key: Option<String>,
+    /// A trust store may have keys, too, under passwords that nobody has set.
+    opens_keys: bool,
 }
 
 /// The store with this node's own key: `ssl.keystore.*`. `None` where none is set.
@@ -121,6 +123,7 @@ fn open(prefix: &str, name: &str, file: &[u8], keys: Keys<'_>) -> Result<Store, 
     let passwords = Passwords {
         store: keys(&format!("{prefix}.password")),
         key: keys("ssl.key.password"),
+        opens_keys: prefix == "ssl.keystore",
     };
     let says = |password: &Option<String>| match password {
         Some(_) => "does not fit",
@@ -165,9 +168,8 @@ fn read_jks(file: &[u8], passwords: &Passwords) -> Result<Store, Wrong> {
         let chain = entry.chain.iter().map(|der| certificate(der));
         store.trusted.extend(chain.clone().take(1));
         store.certificates.extend(chain);
-        // A trust store's password may be missing, and then nobody wants its keys.
         let password = passwords.key.as_ref().or(passwords.store.as_ref());
-        if let Some(password) = password {
+        if let Some(password) = password.filter(|_| passwords.opens_keys) {
             store
                 .keys
                 .push(PrivatePkcs8KeyDer::from(entry.open(password)?).into());

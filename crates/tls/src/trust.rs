@@ -82,7 +82,7 @@ impl Trust {
         })
     }
 
-    fn check(
+    pub fn check(
         &self,
         own: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],

@@ -110,6 +110,7 @@ fn stores_of_every_kind_and_age_are_read() {
             "truststore.location=@trust.p12\ntruststore.password=secret",
             "truststore.location=@trust-openssl.p12\ntruststore.password=secret",
             "truststore.location=@ca.pem",
+            "truststore.location=@server.jks\ntruststore.password=secret",
         ] {
             assert_eq!(
                 meet(&server, &keys(trust), "localhost"),

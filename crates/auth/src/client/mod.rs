@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use milena_base::{Now, ScramMechanism};
 use milena_config::SystemProperties;
+use milena_config::is_default_login_class;
 use milena_net::Login;
 
 use crate::jaas::{Entry, parse_line};
@@ -87,7 +88,8 @@ impl Logins {
         let within = |why: String| format!("sasl.jaas.config: {why}");
         let entries = parse_line(&line).map_err(within)?;
         let entry = module_for(&mechanism, &entries).map_err(within)?;
-        let fetches = keys("sasl.login.callback.handler.class").is_some();
+        let fetches = keys("sasl.login.callback.handler.class");
+        let fetches = fetches.is_some_and(|class| !is_default_login_class(&class));
         let (kind, tickets) = match mechanism.as_str() {
             GSSAPI => {
                 let ticket = ticket(keys, entry, kerberos)?;
@@ -168,7 +170,7 @@ fn refuse_classes(keys: &dyn Fn(&str) -> Option<String>) -> Result<(), String> {
         "sasl.login.class",
         "sasl.login.callback.handler.class",
     ] {
-        if let Some(class) = keys(key)
+        if let Some(class) = keys(key).filter(|class| !is_default_login_class(class))
             && !(key.contains("login.callback") && FETCHES_TOKENS.contains(&class.as_str()))
         {
             return Err(format!(
@@ -181,6 +183,12 @@ fn refuse_classes(keys: &dyn Fn(&str) -> Option<String>) -> Result<(), String> {
     Ok(())
 }
 
+/// Kafka's modules, and those for Kerberos of two makers of Java.
+const PACKAGES: [&str; 3] = [
+    "org.apache.kafka.common.security.",
+    "com.sun.security.auth.module.",
+    "com.ibm.security.auth.module.",
+];
 const MODULES: [&str; 4] = [
     "PlainLoginModule",
     "ScramLoginModule",
@@ -190,7 +198,12 @@ const MODULES: [&str; 4] = [
 
 /// Refuses a login module that we don't know, by its name: it could do anything.
 pub(crate) fn refuse_unknown(entries: &[Entry]) -> Result<(), String> {
-    let is_known = |entry: &&Entry| MODULES.contains(&entry.short_module());
+    let is_known = |entry: &&Entry| {
+        let is_kafkas = PACKAGES
+            .iter()
+            .any(|package| entry.module.starts_with(package));
+        MODULES.contains(&entry.short_module()) && (is_kafkas || !entry.module.contains('.'))
+    };
     match entries.iter().find(|entry| !is_known(entry)) {
         None => Ok(()),
         Some(other) => Err(format!(

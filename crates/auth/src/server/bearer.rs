@@ -37,8 +37,8 @@ impl Exchange for BearerExchange {
                     ),
                     None => r#"{"status":"invalid_token"}"#.into(),
                 };
-                self.refused = Some((told.clone(), reason));
-                return Ok(Step::Send(told.into()));
+                self.refused = Some((told.clone(), reason.clone()));
+                return Ok(Step::Refusing(told.into(), reason));
             }
         };
         let (asked, name) = (message.authorization_id, &token.subject);

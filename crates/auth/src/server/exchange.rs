@@ -24,6 +24,8 @@ pub trait Exchange: Send {
 /// What follows a message.
 pub enum Step {
     Send(Bytes),
+    /// The same, and the login will fail for this reason. The client may leave before it does.
+    Refusing(Bytes, String),
     /// The client is in; this is sent to it.
     Done(Bytes, Proven),
 }

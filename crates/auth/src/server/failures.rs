@@ -8,6 +8,9 @@ use tracing::warn;
 /// Peers that share a place share its line, too. So there is room for all of them, and each failure is counted.
 const PLACES: usize = 256;
 
+/// Of a longer text from the wire only the beginning is logged.
+const CHARACTERS_MAX: usize = 400;
+
 pub struct Failures(LogLimit<usize>);
 
 impl Default for Failures {
@@ -23,8 +26,9 @@ impl Failures {
         };
         let mechanism = match mechanism {
             "" => "none".into(),
-            name => name.escape_debug().to_string(),
+            name => for_the_log(name),
         };
+        let reason = for_the_log(reason);
         match unsaid {
             0 => warn!(%peer, listener, mechanism, "login refused: {reason}"),
             _ => {
@@ -46,9 +50,29 @@ impl Failures {
     }
 }
 
+/// One short line, whatever a client has sent.
+fn for_the_log(text: &str) -> String {
+    let mut line = String::new();
+    let mut rest = text.chars();
+    for c in rest.by_ref().take(CHARACTERS_MAX) {
+        match c {
+            '\'' | '"' | '\\' => line.push(c),
+            _ => line.extend(c.escape_debug()),
+        }
+    }
+    line.extend(rest.next().map(|_| '…'));
+    line
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_reason_is_one_short_line() {
+        assert_eq!(for_the_log("it's u\nWARN"), r"it's u\nWARN");
+        assert_eq!(for_the_log(&"ä".repeat(500_000)), "ä".repeat(400) + "…");
+    }
 
     #[test]
     fn a_peer_is_named_once_a_minute() {

@@ -15,9 +15,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::{ScramMechanism, TokenSecret};
-use milena_config::NodeConfig;
+use milena_config::{NodeConfig, is_default_login_class};
 
-use crate::jaas::{Entry, parse_line};
+use crate::jaas::{Entry, parse_line, refuse_disallowed};
 use crate::kerberos::{self as krb, Identity, Kerberos, Replays, ShortNames};
 use crate::nonces::Nonces;
 use crate::oauth::Errand;
@@ -93,7 +93,7 @@ impl ServerLogins {
         Ok(ServerLogins {
             listener: listener.to_owned(),
             mechanisms,
-            message_bytes_max: config.int("sasl.server.max.receive.size").max(0) as usize,
+            message_bytes_max: message_bytes_max(config, listener)?,
             delay: Duration::from_millis(delay.max(0) as u64),
             token_secret: config.token_secret(),
             nonces: Arc::new(Nonces::new(random)),
@@ -147,6 +147,13 @@ impl ServerLogins {
     }
 }
 
+fn message_bytes_max(config: &NodeConfig, listener: &str) -> Result<usize, String> {
+    const KEY: &str = "sasl.server.max.receive.size";
+    let text = config.at_listener(listener, KEY).unwrap_or_default();
+    let bytes = text.trim().parse().map(|bytes: i32| bytes.max(0) as usize);
+    bytes.map_err(|_| format!("listener {listener}: {KEY}={text} is no whole number"))
+}
+
 /// `sasl.enabled.mechanisms` of a listener.
 fn enabled(config: &NodeConfig, listener: &str) -> Result<Vec<String>, String> {
     let keys: Keys<'_> = &|key| config.at_listener(listener, key);
@@ -173,6 +180,7 @@ fn mechanism(
     let kind = match ScramMechanism::from_name(name) {
         Some(scram) => {
             refuse_handler(config, listener, name)?;
+            module(config, listener, name, "ScramLoginModule")?;
             Kind::Scram(scram)
         }
         None if name == PLAIN => {
@@ -228,25 +236,13 @@ fn module(
     module: &str,
 ) -> Result<(Option<Entry>, String), String> {
     let key = listener_key(listener, mechanism, "sasl.jaas.config");
-    let entries = match config.originals().get(&key) {
-        Some(line) => parse_line(line).map_err(|why| format!("{key}: {why}"))?,
-        None => Vec::new(),
+    let Some(line) = config.originals().get(&key) else {
+        return Ok((None, key));
     };
-    crate::client::refuse_unknown(&entries).map_err(|why| format!("{key}: {why}"))?;
-    let system = config.system_properties();
-    let disallowed = system.disallowed_login_modules.iter().flatten();
-    let is_disallowed = |entry: &Entry| {
-        let allowed = system.allowed_login_modules.as_ref();
-        let mut disallowed = disallowed.clone();
-        disallowed.any(|name| *name == entry.module)
-            || allowed.is_some_and(|allowed| !allowed.contains(&entry.module))
-    };
-    if let Some(entry) = entries.iter().find(|entry| is_disallowed(entry)) {
-        let module = &entry.module;
-        return Err(format!(
-            "{key}: KAFKA_OPTS does not allow the login module {module}"
-        ));
-    }
+    let within = |why: String| format!("{key}: {why}");
+    let entries = parse_line(line).map_err(within)?;
+    crate::client::refuse_unknown(&entries).map_err(within)?;
+    refuse_disallowed(line, config.system_properties()).map_err(within)?;
     let found = entries
         .into_iter()
         .find(|entry| entry.short_module() == module);
@@ -281,7 +277,8 @@ fn tickets(
     let own = own.map_err(|why| format!("{key}: {why}"))?;
     let wrong = |why| format!("GSSAPI (Kerberos): {why}");
     kerberos.accept(&own).map_err(wrong)?;
-    let rules = config.list("sasl.kerberos.principal.to.local.rules");
+    let keys: Keys<'_> = &|key| config.at_listener(listener, key);
+    let rules = &list(keys, "sasl.kerberos.principal.to.local.rules");
     Ok(Tickets {
         names: ShortNames::parse(rules, kerberos.default_realm()).map_err(wrong)?,
         replays: Replays::default(),
@@ -315,7 +312,8 @@ fn validator(config: &NodeConfig, listener: &str) -> Result<Arc<dyn Validator>, 
 /// Refuses a Java class that would check the logins, since it can't be loaded.
 fn refuse_handler(config: &NodeConfig, listener: &str, mechanism: &str) -> Result<(), String> {
     let key = listener_key(listener, mechanism, HANDLER);
-    let Some(class) = config.originals().get(&key) else {
+    let class = config.originals().get(&key);
+    let Some(class) = class.filter(|class| !is_default_login_class(class)) else {
         return Ok(());
     };
     let instead = match mechanism {

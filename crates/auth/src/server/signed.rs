@@ -41,7 +41,8 @@ pub struct Signed {
 
 /// Whether somebody wants signatures to be checked on a listener.
 pub fn is_wanted(config: &NodeConfig, listener: &str) -> bool {
-    at_mechanism(config, listener, OAUTHBEARER, KEYS).is_some()
+    let keys: Keys<'_> = &|key| at_mechanism(config, listener, OAUTHBEARER, key);
+    keys(KEYS).is_some() || text(keys, CLASS).is_some_and(|class| class != CLASSES[0])
 }
 
 impl Signed {

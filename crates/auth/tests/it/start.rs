@@ -37,6 +37,20 @@ fn a_listener_without_users_does_not_start() {
             "sasl.oauthbearer.expected.issuer is not set",
         ),
         (
+            format!(
+                "{plain}{key}plain.sasl.jaas.config=com.example.PlainLoginModule required user_a=b;"
+            ),
+            "com.example.PlainLoginModule is not one of Kafka's login modules",
+        ),
+        (
+            format!("{ALL}{key}scram-sha-256.sasl.jaas.config=com.example.Ldap required;"),
+            "com.example.Ldap is not one of Kafka's login modules",
+        ),
+        (
+            format!("{ALL}sasl.oauthbearer.jwt.validator.class=com.example.Tokens"),
+            "com.example.Tokens can't be used here",
+        ),
+        (
             "sasl.mechanism.inter.broker.protocol=GSSAPI".to_owned(),
             "sasl.enabled.mechanisms has GSSAPI (Kerberos, the default): set listener.name.",
         ),
@@ -45,6 +59,13 @@ fn a_listener_without_users_does_not_start() {
         assert!(said.contains(why), "{more}: {said}");
     }
     assert!(logins(ALL).is_ok());
+    let kafkas = "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler";
+    assert!(
+        logins(&format!(
+            "{ALL}{key}plain.sasl.server.callback.handler.class={kafkas}"
+        ))
+        .is_ok()
+    );
 }
 
 #[test]

@@ -111,6 +111,14 @@ fn bad_values_and_keys_that_are_not_built_are_named() {
         ("node.id", "-5"),
         ("listeners", "PLAINTEXT//127.0.0.1"),
         ("authorizer.class.name", "com.example.Authorizer"),
+        (
+            "listener.name.plaintext.principal.builder.class",
+            "com.example.Names",
+        ),
+        (
+            "listener.name.plaintext.plain.sasl.login.class",
+            "com.example.Login",
+        ),
         // Known, not built yet, and set to other than its default.
         ("remote.log.storage.system.enable", "true"),
     ];

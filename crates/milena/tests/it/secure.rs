@@ -121,6 +121,7 @@ fn check_certificates(server: &Path) {
         .expect("it runs");
     let shown = String::from_utf8_lossy(&certs.stdout);
     assert!(certs.status.success(), "{certs:?}");
+    assert!(shown.contains("1 BROKERS trusts"), "{shown}");
     for listener in ["1 BROKERS:", "1 CLIENTS:", "1 CONTROLLER:"] {
         let line = shown.lines().find(|line| line.starts_with(listener));
         assert!(

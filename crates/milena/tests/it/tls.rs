@@ -4,6 +4,7 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
+use std::time::{Duration, SystemTime};
 
 use milena_base::ErrorCode;
 use milena_records::Codec;
@@ -36,8 +37,17 @@ impl Authority {
 
     /// Writes a key and its certificate for localhost; gives the file's name.
     fn sign(&self, to: &Path, name: &str) -> String {
+        self.sign_until(
+            to,
+            name,
+            SystemTime::now() + Duration::from_secs(100 * 86_400),
+        )
+    }
+
+    fn sign_until(&self, to: &Path, name: &str, end: SystemTime) -> String {
         let mut own =
             CertificateParams::new(vec!["localhost".into(), "127.0.0.1".into()]).expect("hosts");
+        own.not_after = end.into();
         own.distinguished_name = Default::default();
         own.distinguished_name.push(DnType::CommonName, name);
         let key = KeyPair::generate().expect("a key");
@@ -144,7 +154,12 @@ fn a_certificate_changes_by_its_key_and_by_its_file() {
     let mut wire = Wire::connect_by(&node.address, &client);
     let file = |name| home.path().join(name);
     let other_name = authority.sign(&file("other.pem"), "node2");
+    let stranger = Authority::new().sign(&file("stranger.pem"), "node1");
+    let yesterday = SystemTime::now() - Duration::from_secs(86_400);
+    let expired = authority.sign_until(&file("expired.pem"), "node1", yesterday);
     for (store, word) in [
+        (&*stranger, "other nodes would refuse"),
+        (&*expired, "expired on"),
         ("/no/such/file", "/no/such/file"),
         (&*other_name, "ssl.allow.dn.changes"),
     ] {
@@ -170,4 +185,60 @@ fn a_certificate_changes_by_its_key_and_by_its_file() {
     assert_eq!(shown(), by_file);
     assert!(wire.is_served(), "an open connection lives on");
     node.stop();
+}
+
+#[test]
+fn the_first_client_after_a_start_meets_the_stores_that_were_set_last() {
+    let authority = Authority::new();
+    let (home, own) = home(&authority);
+    let node = home.start();
+    let mut wire = Wire::connect_by(&node.address, &authority.client(Some(&own)));
+    let second = authority.sign(&home.path().join("second.pem"), "node1");
+    assert_eq!(wire.alter_config(BROKER, "1", KEYSTORE, Some(&second)).0, 0);
+    node.stop();
+    authority.sign(Path::new(&second), "renamed");
+    let node = home.start();
+    let mut wire = Wire::connect_by(&node.address, &authority.client(Some(&own)));
+    assert!(wire.is_served());
+    let shown = Certificate::read(&wire.certificate().expect("it has shown one"));
+    assert_eq!(shown.expect("a certificate").subject, "CN=renamed");
+}
+
+#[test]
+fn session_tickets_do_not_outlive_the_clients_certificate() {
+    let authority = Authority::new();
+    let (home, _) = home(&authority);
+    let node = home.start();
+    let soon = SystemTime::now() + Duration::from_secs(2);
+    let alice = authority.sign_until(&home.path().join("alice.pem"), "alice", soon);
+    // One configuration keeps the tickets: each connection resumes the one before.
+    let client = authority.client(Some(&alice));
+    home.within(PATIENCE, "the client is refused", || {
+        let mut wire = Wire::connect_by(&node.address, &client);
+        wire.try_call(&api_versions(), 3).is_none()
+    });
+    home.wait_for_log("expired");
+}
+
+#[test]
+fn a_certificate_needs_no_name_where_the_login_gives_one() {
+    let authority = Authority::new();
+    let (home, own) = home(&authority);
+    let home = home
+        .with(
+            "listeners",
+            "LOGIN://127.0.0.1:0,SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+        )
+        .with(
+            "listener.security.protocol.map",
+            "LOGIN:SASL_SSL,SSL:SSL,CONTROLLER:SSL",
+        )
+        .with("sasl.enabled.mechanisms", "SCRAM-SHA-256")
+        .with("listener.name.login.ssl.client.auth", "required")
+        .with(
+            "listener.name.login.ssl.principal.mapping.rules",
+            "RULE:^OU=(.*)$/$1/",
+        );
+    let node = home.start();
+    assert!(Wire::connect_by(&node.address, &authority.client(Some(&own))).is_served());
 }

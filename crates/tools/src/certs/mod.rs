@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use milena_client::{Client, certificates, now_millis};
 use milena_config::{Endpoint, NodeConfig, SecurityProtocol};
-use milena_tls::{Certificate, ServerTls};
+use milena_tls::{Certificate, ClientTls, ServerTls, Stores};
 
 use crate::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Spec};
 use crate::say::{self, Stop, err, out};
@@ -66,7 +66,47 @@ fn of_file(path: &str) -> Result<Vec<Found>, String> {
         ),
         certificates,
     });
-    Ok(found.collect())
+    Ok(found.chain(beside_listeners(&config)).collect())
+}
+
+/// The certificate that a broker shows to controllers, and the authorities in trust stores that have not expired.
+fn beside_listeners(config: &NodeConfig) -> Vec<Found> {
+    let own = config.listeners().iter().map(|l| &l.endpoint.listener);
+    let controllers = config.controller_listener_names().first();
+    let controllers = controllers.filter(|_| !config.is_controller());
+    let mut found = Vec::new();
+    for name in own.chain(controllers) {
+        let protocol = config.security_protocols().get(name);
+        if !matches!(
+            protocol,
+            Some(SecurityProtocol::Ssl | SecurityProtocol::SaslSsl)
+        ) {
+            continue;
+        }
+        let keys = |key: &str| config.at_listener(name, key);
+        let read = |path: &Path| std::fs::read(path);
+        let mut add = |what: &str, certificates| {
+            let listener = format!("{} {name} {what}", config.node_id().0);
+            found.push(Found {
+                listener,
+                certificates,
+            });
+        };
+        if Some(name) == controllers {
+            add(
+                "shows",
+                ClientTls::new(&keys, &read).map(|tls| tls.certificates().to_vec()),
+            );
+        }
+        if let Ok(stores) = Stores::new(&keys, &read) {
+            let trusted = stores
+                .authorities()
+                .iter()
+                .filter(|c| c.ends > now_millis() / 1000);
+            add("trusts", Ok(trusted.cloned().collect()));
+        }
+    }
+    found
 }
 
 /// The certificates of each listener with TLS, or why they can't be read.
