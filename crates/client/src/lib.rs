@@ -59,10 +59,12 @@ pub fn run<F: Future>(future: F) -> F::Output {
 
 /// The future has no generic type here, so that tokio's loop is compiled once, not once for each caller of [`run`].
 fn block_on(future: Pin<&mut dyn Future<Output = ()>>) {
-    tokio::runtime::Builder::new_current_thread()
+    let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_io()
         .enable_time()
         .build()
-        .expect("a runtime for one thread can be made")
-        .block_on(future);
+        .expect("a runtime for one thread can be made");
+    runtime.block_on(future);
+    // A look-up that was given up may wait for a silent name server for half a minute more.
+    runtime.shutdown_timeout(std::time::Duration::from_millis(100));
 }

@@ -54,10 +54,13 @@ static LAST_KEPT: Family<'static> = Family::gauge(
 
 type Holds = fn(&Dir) -> bool;
 
+/// The label `logDirectory`: as in Kafka's MBeans a path stands in quotes.
+pub(super) fn quoted(dir: &Dir) -> String {
+    format!("\"{}\"", dir.log_dir.path().display())
+}
+
 pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     let dirs = broker.partitions.dirs.all();
-    // As in Kafka's MBeans a path stands in quotes.
-    let quoted = |dir: &Dir| format!("\"{}\"", dir.log_dir.path().display());
     let paths: Vec<String> = dirs.iter().map(quoted).collect();
     let states: [(_, _, Holds); 2] = [
         (&OFFLINE_COUNT, &OFFLINE, Dir::is_offline),

@@ -35,7 +35,7 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
     if sink.family(&DAYS_LEFT) {
         for (index, dir) in broker.partitions.dirs.all().iter().enumerate() {
             if let Some(days) = counts.disks.days_left(index).filter(|_| !dir.is_offline()) {
-                let path = dir.log_dir.path().to_string_lossy();
+                let path = super::log_dirs::quoted(dir);
                 sink.series(&[("logDirectory", Label::Text(&path))], days);
             }
         }

@@ -154,10 +154,8 @@ pub async fn look(client: Client, deadline: Instant) -> Result<Cluster, Error> {
     }
     brokers.sort_by_key(|broker| broker.id);
     let hanging = super::looks::transactions::confirm(&brokers, deadline).await;
-    let entrance_at = lookup_host((entrance.host.as_str(), entrance.port)).await;
-    let entrance_at = entrance_at.into_iter().flatten();
     Ok(Cluster {
-        entrance_at: entrance_at.map(|address| address.ip()).collect(),
+        entrance_at: addresses_of(&entrance, deadline).await,
         entrance,
         now_ms: now_millis(),
         asked_ms,
@@ -168,6 +166,16 @@ pub async fn look(client: Client, deadline: Instant) -> Result<Cluster, Error> {
         moves: moves.and_then(ongoing),
         hanging,
     })
+}
+
+async fn addresses_of(address: &Address, deadline: Instant) -> Vec<IpAddr> {
+    let found = timeout_at(deadline, lookup_host((address.host.as_str(), address.port))).await;
+    found
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|found| found.ip())
+        .collect()
 }
 
 fn refused(code: i16, message: Option<&str>) -> Result<(), String> {

@@ -1,13 +1,15 @@
 //! The machine that a node is to run on, as far as its properties file leads there.
 
 use std::fs;
-use std::net::ToSocketAddrs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::time::Duration;
 
 use milena_config::NodeConfig;
 use milena_disk::{Disk, OsDisk};
 use rustix::process::{Resource, getrlimit};
+use tokio::net::lookup_host;
+use tokio::time::{Instant, timeout_at};
 
 use super::looks::disks::Rooms;
 use super::report::Report;
@@ -114,18 +116,26 @@ fn exists(path: &Path) -> bool {
     path.try_exists().unwrap_or(true)
 }
 
+/// For all names together.
+const LOOKUPS_MAX: Duration = Duration::from_millis(700);
+
 /// Names that nobody would find.
 fn names(config: &NodeConfig, report: &mut Report) {
+    let deadline = Instant::now() + LOOKUPS_MAX;
     for endpoint in config.advertised_broker_listeners() {
         let host = endpoint.host.as_str();
-        if matches!(host, "" | "0.0.0.0") || (host, endpoint.port).to_socket_addrs().is_ok() {
+        if matches!(host, "" | "0.0.0.0") {
             continue;
         }
-        report.problem(
+        let look_up = async { timeout_at(deadline, lookup_host((host, endpoint.port))).await };
+        match milena_client::run(look_up) {
+            Ok(Ok(_)) => {}
+            Err(_) => report.unseen("addresses", format!("no name server answers in time for {host}")),
+            Ok(Err(_)) => report.problem(
             "addresses",
             format!("advertised.listeners has {endpoint}, and no name server that this machine asks knows {host}."),
             "Name an address that clients can look up.",
-        );
+        ),}
     }
 }
 

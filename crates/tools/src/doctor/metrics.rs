@@ -101,7 +101,7 @@ impl Metrics {
             .numbers
             .iter()
             .filter(move |number| number.name == name);
-        numbers.map(|number| (number.of.as_str(), number.value))
+        numbers.map(|number| (number.of.trim_matches('"'), number.value))
     }
 }
 

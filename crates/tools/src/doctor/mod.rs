@@ -68,6 +68,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     if options.has("help") {
         return Err(Stop::Usage(SPEC.about.into()));
     }
+    let deadline = Instant::now() + PATIENCE;
     let mut report = Report::default();
     let server = options.value("bootstrap-server")?.map(str::to_owned);
     let server = match (file(args)?, server) {
@@ -85,7 +86,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             .entry("client.id".into())
             .or_insert_with(|| "milena-doctor".into());
         let client = Client::new(properties).map_err(|error| error.to_string())?;
-        looked_at = of_cluster(client, &mut report);
+        looked_at = of_cluster(client, deadline, &mut report);
     }
     match options.has("json") {
         true => out(report.json()),
@@ -185,7 +186,7 @@ fn entrance(config: &NodeConfig, client: &Properties) -> Option<String> {
 }
 
 /// What was looked at, in words.
-fn of_cluster(client: Client, report: &mut Report) -> String {
+fn of_cluster(client: Client, deadline: Instant, report: &mut Report) -> String {
     let servers: Vec<String> = client
         .config
         .bootstrap
@@ -194,8 +195,7 @@ fn of_cluster(client: Client, report: &mut Report) -> String {
         .collect();
     let servers = servers.join(", ");
     let begun = std::time::Instant::now();
-    let seen =
-        crate::progress::run(async { cluster::look(client, Instant::now() + PATIENCE).await });
+    let seen = crate::progress::run(cluster::look(client, deadline));
     match seen {
         Ok(cluster) => {
             looks::at_cluster(&cluster, report);

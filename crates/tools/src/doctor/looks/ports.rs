@@ -1,6 +1,5 @@
 //! The ports of a node: whether it listens there, or somebody else does.
 
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 use milena_config::NodeConfig;
@@ -45,10 +44,7 @@ pub fn here(host: &str) -> &str {
 }
 
 fn answers(host: &str, port: u16) -> bool {
-    let addresses = (host, port).to_socket_addrs();
-    let addresses: Vec<SocketAddr> = addresses.map(Iterator::collect).unwrap_or_default();
-    let mut addresses = addresses.iter();
-    addresses.any(|address| TcpStream::connect_timeout(address, PATIENCE).is_ok())
+    milena_client::run(milena_client::reach(host, port, PATIENCE)).is_ok()
 }
 
 #[cfg(test)]
