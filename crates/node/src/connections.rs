@@ -100,6 +100,11 @@ impl Connections {
         table.ended.entry(listener).or_default().refused_logins += 1;
     }
 
+    /// Connections that nobody has ended yet.
+    pub fn count(&self) -> usize {
+        self.table.read().expect("no panic while held").open.len()
+    }
+
     pub fn has(&self, id: ConnectionId) -> bool {
         let table = self.table.read().expect("no panic while held");
         table.open.contains_key(&id)

@@ -16,7 +16,10 @@ pub async fn watch(edge: Arc<Edge>) {
     loop {
         sleep(PAUSE).await;
         let most = edge.broker.view.layers().current().int("max.connections");
-        let excess = edge.admission.beyond(most.max(0) as usize);
+        let allowed = most.max(0) as usize;
+        // Admission still counts the connections that were ended last time, until their tasks are over.
+        let open = edge.connections.count().saturating_sub(allowed);
+        let excess = edge.admission.beyond(allowed).min(open);
         let closed = match excess {
             0 => 0,
             _ => edge.connections.close_idlest(excess, |listener| {
