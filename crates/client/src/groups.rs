@@ -453,3 +453,37 @@ pub async fn committed_of(
     }
     Ok(offsets)
 }
+
+/// A group's lag in the topics that the user may see.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Lag {
+    pub records: i64,
+    /// How long the oldest of them had waited.
+    pub seconds: i32,
+}
+
+/// The group's lag in the last hour, by how many minutes ago that was. It is empty where an Apache Kafka broker coordinates the group.
+/// It does not retry.
+pub async fn lag_history(client: &mut Client, id: &str) -> Result<BTreeMap<i16, Lag>, Error> {
+    let group_id = Str::copy(id);
+    let node = client.coordinator_once(&group_id).await?;
+    let request = OffsetFetchRequest {
+        groups: vec![OffsetFetchRequestGroup {
+            group_id,
+            topics: None,
+            ..Default::default()
+        }],
+        include_lag_history: true,
+        ..Default::default()
+    };
+    let connection = client.connection(Target::Node(node.id)).await?;
+    let answer = connection.call(&request).await?;
+    let topics = answer.groups.iter().flat_map(|group| &group.topics);
+    let mut history: BTreeMap<i16, Lag> = BTreeMap::new();
+    for sample in topics.flat_map(|topic| &topic.lag_history) {
+        let lag = history.entry(sample.minutes_ago).or_default();
+        lag.records = lag.records.saturating_add(sample.records);
+        lag.seconds = lag.seconds.max(sample.seconds);
+    }
+    Ok(history)
+}

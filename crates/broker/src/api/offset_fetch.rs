@@ -1,7 +1,9 @@
 //! OffsetFetch. v2: null asks for all topics. v5: leader epochs. v7: offsets that are certain (KIP-447). v8: many groups at once.
-//! v9: members of the consumer protocol (KIP-848). v10: topics by id.
+//! v9: members of the consumer protocol (KIP-848). v10: topics by id. From v8 on, tagged fields of ours carry the lag of the last hour.
 
-use milena_base::{ErrorCode, Uuid};
+use std::collections::BTreeSet;
+
+use milena_base::{ErrorCode, Now, Uuid};
 use milena_protocol::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponseTopic,
     OffsetFetchResponseTopics,
@@ -10,6 +12,7 @@ use milena_protocol::{OffsetFetchRequest, OffsetFetchResponse, Str};
 
 use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
 use super::{to_coordinator, topic_right};
+use crate::events::survey::SurveyEvent;
 use crate::view::View;
 
 pub(super) const API: Api = Api {
@@ -49,7 +52,30 @@ pub(super) fn handle(
             answer.groups.extend(hidden);
         });
     }
+    if request.include_lag_history {
+        let (broker, now) = (broker.clone(), caller.now);
+        amends.add_with(move |answer, out| add_lag_history(&broker, answer, now, out));
+    }
     to_coordinator(Post::Groups, caller, request, amends, out)
+}
+
+/// A topic gets its history where the client sees an offset of it, so the same rights hold for both. A topic that is named many times
+/// gets it once.
+fn add_lag_history(broker: &Broker, answer: &mut OffsetFetchResponse, now: Now, out: &mut Outbox) {
+    let mut told = BTreeSet::new();
+    for group in &mut answer.groups {
+        for topic in &mut group.topics {
+            let name = broker.view.topic_name(topic.topic_id);
+            let name = name.unwrap_or_else(|| topic.name.clone());
+            let is_seen = topic.partitions.iter().any(|p| p.committed_offset >= 0);
+            if is_seen && told.insert((group.group_id.clone(), name.clone())) {
+                topic.lag_history = broker.surveyed.lag_history(&group.group_id, &name, now);
+            }
+        }
+    }
+    if !told.is_empty() {
+        out.post(SurveyEvent::HistoryWanted);
+    }
 }
 
 /// Before version 2 there is no code but that of a partition.

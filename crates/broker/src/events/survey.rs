@@ -10,6 +10,8 @@ use super::peers::PeerAnswer;
 pub enum SurveyEvent {
     /// Somebody reads the metrics, and will again.
     Wanted,
+    /// Somebody has asked for a group's lag in the last hour, and may again.
+    HistoryWanted,
     Groups(Box<SeenGroups>),
     Shares(Box<DescribeShareGroupOffsetsResponse>),
     /// The transactional ids that are coordinated here.

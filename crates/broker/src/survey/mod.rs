@@ -1,33 +1,54 @@
 //! What the coordinators on this node have, as it was a few seconds ago, for whoever shows it: groups, how far each is, and how much there
-//! is to come. `coordinators/surveyor.rs` looks, beside those who read this.
+//! is to come. `coordinators/surveyor/` looks, beside those who read this.
 
 mod growth;
+mod history;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use milena_base::{Now, Timestamp};
 use milena_group::{OffsetTable, SeenGroup};
 use milena_protocol::Str;
+use milena_protocol::offset_fetch_response::LagSample;
 
 pub use growth::Growth;
+use history::LagHistory;
 
 /// A partition by the name of its topic, as committed offsets call it.
 pub type Named = (Str, i32);
 
-/// The newest survey.
+/// The newest survey, and the lags that the surveys of the last hour found.
 #[derive(Default)]
-pub struct Surveyed(ArcSwapOption<Survey>);
+pub struct Surveyed {
+    newest: ArcSwapOption<Survey>,
+    history: ArcSwap<LagHistory>,
+}
 
 impl Surveyed {
-    /// `None` where nobody has asked for one lately.
+    /// `None` where nobody has read the metrics lately.
     pub fn newest(&self) -> Option<Arc<Survey>> {
-        self.0.load_full()
+        self.newest.load_full()
     }
 
-    pub(crate) fn set(&self, survey: Option<Survey>) {
-        self.0.store(survey.map(Arc::new));
+    pub(crate) fn set(&self, survey: Option<Arc<Survey>>) {
+        self.newest.store(survey);
+    }
+
+    pub(crate) fn add_to_history(&self, survey: &Survey, now: Now) {
+        let places = survey.committed_places(now);
+        if let Some(longer) = self.history.load().with(places, now.mono) {
+            self.history.store(Arc::new(longer));
+        }
+    }
+
+    pub(crate) fn forget_history(&self) {
+        self.history.store(Arc::default());
+    }
+
+    pub(crate) fn lag_history(&self, group: &str, topic: &str, now: Now) -> Vec<LagSample> {
+        self.history.load().of(group, topic, now.mono)
     }
 }
 
@@ -69,10 +90,9 @@ pub struct Place<'a> {
 }
 
 impl Survey {
-    /// Places of all groups; those of one group and topic follow one another.
-    pub fn places(&self, now: Now) -> impl Iterator<Item = Place<'_>> {
+    fn committed_places(&self, now: Now) -> impl Iterator<Item = Place<'_>> {
         let committed = self.offsets.iter().flat_map(OffsetTable::iter);
-        let committed = committed.map(move |(key, committed)| {
+        committed.map(move |(key, committed)| {
             let partition = (key.topic.clone(), key.partition);
             let growth = self.partitions.get(&partition);
             let end = growth.and_then(Growth::end);
@@ -85,7 +105,11 @@ impl Survey {
                 lag,
                 lag_seconds: lag_seconds(lag, growth, committed.offset, now),
             }
-        });
+        })
+    }
+
+    /// Places of all groups; those of one group and topic follow one another.
+    pub fn places(&self, now: Now) -> impl Iterator<Item = Place<'_>> {
         let shares = self.shares.iter().map(move |place| Place {
             group: &place.group,
             topic: &place.partition.0,
@@ -99,7 +123,7 @@ impl Survey {
                 now,
             ),
         });
-        committed.chain(shares)
+        self.committed_places(now).chain(shares)
     }
 }
 

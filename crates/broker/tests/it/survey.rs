@@ -103,13 +103,7 @@ fn place(lone: &Lone, survey: &Survey) -> (i64, Option<i64>, Option<i64>) {
 
 #[test]
 fn a_group_is_behind_by_records_and_by_the_brokers_clock() {
-    let mut lone = Lone::start(KEYS);
-    let on = lone.connect();
-    create(&mut lone, on, TOPIC);
-    make_coordinators(&mut lone, on);
-    let now = lone.now.wall.0;
-    produce(&mut lone, 3, now);
-    commit(&mut lone, TOPIC, 1);
+    let mut lone = two_records_behind("");
     lone.pass(600_000);
     assert!(lone.parts.broker.surveyed.newest().is_none(), "nobody asks");
 
@@ -128,6 +122,57 @@ fn a_group_is_behind_by_records_and_by_the_brokers_clock() {
     let (_, lag, seconds) = place(&lone, &survey);
     assert_eq!(lag, Some(1));
     assert!((115..=125).contains(&seconds.unwrap()), "{seconds:?}");
+}
+
+/// Minutes ago and records of each sample that a client is told.
+fn history(lone: &mut Lone) -> Vec<(i16, i64)> {
+    let request = OffsetFetchRequest {
+        groups: vec![offset_fetch_request::OffsetFetchRequestGroup {
+            group_id: "g".into(),
+            topics: None,
+            ..Default::default()
+        }],
+        include_lag_history: true,
+        ..Default::default()
+    };
+    let on = lone.connect();
+    let answer = lone.ask(on, 10, &request);
+    let samples = answer.groups[0].topics[0].lag_history.iter();
+    samples.map(|s| (s.minutes_ago, s.records)).collect()
+}
+
+fn two_records_behind(keys: &str) -> Lone {
+    let mut lone = Lone::start(&format!("{KEYS}{keys}"));
+    let on = lone.connect();
+    create(&mut lone, on, TOPIC);
+    make_coordinators(&mut lone, on);
+    let now = lone.now.wall.0;
+    produce(&mut lone, 3, now);
+    commit(&mut lone, TOPIC, 1);
+    lone
+}
+
+#[test]
+fn a_node_with_a_console_keeps_the_lag_of_the_last_hour() {
+    let mut lone = two_records_behind("console.listener=localhost:9080\n");
+    lone.pass(60 * 60_000);
+    commit(&mut lone, TOPIC, 3);
+    lone.pass(10 * 60_000);
+    let samples = history(&mut lone);
+    for ago in (1..=9).chain(11..=60) {
+        let records = if ago < 10 { 0 } else { 2 };
+        assert!(samples.contains(&(ago, records)), "{ago}: {samples:?}");
+    }
+    assert_eq!(samples[0].0, 60);
+}
+
+#[test]
+fn a_node_without_a_console_keeps_the_lag_once_it_was_asked() {
+    let mut lone = two_records_behind("");
+    lone.pass(5 * 60_000);
+    assert_eq!(history(&mut lone), []);
+    lone.pass(3 * 60_000);
+    assert_eq!(history(&mut lone)[..3], [(3, 2), (2, 2), (1, 2)]);
 }
 
 /// The other broker answers how its partition stands.

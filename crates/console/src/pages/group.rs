@@ -1,18 +1,19 @@
-//! One group: its members with their partitions, and how far it is behind in records and in time.
+//! One group: its members with their partitions, and how far it is behind in records and in time, now and in the last hour.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use maud::{Markup, html};
 use milena_client::consumer::TopicPartition;
-use milena_client::groups::{self, Group, Member};
+use milena_client::groups::{self, Group, Lag, Member};
 use milena_client::now_millis;
 use milena_web::path;
 use tokio::time::Instant;
 
 use super::records::reader::Reader;
 use crate::parts::{
-    self, Button, check_confirmed, confirm, count, form, hidden, left, many, right, span, table,
+    self, Button, check_confirmed, confirm, count, form, hidden, last_hour, left, many, right,
+    span, table,
 };
 use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit};
@@ -43,6 +44,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let mut group = groups::describe(&mut visit.client, &id).await?;
     groups::add_offsets(&mut visit.client, &mut group).await?;
     let waiting = waiting(&visit, &group).await;
+    let lags = groups::lag_history(&mut visit.client, &id).await;
     Shown::page(
         id.clone(),
         html! {
@@ -52,6 +54,8 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
                 @if !group.members.is_empty() { h2 { "Members" } (members(&group.members)) }
                 h2 { "Progress" }
                 (progress(&group, &waiting))
+                h2 { "The last hour" }
+                (history(&lags.unwrap_or_default()))
             }
             (visit.tools.line("kafka-consumer-groups", "--describe --group {group}", &[("group", &id)]))
             @if group.members.is_empty() { (deletion(&visit, &id)) }
@@ -162,6 +166,22 @@ fn progress(group: &Group, waiting: &BTreeMap<TopicPartition, i64>) -> Markup {
             "."
         }
         (table(&columns, all.into_iter().map(row)))
+    }
+}
+
+fn history(lags: &BTreeMap<i16, Lag>) -> Markup {
+    let values = |of: fn(&Lag) -> i64| -> Vec<(i16, i64)> {
+        lags.iter().map(|(ago, lag)| (*ago, of(lag))).collect()
+    };
+    html! {
+        @if lags.is_empty() {
+            p.soft { "The coordinator has noted no lag yet. A Milena node does so once a minute, an Apache Kafka broker never." }
+        } @else {
+            div.charts {
+                (last_hour("Records behind", &values(|lag| lag.records), count))
+                (last_hour("Time behind", &values(|lag| i64::from(lag.seconds) * 1000), span))
+            }
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! What pages are made of. Each part is markup in which everything is escaped.
 
 mod amounts;
+mod chart;
 mod form;
 mod frame;
 mod line;
@@ -8,6 +9,7 @@ mod table;
 mod tabs;
 
 pub use amounts::{bytes, count, many, names, span, time, utc};
+pub use chart::last_hour;
 pub use form::{
     Button, check_confirmed, choice, confirm, field, form, hidden, long_field, search, switch,
 };

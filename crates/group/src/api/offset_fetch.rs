@@ -208,6 +208,7 @@ fn topic_error(topic: &OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetc
         name: topic.name.clone(),
         topic_id: topic.topic_id,
         partitions: topic.partition_indexes.iter().map(failed).collect(),
+        ..Default::default()
     }
 }
 

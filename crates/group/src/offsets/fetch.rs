@@ -52,6 +52,7 @@ impl View {
             name: topic.name.clone(),
             topic_id: topic.topic_id,
             partitions: partitions.collect(),
+            ..Default::default()
         }
     }
 
@@ -64,8 +65,8 @@ impl View {
                 Some(topic) => topic.partitions.push(partition),
                 None => topics.push(OffsetFetchResponseTopics {
                     name: key.topic.clone(),
-                    topic_id: Uuid::ZERO,
                     partitions: vec![partition],
+                    ..Default::default()
                 }),
             }
         }

@@ -1,9 +1,11 @@
-//! Looks at what the coordinators here have, every few seconds while somebody reads the metrics. The committed offsets come first, then the ends
+//! Looks at what the coordinators here have, every few seconds while somebody reads the metrics, and once a minute for the console's history
+//! of lags. The committed offsets come first, then the ends
 //! of their partitions from those that lead them, Apache Kafka's brokers too; so a lag is never less than nothing.
 
 mod leaders;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::{BrokerId, Instant, Now, Timestamp, TopicIdPartition};
@@ -24,6 +26,9 @@ use leaders::{Calls, Said};
 /// Metrics are read every minute or more often; nobody reads them any more after three.
 const WANTED_FOR: Duration = Duration::from_secs(180);
 const SURVEY_EVERY: Duration = Duration::from_secs(5);
+const HISTORY_WANTED_FOR: Duration = Duration::from_secs(24 * 3600);
+/// A little less than a minute, so that each minute has a sample.
+const HISTORY_EVERY: Duration = Duration::from_secs(55);
 /// Many offsets take a while to go through: then the next survey comes later, by a second for so many.
 const OFFSETS_A_SECOND: usize = 20_000;
 /// Each partition of a share group is a question of its own.
@@ -35,7 +40,10 @@ const SHARES_PATIENCE: Duration = Duration::from_secs(2);
 pub struct Surveyor {
     broker: Broker,
     wanted_until: Instant,
-    /// When the next survey begins; never where nobody reads the metrics.
+    history_until: Instant,
+    /// The survey before: it knows how the partitions have grown.
+    last: Option<Arc<Survey>>,
+    /// When the next survey begins; never where nobody wants one.
     next: Instant,
     next_shares: Instant,
     shares: Vec<SharePlace>,
@@ -56,10 +64,19 @@ struct Begun {
 
 impl Surveyor {
     pub(crate) fn new(broker: Broker) -> Surveyor {
+        let layers = broker.view.layers();
+        let console = layers.current().text("console.listener");
+        let (history_until, next) = match console.is_some_and(|at| !at.trim().is_empty()) {
+            true => (Instant::NEVER, Instant::ZERO + SURVEY_EVERY),
+            false => (Instant::ZERO, Instant::NEVER),
+        };
+        drop(layers);
         Surveyor {
             broker,
             wanted_until: Instant::ZERO,
-            next: Instant::NEVER,
+            history_until,
+            last: None,
+            next,
             next_shares: Instant::ZERO,
             shares: Vec::new(),
             open_since: None,
@@ -71,24 +88,38 @@ impl Surveyor {
     }
 
     fn wanted(&mut self, now: Now) {
+        if now.mono >= self.wanted_until {
+            self.next = now.mono;
+        }
         self.wanted_until = now.mono + WANTED_FOR;
+    }
+
+    fn history_wanted(&mut self, now: Now) {
+        self.history_until = self.history_until.max(now.mono + HISTORY_WANTED_FOR);
         if self.next == Instant::NEVER {
             self.next = now.mono;
         }
     }
 
-    /// Begins a survey, or forgets them all where nobody has read the metrics for long.
+    /// Forgets what nobody has asked for lately, and begins a survey for the rest.
     fn due(&mut self, now: Now, out: &mut Outbox) {
-        if now.mono >= self.wanted_until {
-            self.next = Instant::NEVER;
+        let for_metrics = now.mono < self.wanted_until;
+        if !for_metrics {
             self.shares.clear();
-            return self.broker.surveyed.set(None);
+            self.broker.surveyed.set(None);
         }
-        self.next = now.mono + SURVEY_EVERY;
+        self.next = match (for_metrics, now.mono < self.history_until) {
+            (true, _) => now.mono + SURVEY_EVERY,
+            (false, true) => now.mono + HISTORY_EVERY,
+            (false, false) => {
+                (self.next, self.last) = (Instant::NEVER, None);
+                return self.broker.surveyed.forget_history();
+            }
+        };
         if self.held.is_some() || self.begun.is_some() {
             return;
         }
-        let shares = now.mono >= self.next_shares;
+        let shares = for_metrics && now.mono >= self.next_shares;
         if shares {
             self.next_shares = now.mono + SHARES_EVERY;
         }
@@ -127,7 +158,7 @@ impl Surveyor {
             partitions: BTreeMap::new(),
             open_since: self.open_since,
         };
-        let before = self.broker.surveyed.newest();
+        let before = self.last.take();
         let image = self.broker.view.image();
         let mut elsewhere: BTreeMap<BrokerId, Vec<Named>> = BTreeMap::new();
         for (name, least) in least_offsets(&survey) {
@@ -166,14 +197,23 @@ impl Surveyor {
             && let Some(mut begun) = self.begun.take()
         {
             if begun.has_ends {
-                // Whoever reads the metrics again is not to find what was true when the last one left.
-                let is_wanted = now.mono < self.wanted_until;
-                return self.broker.surveyed.set(is_wanted.then_some(begun.survey));
+                return self.finish(Arc::new(begun.survey), now);
             }
             begun.has_ends = true;
             self.date_oldest(&mut begun.survey, now, out);
             self.begun = Some(begun);
         }
+    }
+
+    fn finish(&mut self, survey: Arc<Survey>, now: Now) {
+        if self.next == Instant::NEVER {
+            return;
+        }
+        self.broker.surveyed.add_to_history(&survey, now);
+        // Whoever reads the metrics again is not to find what was true when the last one left.
+        let is_wanted = now.mono < self.wanted_until;
+        self.broker.surveyed.set(is_wanted.then(|| survey.clone()));
+        self.last = Some(survey);
     }
 
     /// Finds out when records were appended that groups want next, where no earlier survey has seen them come.
@@ -267,6 +307,7 @@ impl Mailbox for Surveyor {
     fn step(&mut self, event: SurveyEvent, now: Now, out: &mut Outbox) {
         match event {
             SurveyEvent::Wanted => self.wanted(now),
+            SurveyEvent::HistoryWanted => self.history_wanted(now),
             SurveyEvent::Groups(seen) if seen.awaits_shares => {
                 self.held = Some((now.mono + SHARES_PATIENCE, seen));
             }

@@ -1,0 +1,123 @@
+//! The lag of each group in each of its topics, once a minute for an hour. It is in memory only: a new coordinator begins anew.
+
+use std::collections::BTreeMap;
+
+use milena_base::Instant;
+use milena_protocol::offset_fetch_response::LagSample;
+
+use super::Place;
+
+const MINUTES: u32 = 60;
+/// Pairs of a group and a topic that have a history: 1 KiB each.
+const HISTORIES_MAX: usize = 10_000;
+
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    minute: u32,
+    seconds: i32,
+    records: i64,
+}
+
+/// The samples by group and topic, the oldest first.
+#[derive(Debug, Default)]
+pub(super) struct LagHistory {
+    samples: BTreeMap<(String, String), Vec<Sample>>,
+    newest_minute: Option<u32>,
+}
+
+fn minute_of(at: Instant) -> u32 {
+    (at.as_millis() / 60_000) as u32
+}
+
+impl LagHistory {
+    /// This history with one more survey; `None` if it has one of this minute. A topic gets no sample where the end of a partition is
+    /// unknown: its sum would be too low.
+    pub fn with<'a>(
+        &self,
+        places: impl Iterator<Item = Place<'a>>,
+        now: Instant,
+    ) -> Option<LagHistory> {
+        let minute = minute_of(now);
+        if self.newest_minute == Some(minute) {
+            return None;
+        }
+        let mut samples = BTreeMap::new();
+        let mut places = places.peekable();
+        while samples.len() < HISTORIES_MAX
+            && let Some(first) = places.next()
+        {
+            let is_same = |next: &Place<'_>| (next.group, next.topic) == (first.group, first.topic);
+            let (mut records, mut seconds) = (first.lag, first.lag_seconds.unwrap_or(0.0));
+            while let Some(place) = places.next_if(is_same) {
+                records = records.zip(place.lag).map(|(a, b)| a.saturating_add(b));
+                seconds = seconds.max(place.lag_seconds.unwrap_or(0.0));
+            }
+            let key = (first.group.to_owned(), first.topic.to_owned());
+            let before = self.samples.get(&key).into_iter().flatten().copied();
+            let before = before.filter(|sample| minute - sample.minute <= MINUTES);
+            let sample = records.map(|records| Sample {
+                minute,
+                seconds: seconds as i32,
+                records,
+            });
+            samples.insert(key, before.chain(sample).collect());
+        }
+        Some(LagHistory {
+            samples,
+            newest_minute: Some(minute),
+        })
+    }
+
+    pub fn of(&self, group: &str, topic: &str, now: Instant) -> Vec<LagSample> {
+        let samples = self.samples.get(&(group.to_owned(), topic.to_owned()));
+        let told = samples.into_iter().flatten().filter_map(|sample| {
+            let ago = minute_of(now).saturating_sub(sample.minute);
+            (ago <= MINUTES).then_some(LagSample {
+                minutes_ago: ago as i16,
+                records: sample.records,
+                seconds: sample.seconds,
+            })
+        });
+        told.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn place(topic: &str, lag: Option<i64>) -> Place<'_> {
+        Place {
+            group: "g",
+            topic,
+            partition: 0,
+            offset: 0,
+            lag,
+            lag_seconds: lag.map(|lag| lag as f64 * 10.0),
+        }
+    }
+
+    fn at(minute: u64) -> Instant {
+        Instant::ZERO + Duration::from_secs(minute * 60)
+    }
+
+    #[test]
+    fn a_sample_has_the_records_of_all_partitions_and_the_longest_wait() {
+        let history = LagHistory::default();
+        let places = [("a", Some(2)), ("a", Some(3)), ("b", Some(1)), ("b", None)];
+        let places = places.map(|(topic, lag)| place(topic, lag));
+        let history = history.with(places.into_iter(), at(1)).unwrap();
+        assert!(history.with(places.into_iter(), at(1)).is_none());
+        let sample = LagSample {
+            minutes_ago: 4,
+            records: 5,
+            seconds: 30,
+        };
+        assert_eq!(history.of("g", "a", at(5)), [sample]);
+        assert_eq!(history.of("g", "b", at(5)), []);
+        let history = history.with(std::iter::empty(), at(2)).unwrap();
+        assert_eq!(history.of("g", "a", at(5)), [], "the group was deleted");
+    }
+}

@@ -1,0 +1,32 @@
+//! A number over the last hour, with a bar for each minute.
+
+use maud::{Markup, html};
+
+const MINUTES: i16 = 60;
+const HEIGHT: f64 = 100.0;
+/// A minute with the value 0 differs from a minute without a value.
+const HEIGHT_MIN: f64 = 2.0;
+
+/// `values` are by how many minutes ago they were; `words` writes one with its unit.
+pub fn last_hour(title: &str, values: &[(i16, i64)], words: fn(i64) -> String) -> Markup {
+    let most = values.iter().map(|(_, value)| *value).max().unwrap_or(0);
+    let summary = format!("{title}: at most {}", words(most));
+    let height = |value: i64| {
+        (HEIGHT * value as f64 / most.max(1) as f64)
+            .round()
+            .max(HEIGHT_MIN)
+    };
+    html! {
+        figure.chart {
+            figcaption { (summary) }
+            svg viewBox={ "0 0 " (MINUTES + 1) " " (HEIGHT) } preserveAspectRatio="none" role="img" aria-label=(summary) {
+                @for &(ago, value) in values {
+                    rect x=(MINUTES.saturating_sub(ago)) y=(HEIGHT - height(value)) width="0.8" height=(height(value)) {
+                        title { (ago) " min ago: " (words(value)) }
+                    }
+                }
+            }
+            div.soft { span { "an hour ago" } span { "now" } }
+        }
+    }
+}
