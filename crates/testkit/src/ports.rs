@@ -7,8 +7,10 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
 use std::sync::Mutex;
 
-const PORTS: Range<u16> = 23_000..32_700;
-const BLOCK: u16 = 50;
+const PORTS: Range<u16> = 10_000..32_700;
+const BLOCK: u16 = 100;
+/// Some programs take the ports behind the one that they are given.
+const APART: u16 = 5;
 
 struct Claimed {
     blocks: Vec<TcpListener>,
@@ -29,7 +31,10 @@ pub fn free_ports<const N: usize>() -> [u16; N] {
 impl Claimed {
     fn next(&mut self) -> u16 {
         loop {
-            if let Some(port) = self.left.find(|port| listen(*port).is_some()) {
+            if let Some(port) = self
+                .left
+                .find(|port| port % APART == 0 && listen(*port).is_some())
+            {
                 return port;
             }
             let mut firsts = PORTS.step_by(BLOCK.into());

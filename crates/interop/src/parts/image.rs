@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use milena_xtask::files;
+use milena_xtask::release::succeed;
 
 use super::server::milena;
 
@@ -189,6 +190,8 @@ pub fn make_root(home: &Path) -> Result<PathBuf, String> {
     if !built.as_ref().is_ok_and(|status| status.success()) {
         return Err(format!("docker/image: {built:?}"));
     }
+    // A container has no network to fetch it by.
+    succeed(Command::new(files::root().join("interop/zookeeper")).args(["3.4.13", "fetch"]))?;
     let hosts = "127.0.0.1 localhost kafka zookeeper\n";
     let written = fs::write(root.join("etc/hosts"), hosts);
     written.map_err(|error| format!("etc/hosts: {error}"))?;

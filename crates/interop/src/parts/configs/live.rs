@@ -17,7 +17,7 @@ pub(super) fn run() -> Result<(), String> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../interop/apache-kafka");
     let extra = "log.retention.hours=48\nlog.roll.hours=24\ncompression.type=zstd\nbackground.threads=6\nmy.own=1";
     // The script's node takes the ports 1 and 51 above its base.
-    let ports = milena_testkit::free_ports::<150>();
+    let ports = milena_testkit::free_ports::<30>();
     let port = ports.iter().find(|port| ports.contains(&(*port + 50)));
     let base = (port.ok_or("no two free ports are 50 apart")? - 1).to_string();
     let started = Command::new(&script)
