@@ -17,7 +17,7 @@ mod variables;
 use std::ffi::OsString;
 use std::fs;
 use std::net::TcpStream;
-use std::os::unix::fs::lchown;
+use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
@@ -126,7 +126,11 @@ fn image_of(environment: &Environment) -> Image {
 
 /// Starts this program again as the owner of the data. It comes back only where that is root.
 fn leave_root(image: Image, environment: &Environment, task: &[&str]) -> Result<(), String> {
-    let (keys, _) = given_keys(image, environment)?;
+    // The server's user can write the other images' files: root gives away no folder that they name.
+    let keys = match image {
+        Image::Apache => given_keys(image, environment)?.0,
+        _ => image.keys(environment),
+    };
     let data = log_dirs(&keys, image, environment)?;
     let dirs = data
         .split(',')
@@ -140,12 +144,7 @@ fn leave_root(image: Image, environment: &Environment, task: &[&str]) -> Result<
         return Ok(());
     };
     // A container without this folder writes elsewhere.
-    for path in [PathBuf::from(file::DIR)]
-        .into_iter()
-        .chain(file::written())
-    {
-        let _ = lchown(path, Some(owner.user), Some(owner.group));
-    }
+    let _ = chown(file::DIR, Some(owner.user), Some(owner.group));
     let mut own = this_program()?;
     own.arg("container").args(task).envs(environment);
     let error = own.uid(owner.user).gid(owner.group).exec();
