@@ -190,10 +190,11 @@ impl Deliveries {
                 taking.is_over = true;
                 return;
             }
-            let all = last - first + 1;
+            let (all, whole) = (last - first + 1, batch.last - batch.first + 1);
             let number = match isolated {
                 true if count + 1 >= rules.deliveries_max => 1,
-                true => (all >> (count - rules.isolated_from() + 1).min(62)).max(1),
+                // Half of the batch, then a quarter, however much of it is left.
+                true => (whole >> (count - rules.isolated_from() + 1).min(62)).clamp(1, all),
                 false => all,
             };
             let last = first + number.min(wanted) - 1;

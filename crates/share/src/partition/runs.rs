@@ -1,6 +1,6 @@
 //! What holds for each offset of a window, where neighbours are mostly alike: a run for each stretch of the same.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 /// Offsets from `first` to `last`, both included, for which the same holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +19,8 @@ impl<T> Run<T> {
 /// The runs of a window without holes: each ends where the next begins, and the last one before `end`.
 #[derive(Clone, Debug)]
 pub(super) struct Runs<T> {
-    runs: BTreeMap<i64, T>,
+    /// By their first offsets. Most changes are near one of the ends, and a tree would take twice the memory.
+    runs: VecDeque<(i64, T)>,
     end: i64,
 }
 
@@ -27,13 +28,13 @@ impl<T: Copy + PartialEq> Runs<T> {
     /// An empty window.
     pub fn new(at: i64) -> Runs<T> {
         Runs {
-            runs: BTreeMap::new(),
+            runs: VecDeque::new(),
             end: at,
         }
     }
 
     pub fn start(&self) -> i64 {
-        self.runs.first_key_value().map_or(self.end, |(at, _)| *at)
+        self.runs.front().map_or(self.end, |(at, _)| *at)
     }
 
     /// The first offset behind the window.
@@ -51,15 +52,19 @@ impl<T: Copy + PartialEq> Runs<T> {
         self.runs.len()
     }
 
+    /// How many runs begin at this offset or before it.
+    fn begun_by(&self, offset: i64) -> usize {
+        self.runs.partition_point(|(at, _)| *at <= offset)
+    }
+
     /// The runs from an offset on; the first may have begun before.
     pub fn from(&self, first: i64) -> impl Iterator<Item = Run<T>> + '_ {
         let first = first.max(self.start());
-        let begun = self.runs.range(..=first).next_back();
-        let begins = begun.map_or(first, |(at, _)| *at);
+        let begins = self.begun_by(first).saturating_sub(1);
         let mut runs = self.runs.range(begins..).peekable();
         std::iter::from_fn(move || {
             let (at, is) = runs.next()?;
-            let next = runs.peek().map_or(self.end, |(next, _)| **next);
+            let next = runs.peek().map_or(self.end, |(next, _)| *next);
             Some(Run {
                 first: first.max(*at),
                 last: next - 1,
@@ -84,26 +89,22 @@ impl<T: Copy + PartialEq> Runs<T> {
         let Run { first, last, is } = run;
         debug_assert!(first <= last && first <= self.end && first >= self.start());
         let next = last + 1;
-        match next < self.end {
-            true if !self.runs.contains_key(&next) => {
-                let cut = self.runs.range(..next).next_back();
-                let kept = *cut.expect("the window has no holes").1;
-                self.runs.insert(next, kept);
+        let mut old = self.begun_by(first - 1)..self.begun_by(next);
+        let before = old.start.checked_sub(1).map(|place| self.runs[place].1);
+        let behind = (next < self.end).then(|| self.runs[old.end - 1].1);
+        let own = (before != Some(is)).then_some((first, is));
+        let rest = behind.filter(|behind| *behind != is).map(|is| (next, is));
+        for run in own.into_iter().chain(rest) {
+            match old.is_empty() {
+                true => self.runs.insert(old.start, run),
+                false => self.runs[old.start] = run,
             }
-            true => {}
-            false => self.end = next,
+            old.start += 1;
         }
-        while let Some((at, _)) = self.runs.range(first..next).next_back() {
-            let at = *at;
-            self.runs.remove(&at);
+        if !old.is_empty() {
+            self.runs.drain(old);
         }
-        let before = self.runs.range(..first).next_back();
-        if before.is_none_or(|(_, before)| *before != is) {
-            self.runs.insert(first, is);
-        }
-        if self.runs.get(&next) == Some(&is) {
-            self.runs.remove(&next);
-        }
+        self.end = self.end.max(next);
     }
 
     /// Lets the window begin at an offset: what lies before it is forgotten.
@@ -112,11 +113,12 @@ impl<T: Copy + PartialEq> Runs<T> {
             *self = Runs::new(start);
             return;
         }
-        if let Some(cut) = self.first_from(start).filter(|run| run.first == start) {
-            while let Some(entry) = self.runs.first_entry().filter(|e| *e.key() < start) {
-                entry.remove();
-            }
-            self.runs.insert(start, cut.is);
+        if let Some(gone) = self.begun_by(start).checked_sub(1) {
+            self.runs.drain(..gone);
+            self.runs[0].0 = start;
+        }
+        if self.runs.capacity() > 8 * self.runs.len().max(8) {
+            self.runs.shrink_to_fit();
         }
     }
 }

@@ -581,7 +581,7 @@ fn a_million_locked_records_are_small() {
     let bytes = kept_memory(|| kept = (0..50).map(|_| locked()).collect());
     assert!(kept.iter().all(|deliveries| deliveries.end() == 2000));
     let for_500 = bytes * 10;
-    assert!(for_500 < 36 << 20, "{for_500} bytes");
+    assert!(for_500 < 20 << 20, "{for_500} bytes");
 }
 
 #[test]
@@ -608,4 +608,23 @@ fn a_leader_is_confirmed_from_the_beginning_of_a_write_that_the_store_took() {
     assert!(!deliveries.confirm(lease, at(200)));
     assert_eq!(deliveries.next_write(at(200)), None, "a pause comes first");
     assert!(deliveries.next_write(at(201)).is_some());
+}
+
+#[test]
+fn a_batch_that_fails_again_and_again_comes_in_halves_and_then_record_by_record() {
+    let (rules, now) = (DeliveryRules::default(), Now::default());
+    let mut deliveries = Deliveries::load(0, &Batches::default(), Pile::default(), &rules, now);
+    let half = [&[50][..], &[1; 50]].concat();
+    for expected in [&[100; 3][..], &half, &half].concat() {
+        let taking = take(&mut deliveries, &rules, 100, now);
+        assert_eq!(taking.records, expected);
+        say_of_all(
+            &mut deliveries,
+            &taking,
+            acknowledge_type::RELEASE,
+            &rules,
+            now,
+        );
+    }
+    assert_eq!(deliveries.start(), 100);
 }
