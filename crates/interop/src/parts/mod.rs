@@ -30,6 +30,7 @@ mod quotas;
 pub mod replace;
 mod rights;
 mod sasl;
+mod secured;
 mod server;
 mod share_cluster;
 mod shares;
@@ -236,6 +237,11 @@ const PARTS: &[(&str, &str, Part)] = &[
 /// What runs by its name alone: it is the same as another part, but longer, or it needs programs and packages that are not everywhere, or it waits
 /// for timeouts.
 const MORE_PARTS: &[(&str, &str, Part)] = &[
+    (
+        "secured",
+        "clusters of both programs, 4.3.1 and 4.4.0, with TLS, logins and ACLs at once, under a controller of each",
+        secured::run,
+    ),
     (
         "exporters",
         "what the libraries of exporters see of groups and topics is what three nodes show by themselves",

@@ -19,7 +19,7 @@ const LIMIT: &str = "30";
 /// An authority, a certificate for each node, and one for a client: of version 1, as OpenSSL 3.0 makes it without further options.
 const CERTIFICATES: &str = "
 openssl req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -subj /CN=CA -days 2
-printf 'subjectAltName=DNS:localhost' > node.ext
+printf 'subjectAltName=DNS:localhost,IP:127.0.0.1' > node.ext
 for name in node1 node2 client; do
     openssl req -newkey rsa:2048 -nodes -keyout $name.key -out $name.request -subj /O=Example/CN=$name
     case $name in client) more= ;; *) more='-extfile node.ext' ;; esac
@@ -49,8 +49,18 @@ struct Cluster {
     root: tempfile::TempDir,
 }
 
+/// A directory with the stores of `node1`, `node2` and `client`.
+pub(super) fn certificates() -> Result<tempfile::TempDir, String> {
+    let root = milena_testkit::temp_dir();
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-eu", "-c", CERTIFICATES])
+        .current_dir(root.path());
+    said(shell, "").map(|_| root)
+}
+
 /// The keys of one end's stores.
-fn stores(root: &Path, name: &str) -> String {
+pub(super) fn stores(root: &Path, name: &str) -> String {
     let root = root.display();
     format!(
         "ssl.truststore.location={root}/trust.jks\nssl.truststore.password=secret\n\
@@ -60,12 +70,7 @@ fn stores(root: &Path, name: &str) -> String {
 
 impl Cluster {
     fn start() -> Result<Cluster, String> {
-        let root = milena_testkit::temp_dir();
-        let mut shell = Command::new("sh");
-        shell
-            .args(["-eu", "-c", CERTIFICATES])
-            .current_dir(root.path());
-        said(shell, "")?;
+        let root = certificates()?;
         let [one, two, first, second] = milena_testkit::free_ports();
         let voters = format!("1@localhost:{first},2@localhost:{second}");
         let mut nodes = Vec::new();
@@ -230,7 +235,7 @@ impl Cluster {
 }
 
 /// What a program prints that is typed this.
-fn said(mut program: Command, typed: &str) -> Result<String, String> {
+pub(super) fn said(mut program: Command, typed: &str) -> Result<String, String> {
     program
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
