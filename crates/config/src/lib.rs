@@ -24,6 +24,7 @@ mod key;
 mod node;
 mod offset_reset;
 mod own_keys;
+mod persister;
 mod properties;
 mod providers;
 mod release;

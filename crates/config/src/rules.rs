@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use crate::authorizer;
 use crate::java::split_list;
 use crate::node::{NodeConfig, Problem, Role, Warning};
+use crate::persister;
 use crate::{reporters, sasl, topic};
 
 /// Checks a configuration whose single values are valid.
@@ -35,6 +36,7 @@ pub(crate) fn check(config: &NodeConfig, warnings: &mut Vec<Warning>, problems: 
     rules.connections();
     rules.groups();
     sasl::check(config, warnings, problems);
+    persister::check(config, warnings, problems);
     problems.extend(authorizer::check(config));
     warnings.extend(reporters::warnings(config));
 }

@@ -52,6 +52,8 @@ type Asked = (Box<dyn StateCall>, Instant);
 /// What the share coordinator does beside what all coordinators do.
 pub struct ShareStateDuties {
     broker: Broker,
+    /// `group.share.persister.class.name`.
+    stores: bool,
     /// The calls that were asked, here or elsewhere, by number.
     asked: BTreeMap<u64, Asked>,
     last: u64,
@@ -78,6 +80,7 @@ impl ShareStates {
         };
         let duties = ShareStateDuties {
             broker: broker.clone(),
+            stores: broker.view.layers().current().stores_share_state(),
             asked: BTreeMap::new(),
             last: 0,
             calls: BTreeMap::new(),
@@ -91,6 +94,9 @@ impl ShareStates {
 impl ShareStateDuties {
     fn ask(&mut self, asked: Asked, front: &mut Front, now: Now, out: &mut Outbox) {
         let (call, until) = asked;
+        if !self.stores {
+            return call.go_on_unstored(out);
+        }
         if self.asked.len() + self.again.len() >= CALLS_MAX {
             return call.give_up(ErrorCode::CoordinatorNotAvailable, out);
         }

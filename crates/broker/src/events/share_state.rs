@@ -61,6 +61,9 @@ pub trait StateCall: fmt::Debug + Send {
         out: &mut Outbox,
     ) -> Option<Box<dyn StateCall>>;
 
+    /// Goes on where this broker stores no state.
+    fn go_on_unstored(self: Box<Self>, out: &mut Outbox);
+
     /// There is no answer.
     fn give_up(self: Box<Self>, error: ErrorCode, out: &mut Outbox);
 }
@@ -136,6 +139,10 @@ impl<R: StateRequest> StateCall for Call<R> {
         }
         (self.then)(told, out);
         None
+    }
+
+    fn go_on_unstored(self: Box<Self>, out: &mut Outbox) {
+        (self.then)(Ok(R::unstored(self.of.partition)), out);
     }
 
     fn give_up(self: Box<Self>, error: ErrorCode, out: &mut Outbox) {

@@ -476,3 +476,19 @@ fn released_records_come_later_and_hold_up_no_others() {
     lone.pass(3_000);
     assert_eq!(member.fetch(&mut lone, &[], 5), [(2, 2, 1)]);
 }
+
+#[test]
+fn without_a_persister_a_group_needs_no_stored_state() {
+    let mut lone = start_with("group.share.persister.class.name=");
+    let topic = create(&mut lone, "t", &[]);
+    produce(&mut lone, "t", 2);
+    let mut a = Member::of(&mut lone, "a", topic);
+    assert_eq!(a.fetch(&mut lone, &[], 5), [], "it begins at the end");
+    produce(&mut lone, "t", 3);
+    assert_eq!(a.fetch(&mut lone, &[], 5), [(2, 4, 1)]);
+    assert_eq!(a.say(&mut lone, 2, 3, ACCEPT), 0);
+    assert_eq!(a.say(&mut lone, 4, 4, RELEASE), 0);
+    assert_eq!(a.fetch(&mut lone, &[], 5), [(4, 4, 2)]);
+    let image = lone.parts.broker.view.image();
+    assert!(image.topics.named("__share_group_state").is_none());
+}

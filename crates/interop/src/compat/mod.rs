@@ -41,6 +41,7 @@ const DIFFERENCES: &str = "\
 | The high watermark while a follower joins the in-sync replicas | waits until the follower lags | waits for a few of its fetches |
 | The first partitions of a member of a new share group | come with its next heartbeat, after 5 s | come after half a second |
 | Where a new share group begins in a partition | moves on with a new leader, until a record was acknowledged | is written down first |
+| A transaction's marker in a share group | is lent to a member, which acknowledges it as a gap | is passed over by the leader |
 | A released record of a share group | is given out at once | may be held back, by keys of ours |
 | The nodes of a Kafka Streams topology | are handed to a plugin, and there is none | are kept by the group coordinator, for `kafka-streams-groups --describe --topology` |
 | `kafka-streams-groups --reset-offsets --delete-internal-topic` | deletes any topic | deletes internal topics of the group |

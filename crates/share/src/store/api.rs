@@ -26,6 +26,9 @@ pub trait StateRequest: Request<Response: Send> + milena_coordinator::Request<Sh
 
     /// The answer to [`StateRequest::of_one`]; `None` where it is about nothing.
     fn only(response: Self::Response) -> Option<Result<Self::Told, ErrorCode>>;
+
+    /// The answer where nothing is stored: all went well, and nothing is known.
+    fn unstored(partition: i32) -> Self::Told;
 }
 
 /// Something of each partition, by the ids of their topics.
@@ -128,9 +131,9 @@ pub(super) fn check_exists(of: &SharePartition, shard: &ShareShard) -> Result<()
     }
 }
 
-/// Ties an API's generated types to [`StateRequest`], and that to the coordinator.
+/// Ties an API's generated types to [`StateRequest`], and that to the coordinator. `unknown`: the answer's fields that are −1 without a state.
 macro_rules! state_api {
-    ($request:ident $asks:ident::$asked_topic:ident => $response:ident $tells:ident::$told_topic:ident, $decide:path) => {
+    ($request:ident $asks:ident::$asked_topic:ident => $response:ident $tells:ident::$told_topic:ident, $decide:path $(, unknown: $($unknown:ident)+)?) => {
         impl milena_coordinator::Request<crate::store::ShareShard> for $request {
             fn ask<To>(
                 self,
@@ -156,6 +159,14 @@ macro_rules! state_api {
                         topic_id: of.topic_id,
                         partitions: vec![asked],
                     }],
+                }
+            }
+
+            fn unstored(partition: i32) -> Self::Told {
+                $tells::PartitionResult {
+                    partition,
+                    $($($unknown: -1,)+)?
+                    ..Default::default()
                 }
             }
 

@@ -13,7 +13,7 @@ use crate::SharePartition;
 
 state_api! {
     ReadShareGroupStateRequest asks::ReadStateData =>
-    ReadShareGroupStateResponse tells::ReadStateResult, read
+    ReadShareGroupStateResponse tells::ReadStateResult, read, unknown: start_offset
 }
 
 fn read(

@@ -5,13 +5,14 @@ use milena_protocol::read_share_group_state_summary_response::{self as tells, Pa
 use milena_protocol::{ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse};
 
 use super::ShareRecord;
-use super::api::{Refused, check_exists, check_numbers, state_api};
+use super::api::{Refused, StateRequest, check_exists, check_numbers, state_api};
 use super::shard::ShareShard;
 use crate::SharePartition;
 
 state_api! {
     ReadShareGroupStateSummaryRequest asks::ReadStateSummaryData =>
-    ReadShareGroupStateSummaryResponse tells::ReadStateSummaryResult, summary
+    ReadShareGroupStateSummaryResponse tells::ReadStateSummaryResult, summary,
+    unknown: start_offset delivery_complete_count
 }
 
 fn summary(
@@ -22,12 +23,7 @@ fn summary(
 ) -> Result<(PartitionResult, Option<ShareRecord>), Refused> {
     check_numbers(of.partition, &[])?;
     check_exists(of, shard)?;
-    let mut told = PartitionResult {
-        partition: of.partition,
-        start_offset: -1,
-        delivery_complete_count: -1,
-        ..Default::default()
-    };
+    let mut told = ReadShareGroupStateSummaryRequest::unstored(of.partition);
     if let Some(state) = shard.states().get(of) {
         told.state_epoch = state.state_epoch();
         told.leader_epoch = state.leader_epoch();
