@@ -111,12 +111,12 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
             }
         }
     }
-    let all = shown(broker, &image, speaks);
+    let all = std::cell::LazyCell::new(|| shown(broker, &image, speaks));
     for (family, value) in &OF_PARTITION {
         if !sink.family(family) {
             continue;
         }
-        for shown in &all {
+        for shown in all.iter() {
             if let Some(value) = value(shown) {
                 let labels = [
                     ("topic", Label::Text(shown.topic)),
