@@ -1,6 +1,6 @@
 //! What the members of a share group know together: the story of each record.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::TopicIdPartition;
 
@@ -38,6 +38,8 @@ struct Delivery {
 struct Story {
     last: Option<Delivery>,
     end: End,
+    /// The members that have sent an accept or a reject. It may be held up, and arrive when its member has the record again.
+    ended_by: BTreeSet<usize>,
 }
 
 /// The stories of all records.
@@ -89,9 +91,11 @@ impl Stories {
         if before.is_some_and(|last| last.at <= by.asked && last.count >= count) {
             return broken("deliveries-are-counted", told());
         }
-        if story.end == End::Perhaps {
-            story.end = End::Open;
-        }
+        story.end = match story.end {
+            End::Sure(at) => End::Sure(at),
+            _ if story.ended_by.contains(&by.member) => End::Perhaps,
+            _ => End::Open,
+        };
         story.last = Some(Delivery {
             member: by.member,
             count,
@@ -130,6 +134,7 @@ impl Stories {
     /// A member says how it ends, and does not know yet whether that counts.
     pub fn may_end(&mut self, member: usize, (id, offset): (TopicIdPartition, i64)) {
         let story = self.records.entry((id, offset)).or_default();
+        story.ended_by.insert(member);
         let last = story.last.as_ref();
         if story.end == End::Open && last.is_some_and(|last| last.member == member) {
             story.end = End::Perhaps;
