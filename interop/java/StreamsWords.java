@@ -108,6 +108,11 @@ public final class StreamsWords {
     static void describe(Admin admin) throws Exception {
         var options = new DescribeStreamsGroupsOptions();
         var group = admin.describeStreamsGroups(List.of(APPLICATION), options).all().get().get(APPLICATION);
+        // The last result may be there before the members have settled.
+        for (int tries = 0; tries < 150 && !group.groupState().toString().equals("Stable"); tries++) {
+            Thread.sleep(200);
+            group = admin.describeStreamsGroups(List.of(APPLICATION), options).all().get().get(APPLICATION);
+        }
         int tasks = 0;
         for (var member : group.members()) {
             for (var of : member.assignment().activeTasks()) tasks += of.partitions().size();

@@ -237,6 +237,25 @@ fn classic() -> Result<(), String> {
     println!(
         "  2.5.0's volume: another image and host name, and every record, offset and transaction is there"
     );
+    back_in_a_container(&root, &variables)
+}
+
+/// The same service gives the volume back, and can then say what it would take over.
+fn back_in_a_container(root: &Path, variables: &[&str]) -> Result<(), String> {
+    let wait =
+        "timeout 90 bash -c 'sleep 2; while pgrep -x milena > /dev/null; do sleep 0.2; done'";
+    for (task, expected) in [
+        (
+            "back-to-zookeeper",
+            "KAFKA_LOG_DIRS=/kafka/kafka-logs-9a8b7c6d5e4f",
+        ),
+        ("dry-run", "Nothing was changed.\n"),
+    ] {
+        let said = contain(root, &format!("milena container {task}"), wait, variables)?;
+        if !said.contains(expected) || !said.contains("ended: 0\n") {
+            return Err(format!("{task}: {said}"));
+        }
+    }
     Ok(())
 }
 
