@@ -4,7 +4,7 @@ FROM rust:1.95-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends cmake && rm -rf /var/lib/apt/lists/*
 WORKDIR /source
 COPY . .
-RUN cargo build --release --package milena && strip target/release/milena
+RUN cargo rustc --release --package milena -- -C lto=fat && strip target/release/milena
 
 FROM debian:bookworm-slim
 RUN apt-get update \

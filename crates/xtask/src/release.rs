@@ -63,12 +63,13 @@ impl Platform {
     pub fn build(&self) -> Result<Built, String> {
         let variable = self.target.to_uppercase().replace('-', "_");
         let mut cargo = Command::new("cargo");
-        cargo.args(["build", "--release", "--package", "milena", "--target"]);
+        cargo.args(["rustc", "--release", "--package", "milena", "--target"]);
         cargo.arg(self.target).env(
             format!("CARGO_TARGET_{variable}_LINKER"),
             format!("{}-gcc", self.gnu),
         );
-        succeed(&mut cargo)?;
+        // It takes minutes longer than the profile's thin one, and makes the binary an eighth smaller.
+        succeed(cargo.args(["--", "-C", "lto=fat"]))?;
         let target = files::root().join("target");
         let built = target.join(self.target).join("release/milena");
         let binary = built.with_extension("stripped");
