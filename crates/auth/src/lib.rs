@@ -29,7 +29,7 @@ pub use acl::{AuthorizerOptions, StandardAuthorizer};
 pub use client::{Logins, ZooKeeperLogins};
 pub use kerberos::{Context, Identity, Kerberos, NoKerberos};
 pub use principal::Principal;
-pub use rights::{Asked, Authorizer, Operation, Resource};
+pub use rights::{AccessRequest, Authorizer, Operation, Resource};
 pub use secret::Secret;
 pub use server::{ServerLogins, listener_key};
 pub use session::{Answer, Handshake, Session};

@@ -89,12 +89,12 @@ pub trait Authorizer: fmt::Debug + Send + Sync {
     }
 
     /// A client asked for something by name, and was allowed or refused it: for the audit log.
-    fn tell(&self, _asked: &Asked<'_>, _allowed: bool) {}
+    fn tell(&self, _asked: &AccessRequest<'_>, _allowed: bool) {}
 }
 
 /// Who asked for what.
 #[derive(Clone, Copy, Debug)]
-pub struct Asked<'a> {
+pub struct AccessRequest<'a> {
     pub principal: &'a Principal,
     pub host: IpAddr,
     pub operation: Operation,

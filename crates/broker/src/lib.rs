@@ -33,8 +33,10 @@ pub use counts::Counts;
 pub use counts::certificates::ShownCertificate;
 pub use counts::machine::{ListenerTraffic, Machine, Process};
 pub use counts::requests::{RequestCounts, RequestKind, Timing, Took};
-pub use events::ask::{Ask, Client, Needs, Then, Wanted};
-pub use events::caller::{Amends, Asked, Authorizer, Caller, ClientEnd, Operation, Resource};
+pub use events::ask::{Ask, Client, Needs, QuorumRequest, Then};
+pub use events::caller::{
+    Amends, Authorizer, Caller, ClientEnd, ClientRequest, Operation, Resource,
+};
 pub use events::coordinators::{Append, CoordinatorEvent, Large, MarkerAsker};
 pub use events::mailbox::{Mailbox, Post};
 pub use events::metadata::{

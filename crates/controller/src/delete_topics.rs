@@ -11,7 +11,7 @@ use crate::{Controller, Refusal, RequestContext};
 
 /// The topics of a request, each once, and the errors of the others.
 #[derive(Default)]
-struct Asked {
+struct RequestedTopics {
     names: BTreeSet<Str>,
     duplicate_names: BTreeSet<Str>,
     ids: BTreeSet<Uuid>,
@@ -19,9 +19,9 @@ struct Asked {
     results: Vec<DeletableTopicResult>,
 }
 
-impl Asked {
-    fn of(request: &DeleteTopicsRequest) -> Asked {
-        let mut asked = Asked::default();
+impl RequestedTopics {
+    fn of(request: &DeleteTopicsRequest) -> RequestedTopics {
+        let mut asked = RequestedTopics::default();
         for name in &request.topic_names {
             asked.add_name(name);
         }
@@ -88,7 +88,7 @@ impl Controller {
             }
             return Err(Refusal::bare(ErrorCode::TopicDeletionDisabled));
         }
-        let mut asked = Asked::of(request);
+        let mut asked = RequestedTopics::of(request);
         let found = self.resolve(&mut asked);
         let mut records = RecordList::default();
         for (topic_id, name) in found {
@@ -114,7 +114,7 @@ impl Controller {
     }
 
     /// The topics that exist. The others get an error.
-    fn resolve(&self, asked: &mut Asked) -> BTreeMap<Uuid, Str> {
+    fn resolve(&self, asked: &mut RequestedTopics) -> BTreeMap<Uuid, Str> {
         let mut found = BTreeMap::new();
         for id in std::mem::take(&mut asked.ids) {
             match self.state.topic(id) {

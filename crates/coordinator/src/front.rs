@@ -15,7 +15,7 @@ type Finish = Box<dyn FnOnce(Outcome) -> Box<dyn Response> + Send>;
 type Compose = Box<dyn FnOnce(Vec<Outcome>) -> Box<dyn Response> + Send>;
 
 /// What to do with a shard's answer.
-enum Asked<To> {
+enum AnswerRoute<To> {
     /// It is the answer to the request, after `Finish`.
     Whole(To, Finish),
     /// It is one part of a composed answer: the number of that answer, and the index of the part.
@@ -39,7 +39,7 @@ pub struct Front<S: Shard, To> {
     runtime: Runtime<S>,
     partitions: i32,
     tickets: u64,
-    asked: BTreeMap<u64, Asked<To>>,
+    asked: BTreeMap<u64, AnswerRoute<To>>,
     gathers: BTreeMap<u64, Gather<To>>,
     /// Empty between two calls. It is a field so that its memory is used again.
     outputs: Vec<Output<S::Task>>,
@@ -104,7 +104,7 @@ impl<S: Shard, To> Front<S, To> {
         Q::Answer: Response,
     {
         let finish = |outcome| settled::<S, Q>(outcome) as Box<dyn Response>;
-        let asked = Asked::Whole(to, Box::new(finish));
+        let asked = AnswerRoute::Whole(to, Box::new(finish));
         self.question(Some(asked), shard, question, now);
     }
 
@@ -118,7 +118,7 @@ impl<S: Shard, To> Front<S, To> {
         now: Now,
     ) {
         let finish = |outcome| Box::new(then(*settled::<S, Q>(outcome))) as Box<dyn Response>;
-        let asked = Asked::Whole(to, Box::new(finish));
+        let asked = AnswerRoute::Whole(to, Box::new(finish));
         self.question(Some(asked), shard, question, now);
     }
 
@@ -170,7 +170,7 @@ impl<S: Shard, To> Front<S, To> {
         };
         self.gathers.insert(number, gather);
         for (place, (shard, question)) in questions.into_iter().enumerate() {
-            let part = Asked::Part(number, place);
+            let part = AnswerRoute::Part(number, place);
             self.question(Some(part), shard, question, now);
         }
     }
@@ -195,7 +195,7 @@ impl<S: Shard, To> Front<S, To> {
             let ended = Effect::TransactionEnded { to, error };
             return self.effects.push_back(ended);
         }
-        self.asked.insert(ticket, Asked::Marker(to));
+        self.asked.insert(ticket, AnswerRoute::Marker(to));
         let outputs = &mut self.outputs;
         self.runtime.with(shard, now, outputs, |slot, context| {
             slot.end_transaction(marker, ticket, context)
@@ -205,7 +205,7 @@ impl<S: Shard, To> Front<S, To> {
 
     fn question<Q: Question<S>>(
         &mut self,
-        asked: Option<Asked<To>>,
+        asked: Option<AnswerRoute<To>>,
         shard: i32,
         question: Q,
         now: Now,
@@ -262,8 +262,8 @@ impl<S: Shard, To> Front<S, To> {
 
     fn answered(&mut self, ticket: u64, outcome: Outcome) -> Option<Effect<S::Task, To>> {
         let (to, answer) = match self.asked.remove(&ticket)? {
-            Asked::Whole(to, finish) => (to, finish(outcome)),
-            Asked::Part(number, place) => {
+            AnswerRoute::Whole(to, finish) => (to, finish(outcome)),
+            AnswerRoute::Part(number, place) => {
                 let gather = self.gathers.get_mut(&number)?;
                 gather.parts[place] = Some(outcome);
                 gather.missing -= 1;
@@ -279,7 +279,7 @@ impl<S: Shard, To> Front<S, To> {
                 }
                 (to, compose(parts))
             }
-            Asked::Marker(to) => {
+            AnswerRoute::Marker(to) => {
                 let error = outcome.1.err().unwrap_or(ErrorCode::None);
                 return Some(Effect::TransactionEnded { to, error });
             }

@@ -22,8 +22,8 @@ use milena_protocol::fetch_response::{FetchableTopicResponse, PartitionData};
 use milena_protocol::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::{
-    AccessControlEntryRecord, ApiKey, FetchResponse, Message, MetadataResponse, ProduceRequest,
-    Records, Told,
+    AccessControlEntryRecord, ApiKey, ErrorCounts, FetchResponse, Message, MetadataResponse,
+    ProduceRequest, Records,
 };
 use milena_records::{
     BatchBuilder, CheckOptions, Codec, Compression, NewRecord, ValidBatch, check,
@@ -312,9 +312,9 @@ fn rights(criterion: &mut Criterion) {
 fn counts(criterion: &mut Criterion) {
     let counts = Counts::default();
     let partition = counts.topics.of("t", 0);
-    let fine = Told {
+    let fine = ErrorCounts {
         none: 1,
-        ..Told::default()
+        ..ErrorCounts::default()
     };
     let kind = RequestKind::of(ApiKey::Produce, false);
     let mut group = criterion.benchmark_group("counts");

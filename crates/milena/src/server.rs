@@ -70,13 +70,13 @@ fn warn_of_jmx() {
     }
 }
 
-struct Wanted {
+struct ServerArguments {
     file: Option<PathBuf>,
     overrides: Vec<String>,
 }
 
-fn parse(args: Vec<OsString>) -> Result<Option<Wanted>, String> {
-    let mut wanted = Wanted {
+fn parse(args: Vec<OsString>) -> Result<Option<ServerArguments>, String> {
+    let mut wanted = ServerArguments {
         file: None,
         overrides: Vec::new(),
     };
@@ -103,7 +103,7 @@ fn parse(args: Vec<OsString>) -> Result<Option<Wanted>, String> {
     Ok(Some(wanted))
 }
 
-fn run(wanted: Wanted, log: Log) -> Result<(), String> {
+fn run(wanted: ServerArguments, log: Log) -> Result<(), String> {
     let mut properties = match &wanted.file {
         Some(path) => settings::read(path)?,
         None => defaults()?,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use milena_disk::FileSlice;
-use milena_protocol::{ApiKey, EncodeError, Encoded, Message, ResponseHeader, Told, Writer};
+use milena_protocol::{ApiKey, EncodeError, Encoded, ErrorCounts, Message, ResponseHeader, Writer};
 
 /// One part of a frame.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ pub struct Frame {
     /// Whether the server closes the connection after the frame.
     pub ends: bool,
     /// The API that it answers, and the error codes that it tells; `None` for what is no response.
-    pub answers: Option<(ApiKey, Told)>,
+    pub answers: Option<(ApiKey, ErrorCounts)>,
 }
 
 impl Frame {

@@ -174,7 +174,7 @@ enum By<W> {
 }
 
 /// A request in its frame.
-struct Asked<W> {
+struct FramedCall<W> {
     correlation_id: i32,
     version: i16,
     deadline: Instant,
@@ -193,7 +193,7 @@ pub struct Link<W> {
     /// Calls that came before the peer's versions were known.
     queued: VecDeque<Call<W>>,
     /// Requests in the order in which they go over the connection.
-    asked: VecDeque<Asked<W>>,
+    asked: VecDeque<FramedCall<W>>,
     /// How many of them, from the front, the owner has taken to write them.
     taken: usize,
     next_correlation_id: i32,
@@ -456,7 +456,7 @@ impl<W> Link<W> {
         request: &dyn PeerRequest,
         version_max: i16,
         deadline: Instant,
-    ) -> Result<&mut Asked<W>, NotSent> {
+    ) -> Result<&mut FramedCall<W>, NotSent> {
         let State::Open(versions) = &self.state else {
             return Err(NotSent::Closed);
         };
@@ -473,11 +473,11 @@ impl<W> Link<W> {
         request: &dyn PeerRequest,
         version: i16,
         deadline: Instant,
-    ) -> Result<&mut Asked<W>, EncodeError> {
+    ) -> Result<&mut FramedCall<W>, EncodeError> {
         let correlation_id = self.next_correlation_id;
         let frame = request.frame(version, correlation_id, self.options.client_id.clone())?;
         self.next_correlation_id = correlation_id.wrapping_add(1) & i32::MAX;
-        let asked = Asked {
+        let asked = FramedCall {
             correlation_id,
             version,
             deadline,

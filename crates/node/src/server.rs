@@ -406,10 +406,10 @@ impl Node {
     }
 }
 
-type Told = std::pin::Pin<Box<dyn Future<Output = &'static str> + Send>>;
+type StopSignal = std::pin::Pin<Box<dyn Future<Output = &'static str> + Send>>;
 
 /// Completes when the node is to stop.
-fn stop_told(stop: Option<tokio::sync::oneshot::Receiver<()>>) -> Result<Told, ServerError> {
+fn stop_told(stop: Option<tokio::sync::oneshot::Receiver<()>>) -> Result<StopSignal, ServerError> {
     if let Some(stop) = stop {
         return Ok(Box::pin(async move {
             let _ = stop.await;

@@ -32,7 +32,7 @@ pub use reader::{DECODED_BYTES_PER_BYTE_MAX, Reader};
 pub use refusal::{Answer, Refuse};
 pub use schema::{Field, Preset, Schema, Type};
 pub use str::Str;
-pub use writer::{Encoded, Hole, Records, Told, Writer};
+pub use writer::{Encoded, ErrorCounts, Hole, Records, Writer};
 
 /// What the generated modules need.
 mod generated_prelude {

@@ -63,14 +63,14 @@ pub struct Hole {
 
 /// The error codes that a message tells, at all its levels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Told {
+pub struct ErrorCounts {
     /// How often it says that there is no error.
     pub none: u32,
     /// Each other code, and how often it stands there in a row.
     pub errors: Vec<(i16, u32)>,
 }
 
-impl Told {
+impl ErrorCounts {
     fn add(&mut self, code: i16) {
         match self.errors.last_mut() {
             _ if code == 0 => self.none += 1,
@@ -85,7 +85,7 @@ impl Told {
 pub struct Encoded {
     pub bytes: Bytes,
     pub holes: Vec<Hole>,
-    pub told: Told,
+    pub told: ErrorCounts,
 }
 
 impl Encoded {
@@ -105,7 +105,7 @@ impl Encoded {
 pub struct Writer {
     buffer: Vec<u8>,
     holes: Vec<Hole>,
-    told: Told,
+    told: ErrorCounts,
 }
 
 /// The tagged fields of one structure while they are written.

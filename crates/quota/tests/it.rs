@@ -100,7 +100,7 @@ fn a_bucket_may_be_overdrawn_once_and_fills_again() {
 }
 
 #[test]
-fn who_is_idle_is_forgotten_and_many_are_too_many() {
+fn idle_clients_are_forgotten_and_their_number_is_bounded() {
     let mut recent = Recent::<u32, u32>::new(Duration::from_secs(10), 100);
     let count = |recent: &mut Recent<u32, u32>, key: u32, at| {
         let value = recent.get(&key, ms(at));

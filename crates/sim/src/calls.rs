@@ -3,7 +3,7 @@
 use milena_base::{Instant, Now, Timestamp};
 use milena_net::Call;
 
-use crate::clients::{Actor, Asked, Cx, REQUEST_TIMEOUT};
+use crate::clients::{Actor, Cx, REQUEST_TIMEOUT, SentRequest};
 use crate::link::{Line, Waits};
 use crate::logins;
 use crate::net::Opener;
@@ -60,7 +60,7 @@ impl World {
         }
     }
 
-    fn client_ask(&mut self, index: usize, asked: Asked) {
+    fn client_ask(&mut self, index: usize, asked: SentRequest) {
         let (node, now) = (asked.node, Instant(self.now));
         let client = &mut self.clients[index];
         let options = client.link_options();

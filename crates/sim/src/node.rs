@@ -55,14 +55,14 @@ pub const NAMES: [&str; MAILBOXES] = [
 ];
 
 /// A mailbox with what was posted to it.
-struct Held<M: Mailbox> {
+struct PostedMailbox<M: Mailbox> {
     mailbox: M,
     queue: VecDeque<M::Event>,
 }
 
-impl<M: Mailbox> Held<M> {
-    fn new(mailbox: M) -> Held<M> {
-        Held {
+impl<M: Mailbox> PostedMailbox<M> {
+    fn new(mailbox: M) -> PostedMailbox<M> {
+        PostedMailbox {
             mailbox,
             queue: VecDeque::new(),
         }
@@ -83,7 +83,7 @@ trait Runs {
     fn is_finished(&self) -> bool;
 }
 
-impl<M: Mailbox> Runs for Held<M> {
+impl<M: Mailbox> Runs for PostedMailbox<M> {
     fn run(&mut self, now: Now, out: &mut Outbox) {
         match self.queue.pop_front() {
             Some(event) => self.mailbox.step(event, now, out),
@@ -120,20 +120,20 @@ pub struct Slot {
 /// A running process.
 pub struct Live {
     pub broker: Broker,
-    quorum: Held<Quorum>,
-    metadata: Held<Publisher>,
-    groups: Held<Groups>,
-    lifecycle: Held<Lifecycle>,
-    to_controller: Held<ToController>,
-    housekeeping: Held<Housekeeper>,
-    followers: Held<Followers>,
-    insync: Held<InSync>,
-    transactions: Held<Transactions>,
-    cleaner: Held<Cleaner>,
-    moves: Held<Moves>,
-    catch_up: Held<CatchUp>,
-    share_states: Held<ShareStates>,
-    surveyor: Held<Surveyor>,
+    quorum: PostedMailbox<Quorum>,
+    metadata: PostedMailbox<Publisher>,
+    groups: PostedMailbox<Groups>,
+    lifecycle: PostedMailbox<Lifecycle>,
+    to_controller: PostedMailbox<ToController>,
+    housekeeping: PostedMailbox<Housekeeper>,
+    followers: PostedMailbox<Followers>,
+    insync: PostedMailbox<InSync>,
+    transactions: PostedMailbox<Transactions>,
+    cleaner: PostedMailbox<Cleaner>,
+    moves: PostedMailbox<Moves>,
+    catch_up: PostedMailbox<CatchUp>,
+    share_states: PostedMailbox<ShareStates>,
+    surveyor: PostedMailbox<Surveyor>,
     pub slots: [Slot; MAILBOXES],
     pub waiters_at: Time,
     pub links: Links,
@@ -153,20 +153,20 @@ impl Live {
         };
         Live {
             broker: parts.broker,
-            quorum: Held::new(parts.quorum),
-            metadata: Held::new(parts.publisher),
-            groups: Held::new(parts.groups),
-            lifecycle: Held::new(parts.lifecycle),
-            to_controller: Held::new(parts.to_controller),
-            housekeeping: Held::new(parts.housekeeper),
-            followers: Held::new(parts.followers),
-            insync: Held::new(parts.insync),
-            transactions: Held::new(parts.transactions),
-            cleaner: Held::new(parts.cleaner),
-            moves: Held::new(parts.moves),
-            catch_up: Held::new(parts.catch_up),
-            share_states: Held::new(parts.share_states),
-            surveyor: Held::new(parts.surveyor),
+            quorum: PostedMailbox::new(parts.quorum),
+            metadata: PostedMailbox::new(parts.publisher),
+            groups: PostedMailbox::new(parts.groups),
+            lifecycle: PostedMailbox::new(parts.lifecycle),
+            to_controller: PostedMailbox::new(parts.to_controller),
+            housekeeping: PostedMailbox::new(parts.housekeeper),
+            followers: PostedMailbox::new(parts.followers),
+            insync: PostedMailbox::new(parts.insync),
+            transactions: PostedMailbox::new(parts.transactions),
+            cleaner: PostedMailbox::new(parts.cleaner),
+            moves: PostedMailbox::new(parts.moves),
+            catch_up: PostedMailbox::new(parts.catch_up),
+            share_states: PostedMailbox::new(parts.share_states),
+            surveyor: PostedMailbox::new(parts.surveyor),
             slots: [slot; MAILBOXES],
             waiters_at: Time::MAX,
             links: Links::default(),
@@ -239,15 +239,15 @@ impl Live {
     }
 
     /// When a mailbox wants to run: now, at its deadline, or never.
-    pub fn wanted(&mut self, slot: usize) -> Option<Wanted> {
+    pub fn wanted(&mut self, slot: usize) -> Option<NextStep> {
         if self.slots[slot].gone {
             return None;
         }
         let held = self.held(slot);
         match (held.is_pending(), held.deadline()) {
-            (true, _) => Some(Wanted::Soon),
+            (true, _) => Some(NextStep::Soon),
             (false, Instant::NEVER) => None,
-            (false, at) => Some(Wanted::At(at)),
+            (false, at) => Some(NextStep::At(at)),
         }
     }
 
@@ -275,7 +275,7 @@ impl Live {
 
 /// See [`Live::wanted`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub enum NextStep {
     Soon,
     At(Instant),
 }

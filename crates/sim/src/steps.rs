@@ -7,7 +7,7 @@ use milena_base::Now;
 use milena_broker::{Outbox, Post, QuorumEvent, Reply};
 use milena_disk::Op;
 
-use crate::node::{CATCH_UP, CLEANER, Ended, FOLLOWERS, Live, METADATA, QUORUM, Wanted};
+use crate::node::{CATCH_UP, CLEANER, Ended, FOLLOWERS, Live, METADATA, NextStep, QUORUM};
 use crate::partition_checks::broken;
 use crate::plan::{MICRO, SECOND, Time};
 use crate::world::{Event, World};
@@ -81,8 +81,8 @@ impl World {
             return;
         };
         let deadline = match live.wanted(QUORUM) {
-            Some(Wanted::At(at)) => at,
-            Some(Wanted::Soon) | None => milena_base::Instant::ZERO,
+            Some(NextStep::At(at)) => at,
+            Some(NextStep::Soon) | None => milena_base::Instant::ZERO,
         };
         let idle = self.nodes[node].time_of(deadline) > self.now;
         let (at, nodes) = (&self.nodes[node], &self.nodes);
@@ -160,8 +160,8 @@ impl World {
         let (wanted, state) = (live.wanted(slot), live.slots[slot]);
         let at = match wanted {
             None => return,
-            Some(Wanted::Soon) => self.now + pause,
-            Some(Wanted::At(at)) => self.nodes[node].time_of(at).max(self.now + MICRO),
+            Some(NextStep::Soon) => self.now + pause,
+            Some(NextStep::At(at)) => self.nodes[node].time_of(at).max(self.now + MICRO),
         };
         let at = at.max(state.free_at);
         if at < state.next {

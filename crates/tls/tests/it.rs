@@ -289,7 +289,7 @@ fn tickets_shorten_the_next_handshake_and_end_with_the_configuration() {
 }
 
 #[test]
-fn whoever_comes_by_a_ticket_is_still_known() {
+fn a_resumed_session_keeps_its_principal() {
     let server = plain_server()
         .with("client.auth", "required")
         .with("truststore.location", &keys("x=@ca.pem").0["ssl.x"]);

@@ -79,15 +79,15 @@ pub fn time(text: &str) -> Result<i64, String> {
 
 /// The topics and partitions to show.
 #[derive(Debug)]
-pub enum Wanted {
+pub enum PartitionSelection {
     /// The partitions that match one of these rules: a pattern for the topic, and a range of partitions without its end.
     Rules(Vec<(NameFilter, i32, i32)>),
     /// Names, and partitions (empty: all).
     Set(NameFilter, BTreeSet<i32>),
 }
 
-impl Wanted {
-    pub fn of(options: &Options) -> Result<Wanted, String> {
+impl PartitionSelection {
+    pub fn of(options: &Options) -> Result<PartitionSelection, String> {
         let filter = |name: &str| NameFilter::new(if name.is_empty() { ".*" } else { name });
         if let Some(list) = options.value("topic-partitions")? {
             if options.count_of(&["topic", "partitions"]) > 0 {
@@ -101,7 +101,7 @@ impl Wanted {
                 Ok((filter(name)?, low, high))
             };
             let rules: Result<Vec<_>, String> = list.split(',').map(rule).collect();
-            return Ok(Wanted::Rules(rules?));
+            return Ok(PartitionSelection::Rules(rules?));
         }
         let list = options.value("partitions")?.unwrap_or_default();
         let numbers = list.split(',').filter(|_| !list.is_empty());
@@ -110,15 +110,15 @@ impl Wanted {
             format!("--partitions expects a comma separated list of numeric partition ids, but received: {list}")
         })?;
         let names = filter(options.value("topic")?.unwrap_or_default())?;
-        Ok(Wanted::Set(names, numbers))
+        Ok(PartitionSelection::Set(names, numbers))
     }
 
     pub fn takes(&self, topic: &str, partition: i32) -> bool {
         match self {
-            Wanted::Rules(rules) => rules
+            PartitionSelection::Rules(rules) => rules
                 .iter()
                 .any(|(names, low, high)| (*low..*high).contains(&partition) && names.takes(topic)),
-            Wanted::Set(names, numbers) => {
+            PartitionSelection::Set(names, numbers) => {
                 (numbers.is_empty() || numbers.contains(&partition)) && names.takes(topic)
             }
         }
@@ -150,7 +150,7 @@ fn occurred(what: impl std::fmt::Display) -> Stop {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args).map_err(occurred)?;
     check(&options)?;
-    let wanted = Wanted::of(&options).map_err(occurred)?;
+    let wanted = PartitionSelection::of(&options).map_err(occurred)?;
     let time = time(options.value("time")?.unwrap_or_default()).map_err(occurred)?;
     let mut properties = connect::of_flags(&options)?;
     properties.insert("client.id".into(), "GetOffsetShell".into());
@@ -183,10 +183,10 @@ fn run(args: &[String]) -> Result<i32, Stop> {
 
 async fn find(
     mut client: Client,
-    wanted: &Wanted,
+    wanted: &PartitionSelection,
     time: i64,
     internal: bool,
-) -> Result<offsets::Found, Error> {
+) -> Result<offsets::ListedOffsets, Error> {
     let answer = client.metadata("listTopics", None).await?;
     let mut asked: BTreeMap<TopicPartition, i64> = BTreeMap::new();
     for topic in &answer.topics {

@@ -17,7 +17,7 @@ pub const LATEST_TIERED: i64 = -5;
 pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// The offset (−1: none) or the error of each partition.
-pub type Found = BTreeMap<TopicPartition, Result<i64, Error>>;
+pub type ListedOffsets = BTreeMap<TopicPartition, Result<i64, Error>>;
 
 /// The first version of ListOffsets that supports a special timestamp.
 fn version_min(time: i64) -> i16 {
@@ -50,8 +50,8 @@ pub fn check_exists(client: &Client, (topic, partition): &TopicPartition) -> Res
 pub async fn look_up(
     client: &mut Client,
     asked: &BTreeMap<TopicPartition, i64>,
-) -> Result<Found, Error> {
-    let mut found = Found::new();
+) -> Result<ListedOffsets, Error> {
+    let mut found = ListedOffsets::new();
     let done = client.retry("listOffsets", async |client: &mut Client| {
         let open: BTreeMap<&TopicPartition, i64> = asked
             .iter()
@@ -68,7 +68,7 @@ pub async fn look_up(
 async fn ask(
     client: &mut Client,
     asked: &BTreeMap<&TopicPartition, i64>,
-    found: &mut Found,
+    found: &mut ListedOffsets,
 ) -> Result<(), Error> {
     let mut topics: Vec<Str> = asked.keys().map(|tp| tp.0.clone()).collect();
     topics.dedup();
@@ -119,7 +119,7 @@ async fn ask_one(
     client: &mut Client,
     leader: i32,
     mut topics: Vec<ListOffsetsTopic>,
-    found: &mut Found,
+    found: &mut ListedOffsets,
 ) -> Result<Option<Error>, Error> {
     let connection = client.connection(Target::Node(leader)).await?;
     let version = connection.version(ApiKey::ListOffsets).unwrap_or(0);

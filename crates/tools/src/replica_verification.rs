@@ -161,7 +161,7 @@ async fn replicas(
 
 /// The parts of a batch that are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Held {
+struct BatchDigest {
     last_offset: i64,
     checksum: u32,
 }
@@ -170,7 +170,7 @@ struct Held {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Answer {
     high_watermark: i64,
-    batches: Vec<Held>,
+    batches: Vec<BatchDigest>,
 }
 
 type Read = BTreeMap<TopicPartition, BTreeMap<i32, Answer>>;
@@ -267,7 +267,7 @@ fn take(client: &Client, broker: i32, answer: FetchResponse, read: &mut Read) {
             };
             // An incomplete batch at the end comes again with the next fetch.
             let whole = batches(records).map_while(Result::ok);
-            let held = whole.map(|batch| Held {
+            let held = whole.map(|batch| BatchDigest {
                 last_offset: batch.header().last_offset().0,
                 checksum: batch.header().crc(),
             });
@@ -374,7 +374,7 @@ mod tests {
     use super::*;
 
     fn answer(high_watermark: i64, batches: &[(i64, u32)]) -> Answer {
-        let held = |&(last_offset, checksum): &(i64, u32)| Held {
+        let held = |&(last_offset, checksum): &(i64, u32)| BatchDigest {
             last_offset,
             checksum,
         };

@@ -407,7 +407,7 @@ fn partitions_and_offsets() {
             _ => {
                 let args: Vec<String> = words(rest);
                 let wanted = get_offsets::SPEC.parse(&args).unwrap();
-                let wanted = match get_offsets::Wanted::of(&wanted) {
+                let wanted = match get_offsets::PartitionSelection::of(&wanted) {
                     Ok(wanted) => wanted,
                     Err(why) => return why,
                 };

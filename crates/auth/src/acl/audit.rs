@@ -7,7 +7,7 @@ use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_base::{Instant, LogLimit, NoRoom};
 use milena_protocol::AccessControlEntryRecord;
 
-use crate::rights::Asked;
+use crate::rights::AccessRequest;
 
 /// The logger's name. `INFO` tells refusals, `DEBUG` what was allowed as well.
 macro_rules! logger {
@@ -40,7 +40,7 @@ impl fmt::Debug for Audit {
 }
 
 impl Audit {
-    pub fn tell(&self, asked: &Asked<'_>, allowed: bool, reason: impl FnOnce() -> String) {
+    pub fn tell(&self, asked: &AccessRequest<'_>, allowed: bool, reason: impl FnOnce() -> String) {
         match allowed {
             true if !tracing::enabled!(target: logger!(), tracing::Level::DEBUG) => {}
             true => {
@@ -82,7 +82,7 @@ impl Audit {
     }
 }
 
-fn line(asked: &Asked<'_>, verdict: &str, reason: &str) -> String {
+fn line(asked: &AccessRequest<'_>, verdict: &str, reason: &str) -> String {
     let (kind, name) = asked.resource.kind_and_name();
     let operation = AclOperation::from_code(asked.operation as i8).map_or("", AclOperation::name);
     format!(
@@ -124,8 +124,8 @@ mod tests {
     use crate::{Operation, Principal, Resource};
     use milena_protocol::ApiKey;
 
-    fn asked<'a>(principal: &'a Principal, topic: &'a str) -> Asked<'a> {
-        Asked {
+    fn asked<'a>(principal: &'a Principal, topic: &'a str) -> AccessRequest<'a> {
+        AccessRequest {
             principal,
             host: [10, 0, 0, 7].into(),
             operation: Operation::Read,

@@ -9,7 +9,7 @@ use milena_base::acl::ResourceType;
 
 use super::audit::Audit;
 use super::index::{AclIndex, Acls, Rule};
-use crate::rights::Asked;
+use crate::rights::AccessRequest;
 use crate::{Authorizer, Operation, Principal, Resource};
 
 /// The name that stands for any topic where Kafka asks for one that no ACL need know.
@@ -57,7 +57,7 @@ impl StandardAuthorizer {
         self.options.super_users.contains(principal.as_str())
     }
 
-    fn rule(&self, asked: &Asked<'_>) -> Rule {
+    fn rule(&self, asked: &AccessRequest<'_>) -> Rule {
         let principal = asked.principal.as_str();
         let (kind, name) = asked.resource.kind_and_name();
         let index = self.index.load();
@@ -73,7 +73,7 @@ impl StandardAuthorizer {
     }
 
     /// What decided, in Kafka's words.
-    pub fn reason(&self, asked: &Asked<'_>) -> String {
+    pub fn reason(&self, asked: &AccessRequest<'_>) -> String {
         if self.is_super_user(asked.principal) {
             return "SuperUser".into();
         }
@@ -114,7 +114,7 @@ impl Authorizer for StandardAuthorizer {
         self.is_loaded.load(Ordering::Acquire)
     }
 
-    fn tell(&self, asked: &Asked<'_>, allowed: bool) {
+    fn tell(&self, asked: &AccessRequest<'_>, allowed: bool) {
         self.audit.tell(asked, allowed, || self.reason(asked));
     }
 }

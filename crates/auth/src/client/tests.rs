@@ -64,7 +64,7 @@ fn first_messages_have_kafkas_forms() {
 }
 
 #[test]
-fn who_does_not_log_in_has_no_logins() {
+fn a_client_without_sasl_has_no_logins() {
     for protocol in [&[][..], &[("security.protocol", "SSL")]] {
         assert!(logins_with(protocol).unwrap().is_none());
     }

@@ -213,7 +213,7 @@ fn keys_of_a_file_follow_the_file() {
 }
 
 #[test]
-fn who_would_let_in_others_tokens_has_to_say_so() {
+fn a_listener_takes_foreign_tokens_only_where_a_key_says_so() {
     for (remove, more, why) in [
         (
             "sasl.oauthbearer.jwks.endpoint.url",

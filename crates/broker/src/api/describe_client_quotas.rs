@@ -19,7 +19,7 @@ type Refusal = (ErrorCode, String);
 
 /// What the name of an entity of one type has to be.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Wanted {
+enum NameMatch {
     /// This name; `None` is the type's default entity.
     Named(Option<Str>),
     /// Any name, the default entity too.
@@ -54,7 +54,7 @@ pub(super) fn handle(
     caller.answer(&answer)
 }
 
-fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, Wanted>, Refusal> {
+fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, Refusal> {
     let invalid = |why: String| (ErrorCode::InvalidRequest, why);
     let mut filter = BTreeMap::new();
     for component in components {
@@ -76,14 +76,14 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, Wanted>, Refusa
             ))
         };
         let wanted = match (component.match_type, &component.r#match) {
-            (MATCH_EXACT, Some(name)) => Wanted::Named(Some(name.clone())),
+            (MATCH_EXACT, Some(name)) => NameMatch::Named(Some(name.clone())),
             (MATCH_EXACT, None) => {
                 let why = "Request specified MATCH_TYPE_EXACT, but set match string to null.";
                 return Err(invalid(why.into()));
             }
-            (MATCH_DEFAULT, None) => Wanted::Named(None),
+            (MATCH_DEFAULT, None) => NameMatch::Named(None),
             (MATCH_DEFAULT, Some(_)) => return Err(needless("MATCH_TYPE_DEFAULT")),
-            (MATCH_SPECIFIED, None) => Wanted::Any,
+            (MATCH_SPECIFIED, None) => NameMatch::Any,
             (MATCH_SPECIFIED, Some(_)) => return Err(needless("MATCH_TYPE_SPECIFIED")),
             (other, _) => return Err(invalid(format!("Unknown match type {other}"))),
         };
@@ -96,13 +96,13 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, Wanted>, Refusa
     Ok(filter)
 }
 
-fn matching(image: &Image, filter: &BTreeMap<&str, Wanted>, strict: bool) -> Vec<EntryData> {
+fn matching(image: &Image, filter: &BTreeMap<&str, NameMatch>, strict: bool) -> Vec<EntryData> {
     let fits = |entity: &QuotaEntity| {
         let each = filter.iter().all(|(kind, wanted)| {
             let part = entity.iter().find(|(known, _)| known.as_str() == *kind);
             part.is_some_and(|(_, name)| match wanted {
-                Wanted::Any => true,
-                Wanted::Named(wanted) => name == wanted,
+                NameMatch::Any => true,
+                NameMatch::Named(wanted) => name == wanted,
             })
         });
         // A strict filter without components matches nothing.

@@ -13,7 +13,7 @@ use milena_protocol::{DescribeLogDirsRequest, DescribeLogDirsResponse, Str};
 use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
 use crate::partitions::hosted::Hosted;
 
-type Wanted = Option<BTreeMap<String, BTreeSet<i32>>>;
+type PartitionFilter = Option<BTreeMap<String, BTreeSet<i32>>>;
 
 pub(super) const API: Api = Api {
     on: On::Brokers,
@@ -33,7 +33,7 @@ pub(super) fn handle(
             ..DescribeLogDirsResponse::default()
         });
     }
-    let wanted: Wanted = request.topics.map(|topics| {
+    let wanted: PartitionFilter = request.topics.map(|topics| {
         let topics = topics.into_iter();
         topics
             .map(|t| (t.topic.to_string(), t.partitions.into_iter().collect()))
@@ -71,7 +71,7 @@ pub(super) fn handle(
 fn topics(
     hosted: &[(TopicIdPartition, Arc<Hosted>)],
     dir: usize,
-    wanted: &Wanted,
+    wanted: &PartitionFilter,
 ) -> Vec<DescribeLogDirsTopic> {
     let mut topics: BTreeMap<String, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for (_, hosted) in hosted {

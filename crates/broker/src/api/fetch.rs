@@ -29,7 +29,7 @@ use crate::view::quotas::{Kind, Share};
 use crate::view::settings::{ListenerKind, Settings};
 use crate::waiting::Waiting;
 use crate::waiting::parked::{Cause, DelayedOperation, Parked, Place};
-use crate::waiting::sessions::{AskedPartition, FetchContext, FetchKey, Looked, Wanted};
+use crate::waiting::sessions::{AskedPartition, FetchContext, FetchKey, FetchParameters, Looked};
 
 pub(super) const API: Api = Api {
     on: On::Both,
@@ -231,9 +231,9 @@ impl Fetch {
             }
             let id = asked.key.resolve(&image)?;
             let hosted = waiting.partitions.find(id)?;
-            Ok(Found { id, hosted })
+            Ok(HostedPartition { id, hosted })
         };
-        let found: Vec<Result<Found, ErrorCode>> = asked.iter().map(find).collect();
+        let found: Vec<Result<HostedPartition, ErrorCode>> = asked.iter().map(find).collect();
         let here = asked.iter().zip(&found);
         let here = here.filter_map(|(asked, found)| Some((asked, found.as_ref().ok()?.id)));
         waiting.sessions.watch(&self.context, here);
@@ -342,7 +342,7 @@ impl Fetch {
 }
 
 /// A partition that is held here.
-struct Found {
+struct HostedPartition {
     id: TopicIdPartition,
     hosted: Arc<Hosted>,
 }
@@ -351,7 +351,7 @@ struct Found {
 struct One<'a> {
     fetch: &'a Fetch,
     waiting: &'a Waiting,
-    wanted: &'a Wanted,
+    wanted: &'a FetchParameters,
     /// Bytes that partitions before this one have given.
     taken: usize,
     look: Look<'a>,
@@ -365,7 +365,7 @@ enum Read {
 }
 
 impl One<'_> {
-    fn read(&self, found: &Found, out: &mut Outbox) -> Result<Read, ErrorCode> {
+    fn read(&self, found: &HostedPartition, out: &mut Outbox) -> Result<Read, ErrorCode> {
         let (id, hosted) = (found.id, &*found.hosted);
         if matches!(self.look, Look::First(_)) {
             hosted.traffic.fetches.one();

@@ -29,7 +29,7 @@ use crate::view::topics;
 pub(super) use new_topics::take_from_new_topics;
 
 /// A group or topic whose keys of ours are asked for, by type and name; and whether something else is asked of it, or why it is refused.
-type Asked = BTreeMap<(i8, Str), Result<bool, Refusal>>;
+type OwnKeyResources = BTreeMap<(i8, Str), Result<bool, Refusal>>;
 
 fn owner(resource_type: i8, name: &str) -> Option<Owner> {
     match resource_type {
@@ -48,7 +48,7 @@ pub(super) fn redirect(
 ) -> Amends {
     let mut amends = Amends::default();
     let mut moved = Vec::new();
-    let mut asked = Asked::new();
+    let mut asked = OwnKeyResources::new();
     let image = view.image();
     for resource in &mut request.resources {
         let Some(owner) = owner(resource.resource_type, &resource.resource_name) else {
@@ -218,7 +218,11 @@ fn of_deleted_topics(image: &Image) -> Vec<AlterableConfig> {
 }
 
 /// What was answered for all brokers holds for the groups and topics.
-fn tell_owners(answer: &mut IncrementalAlterConfigsResponse, asked: Asked, is_added: bool) {
+fn tell_owners(
+    answer: &mut IncrementalAlterConfigsResponse,
+    asked: OwnKeyResources,
+    is_added: bool,
+) {
     let all = answer.responses.iter().position(|response| {
         response.resource_type == ConfigResource::BROKER && response.resource_name.is_empty()
     });

@@ -24,7 +24,7 @@ use milena_replica::{Appended, TransactionCheck, Verification, VerificationGuard
 use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
 use crate::events::coordinators::{Append, TxnEvent};
 use crate::events::mailbox::Post;
-use crate::events::verification::{Held, Question, Support, Verdicts};
+use crate::events::verification::{AwaitsVerification, Question, Support, Verdicts};
 use crate::partitions::hosted::Hosted;
 use crate::view::topics;
 use crate::waiting::parked::Cause;
@@ -120,7 +120,7 @@ impl fmt::Debug for HeldProduce {
     }
 }
 
-impl Held for HeldProduce {
+impl AwaitsVerification for HeldProduce {
     fn go_on(mut self: Box<Self>, verdicts: Verdicts, out: &mut Outbox) {
         self.verdicts = verdicts;
         out.posts.push(Post::Append(self));
@@ -218,7 +218,7 @@ struct Produce<'a> {
 /// What a partition is answered: at once, or when its transaction's coordinator has spoken.
 enum Outcome {
     Done(Result<Appended, Refusal>),
-    Held(Arc<Hosted>, TopicIdPartition, ValidBatch, VerificationGuard),
+    AwaitsVerification(Arc<Hosted>, TopicIdPartition, ValidBatch, VerificationGuard),
 }
 
 impl From<Refusal> for Outcome {
@@ -292,7 +292,7 @@ impl Produce<'_> {
                 let index = data.index;
                 match self.partition(found, data, out) {
                     Outcome::Done(result) => self.answer(index, result),
-                    Outcome::Held(hosted, id, batch, guard) => {
+                    Outcome::AwaitsVerification(hosted, id, batch, guard) => {
                         self.held.push(HeldBatch {
                             place: (place, partition),
                             id,
@@ -366,7 +366,9 @@ impl Produce<'_> {
                 hosted.traffic.not_appended(refusal.code, bytes);
                 refusal.into()
             }
-            Ok((batch, Voucher::Coordinator(guard))) => Outcome::Held(hosted, id, batch, guard),
+            Ok((batch, Voucher::Coordinator(guard))) => {
+                Outcome::AwaitsVerification(hosted, id, batch, guard)
+            }
             Ok((batch, Voucher::Known(txn_check))) => {
                 Outcome::Done(self.append_batch(&hosted, id, batch, txn_check, out))
             }

@@ -12,7 +12,7 @@ use milena_protocol::{DescribeProducersRequest, DescribeProducersResponse, Str};
 
 use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::events::reply::ReplyTo;
-use crate::shares::backlog::{Dated, Told};
+use crate::shares::backlog::{BacklogCounts, Dated};
 
 pub(super) fn handle(
     broker: &Broker,
@@ -76,7 +76,7 @@ impl Gather {
     fn told(
         &self,
         (topic, partition): (usize, usize),
-        told: Result<Told, ErrorCode>,
+        told: Result<BacklogCounts, ErrorCode>,
         out: &mut Outbox,
     ) {
         let mut open = self.open.lock().expect("no panic while held");

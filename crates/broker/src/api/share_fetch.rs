@@ -18,7 +18,7 @@ use super::{Api, Broker, Caller, On, Outbox, Reply};
 use crate::events::reply::ReplyTo;
 use crate::shares::said::Verdicts;
 use crate::shares::sessions::{Change, FINAL_EPOCH, FIRST_EPOCH, Member};
-use crate::shares::waiting_fetch::{Found, Wanted};
+use crate::shares::waiting_fetch::{ShareFetchParameters, ShareFetchResult};
 use crate::view::quotas::{Kind, Share};
 
 pub(super) const API: Api = Api {
@@ -138,7 +138,7 @@ struct Fetch {
     member: Member,
     turns: Vec<TopicIdPartition>,
     refused: Verdicts,
-    wanted: Wanted,
+    wanted: ShareFetchParameters,
     /// The member's quota, if it has one.
     share: Option<Share>,
     /// It ends the session.
@@ -161,7 +161,7 @@ impl Fetch {
         let max_bytes = (request.max_bytes.max(0) as usize)
             .min(broker.view.settings.fetch_bytes_max)
             .min(all_windows.unwrap_or(usize::MAX));
-        let wanted = Wanted {
+        let wanted = ShareFetchParameters {
             member: member.id.clone(),
             connection: caller.to.connection,
             records_max: i64::from(request.max_records),
@@ -227,7 +227,7 @@ impl Fetch {
             lock_ms: shares.rules(&group).lock_ms(),
         };
         if is_idle || to.throttle_time_ms > 0 {
-            return answer.send(Found::default(), now, out);
+            return answer.send(ShareFetchResult::default(), now, out);
         }
         let home = shares.clone();
         let answer = Box::new(move |found, now, out: &mut Outbox| {
@@ -250,7 +250,7 @@ struct Answering {
 }
 
 impl Answering {
-    fn send(self, found: Found, now: Now, out: &mut Outbox) {
+    fn send(self, found: ShareFetchResult, now: Now, out: &mut Outbox) {
         let mut to = self.to;
         if let Some(share) = &self.share {
             let counted = self

@@ -10,9 +10,9 @@ use milena_replica::{TransactionCheck, Verification, VerificationGuard};
 use super::ways::asked;
 use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
 use super::{refuse_some, topic_right};
-use crate::events::caller::Asked;
+use crate::events::caller::ClientRequest;
 use crate::events::coordinators::{GroupsEvent, TxnEvent};
-use crate::events::verification::{Held, Question, Support, Verdicts};
+use crate::events::verification::{AwaitsVerification, Question, Support, Verdicts};
 use crate::view::topics;
 
 pub(super) const API: Api = Api {
@@ -95,11 +95,11 @@ fn begin(
 /// A commit that waits for the coordinator of its transaction.
 #[derive(Debug)]
 struct HeldCommit {
-    asked: Box<Asked<TxnOffsetCommitRequest>>,
+    asked: Box<ClientRequest<TxnOffsetCommitRequest>>,
     guard: VerificationGuard,
 }
 
-impl Held for HeldCommit {
+impl AwaitsVerification for HeldCommit {
     fn go_on(self: Box<Self>, verdicts: Verdicts, out: &mut Outbox) {
         let HeldCommit { asked, guard } = *self;
         let error = match verdicts.into_values().find(|error| !error.is_none()) {

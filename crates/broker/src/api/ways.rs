@@ -12,8 +12,8 @@ use milena_share::ShareShard;
 
 use super::is_quick;
 use crate::broker::Broker;
-use crate::events::ask::{Ask, Client, Needs, Wanted};
-use crate::events::caller::{Amends, Asked, Caller, Operation, Resource};
+use crate::events::ask::{Ask, Client, Needs, QuorumRequest};
+use crate::events::caller::{Amends, Caller, ClientRequest, Operation, Resource};
 use crate::events::coordinators::{CoordinatorEvent, Kind};
 use crate::events::mailbox::Post;
 use crate::events::reply::{Outbox, Reply};
@@ -21,8 +21,8 @@ use crate::view::View;
 use crate::view::settings::ListenerKind;
 
 /// A client's request, for a mailbox.
-pub(super) fn asked<R>(caller: &Caller, request: R, amends: Amends) -> Box<Asked<R>> {
-    Box::new(Asked {
+pub(super) fn asked<R>(caller: &Caller, request: R, amends: Amends) -> Box<ClientRequest<R>> {
+    Box::new(ClientRequest {
         caller: caller.clone(),
         request,
         amends,
@@ -90,7 +90,7 @@ pub(super) fn controller_ask(
         own: false,
         earlier_hung_up: false,
     };
-    let wanted = Wanted::Controller(Box::new(request.into()), context);
+    let wanted = QuorumRequest::Controller(Box::new(request.into()), context);
     ask(view, caller, wanted, needs, amends)
 }
 
@@ -102,7 +102,7 @@ pub(super) fn to_quorum(
     needs: Operation,
     out: &mut Outbox,
 ) -> Reply {
-    let (wanted, needs) = (Wanted::Quorum(request), Needs::Cluster(needs));
+    let (wanted, needs) = (QuorumRequest::Quorum(request), Needs::Cluster(needs));
     let ask = ask(&broker.view, caller, wanted, Some(needs), Amends::default());
     out.posts.push(broker.view.route(ask));
     Reply::Parked
@@ -112,7 +112,7 @@ pub(super) fn to_quorum(
 fn ask(
     view: &View,
     caller: &Caller,
-    wanted: Wanted,
+    wanted: QuorumRequest,
     needs: Option<Needs>,
     amends: Amends,
 ) -> Box<Ask> {

@@ -3,10 +3,10 @@
 use milena_base::Now;
 use milena_coordinator::{Request, RequestContext};
 
-use crate::events::caller::{Amends, Asked};
+use crate::events::caller::{Amends, ClientRequest};
 use crate::events::coordinators::{AnswerTo, FrontOf, Kind, ToCoordinator};
 
-impl<K: Kind, R: Request<K::Shard>> ToCoordinator<K> for Asked<R> {
+impl<K: Kind, R: Request<K::Shard>> ToCoordinator<K> for ClientRequest<R> {
     fn ask(self: Box<Self>, front: &mut FrontOf<K>, now: Now) {
         let to = self.caller.to;
         ask::<K, R>(*self, |amends| AnswerTo::Client(to, amends), front, now);
@@ -19,7 +19,7 @@ impl<K: Kind, R: Request<K::Shard>> ToCoordinator<K> for Asked<R> {
 
 /// `to`: where the answer belongs, with what is to be done to it.
 pub(crate) fn ask<K: Kind, R: Request<K::Shard>>(
-    asked: Asked<R>,
+    asked: ClientRequest<R>,
     to: impl FnOnce(Amends) -> AnswerTo<K::Asker>,
     front: &mut FrontOf<K>,
     now: Now,

@@ -47,7 +47,7 @@ impl Cluster for ImageCluster {
 }
 
 /// A call that was not answered yet, and until when it is asked again.
-type Asked = (Box<dyn StateCall>, Instant);
+type PendingCall = (Box<dyn StateCall>, Instant);
 
 /// What the share coordinator does beside what all coordinators do.
 pub struct ShareStateDuties {
@@ -55,12 +55,12 @@ pub struct ShareStateDuties {
     /// `group.share.persister.class.name`.
     stores: bool,
     /// The calls that were asked, here or elsewhere, by number.
-    asked: BTreeMap<u64, Asked>,
+    asked: BTreeMap<u64, PendingCall>,
     last: u64,
     /// Who wants the answers to other calls, by number.
     calls: BTreeMap<u64, ThenOfPeer>,
     /// The calls that are asked again, and when.
-    again: Vec<(Instant, Asked)>,
+    again: Vec<(Instant, PendingCall)>,
 }
 
 impl ShareStates {
@@ -92,7 +92,7 @@ impl ShareStates {
 }
 
 impl ShareStateDuties {
-    fn ask(&mut self, asked: Asked, front: &mut Front, now: Now, out: &mut Outbox) {
+    fn ask(&mut self, asked: PendingCall, front: &mut Front, now: Now, out: &mut Outbox) {
         let (call, until) = asked;
         if !self.stores {
             return call.go_on_unstored(out);

@@ -14,11 +14,11 @@ pub(crate) struct CleanerCounts {
     pub last_seconds: Gauge,
     /// Of the bytes that the last cleaning read, as many were kept.
     pub last_kept_percent: Gauge,
-    found: Mutex<Found>,
+    found: Mutex<CleanerReport>,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Found {
+pub(crate) struct CleanerReport {
     /// Before the first look it is the start.
     pub looked: Instant,
     /// Partitions that can't be cleaned, by log directory.
@@ -29,7 +29,7 @@ impl CleanerCounts {
     pub fn looked(&self, now: Instant, uncleanable: impl Iterator<Item = usize>) {
         let mut by_dir = BTreeMap::new();
         uncleanable.for_each(|dir| *by_dir.entry(dir).or_default() += 1);
-        *self.found.lock().expect("no panic while held") = Found {
+        *self.found.lock().expect("no panic while held") = CleanerReport {
             looked: now,
             uncleanable: by_dir,
         };
@@ -41,7 +41,7 @@ impl CleanerCounts {
         self.last_kept_percent.set(percent as i64);
     }
 
-    pub fn found(&self) -> Found {
+    pub fn found(&self) -> CleanerReport {
         self.found.lock().expect("no panic while held").clone()
     }
 }

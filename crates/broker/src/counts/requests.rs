@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use milena_base::Instant;
 use milena_metrics::{Counter, Histogram};
-use milena_protocol::{ApiKey, Told};
+use milena_protocol::{ApiKey, ErrorCounts};
 
 /// So many requests of an API are all timed, by each stripe.
 const ALL_TIMED: u64 = 250;
@@ -145,7 +145,7 @@ impl RequestCounts {
         self.of(kind.index()).version(version, connection).one();
     }
 
-    pub fn answered(&self, api: ApiKey, told: &Told, connection: u64) {
+    pub fn answered(&self, api: ApiKey, told: &ErrorCounts, connection: u64) {
         let kind = self.of(api.code() as usize);
         if told.none > 0 {
             kind.stripe(connection).fine.add(told.none.into());
@@ -295,7 +295,7 @@ mod tests {
         }
         counts.came(kind(true), 18, 9);
         counts.took(kind(true), &Took::default());
-        let told = Told {
+        let told = ErrorCounts {
             none: 5,
             errors: vec![(3, 1), (6, 1), (3, 2)],
         };

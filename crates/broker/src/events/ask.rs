@@ -52,16 +52,16 @@ pub struct Client {
 
 /// What is asked.
 #[derive(Clone, Debug)]
-pub enum Wanted {
+pub enum QuorumRequest {
     Controller(Box<ControllerRequest>, RequestContext),
     Quorum(RaftRequest),
 }
 
-impl PeerRequest for Wanted {
+impl PeerRequest for QuorumRequest {
     fn api(&self) -> ApiKey {
         match self {
-            Wanted::Controller(request, _) => request.api_key(),
-            Wanted::Quorum(request) => raft_api(request),
+            QuorumRequest::Controller(request, _) => request.api_key(),
+            QuorumRequest::Quorum(request) => raft_api(request),
         }
     }
 
@@ -78,8 +78,8 @@ impl PeerRequest for Wanted {
             client_id,
         };
         call::encode_with(header, |w| match self {
-            Wanted::Controller(request, _) => request.encode(w, version),
-            Wanted::Quorum(request) => encode_raft(request, w, version),
+            QuorumRequest::Controller(request, _) => request.encode(w, version),
+            QuorumRequest::Quorum(request) => encode_raft(request, w, version),
         })
     }
 }
@@ -87,7 +87,7 @@ impl PeerRequest for Wanted {
 /// One request to the active controller.
 #[derive(Debug)]
 pub struct Ask {
-    pub wanted: Wanted,
+    pub wanted: QuorumRequest,
     /// `None` where this node itself asks.
     pub client: Option<Client>,
     /// Gets the answer in place of the client. Where there is neither, the committed records tell.
@@ -109,7 +109,7 @@ impl Ask {
             ..RequestContext::default()
         };
         Ask {
-            wanted: Wanted::Controller(request, context),
+            wanted: QuorumRequest::Controller(request, context),
             client: None,
             then,
             travels: true,
@@ -139,7 +139,7 @@ impl Ask {
             (Some(Needs::Cluster(operation)), _) => {
                 client.caller.need(operation, Resource::Cluster)
             }
-            (Some(Needs::Each(look)), Wanted::Controller(request, _)) => {
+            (Some(Needs::Each(look)), QuorumRequest::Controller(request, _)) => {
                 look(&client.caller, image, request, &mut client.amends);
                 Ok(())
             }
@@ -163,11 +163,11 @@ impl Ask {
     /// Answers every part of the request with an error code.
     pub fn refuse(self, code: ErrorCode, out: &mut Outbox) {
         match &self.wanted {
-            Wanted::Controller(request, context) => {
+            QuorumRequest::Controller(request, context) => {
                 let refused = request.refused(code, context.version);
                 self.answer(refused, out);
             }
-            Wanted::Quorum(request) => {
+            QuorumRequest::Quorum(request) => {
                 if let Some(to) = self.reply_to() {
                     refuse_raft(request, to, code, out);
                 }

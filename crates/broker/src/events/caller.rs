@@ -5,9 +5,8 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use milena_auth::Asked as Question;
+use milena_auth::{AccessRequest, Principal, Session};
 pub use milena_auth::{Authorizer, Operation, Resource};
-use milena_auth::{Principal, Session};
 use milena_base::{ErrorCode, Now};
 use milena_net::Incoming;
 use milena_protocol::{ApiKey, Message, Refuse, Str};
@@ -122,7 +121,7 @@ impl Caller {
             return Ok(());
         };
         let allowed = self.may(operation, resource);
-        let question = Question {
+        let question = AccessRequest {
             principal: &self.principal,
             host: self.host,
             operation,
@@ -229,7 +228,7 @@ impl Amends {
 
 /// A client's request on its way to a coordinator.
 #[derive(Debug)]
-pub struct Asked<R> {
+pub struct ClientRequest<R> {
     pub caller: Caller,
     pub request: R,
     pub amends: Amends,

@@ -11,7 +11,7 @@ use milena_protocol::{Request, Str, TxnOffsetCommitRequest};
 use milena_replica::TransactionCheck;
 use milena_txn::TxnShard;
 
-use super::caller::{Amends, Asked};
+use super::caller::{Amends, ClientRequest};
 use super::peers::{Asker, Lane, PeerAnswer};
 use super::reply::{Outbox, ReplyTo};
 use super::verification::Question;
@@ -68,7 +68,7 @@ pub trait OwnRequest: fmt::Debug + Send + Sized + 'static {
 
 pub type ResponseTo<Q> = <<Q as OwnRequest>::Request as Request>::Response;
 
-/// A client's request of any API on its way to its coordinator: an [`Asked`].
+/// A client's request of any API on its way to its coordinator: an [`ClientRequest`].
 pub trait ToCoordinator<K: Kind>: fmt::Debug + Send {
     fn ask(self: Box<Self>, front: &mut FrontOf<K>, now: Now);
 
@@ -123,7 +123,7 @@ pub enum GroupsAsker {
 pub enum GroupsEvent {
     /// Offsets that a producer commits, and what the coordinator of its transaction said.
     TxnOffsetCommit {
-        asked: Box<Asked<TxnOffsetCommitRequest>>,
+        asked: Box<ClientRequest<TxnOffsetCommitRequest>>,
         txn_check: TransactionCheck,
     },
     /// A transaction ends in a partition of `__consumer_offsets`.

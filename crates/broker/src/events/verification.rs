@@ -48,7 +48,7 @@ impl Support {
 pub type Verdicts = BTreeMap<TopicPartition, ErrorCode>;
 
 /// A request that waits for the coordinator's word.
-pub trait Held: fmt::Debug + Send {
+pub trait AwaitsVerification: fmt::Debug + Send {
     fn go_on(self: Box<Self>, verdicts: Verdicts, out: &mut Outbox);
 }
 
@@ -60,7 +60,7 @@ pub struct Question {
     pub producer_epoch: i16,
     pub partitions: Vec<TopicPartition>,
     pub support: Support,
-    pub held: Box<dyn Held>,
+    pub held: Box<dyn AwaitsVerification>,
 }
 
 impl OwnRequest for Question {

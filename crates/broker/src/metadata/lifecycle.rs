@@ -510,7 +510,7 @@ mod tests {
     fn registered_as(out: &mut Outbox) -> (Uuid, i64) {
         match out.posts.pop() {
             Some(Post::ToController(ToControllerEvent::Ask(ask))) => match ask.wanted {
-                crate::events::ask::Wanted::Controller(request, _) => match *request {
+                crate::events::ask::QuorumRequest::Controller(request, _) => match *request {
                     ControllerRequest::BrokerRegistration(request) => {
                         (request.incarnation_id, request.previous_broker_epoch)
                     }

@@ -97,7 +97,7 @@ pub(crate) struct LogEnds {
 }
 
 /// An answered question.
-pub(crate) type Told = (LogEndQuestion, BTreeMap<TopicIdPartition, LogEnd>);
+pub(crate) type LogEndAnswer = (LogEndQuestion, BTreeMap<TopicIdPartition, LogEnd>);
 
 impl LogEnds {
     pub fn ask(&mut self, question: LogEndQuestion, now: Now, out: &mut Outbox) {
@@ -146,7 +146,7 @@ impl LogEnds {
         answer: PeerAnswer,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<Option<Told>, PeerAnswer> {
+    ) -> Result<Option<LogEndAnswer>, PeerAnswer> {
         let Some(mut survey) = self.surveys.remove(&answer.tag) else {
             return Err(answer);
         };

@@ -21,7 +21,7 @@ use milena_raft::{
 use tracing::{info, warn};
 
 use crate::broker::Broker;
-use crate::events::ask::{Ask, Wanted};
+use crate::events::ask::{Ask, QuorumRequest};
 use crate::events::mailbox::{Mailbox, Post};
 use crate::events::metadata::{ActiveController, MetadataEvent, QuorumEvent, ToControllerEvent};
 use crate::events::peers::PeerAnswer;
@@ -422,7 +422,7 @@ impl Quorum {
     }
 
     fn ask(&mut self, mut ask: Box<Ask>, now: Now, out: &mut Outbox) -> Result<(), Fault> {
-        if matches!(ask.wanted, Wanted::Controller(..)) && self.active.is_none() {
+        if matches!(ask.wanted, QuorumRequest::Controller(..)) && self.active.is_none() {
             self.pass_on(ask, out);
             return Ok(());
         }
@@ -434,14 +434,14 @@ impl Quorum {
         let allowance = self.broker.view.quotas.allowance(&ask, now.mono);
         self.controller.set_allowance(allowance);
         match &mut ask.wanted {
-            Wanted::Controller(request, _)
+            QuorumRequest::Controller(request, _)
                 if self.held.len() < HELD_MAX
                     && self.controller.has_to_compare_for(request, now) =>
             {
                 self.held.push(*ask);
                 Ok(())
             }
-            Wanted::Controller(request, context) => {
+            QuorumRequest::Controller(request, context) => {
                 if let ControllerRequest::UpdateFeatures(_) = &**request {
                     let why = self.raft.dynamic_voters().err();
                     self.controller.set_static_because(why);
@@ -456,12 +456,12 @@ impl Quorum {
                 }
                 self.append(decision, Some(ask), now, out)
             }
-            Wanted::Quorum(_) => self.ask_quorum(*ask, now, out),
+            QuorumRequest::Quorum(_) => self.ask_quorum(*ask, now, out),
         }
     }
 
     fn ask_quorum(&mut self, ask: Ask, now: Now, out: &mut Outbox) -> Result<(), Fault> {
-        let (Some(to), Wanted::Quorum(request)) = (ask.reply_to(), ask.wanted) else {
+        let (Some(to), QuorumRequest::Quorum(request)) = (ask.reply_to(), ask.wanted) else {
             return Ok(());
         };
         let token = self.next_token;

@@ -10,7 +10,7 @@ use milena_protocol::{
 };
 use milena_raft::{Event, Peer, RaftRequest, RaftResponse, Unanswered as Unheard};
 
-use crate::events::ask::Wanted;
+use crate::events::ask::QuorumRequest;
 use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall, Unanswered};
 use crate::events::reply::Outbox;
 use crate::view::addresses::Controllers;
@@ -57,7 +57,7 @@ impl RaftCalls {
         let call = PeerCall {
             to: PeerAddress::At { host, port },
             lane: Lane::Quorum,
-            request: Box::new(Wanted::Quorum(request)),
+            request: Box::new(QuorumRequest::Quorum(request)),
             version_max: i16::MAX,
             deadline,
             asker: Asker::QUORUM,

@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn who_caught_up_with_a_leader_of_the_past_is_still_behind() {
+    fn a_replica_that_caught_up_with_an_earlier_leader_is_still_behind() {
         let mut behind = Behind::default();
         behind.told(following(Some(FIRST), false));
         behind.told(following(Some(SECOND), false));

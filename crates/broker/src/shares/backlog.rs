@@ -32,10 +32,10 @@ pub(crate) struct Dated {
 }
 
 /// Ready, locked, delayed and dead records.
-pub(crate) type Told = [Dated; 4];
+pub(crate) type BacklogCounts = [Dated; 4];
 
 /// What follows.
-pub(crate) type Then = Box<dyn FnOnce(Result<Told, ErrorCode>, &mut Outbox) + Send>;
+pub(crate) type Then = Box<dyn FnOnce(Result<BacklogCounts, ErrorCode>, &mut Outbox) + Send>;
 
 impl Shares {
     /// What a group has left to do in a partition.
@@ -88,7 +88,7 @@ impl Shares {
     }
 }
 
-fn dated(hosted: &Hosted, backlog: Backlog) -> Told {
+fn dated(hosted: &Hosted, backlog: Backlog) -> BacklogCounts {
     let piles = [backlog.ready, backlog.locked, backlog.delayed, backlog.dead];
     piles.map(|pile| Dated {
         pile,

@@ -97,18 +97,18 @@ enum News {
     Look,
 }
 
-struct Told {
+struct LeaderNews {
     leader: Arc<ShareLeader>,
     news: News,
 }
 
-impl fmt::Debug for Told {
+impl fmt::Debug for LeaderNews {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "news for {}", self.leader.of)
     }
 }
 
-impl Append for Told {
+impl Append for LeaderNews {
     fn dir(&self) -> Option<usize> {
         Some(self.leader.hosted.dir())
     }
@@ -204,7 +204,7 @@ impl ShareLeader {
     fn tell(self: &Arc<Self>, news: News, out: &mut Outbox) {
         let leader = self.clone();
         out.posts
-            .push(Post::Append(Box::new(Told { leader, news })));
+            .push(Post::Append(Box::new(LeaderNews { leader, news })));
     }
 
     /// Something has changed since an earlier look, or may soon be told to have.

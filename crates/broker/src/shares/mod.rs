@@ -24,7 +24,7 @@ use group_rules::{AllRules, GroupRules};
 use leader::{Home, ShareLeader};
 use said::{Said, Then, Verdicts};
 use sessions::{Member, Sessions};
-use waiting_fetch::{Answer, Found, WaitingFetch, Wanted};
+use waiting_fetch::{Answer, ShareFetchParameters, ShareFetchResult, WaitingFetch};
 
 /// The share partitions that this broker leads, and the members that fetch from it. Shared by all threads of the edge.
 pub struct Shares {
@@ -88,7 +88,7 @@ impl Shares {
         &self,
         group: &Str,
         ids: &[TopicIdPartition],
-        wanted: Wanted,
+        wanted: ShareFetchParameters,
         answer: Answer,
         now: Now,
         out: &mut Outbox,
@@ -166,7 +166,7 @@ impl Shares {
         &self,
         member: &Member,
         connection: ConnectionId,
-        found: &Found,
+        found: &ShareFetchResult,
         now: Now,
         out: &mut Outbox,
     ) {

@@ -22,7 +22,7 @@ use crate::waiting::parked::{DelayedOperation, Parked, Place, WaiterId};
 const LOOKS_MAX: usize = 16;
 
 /// What a member wants.
-pub(crate) struct Wanted {
+pub(crate) struct ShareFetchParameters {
     pub member: Str,
     pub connection: ConnectionId,
     pub records_max: i64,
@@ -43,23 +43,23 @@ pub(crate) struct Got {
 
 /// What a fetch found.
 #[derive(Default)]
-pub(crate) struct Found {
+pub(crate) struct ShareFetchResult {
     pub got: Vec<Got>,
     pub refused: Vec<(TopicIdPartition, ErrorCode)>,
 }
 
-impl Found {
+impl ShareFetchResult {
     pub fn bytes(&self) -> usize {
         self.got.iter().map(|got| got.slice.length as usize).sum()
     }
 }
 
 /// What follows: the answer to the client.
-pub(crate) type Answer = Box<dyn FnOnce(Found, Now, &mut Outbox) + Send>;
+pub(crate) type Answer = Box<dyn FnOnce(ShareFetchResult, Now, &mut Outbox) + Send>;
 
 /// A fetch on its way. It waits in the queue of each of its share partitions, and among all parked requests for its deadline.
 pub(crate) struct WaitingFetch {
-    wanted: Wanted,
+    wanted: ShareFetchParameters,
     /// Those that are led here, in the order of their turns.
     leaders: Vec<Arc<ShareLeader>>,
     refused: Vec<(TopicIdPartition, ErrorCode)>,
@@ -106,7 +106,7 @@ impl Parked for Deadline {
 
 impl WaitingFetch {
     pub fn new(
-        wanted: Wanted,
+        wanted: ShareFetchParameters,
         leaders: Vec<Arc<ShareLeader>>,
         refused: Vec<(TopicIdPartition, ErrorCode)>,
         answer: Answer,
@@ -175,7 +175,7 @@ impl WaitingFetch {
             return;
         };
         let again = WaitingFetch::new(
-            Wanted {
+            ShareFetchParameters {
                 member: self.wanted.member.clone(),
                 ..self.wanted
             },
@@ -187,17 +187,17 @@ impl WaitingFetch {
         again.go(now, out);
     }
 
-    fn reply(&self, found: Found, now: Now, out: &mut Outbox) {
+    fn reply(&self, found: ShareFetchResult, now: Now, out: &mut Outbox) {
         let answer = self.answer.lock().expect("no panic while held").take();
         if let Some(answer) = answer {
             answer(found, now, out);
         }
     }
 
-    fn refusals(&self) -> Found {
+    fn refusals(&self) -> ShareFetchResult {
         let ended = self.leaders.iter();
         let ended = ended.filter_map(|leader| Some((leader.id, leader.refusal()?)));
-        Found {
+        ShareFetchResult {
             got: Vec::new(),
             refused: self.refused.iter().copied().chain(ended).collect(),
         }
@@ -241,7 +241,7 @@ impl WaitingFetch {
     }
 
     /// Takes what is there.
-    fn look(&self, now: Now, out: &mut Outbox) -> Found {
+    fn look(&self, now: Now, out: &mut Outbox) -> ShareFetchResult {
         let mut found = self.refusals();
         let (mut records, mut bytes) = (0, 0);
         for leader in &self.leaders {

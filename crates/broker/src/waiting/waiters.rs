@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn who_hangs_up_waits_no_longer() {
+    fn a_closed_connection_waits_no_longer() {
         let waiters = Waiters::default();
         let [ends, stays] = [1, 2].map(ConnectionId);
         let park = |of, at| waiters.park(of, Arc::new(()), vec!['a'], Instant(at)).0;

@@ -274,7 +274,7 @@ fn start_with(more: &str) -> Lone {
 }
 
 #[test]
-fn who_comes_when_the_broker_is_full_waits_for_the_refusal() {
+fn a_member_beyond_the_session_limit_waits_for_its_refusal() {
     let mut lone = start_with("group.share.max.size=1\ngroup.share.max.share.sessions=1");
     let topic = create(&mut lone, "t", &[]);
     begin(&mut lone, topic, &[]);
@@ -346,7 +346,7 @@ fn a_record_is_with_one_member_until_it_is_accepted() {
 }
 
 #[test]
-fn who_hangs_up_while_its_accept_is_stored_locks_nothing() {
+fn a_member_that_hangs_up_while_its_accept_is_stored_locks_nothing() {
     let mut lone = start();
     let topic = create(&mut lone, "t", &[]);
     begin(&mut lone, topic, &[]);

@@ -216,7 +216,7 @@ group.streams.max.size=2
 }
 
 #[test]
-fn who_falls_silent_makes_room_after_the_session_timeout() {
+fn a_silent_member_makes_room_after_the_session_timeout() {
     let (mut lone, _) = start("group.streams.session.timeout.ms=50000\ngroup.streams.max.size=1\n");
     assert_eq!(beat(&mut lone, 0, "in").error_code, 0);
     lone.pass(49_000);

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use maud::{Markup, html};
 use milena_auth::{
-    Asked, Authorizer, AuthorizerOptions, Operation, Principal, Resource, StandardAuthorizer,
+    AccessRequest, Authorizer, AuthorizerOptions, Operation, Principal, Resource,
+    StandardAuthorizer,
 };
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_base::{ErrorCode, Instant, Uuid};
@@ -188,7 +189,7 @@ fn verdict(visit: &Visit, acls: &[AccessControlEntryRecord]) -> Result<Markup, T
         .collect();
     authorizer.publish(&all);
     let allowed = authorizer.allows(&principal, host, operation, resource);
-    let asked = Asked {
+    let asked = AccessRequest {
         principal: &principal,
         host,
         operation,

@@ -43,7 +43,7 @@ fn with_users() -> Node {
 }
 
 #[test]
-fn whoever_is_on_this_machine_uses_a_cluster_without_users() {
+fn a_local_browser_needs_no_login_at_a_cluster_without_users() {
     let node = Node::start(&[]);
     let browser = Browser::new(&node.console());
     let page = browser.get("/");

@@ -33,7 +33,7 @@ impl Request<GroupShard> for OffsetFetchRequest {
         let topics = front.shared().topics.clone();
         let groups = groups(self, version, &*topics);
         let (groups, held): (Vec<_>, Vec<_>) = groups.into_iter().unzip();
-        let has_all = held.iter().any(|held: &Held| held.all);
+        let has_all = held.iter().any(|held: &GroupRefusals| held.all);
         let fetch = |group: OffsetFetchRequestGroup| {
             let shard = front.shard_of(&group.group_id);
             let fetch = Fetch {
@@ -61,10 +61,10 @@ struct Fetch {
 }
 
 /// A snapshot of the offsets, and what was asked for: it is looked up outside of the shard.
-type Found = Result<(View, OffsetFetchRequestGroup), ErrorCode>;
+type OffsetsLookup = Result<(View, OffsetFetchRequestGroup), ErrorCode>;
 
 impl Question<GroupShard> for Fetch {
-    type Answer = Found;
+    type Answer = OffsetsLookup;
 
     /// Where offsets have to be stable, the answer is made of the newest state and waits until that is committed.
     fn decide(
@@ -115,7 +115,7 @@ impl Question<GroupShard> for Fetch {
 
 /// What the answer about one group needs beside what the shard says.
 #[derive(Debug)]
-struct Held {
+struct GroupRefusals {
     group: Str,
     /// Topics whose id is unknown.
     refused: Vec<OffsetFetchResponseTopics>,
@@ -125,9 +125,9 @@ struct Held {
     all: bool,
 }
 
-impl Held {
-    fn of(group: &OffsetFetchRequestGroup) -> Held {
-        Held {
+impl GroupRefusals {
+    fn of(group: &OffsetFetchRequestGroup) -> GroupRefusals {
+        GroupRefusals {
             group: group.group_id.clone(),
             refused: Vec::new(),
             asked: Vec::new(),
@@ -141,7 +141,7 @@ fn groups(
     request: OffsetFetchRequest,
     version: i16,
     topics: &dyn Topics,
-) -> Vec<(OffsetFetchRequestGroup, Held)> {
+) -> Vec<(OffsetFetchRequestGroup, GroupRefusals)> {
     if version < GROUPS_FROM {
         let one = OffsetFetchRequestGroup {
             group_id: request.group_id,
@@ -150,7 +150,7 @@ fn groups(
                 .map(|topics| topics.into_iter().map(modern).collect()),
             ..Default::default()
         };
-        let mut held = Held::of(&one);
+        let mut held = GroupRefusals::of(&one);
         if version < GROUP_ERROR_FROM {
             held.asked = one.topics.clone().unwrap_or_default();
         }
@@ -158,7 +158,7 @@ fn groups(
     }
     let groups = request.groups.into_iter();
     let split = |mut group| {
-        let mut held = Held::of(&group);
+        let mut held = GroupRefusals::of(&group);
         if version >= TOPIC_IDS_FROM {
             held.refused = name_topics(&mut group, topics);
         }
@@ -213,7 +213,11 @@ fn topic_error(topic: &OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetc
 }
 
 /// The answer in the request's version; the groups stand in the order of the questions.
-fn answer(groups: Vec<(Found, Held)>, version: i16, topics: &dyn Topics) -> OffsetFetchResponse {
+fn answer(
+    groups: Vec<(OffsetsLookup, GroupRefusals)>,
+    version: i16,
+    topics: &dyn Topics,
+) -> OffsetFetchResponse {
     let finished = groups
         .into_iter()
         .map(|(group, held)| finish(group, held, version, topics));
@@ -237,8 +241,8 @@ fn answer(groups: Vec<(Found, Held)>, version: i16, topics: &dyn Topics) -> Offs
 }
 
 fn finish(
-    offsets: Found,
-    held: Held,
+    offsets: OffsetsLookup,
+    held: GroupRefusals,
     version: i16,
     topics: &dyn Topics,
 ) -> OffsetFetchResponseGroup {

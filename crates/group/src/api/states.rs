@@ -6,7 +6,7 @@ use milena_base::{ErrorCode, TopicIdPartition};
 use milena_coordinator::{Question, Ticket};
 
 use crate::shard::{After, GroupShard, Write};
-use crate::share::{StateLook, Told};
+use crate::share::{StateLook, StateResults};
 use crate::turn::{AskedStates, Turn};
 
 /// The answers to a [`crate::StateTask`], of all its partitions.
@@ -28,7 +28,7 @@ impl Question<GroupShard> for StatesTold {
     ) -> Option<Write> {
         let group = shard.share.group_of(self.asked)?.clone();
         let group = shard.share_group(&group);
-        let told = Told {
+        let told = StateResults {
             asked: self.asked,
             results: self.results,
         };

@@ -66,7 +66,7 @@ pub struct StateLook {
 
 /// The answers to a [`StateTask`]. Those to [`StateWish::Look`] have something to tell.
 #[derive(Clone, Debug)]
-pub(crate) struct Told {
+pub(crate) struct StateResults {
     pub(crate) asked: AskedStates,
     pub(crate) results: BTreeMap<TopicIdPartition, Result<Option<StateLook>, ErrorCode>>,
 }
@@ -197,7 +197,7 @@ impl ShareGroups {
     /// The share coordinator has answered.
     pub(crate) fn told(
         &mut self,
-        told: &Told,
+        told: &StateResults,
         group: Option<&Arc<ShareGroup>>,
         turn: &mut Turn<'_>,
     ) -> Option<Write> {
@@ -324,7 +324,7 @@ pub(crate) fn with_initializing(topics: &ShareTopics, new: NamedPartitions) -> S
 
 /// The states that were made are there; the others are to be asked for again. `begins`: a new topic is there as a whole, or not, since
 /// the group begins all its partitions in the same way.
-fn settled(group: &ShareGroup, told: &Told, begins: bool) -> ShareTopics {
+fn settled(group: &ShareGroup, told: &StateResults, begins: bool) -> ShareTopics {
     let mut topics = ShareTopics::clone(&group.topics);
     let failed = told.results.iter().filter(|(_, result)| result.is_err());
     let failed: BTreeSet<Uuid> = failed.map(|(of, _)| of.topic_id).collect();
@@ -348,7 +348,7 @@ fn settled(group: &ShareGroup, told: &Told, begins: bool) -> ShareTopics {
 }
 
 /// Why the states of some topics could not all be deleted. Those of a topic that is gone went with it.
-fn deletion_error(told: &Told, concerns: impl Fn(Uuid) -> bool) -> ErrorCode {
+fn deletion_error(told: &StateResults, concerns: impl Fn(Uuid) -> bool) -> ErrorCode {
     let results = told.results.iter().filter(|(of, _)| concerns(of.topic_id));
     let mut errors = results.filter_map(|(_, result)| result.err());
     let error = errors.find(|error| *error != ErrorCode::UnknownTopicOrPartition);
@@ -357,7 +357,7 @@ fn deletion_error(told: &Told, concerns: impl Fn(Uuid) -> bool) -> ErrorCode {
 
 fn offsets_deleted(
     group: &ShareGroup,
-    told: &Told,
+    told: &StateResults,
     mut answer: DeleteShareGroupOffsetsResponse,
     ticket: Ticket<DeleteShareGroupOffsetsResponse>,
 ) -> Write {
@@ -379,7 +379,11 @@ fn offsets_deleted(
     Write::new(vec![group.topics_record(topics)]).answer(ticket, answer)
 }
 
-fn group_deleted(group: &ShareGroup, told: &Told, ticket: Ticket<DeletableGroupResult>) -> Write {
+fn group_deleted(
+    group: &ShareGroup,
+    told: &StateResults,
+    ticket: Ticket<DeletableGroupResult>,
+) -> Write {
     let error = match deletion_error(told, |_| true) {
         ErrorCode::None => group.validate_delete().err().unwrap_or(ErrorCode::None),
         error => error,
@@ -398,7 +402,7 @@ fn group_deleted(group: &ShareGroup, told: &Told, ticket: Ticket<DeletableGroupR
 
 fn described(
     mut answer: DescribeShareGroupOffsetsResponseGroup,
-    told: &Told,
+    told: &StateResults,
 ) -> DescribeShareGroupOffsetsResponseGroup {
     for topic in &mut answer.topics {
         for partition in &mut topic.partitions {

@@ -14,7 +14,7 @@ use milena_protocol::{
 use crate::kind::{Refusal, refuse, unknown_member};
 use crate::record::{GroupRecord, RecordedTopology, StreamsRecord};
 use crate::streams::group::StreamsGroup;
-use crate::streams::soft::{Asked, StreamsGroups};
+use crate::streams::soft::{DescriptionRequests, StreamsGroups};
 use crate::streams::topology::Topology;
 
 const VERSION: i16 = 0;
@@ -46,7 +46,7 @@ impl StreamsGroups {
         }
         let times = before.map_or(0, |asked| asked.times + 1);
         let wait = AGAIN_AFTER * 2u32.pow(times.min(7));
-        *asked = Some(Asked {
+        *asked = Some(DescriptionRequests {
             topology_epoch: epoch,
             times,
             again: now.mono + wait.min(AGAIN_AFTER_MAX),

@@ -31,12 +31,12 @@ pub(crate) struct Soft {
     pub(crate) endpoints_epoch: i32,
     /// The member that has asked all others to stop.
     pub(crate) stopped_by: Option<Str>,
-    pub(crate) description: Option<Asked>,
+    pub(crate) description: Option<DescriptionRequests>,
 }
 
 /// When members were last asked to describe a topology.
 #[derive(Debug)]
-pub(crate) struct Asked {
+pub(crate) struct DescriptionRequests {
     pub(crate) topology_epoch: i32,
     pub(crate) times: u32,
     pub(crate) again: Instant,

@@ -127,7 +127,7 @@ fn report(
     others: &[(Tools, Maker, Answers)],
 ) -> Result<(), String> {
     let masks = Masks::new();
-    let mut found = Found::default();
+    let mut found = GoldenResults::default();
     slowest(cases, reference, others);
     for (at, case) in cases.iter().enumerate() {
         let wanted = reference[at].as_ref().ok_or("no reference")?;
@@ -171,7 +171,7 @@ fn place(case: &Case, (tools, broker): (Tools, Maker)) -> String {
 
 /// What the comparison has found.
 #[derive(Default)]
-struct Found {
+struct GoldenResults {
     equal: usize,
     wrong: Vec<String>,
     meant: Vec<String>,
@@ -179,7 +179,7 @@ struct Found {
     missing: BTreeMap<String, usize>,
 }
 
-impl Found {
+impl GoldenResults {
     fn missing(&mut self, tool: &str) {
         *self.missing.entry(tool.to_owned()).or_default() += 1;
     }

@@ -17,7 +17,7 @@ const USAGE: &str =
 const ZOOKEEPER: &str = "zookeeper.connect";
 const PAUSE: Duration = Duration::from_millis(200);
 
-struct Wanted {
+struct ReadyCheck {
     brokers: usize,
     within: Duration,
     properties: BTreeMap<String, String>,
@@ -41,7 +41,7 @@ pub fn start(args: &[OsString]) -> ExitCode {
     }
 }
 
-fn parse(words: &[&str]) -> Result<Wanted, String> {
+fn parse(words: &[&str]) -> Result<ReadyCheck, String> {
     let Some(("kafka-ready", words)) = words.split_first().map(|(first, rest)| (*first, rest))
     else {
         return Err("of cub only kafka-ready is here".into());
@@ -77,7 +77,7 @@ fn parse(words: &[&str]) -> Result<Wanted, String> {
     if !properties.contains_key("bootstrap.servers") && !properties.contains_key(ZOOKEEPER) {
         return Err("it wants a broker to ask".into());
     }
-    Ok(Wanted {
+    Ok(ReadyCheck {
         brokers: brokers as usize,
         within: Duration::from_secs(seconds),
         properties,
@@ -87,7 +87,7 @@ fn parse(words: &[&str]) -> Result<Wanted, String> {
 /// Waits until the broker at this address knows of so many.
 pub fn wait_at(address: &str, brokers: usize, within: Duration) -> Result<(), String> {
     let properties = BTreeMap::from([("bootstrap.servers".into(), address.into())]);
-    wait(&Wanted {
+    wait(&ReadyCheck {
         brokers,
         within,
         properties,
@@ -101,7 +101,7 @@ fn count_at_broker(config: &ClientConfig) -> Result<usize, String> {
     Ok(answer.map_err(|error| error.to_string())?.brokers.len())
 }
 
-fn count_at_zookeeper(wanted: &Wanted) -> Result<usize, String> {
+fn count_at_zookeeper(wanted: &ReadyCheck) -> Result<usize, String> {
     let named = ZooKeeperStart::named(&wanted.properties.clone().into_iter().collect());
     let (mut start, _) = named
         .map_err(|error| error.to_string())?
@@ -110,7 +110,7 @@ fn count_at_zookeeper(wanted: &Wanted) -> Result<usize, String> {
     OldCluster::find(start)?.count_brokers()
 }
 
-fn wait(wanted: &Wanted) -> Result<(), String> {
+fn wait(wanted: &ReadyCheck) -> Result<(), String> {
     let has_broker = wanted.properties.contains_key("bootstrap.servers");
     let config = has_broker.then(|| ClientConfig::new(&wanted.properties));
     let config = config.transpose().map_err(|error| error.to_string())?;

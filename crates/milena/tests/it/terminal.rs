@@ -55,7 +55,7 @@ fn said(args: &[&str], until: &str) -> String {
 }
 
 #[test]
-fn who_waits_longer_than_a_second_is_told_so() {
+fn a_wait_of_more_than_a_second_is_announced() {
     let until = "Waiting for the cluster for 1 s";
     let text = said(&["kafka-topics", "--list"], until);
     assert!(text.contains(until), "{text:?}");

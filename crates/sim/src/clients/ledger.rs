@@ -29,7 +29,7 @@ const NOTHING: Committed = Committed {
 #[derive(Debug, Default)]
 pub struct Ledger {
     committed: BTreeMap<TopicIdPartition, Committed>,
-    owners: BTreeMap<TopicIdPartition, (Told, Time)>,
+    owners: BTreeMap<TopicIdPartition, (MemberAssignment, Time)>,
     /// Whose a partition was in each generation of a classic group, as each coordinator had it: one that is new may tell what
     /// it found in its log, and lose that to the next before it is committed (as Apache Kafka's). And since when.
     classic_owners: BTreeMap<(TopicIdPartition, i32, usize), (Str, Time)>,
@@ -37,7 +37,7 @@ pub struct Ledger {
 
 /// What a coordinator told a member about its partitions.
 #[derive(Clone, Debug)]
-pub struct Told {
+pub struct MemberAssignment {
     pub member: Str,
     /// The member's epoch, or the group's generation.
     pub epoch: i32,
@@ -97,13 +97,18 @@ impl Ledger {
     }
 
     /// A member learned that a partition is its own.
-    pub fn gets(&mut self, told: &Told, id: TopicIdPartition, now: Time) {
+    pub fn gets(&mut self, told: &MemberAssignment, id: TopicIdPartition, now: Time) {
         self.owners.insert(id, (told.clone(), now));
     }
 
     /// A member of a classic group was given a partition. A group that lost all its members, and had committed nothing, is
     /// forgotten, and its generations begin anew.
-    pub fn classic_owners(&mut self, told: &Told, id: TopicIdPartition, now: Time) -> Check {
+    pub fn classic_owners(
+        &mut self,
+        told: &MemberAssignment,
+        id: TopicIdPartition,
+        now: Time,
+    ) -> Check {
         let given = self
             .classic_owners
             .entry((id, told.epoch, told.coordinator));
@@ -122,7 +127,7 @@ impl Ledger {
 
     /// A member said at `asked` that it has a partition, and was told to keep it. A coordinator that was replaced, and has
     /// not heard of it, may do so in an epoch of before.
-    pub fn keeps(&self, told: &Told, id: TopicIdPartition, asked: Time) -> Check {
+    pub fn keeps(&self, told: &MemberAssignment, id: TopicIdPartition, asked: Time) -> Check {
         let Some((owner, since)) = self.owners.get(&id) else {
             return Ok(());
         };

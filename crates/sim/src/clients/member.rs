@@ -19,7 +19,7 @@ use milena_protocol::{
 
 use super::classic_member::ClassicMember;
 use super::coordinators::{Coordinators, GROUP};
-use super::ledger::{Ledger, Told};
+use super::ledger::{Ledger, MemberAssignment};
 use super::reader::{FETCH_VERSION, Reader};
 use super::{AGAIN, Actor, Cx, METADATA_TAG, View};
 use crate::partition_checks::{Check, PartitionChecks};
@@ -30,7 +30,7 @@ const COMMIT_EVERY: Time = 400 * MILLI;
 
 /// What is under way.
 #[derive(Clone, Debug)]
-enum Asked {
+enum MemberRequest {
     /// To this node, with what it has.
     Heartbeat(usize, Vec<TopicIdPartition>),
     /// A request of its part in a classic group.
@@ -56,7 +56,7 @@ pub struct Member {
     /// What it is assigned, each with the offset that it committed last; `None`: it has to ask where to begin.
     owned: BTreeMap<TopicIdPartition, Option<i64>>,
     reader: Reader,
-    asked: Option<(u64, Time, Asked)>,
+    asked: Option<(u64, Time, MemberRequest)>,
     next_tag: u64,
     heartbeat_at: Time,
     commit_at: Time,
@@ -116,11 +116,11 @@ impl Member {
             let new: Vec<TopicIdPartition> = new.map(|(id, _)| *id).collect();
             cx.ask(coordinator, self.recall(&new), 10, tag);
             let ledger = self.ledger.borrow();
-            Asked::Recall(new.iter().map(|id| (*id, ledger.least(*id))).collect())
+            MemberRequest::Recall(new.iter().map(|id| (*id, ledger.least(*id))).collect())
         } else if let Some(moved) = self.moved().filter(|_| cx.now >= self.commit_at) {
             cx.ask(coordinator, self.commit(&moved), 10, tag);
             self.ledger.borrow_mut().tries(&moved);
-            Asked::Commit(moved)
+            MemberRequest::Commit(moved)
         } else {
             let Some(leader) = self.next_leader(cx) else {
                 return;
@@ -131,20 +131,20 @@ impl Member {
             });
             let led: Vec<(TopicIdPartition, i32)> = led.collect();
             cx.ask(leader, self.reader.request(&led), FETCH_VERSION, tag);
-            Asked::Fetch
+            MemberRequest::Fetch
         };
         self.next_tag += 1;
         self.asked = Some((tag, cx.now, asked));
     }
 
-    fn ask_coordinator(&mut self, coordinator: usize, tag: u64, cx: &mut Cx<'_>) -> Asked {
+    fn ask_coordinator(&mut self, coordinator: usize, tag: u64, cx: &mut Cx<'_>) -> MemberRequest {
         if let Some(classic) = &mut self.classic {
             classic.ask(coordinator, tag, &self.view, cx);
-            return Asked::ClassicMember(coordinator);
+            return MemberRequest::ClassicMember(coordinator);
         }
         let owned: Vec<TopicIdPartition> = self.owned.keys().copied().collect();
         cx.ask(coordinator, self.heartbeat(&owned), 1, tag);
-        Asked::Heartbeat(coordinator, owned)
+        MemberRequest::Heartbeat(coordinator, owned)
     }
 
     /// The leader of one of its partitions.
@@ -249,7 +249,7 @@ impl Member {
                 self.heartbeat_at = cx.now;
             }
         }
-        let told = Told {
+        let told = MemberAssignment {
             member: self.name.clone(),
             epoch: self.epoch,
             coordinator,
@@ -276,7 +276,7 @@ impl Member {
         self.name = classic.member.clone();
         self.epoch = classic.epoch();
         self.heartbeat_at = now + HEARTBEAT_EVERY;
-        let told = Told {
+        let told = MemberAssignment {
             member: self.name.clone(),
             epoch: self.epoch,
             coordinator,
@@ -361,19 +361,19 @@ impl Member {
     /// Takes over an answer, and says how it went; `None` where there was none.
     fn take(
         &mut self,
-        asked: &Asked,
+        asked: &MemberRequest,
         asked_at: Time,
         answer: Option<Answered>,
         cx: &Cx<'_>,
     ) -> Result<Option<ErrorCode>, crate::partition_checks::Broken> {
         let Some(answer) = answer else {
-            if let Asked::Commit(moved) = asked {
+            if let MemberRequest::Commit(moved) = asked {
                 self.ledger.borrow_mut().lost(moved);
             }
             return Ok(None);
         };
         let code = match asked {
-            Asked::Heartbeat(coordinator, owned) => {
+            MemberRequest::Heartbeat(coordinator, owned) => {
                 let said = answer.decode::<ConsumerGroupHeartbeatRequest>();
                 let said = said.unwrap_or_default();
                 let code = code(said.error_code);
@@ -382,19 +382,19 @@ impl Member {
                 }
                 code
             }
-            Asked::ClassicMember(coordinator) => {
+            MemberRequest::ClassicMember(coordinator) => {
                 self.assigned_by_leader(*coordinator, answer, cx.now)?
             }
-            Asked::Recall(least) => {
+            MemberRequest::Recall(least) => {
                 let said = answer.decode::<OffsetFetchRequest>();
                 self.recalled(least, said.unwrap_or_default())?
             }
-            Asked::Commit(moved) => {
+            MemberRequest::Commit(moved) => {
                 self.commit_at = cx.now + COMMIT_EVERY;
                 let said = answer.decode::<OffsetCommitRequest>();
                 self.committed(moved, said.unwrap_or_default())
             }
-            Asked::Fetch => {
+            MemberRequest::Fetch => {
                 let said = answer.decode::<FetchRequest>();
                 self.fetched(said.unwrap_or_default(), cx)?
             }

@@ -34,7 +34,7 @@ use crate::plan::{MILLI, SECOND, Time};
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A request on its way to a node.
-pub struct Asked {
+pub struct SentRequest {
     pub node: usize,
     pub request: Box<dyn PeerRequest>,
     pub version: i16,
@@ -50,13 +50,13 @@ pub struct Cx<'a> {
     pub nodes: usize,
     /// A disk did: a wrong checksum is no broker's fault.
     pub has_rotted: bool,
-    pub asked: Vec<Asked>,
+    pub asked: Vec<SentRequest>,
     pub notes: Vec<String>,
 }
 
 impl Cx<'_> {
     pub fn ask(&mut self, node: usize, request: impl Request, version: i16, tag: u64) {
-        self.asked.push(Asked {
+        self.asked.push(SentRequest {
             node,
             request: Box::new(request),
             version,

@@ -33,7 +33,7 @@ const REJECT: i8 = 3;
 
 /// Records that a member has got from a leader, and what it says of them.
 #[derive(Clone, Debug)]
-struct Held {
+struct AcquiredRange {
     id: TopicIdPartition,
     first: i64,
     last: i64,
@@ -43,14 +43,14 @@ struct Held {
 #[derive(Clone, Debug)]
 struct Fetch {
     node: usize,
-    says: Vec<Held>,
+    says: Vec<AcquiredRange>,
     /// Each partition of the session, and who led it.
     led: Vec<(TopicIdPartition, Option<(i32, usize)>)>,
 }
 
 /// What is under way.
 #[derive(Clone, Debug)]
-enum Asked {
+enum ShareRequest {
     Heartbeat,
     Fetch(Fetch),
     Left,
@@ -60,7 +60,7 @@ enum Asked {
 struct Session {
     epoch: i32,
     partitions: BTreeSet<TopicIdPartition>,
-    held: Vec<Held>,
+    held: Vec<AcquiredRange>,
 }
 
 /// A member of the share group.
@@ -75,7 +75,7 @@ pub struct ShareMember {
     epoch: i32,
     assigned: BTreeSet<TopicIdPartition>,
     sessions: BTreeMap<usize, Session>,
-    asked: Option<(u64, Time, Asked)>,
+    asked: Option<(u64, Time, ShareRequest)>,
     next_tag: u64,
     heartbeat_at: Time,
     left_at: Time,
@@ -128,7 +128,7 @@ impl ShareMember {
         }
     }
 
-    fn ask_coordinator(&mut self, tag: u64, cx: &mut Cx<'_>) -> Option<Asked> {
+    fn ask_coordinator(&mut self, tag: u64, cx: &mut Cx<'_>) -> Option<ShareRequest> {
         let group = Str::from(SHARE_GROUP);
         let coordinator = self.coordinators.find(GROUP, &group, &self.brokers, cx)?;
         let topics = self.topics.iter().map(|topic| Str::copy(topic));
@@ -140,7 +140,7 @@ impl ShareMember {
             ..ShareGroupHeartbeatRequest::default()
         };
         cx.ask(coordinator, request, 1, tag);
-        Some(Asked::Heartbeat)
+        Some(ShareRequest::Heartbeat)
     }
 
     /// A leader of its partitions, or one with which it has a session.
@@ -156,7 +156,7 @@ impl ShareMember {
     }
 
     /// Says what becomes of the records that it has from a leader, and asks for others.
-    fn ask_leader(&mut self, tag: u64, cx: &mut Cx<'_>) -> Option<Asked> {
+    fn ask_leader(&mut self, tag: u64, cx: &mut Cx<'_>) -> Option<ShareRequest> {
         let node = self.any_leader(cx)?;
         let wanted = self.assigned.iter().filter(|id| {
             let leader = self.view.leaders.get(id);
@@ -209,11 +209,11 @@ impl ShareMember {
         let led = led.map(|id| (*id, cx.partition_checks.leader(*id)));
         let led = led.collect();
         cx.ask(node, request, 2, tag);
-        Some(Asked::Fetch(Fetch { node, says, led }))
+        Some(ShareRequest::Fetch(Fetch { node, says, led }))
     }
 
     /// One of the members looks after the queue, too.
-    fn ask_what_is_left(&mut self, tag: u64, cx: &mut Cx<'_>) -> Option<Asked> {
+    fn ask_what_is_left(&mut self, tag: u64, cx: &mut Cx<'_>) -> Option<ShareRequest> {
         self.left_at = cx.now + ASKS_WHAT_IS_LEFT_EVERY;
         if self.number != 0 {
             return self.ask_leader(tag, cx);
@@ -233,7 +233,7 @@ impl ShareMember {
             share_group: Some(SHARE_GROUP.into()),
         };
         cx.ask(node, request, 0, tag);
-        Some(Asked::Left)
+        Some(ShareRequest::Left)
     }
 
     fn heartbeat_answered(&mut self, said: ShareGroupHeartbeatResponse, now: Time) {
@@ -302,13 +302,13 @@ impl ShareMember {
     /// Takes over an answer, and says how it went; `None` where there was none.
     fn take(
         &mut self,
-        asked: &Asked,
+        asked: &ShareRequest,
         at: Time,
         answer: Option<Answered>,
         cx: &mut Cx<'_>,
     ) -> Result<Option<ErrorCode>, crate::partition_checks::Broken> {
         let Some(answer) = answer else {
-            if let Asked::Fetch(fetch) = asked {
+            if let ShareRequest::Fetch(fetch) = asked {
                 let mut stories = self.stories.borrow_mut();
                 stories.lost(fetch.led.iter().map(|(id, _)| *id));
                 // With its connection the session has ended.
@@ -317,7 +317,7 @@ impl ShareMember {
             return Ok(None);
         };
         let code = match asked {
-            Asked::Heartbeat => {
+            ShareRequest::Heartbeat => {
                 let said = answer.decode::<ShareGroupHeartbeatRequest>();
                 let said = said.unwrap_or_default();
                 let code = code(said.error_code);
@@ -326,11 +326,11 @@ impl ShareMember {
                 }
                 code
             }
-            Asked::Fetch(fetch) => {
+            ShareRequest::Fetch(fetch) => {
                 let said = answer.decode::<ShareFetchRequest>();
                 self.fetched(fetch, at, said.unwrap_or_default(), cx)?
             }
-            Asked::Left => {
+            ShareRequest::Left => {
                 let said = answer.decode::<DescribeProducersRequest>();
                 let mut stories = self.stories.borrow_mut();
                 for topic in said.unwrap_or_default().topics {
@@ -363,8 +363,8 @@ fn topic((id, batches): (TopicIdPartition, Vec<AcknowledgementBatch>)) -> FetchT
 }
 
 /// What a member says of records; nothing where it forgets them.
-fn decide((id, first, last): (TopicIdPartition, i64, i64), prng: &mut Prng) -> Vec<Held> {
-    let held = |first, last, says| Held {
+fn decide((id, first, last): (TopicIdPartition, i64, i64), prng: &mut Prng) -> Vec<AcquiredRange> {
+    let held = |first, last, says| AcquiredRange {
         id,
         first,
         last,

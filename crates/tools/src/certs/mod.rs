@@ -25,7 +25,7 @@ pub const SPEC: Spec = Spec {
 };
 
 /// The certificates of one listener, or the error.
-struct Found {
+struct ListenerCertificates {
     /// For example `1 CLIENTS localhost:9092`.
     listener: String,
     certificates: Result<Vec<Certificate>, String>,
@@ -52,12 +52,12 @@ fn run(args: &[String]) -> Result<i32, Stop> {
 }
 
 /// The listeners of a properties file.
-fn of_file(path: &str) -> Result<Vec<Found>, String> {
+fn of_file(path: &str) -> Result<Vec<ListenerCertificates>, String> {
     let properties = settings::load(Path::new(path))?;
     let config = NodeConfig::from_properties(&properties);
     let (config, _) = config.map_err(|error| format!("{path}: {error}"))?;
     let found = of_config(&config).into_iter();
-    let found = found.map(|(listener, certificates)| Found {
+    let found = found.map(|(listener, certificates)| ListenerCertificates {
         listener: format!(
             "{} {}:{}",
             config.node_id().0,
@@ -70,7 +70,7 @@ fn of_file(path: &str) -> Result<Vec<Found>, String> {
 }
 
 /// The certificate that a broker shows to controllers, and the authorities in trust stores that have not expired.
-fn beside_listeners(config: &NodeConfig) -> Vec<Found> {
+fn beside_listeners(config: &NodeConfig) -> Vec<ListenerCertificates> {
     let own = config.listeners().iter().map(|l| &l.endpoint.listener);
     let controllers = config.controller_listener_names().first();
     let controllers = controllers.filter(|_| !config.is_controller());
@@ -87,7 +87,7 @@ fn beside_listeners(config: &NodeConfig) -> Vec<Found> {
         let read = |path: &Path| std::fs::read(path);
         let mut add = |what: &str, certificates| {
             let listener = format!("{} {name} {what}", config.node_id().0);
-            found.push(Found {
+            found.push(ListenerCertificates {
                 listener,
                 certificates,
             });
@@ -127,13 +127,13 @@ pub(crate) fn of_config(config: &NodeConfig) -> Vec<(&Endpoint, Result<Vec<Certi
 }
 
 /// The listeners of every broker.
-async fn of_cluster(mut client: Client) -> Result<Vec<Found>, String> {
+async fn of_cluster(mut client: Client) -> Result<Vec<ListenerCertificates>, String> {
     let brokers = listeners::of_cluster(&mut client).await;
     let mut all = Vec::new();
     for (id, listeners) in brokers.map_err(|error| error.to_string())? {
         for listener in listeners.into_iter().filter(|listener| listener.has_tls) {
             let certificates = certificates(&listener.address, PATIENCE).await;
-            all.push(Found {
+            all.push(ListenerCertificates {
                 listener: format!("{id} {} {}", listener.name, listener.address),
                 certificates,
             });
@@ -143,10 +143,10 @@ async fn of_cluster(mut client: Client) -> Result<Vec<Found>, String> {
 }
 
 /// Prints the certificates, and returns the exit status.
-fn report(found: &[Found], now: i64) -> i32 {
+fn report(found: &[ListenerCertificates], now: i64) -> i32 {
     let mut rows = Vec::new();
     let mut status = 0;
-    for Found {
+    for ListenerCertificates {
         listener,
         certificates,
     } in found
@@ -210,7 +210,7 @@ mod tests {
             end_date: "1970-01-11".into(),
         };
         let found = |certificates| {
-            [Found {
+            [ListenerCertificates {
                 listener: "1 SSL a:1".into(),
                 certificates,
             }]

@@ -40,13 +40,13 @@ pub struct Broker {
     /// It is registered, and does not serve.
     pub is_fenced: bool,
     /// The error is why it can't be reached there.
-    pub told: Result<Told, Error>,
+    pub told: Result<BrokerReport, Error>,
     pub connection: Option<Connection>,
 }
 
 /// What a broker tells of itself.
 #[derive(Debug)]
-pub struct Told {
+pub struct BrokerReport {
     pub configs: Seen<Configs>,
     pub dirs: Seen<Vec<DescribeLogDirsResult>>,
     /// Transactions in the partitions that it leads that are open for too long.
@@ -131,7 +131,7 @@ async fn reach_and_ask(
     address: &Address,
     leads: &Leads,
     deadline: Instant,
-) -> (Option<Connection>, Result<Told, Error>) {
+) -> (Option<Connection>, Result<BrokerReport, Error>) {
     let named = format!("broker {id}");
     let opened = Connection::open(address, (&named, true), &client.config);
     let opened = timeout_at(deadline, opened).await;
@@ -151,7 +151,7 @@ async fn tell(
     address: &Address,
     leads: &Leads,
     deadline: Instant,
-) -> Told {
+) -> BrokerReport {
     let dirs = DescribeLogDirsRequest { topics: None };
     let ((configs, listeners, metrics), dirs, open, newest) = tokio::join!(
         configs_and_pages(client, connection, id, address, deadline),
@@ -159,7 +159,7 @@ async fn tell(
         open_transactions(connection, leads, deadline),
         newest(connection, leads, deadline),
     );
-    Told {
+    BrokerReport {
         configs,
         dirs: dirs.map(|answer| answer.results),
         open,
@@ -337,7 +337,7 @@ impl Broker {
             id,
             address: Address::new(format!("10.0.0.{id}"), 9092),
             is_fenced: false,
-            told: Ok(Told {
+            told: Ok(BrokerReport {
                 configs: Ok(Configs::default()),
                 dirs: Ok(Vec::new()),
                 open: Ok(Vec::new()),

@@ -62,7 +62,7 @@ impl Cluster {
     }
 
     /// What a broker told of itself, for those that were reached.
-    pub fn told<T>(&self, of: impl Fn(&broker::Told) -> T) -> Vec<(i32, T)> {
+    pub fn told<T>(&self, of: impl Fn(&broker::BrokerReport) -> T) -> Vec<(i32, T)> {
         let told = self.brokers.iter();
         let told = told.filter_map(|broker| Some((broker.id, of(broker.told.as_ref().ok()?))));
         told.collect()

@@ -78,7 +78,7 @@ pub fn main(args: Vec<String>) -> i32 {
 type Look = BTreeMap<String, String>;
 
 /// What is wanted, and how it is printed.
-struct Wanted {
+struct JmxQuery {
     names: Vec<String>,
     queries: Vec<BeanQuery>,
     attributes: Option<BTreeSet<String>>,
@@ -89,7 +89,7 @@ struct Wanted {
 async fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
     say::help_or_version(&options)?;
-    let wanted = Wanted::of(&options)?;
+    let wanted = JmxQuery::of(&options)?;
     let source = Source::of(&options, &wanted.names)?;
     let interval: i64 = options.number("reporting-interval")?.unwrap_or(2000);
     let is_once = interval < 0 || options.has("one-time");
@@ -120,7 +120,7 @@ async fn run(args: &[String]) -> Result<i32, Stop> {
     }
 }
 
-async fn first_look(source: &Source, wanted: &Wanted, waits: bool) -> Result<Look, Stop> {
+async fn first_look(source: &Source, wanted: &JmxQuery, waits: bool) -> Result<Look, Stop> {
     let begun = Instant::now();
     loop {
         let is_late = begun.elapsed() >= WITHIN;
@@ -162,8 +162,8 @@ async fn first_look(source: &Source, wanted: &Wanted, waits: bool) -> Result<Loo
     }
 }
 
-impl Wanted {
-    fn of(options: &Options) -> Result<Wanted, Stop> {
+impl JmxQuery {
+    fn of(options: &Options) -> Result<JmxQuery, Stop> {
         let names = options.values("object-name");
         let names: Vec<String> = match names.is_empty() {
             true => vec!["*:*".into()],
@@ -183,7 +183,7 @@ impl Wanted {
             date(format, 0)?;
         }
         let format = options.value("report-format")?.unwrap_or_default();
-        Ok(Wanted {
+        Ok(JmxQuery {
             names,
             queries,
             attributes,

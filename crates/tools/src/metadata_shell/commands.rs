@@ -86,7 +86,7 @@ pub struct Shell {
 }
 
 /// A node that a path leads to.
-struct Found<'a> {
+struct NodeAtPath<'a> {
     path: Vec<String>,
     node: &'a Node,
 }
@@ -195,7 +195,7 @@ impl Shell {
     }
 
     /// The nodes that match a path with wildcards.
-    fn found(&self, path: &str) -> Vec<Found<'_>> {
+    fn found(&self, path: &str) -> Vec<NodeAtPath<'_>> {
         let mut parts = match path.starts_with('/') {
             true => Vec::new(),
             false => self.directory.clone(),
@@ -207,7 +207,7 @@ impl Shell {
                 part => parts.push(part.to_owned()),
             }
         }
-        let mut found = vec![Found {
+        let mut found = vec![NodeAtPath {
             path: Vec::new(),
             node: &self.root,
         }];
@@ -223,7 +223,7 @@ impl Shell {
         command: &str,
         paths: &[String],
         missing: &str,
-        mut show: impl FnMut(&str, &Found, &mut String),
+        mut show: impl FnMut(&str, &NodeAtPath, &mut String),
     ) -> String {
         let mut text = String::new();
         for path in paths {
@@ -327,8 +327,8 @@ impl Shell {
 }
 
 /// The children that match one part of a path.
-fn step<'a>(at: &Found<'a>, part: &str) -> Vec<Found<'a>> {
-    let found = |name: &str, node: &'a Node| Found {
+fn step<'a>(at: &NodeAtPath<'a>, part: &str) -> Vec<NodeAtPath<'a>> {
+    let found = |name: &str, node: &'a Node| NodeAtPath {
         path: at.path.iter().cloned().chain([name.to_owned()]).collect(),
         node,
     };

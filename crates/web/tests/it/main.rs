@@ -119,9 +119,9 @@ fn a_thread_writes_a_body_while_it_is_sent() {
 }
 
 /// Tells when it is dropped.
-struct Told(std::sync::mpsc::Sender<()>);
+struct DropSignal(std::sync::mpsc::Sender<()>);
 
-impl Drop for Told {
+impl Drop for DropSignal {
     fn drop(&mut self) {
         let _ = self.0.send(());
     }
@@ -130,7 +130,7 @@ impl Drop for Told {
 fn endless() -> (Server, Receiver<()>) {
     let (sender, ended) = channel();
     let server = start(Options::named("test"), move |request| {
-        let told = Told(sender.clone());
+        let told = DropSignal(sender.clone());
         let body = match request.path() {
             "/thread" => Body::written(move |out| {
                 let _told = told;

@@ -13,7 +13,7 @@ use super::mirror::{put, put_all, remove};
 
 /// What is said about a topic, a broker, or all brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Told {
+pub struct ShownConfigs {
     scope: Scope,
     open: BTreeMap<Str, Str>,
     /// Keys of passwords, which are not written there.
@@ -21,9 +21,9 @@ pub struct Told {
     may_go_back: bool,
 }
 
-impl Told {
-    fn new(image: &Image, scope: Scope) -> Told {
-        Told {
+impl ShownConfigs {
+    fn new(image: &Image, scope: Scope) -> ShownConfigs {
+        ShownConfigs {
             scope,
             open: BTreeMap::new(),
             secret: BTreeSet::new(),
@@ -62,7 +62,7 @@ fn text_of(values: &BTreeMap<String, String>) -> Vec<u8> {
 }
 
 /// Makes the nodes of topics say this. Each topic has one.
-pub fn tell_topics(tree: &mut dyn Tree, told: &[(&str, &Told)]) -> Result<(), Code> {
+pub fn tell_topics(tree: &mut dyn Tree, told: &[(&str, &ShownConfigs)]) -> Result<(), Code> {
     let path = |topic: &str| format!("{}/{topic}", nodes::TOPIC_CONFIGS);
     let look = told.iter().map(|(topic, _)| Request::Get {
         path: path(topic),
@@ -81,20 +81,20 @@ pub fn tell_topics(tree: &mut dyn Tree, told: &[(&str, &Told)]) -> Result<(), Co
     put_all(tree, &wanted.iter().collect::<Vec<_>>())
 }
 
-pub fn of_topic(image: &Image, topic: &str) -> Told {
+pub fn of_topic(image: &Image, topic: &str) -> ShownConfigs {
     let values = image.configs.get(&ConfigResource::topic(topic));
-    Told {
+    ShownConfigs {
         open: values.into_iter().collect(),
-        ..Told::new(image, Scope::Topic)
+        ..ShownConfigs::new(image, Scope::Topic)
     }
 }
 
 /// By the paths of their nodes.
-pub fn of_brokers(image: &Image) -> BTreeMap<String, Told> {
+pub fn of_brokers(image: &Image) -> BTreeMap<String, ShownConfigs> {
     let resources = image.configs.iter();
     let resources = resources.filter(|(resource, _)| resource.kind == ConfigResource::BROKER);
     let told = resources.map(|(resource, values)| {
-        let mut told = Told::new(image, Scope::Broker);
+        let mut told = ShownConfigs::new(image, Scope::Broker);
         for (key, value) in values
             .iter()
             .filter(|(key, _)| **key != *MIGRATION_UNFINISHED)
@@ -117,13 +117,13 @@ pub fn of_brokers(image: &Image) -> BTreeMap<String, Told> {
 pub fn tell_brokers(
     tree: &mut dyn Tree,
     image: &Image,
-    before: &mut Option<BTreeMap<String, Told>>,
+    before: &mut Option<BTreeMap<String, ShownConfigs>>,
 ) -> Result<(), Code> {
     let now = of_brokers(image);
     if before.as_ref() == Some(&now) {
         return Ok(());
     }
-    let nothing = Told::new(image, Scope::Broker);
+    let nothing = ShownConfigs::new(image, Scope::Broker);
     let listed: Vec<String> = match before {
         Some(before) => before.keys().cloned().collect(),
         None => {

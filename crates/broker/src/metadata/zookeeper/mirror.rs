@@ -9,7 +9,7 @@ use milena_protocol::Str;
 use milena_zookeeper::nodes::{self, Replicas};
 use milena_zookeeper::{ANY_VERSION, Answer, Code, Mode, Request, Tree};
 
-use super::configs::{Told, of_topic, tell_brokers, tell_topics};
+use super::configs::{ShownConfigs, of_topic, tell_brokers, tell_topics};
 
 /// So many changes are made at once, with so many bytes: ZooKeeper takes messages of 1 MiB.
 const REQUESTS_MAX: usize = 200;
@@ -23,7 +23,7 @@ type Nodes = Vec<(String, Option<Vec<u8>>)>;
 /// A topic as it was told.
 struct Shown {
     topic: Arc<Topic>,
-    config: Told,
+    config: ShownConfigs,
     nodes: Nodes,
 }
 
@@ -31,7 +31,7 @@ struct Shown {
 #[derive(Default)]
 pub struct Mirror {
     topics: BTreeMap<Str, Shown>,
-    brokers: Option<BTreeMap<String, Told>>,
+    brokers: Option<BTreeMap<String, ShownConfigs>>,
     /// Whether the tree was looked through for what the cluster does not have.
     is_compared: bool,
 }

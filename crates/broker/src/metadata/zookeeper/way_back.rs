@@ -15,15 +15,15 @@ use super::takeover::{check_cluster, give_back};
 const RETURNED: &str = "/milena/returned";
 
 /// The metadata that the tree has.
-struct Told {
+struct TreeMetadata {
     /// Its epoch and offset.
     at: (i32, i64),
     /// The brokers that have to go back.
     brokers: BTreeSet<i32>,
 }
 
-impl Told {
-    fn of(image: &Image) -> Told {
+impl TreeMetadata {
+    fn of(image: &Image) -> TreeMetadata {
         let mut brokers: BTreeSet<i32> = image.cluster.brokers.keys().copied().collect();
         if brokers.is_empty() {
             // This node has never served, so it does not know which of the old brokers were taken over.
@@ -34,7 +34,7 @@ impl Told {
             brokers.extend(partitions.flat_map(|partition| partition.replicas.iter()));
         }
         let at = (image.provenance.epoch.0, image.provenance.offset.0);
-        Told { at, brokers }
+        TreeMetadata { at, brokers }
     }
 
     fn text(&self) -> String {
@@ -42,12 +42,12 @@ impl Told {
         format!("{} {}{brokers}", self.at.0, self.at.1)
     }
 
-    fn read(tree: &mut dyn Tree) -> Result<Option<Told>, Code> {
+    fn read(tree: &mut dyn Tree) -> Result<Option<TreeMetadata>, Code> {
         Ok(tree.get(RETURNED)?.and_then(|(data, _)| {
             let mut words = std::str::from_utf8(&data).ok()?.split(' ');
             let at = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
             let brokers = words.map(|id| id.parse().ok()).collect::<Option<_>>()?;
-            Some(Told { at, brokers })
+            Some(TreeMetadata { at, brokers })
         }))
     }
 }
@@ -81,11 +81,11 @@ pub fn tell_last(
             running.join(", ")
         )));
     }
-    let known = Told::read(tree)?;
+    let known = TreeMetadata::read(tree)?;
     let Some(image) = image else {
         return known.map(drop).ok_or_else(not_told);
     };
-    let own = Told::of(image);
+    let own = TreeMetadata::of(image);
     if known.is_some_and(|known| known.at >= own.at) {
         return Ok(());
     }
@@ -148,7 +148,7 @@ fn remove_others(
 /// Notes that a node's directories are the old broker's. Gives the ids of brokers that have not gone so far; when there are none, or with
 /// `is_last`, the old brokers may lead again.
 pub fn note_returned(tree: &mut dyn Tree, node: i32, is_last: bool) -> Result<Vec<i32>, Trouble> {
-    let told = Told::read(tree)?.ok_or_else(not_told)?;
+    let told = TreeMetadata::read(tree)?.ok_or_else(not_told)?;
     tree.make(&format!("{RETURNED}/{node}"))?;
     let gone = tree.children(RETURNED, false)?;
     let gone: BTreeSet<i32> = gone.iter().filter_map(|id| id.parse().ok()).collect();

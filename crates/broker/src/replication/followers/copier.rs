@@ -33,7 +33,7 @@ pub(super) enum Role {
 }
 
 /// What is under way.
-enum Asked {
+enum RequestInFlight {
     Fetch,
     Offsets(Vec<(TopicIdPartition, Epoch, LeaderOffset)>),
 }
@@ -41,7 +41,7 @@ enum Asked {
 struct Seat {
     fetcher: Fetcher,
     /// With the call's tag.
-    asked: Option<(u64, Asked)>,
+    asked: Option<(u64, RequestInFlight)>,
 }
 
 /// Copies partitions from their leaders. A partition belongs to one fetcher, chosen by its leader and its number, so that its answers
@@ -165,7 +165,7 @@ impl Copier {
         let deadline = now.mono + broker.view.settings.replica_socket_timeout;
         let call = match order {
             NextRequest::Fetch(order) => {
-                seat.asked = Some((tag, Asked::Fetch));
+                seat.asked = Some((tag, RequestInFlight::Fetch));
                 let mut request = fetch_request(&broker.view, &order);
                 if self.hurries {
                     request.max_wait_ms = request.max_wait_ms.min(WAIT_MS_MAX);
@@ -180,7 +180,7 @@ impl Copier {
             }
             NextRequest::Offsets(asked) => {
                 let request = offsets_request(&broker.view, &asked);
-                seat.asked = Some((tag, Asked::Offsets(asked)));
+                seat.asked = Some((tag, RequestInFlight::Offsets(asked)));
                 PeerCall::new(to, lane, request, deadline, asker, tag)
             }
         };
@@ -206,7 +206,7 @@ impl Copier {
         let (_, asked) = seat.asked.take().expect("it has this tag");
         let mut caught_up = Vec::new();
         match asked {
-            Asked::Fetch => {
+            RequestInFlight::Fetch => {
                 let answer = answer.decode::<FetchRequest>();
                 let reached = |id, epoch| {
                     if self.role == Role::CatchUp {
@@ -215,7 +215,7 @@ impl Copier {
                 };
                 on_fetched(&self.broker, &mut seat.fetcher, answer, now, out, reached);
             }
-            Asked::Offsets(asked) => {
+            RequestInFlight::Offsets(asked) => {
                 let answer = answer.decode::<ListOffsetsRequest>();
                 on_offsets(&self.broker, &mut seat.fetcher, &asked, answer, now, out);
             }

@@ -16,7 +16,7 @@ use milena_protocol::FetchRequest;
 
 use session::{EPOCH_INITIAL, Session, forgotten_of, wanted_of};
 
-pub use session::{AskedPartition, FetchKey, Looked, Wanted};
+pub use session::{AskedPartition, FetchKey, FetchParameters, Looked};
 
 /// Session epoch of a request outside of any session, or one that closes its session.
 const EPOCH_FINAL: i32 = -1;

@@ -37,7 +37,7 @@ impl FetchKey {
 
 /// What is wanted of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wanted {
+pub struct FetchParameters {
     pub offset: i64,
     pub max_bytes: i32,
     pub current_leader_epoch: i32,
@@ -50,7 +50,7 @@ pub struct Wanted {
 pub struct AskedPartition {
     /// Shared with the session, whose interest in the partition ends when nobody holds it.
     pub key: Arc<FetchKey>,
-    pub wanted: Wanted,
+    pub wanted: FetchParameters,
     /// How often it had changed before the look.
     changes: u64,
 }
@@ -64,17 +64,17 @@ pub struct Looked {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Told {
+struct SentOffsets {
     high_watermark: i64,
     log_start: i64,
 }
 
-const NOTHING_TOLD: Told = Told {
+const NOTHING_TOLD: SentOffsets = SentOffsets {
     high_watermark: -1,
     log_start: -1,
 };
 
-impl Told {
+impl SentOffsets {
     /// Whether this answer holds anything that the fetcher does not know.
     fn lacks(&self, data: &PartitionData) -> bool {
         data.records.as_ref().is_some_and(|r| !r.is_empty())
@@ -91,8 +91,8 @@ struct Entry {
     key: Arc<FetchKey>,
     /// In the order in which partitions are read: those that gave data go to the end.
     place: u64,
-    wanted: Wanted,
-    told: Told,
+    wanted: FetchParameters,
+    told: SentOffsets,
     changes: u64,
 }
 
@@ -121,7 +121,7 @@ impl Session {
         }
     }
 
-    pub fn want(&mut self, key: Arc<FetchKey>, wanted: Wanted) {
+    pub fn want(&mut self, key: Arc<FetchKey>, wanted: FetchParameters) {
         if let Some(entry) = self.partitions.get_mut(&key) {
             entry.wanted = wanted;
             return self.mark_changed(&key);
@@ -190,7 +190,7 @@ impl Session {
             return true;
         };
         let news = entry.told.lacks(data);
-        entry.told = Told {
+        entry.told = SentOffsets {
             high_watermark: match data.error_code {
                 0 => data.high_watermark,
                 _ => -1, // so that the end of the error is news
@@ -224,7 +224,7 @@ pub(super) fn wanted_of(request: &FetchRequest, by_id: bool) -> Vec<AskedPartiti
     let mut all = Vec::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
-            let wanted = Wanted {
+            let wanted = FetchParameters {
                 offset: partition.fetch_offset,
                 max_bytes: partition.partition_max_bytes,
                 current_leader_epoch: partition.current_leader_epoch,

@@ -9,7 +9,7 @@ use milena_web::{Body, Response};
 use serde_json::{Value, json};
 
 use super::search::Search;
-use super::wanted::{From, Wanted};
+use super::wanted::{From, RecordFilter};
 use crate::ask;
 use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit};
@@ -23,7 +23,7 @@ pub const PAGE: Page = Page {
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let name = visit.names[0].clone();
     let topic = ask::topic(&mut visit.client, &name).await?;
-    let mut wanted = Wanted::of(&visit)?;
+    let mut wanted = RecordFilter::of(&visit)?;
     let part = visit.field("part").to_owned();
     if !part.is_empty() {
         let offset = visit.field("offset");

@@ -21,7 +21,7 @@ use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit};
 use search::{End, Search};
 use shown::{FORMS, Form};
-use wanted::{FROM, Wanted};
+use wanted::{FROM, RecordFilter};
 
 const HERE: &str = "records";
 pub const PAGE: Page = Page {
@@ -38,7 +38,7 @@ const TABLE_END: &str = "</tbody></table></div>";
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let name = visit.names[0].clone();
     let topic = ask::topic(&mut visit.client, &name).await?;
-    let wanted = Wanted::of(&visit)?;
+    let wanted = RecordFilter::of(&visit)?;
     let form = Form::of(visit.field("as"));
     let head = html! {
         (tabs(&name, HERE))
@@ -106,7 +106,7 @@ fn fields(visit: &Visit, name: &str, topic: &MetadataResponseTopic) -> Markup {
     search_form(&page, "Show", fields)
 }
 
-fn line(tools: &Tools, topic: &str, wanted: &Wanted) -> Markup {
+fn line(tools: &Tools, topic: &str, wanted: &RecordFilter) -> Markup {
     let (partition, offset) = wanted.single_start();
     let beginning = if wanted.is_from_the_beginning() {
         "yes"

@@ -10,7 +10,7 @@ use milena_protocol::metadata_response::MetadataResponseTopic;
 use tokio::time::Instant;
 
 use super::reader::Reader;
-use super::wanted::{From, Wanted};
+use super::wanted::{From, RecordFilter};
 use crate::ask::{Partition, Time, offsets};
 use crate::session::Session;
 use crate::trouble::Trouble;
@@ -45,7 +45,7 @@ pub struct Went {
 
 pub struct Search {
     session: Arc<Session>,
-    wanted: Wanted,
+    wanted: RecordFilter,
     begins: BTreeMap<Partition, i64>,
     /// Forwards: offsets of the next records. Backwards: those after the next ones.
     at: BTreeMap<Partition, i64>,
@@ -111,7 +111,7 @@ impl Search {
         mut client: Client,
         session: Arc<Session>,
         topic: &MetadataResponseTopic,
-        wanted: Wanted,
+        wanted: RecordFilter,
     ) -> Result<Search, Trouble> {
         let name = topic.name.clone().unwrap_or_default();
         let partitions = topic.partitions.iter().map(|p| p.partition_index);

@@ -31,7 +31,7 @@ pub enum From {
 
 /// What is looked for. Empty texts fit everything.
 #[derive(Clone, Debug)]
-pub struct Wanted {
+pub struct RecordFilter {
     pub from: From,
     pub partition: Option<i32>,
     pub key: String,
@@ -39,8 +39,8 @@ pub struct Wanted {
     pub header: String,
 }
 
-impl Wanted {
-    pub fn of(visit: &Visit) -> Result<Wanted, Trouble> {
+impl RecordFilter {
+    pub fn of(visit: &Visit) -> Result<RecordFilter, Trouble> {
         let partition = match visit.field("partition") {
             "" => None,
             text => Some(
@@ -49,7 +49,7 @@ impl Wanted {
             ),
         };
         let text = |name| visit.field(name).to_owned();
-        Ok(Wanted {
+        Ok(RecordFilter {
             from: from(visit.field("from"), visit.field("at"), now_millis())?,
             partition,
             key: text("key"),

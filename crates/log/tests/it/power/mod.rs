@@ -116,7 +116,7 @@ fn recovery_is_idempotent(
     truth: &Truth,
     how: Stop,
     changes: u64,
-    expected: &node::Found,
+    expected: &node::AfterPowerCut,
     what: &str,
     counts: &mut Counts,
 ) {
@@ -150,7 +150,7 @@ fn recovery_is_idempotent(
 }
 
 /// The recovered log accepts records, and keeps them after a flush.
-fn goes_on(mut node: Node, disk: &SimDisk, truth: &Truth, found: &node::Found, what: &str) {
+fn goes_on(mut node: Node, disk: &SimDisk, truth: &Truth, found: &node::AfterPowerCut, what: &str) {
     let mut truth = truth.after(found);
     for _ in 0..3 {
         node.append_plain(&mut truth, 50)

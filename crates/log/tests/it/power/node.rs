@@ -240,8 +240,8 @@ impl Node {
         Ok(())
     }
 
-    pub fn found(&mut self, what: &str) -> Found {
-        Found::of(&mut self.log, what)
+    pub fn found(&mut self, what: &str) -> AfterPowerCut {
+        AfterPowerCut::of(&mut self.log, what)
     }
 }
 
@@ -328,7 +328,7 @@ impl Producer {
 
 /// Everything that a reader finds in a log.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Found {
+pub struct AfterPowerCut {
     pub start: Offset,
     pub end: Offset,
     pub batches: Vec<Stored>,
@@ -340,8 +340,8 @@ pub struct Found {
     pub topic_id: Option<Uuid>,
 }
 
-impl Found {
-    fn of(log: &mut Log, what: &str) -> Found {
+impl AfterPowerCut {
+    fn of(log: &mut Log, what: &str) -> AfterPowerCut {
         // Everything is committed, so only open transactions hold back the last stable offset.
         log.on_high_watermark(log.log_end());
         let reader = log.reader();
@@ -376,7 +376,7 @@ impl Found {
         }
         let epochs = reader.epoch_entries();
         let largest = reader.max_timestamp().expect("the indexes can be read");
-        Found {
+        AfterPowerCut {
             start,
             end,
             batches: found,
@@ -421,7 +421,7 @@ impl Found {
         format!("{}..{}: {offsets:?}", self.start, self.end)
     }
 
-    pub fn check_same(&self, other: &Found, what: &str) {
+    pub fn check_same(&self, other: &AfterPowerCut, what: &str) {
         assert_eq!(self.summary(), other.summary(), "{what}");
         assert_eq!(self, other, "{what}");
     }
@@ -502,7 +502,7 @@ impl Found {
         let port: Arc<dyn Disk> = Arc::new(disk);
         let opened = Log::open(port, &path, partition(), options(1), hints, now);
         let (mut log, _) = opened.unwrap_or_else(|e| panic!("{what}: {e}"));
-        let rebuilt = Found::of(&mut log, what);
+        let rebuilt = AfterPowerCut::of(&mut log, what);
         let told = (&self.producers, &rebuilt.producers);
         assert_eq!(self.summary(), rebuilt.summary(), "{what}: rebuilt");
         let mut expected = self.clone();

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use milena_base::{Now, Offset};
 use milena_records::Batch;
 
-use super::node::{Found, TOPIC_ID};
+use super::node::{AfterPowerCut, TOPIC_ID};
 
 /// A batch as it was given to the log, with its offsets.
 #[derive(Clone, PartialEq, Eq)]
@@ -86,7 +86,7 @@ impl Truth {
         (self.end_promised(cut) - self.start).max(0) as u64
     }
 
-    pub fn check(&self, found: &Found, cut: bool, what: &str) {
+    pub fn check(&self, found: &AfterPowerCut, cut: bool, what: &str) {
         let promised = self.end_promised(cut);
         assert!(
             found.end >= promised,
@@ -119,7 +119,7 @@ impl Truth {
         );
     }
 
-    fn difference(&self, found: &Found) -> String {
+    fn difference(&self, found: &AfterPowerCut) -> String {
         let offsets = |batches: &[Stored]| {
             let pairs: Vec<_> = batches.iter().map(|b| (b.base.0, b.last.0)).collect();
             format!("{pairs:?}")
@@ -133,7 +133,7 @@ impl Truth {
     }
 
     /// The confirmed state after a recovery that gave `found`.
-    pub fn after(&self, found: &Found) -> Truth {
+    pub fn after(&self, found: &AfterPowerCut) -> Truth {
         Truth {
             now: self.now,
             scale: self.scale,

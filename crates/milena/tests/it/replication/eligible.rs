@@ -115,7 +115,7 @@ fn finalize(client: &Client, level: i16, upgrade_type: i8) {
 }
 
 #[test]
-fn who_has_all_that_was_acknowledged_may_lead() {
+fn a_replica_with_all_acknowledged_records_may_lead() {
     let mut brokers = Brokers::start(&[]);
     let client = Client::of(brokers.addresses.clone());
     // Without the feature nobody is remembered.

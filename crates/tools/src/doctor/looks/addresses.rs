@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use milena_client::{Address, Error};
 
-use crate::doctor::broker::{Broker, Told};
+use crate::doctor::broker::{Broker, BrokerReport};
 use crate::doctor::cluster::Cluster;
 use crate::doctor::report::{Report, some};
 
@@ -93,7 +93,7 @@ fn unreached(cluster: &Cluster, broker: &Broker, error: &Error, report: &mut Rep
 }
 
 /// Whether a node that leaves `advertised.listeners` out sees another address than its clients.
-fn is_translated(cluster: &Cluster, broker: &Broker, told: &Told) -> bool {
+fn is_translated(cluster: &Cluster, broker: &Broker, told: &BrokerReport) -> bool {
     let Ok(configs) = &told.configs else {
         return false;
     };

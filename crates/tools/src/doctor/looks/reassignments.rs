@@ -55,7 +55,7 @@ pub fn look(cluster: &Cluster, report: &mut Report) {
 }
 
 fn left(cluster: &Cluster, tool: &str, report: &mut Report) {
-    let is_throttled = |told: &crate::doctor::broker::Told| {
+    let is_throttled = |told: &crate::doctor::broker::BrokerReport| {
         let configs = told.configs.as_ref().ok();
         configs.is_some_and(|configs| {
             RATES

@@ -156,7 +156,7 @@ fn check_after_death(zookeeper: &Shared, first: &Machine, comes_back_first: bool
 }
 
 #[test]
-fn whoever_takes_it_over_may_die_at_each_question() {
+fn a_takeover_survives_a_crash_at_each_request() {
     let mut visitor = Visitor::new(&old_zookeeper());
     old_machine(1)
         .boot(&mut visitor)
@@ -187,7 +187,7 @@ fn whoever_takes_it_over_may_die_at_each_question() {
 }
 
 #[test]
-fn whoever_takes_it_over_may_lose_its_power_at_each_change_of_its_disk() {
+fn a_takeover_survives_a_power_cut_at_each_write() {
     let machine = old_machine(1);
     let begun = machine.disk.mutations();
     machine.run(&old_zookeeper());
