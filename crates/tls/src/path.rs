@@ -1,6 +1,7 @@
 //! The way from a certificate to one that is trusted, for those that webpki does not take though Java does: certificates of
-//! version 1, as OpenSSL 3.0 signs requests without further options, and certificates that are marked as an authority, as
-//! `openssl req -x509` makes them. Only that mark and the version are let go: dates, signatures, uses and every issuer are checked.
+//! version 1, as OpenSSL 3.0 signs requests without further options; certificates that are marked as an authority, as
+//! `openssl req -x509` makes them; and chains with critical policies or with any use, as companies' authorities issue them.
+//! Only these marks and the version are let go: dates, signatures, uses and every issuer are checked.
 
 use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -22,9 +23,24 @@ pub enum Use {
     Server,
 }
 
-/// Whether webpki checks this certificate.
-pub fn is_ordinary(certificate: &X509Certificate<'_>) -> bool {
-    certificate.version() == X509Version::V3 && !certificate.is_ca()
+/// Whether webpki checks this certificate, which was shown together with `others`.
+pub fn is_ordinary(certificate: &X509Certificate<'_>, others: &[CertificateDer<'_>]) -> bool {
+    let mut others = others.iter().filter_map(|der| parse(der).ok());
+    certificate.version() == X509Version::V3
+        && !certificate.is_ca()
+        && !has_unusual_extension(certificate)
+        && !others.any(|issuer| has_unusual_extension(&issuer))
+}
+
+fn has_unusual_extension(certificate: &X509Certificate<'_>) -> bool {
+    let mut extensions = certificate.extensions().iter();
+    extensions.any(|extension| match extension.parsed_extension() {
+        ParsedExtension::CertificatePolicies(_) => extension.critical,
+        ParsedExtension::ExtendedKeyUsage(uses) => {
+            uses.any && !(uses.client_auth && uses.server_auth)
+        }
+        _ => false,
+    })
 }
 
 /// Whether a trusted certificate may have signed others: as in Java, an authority's, or one from before there was such a mark.
@@ -68,7 +84,9 @@ fn allows(extension: &X509Extension<'_>, shown_for: Use) -> bool {
                     Use::Server => uses.server_auth,
                 }
         }
-        ParsedExtension::BasicConstraints(_)
+        // No policy is asked for, so each will do.
+        ParsedExtension::CertificatePolicies(_)
+        | ParsedExtension::BasicConstraints(_)
         | ParsedExtension::KeyUsage(_)
         | ParsedExtension::SubjectAlternativeName(_) => true,
         ParsedExtension::NameConstraints(_) => false,

@@ -9,14 +9,14 @@ use rustls::crypto::{
     CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
     verify_tls13_signature_with_raw_key,
 };
-use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::pki_types::{CertificateDer, IpAddr, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
     SignatureScheme,
 };
-use x509_parser::prelude::{GeneralName, X509Certificate, X509Version};
+use x509_parser::prelude::{GeneralName, X509Certificate};
 
 use crate::certificate::{alternative_names, key_kind, name_text, parse, value_text};
 use crate::path::{self, Use};
@@ -93,7 +93,7 @@ impl Trust {
         if self.certificates.contains(own) {
             return Ok(path::check_alone(&certificate, now, shown_for)?);
         }
-        if !path::is_ordinary(&certificate) {
+        if !path::is_ordinary(&certificate, others) {
             path::check_alone(&certificate, now, shown_for)?;
             let trusted = &self.certificates;
             return Ok(path::find_issuers(
@@ -132,7 +132,8 @@ impl Trust {
     ) -> Result<HandshakeSignatureValid, Error> {
         let parsed = read(certificate)?;
         let key = parsed.public_key();
-        match (parsed.version() == X509Version::V3, is_tls13) {
+        let is_read_by_webpki = ParsedCertificate::try_from(certificate).is_ok();
+        match (is_read_by_webpki, is_tls13) {
             (true, false) => verify_tls12_signature(message, certificate, signed, &self.algorithms),
             (true, true) => verify_tls13_signature(message, certificate, signed, &self.algorithms),
             (false, true) => {
@@ -215,26 +216,36 @@ impl ServerCertVerifier for Servers {
 /// The host has to stand among the alternative names. Where these have no host at all, the common name counts, as in Java.
 fn check_name(own: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
     let certificate = read(own)?;
-    let mut names = alternative_names(&certificate);
-    let has_hosts = names.any(|name| matches!(name, GeneralName::DNSName(_)));
-    let host = match name {
-        ServerName::DnsName(host) if !has_hosts => host.as_ref(),
-        _ if certificate.version() != X509Version::V3 => {
-            return Err(CertificateError::NotValidForName.into());
+    let names = || alternative_names(&certificate);
+    let has_hosts = names().any(|name| matches!(name, GeneralName::DNSName(_)));
+    let fits = match (name, ParsedCertificate::try_from(own)) {
+        (ServerName::DnsName(host), _) if !has_hosts => {
+            let common = certificate.subject().iter_common_name().last();
+            let common = common.and_then(value_text);
+            common.is_some_and(|common| is_host(&common, host.as_ref()))
         }
-        _ => return verify_server_name(&ParsedCertificate::try_from(own)?, name),
+        (_, Ok(own)) => return verify_server_name(&own, name),
+        (_, Err(_)) => names().any(|alternative| is_name(alternative, name)),
     };
-    let common = certificate.subject().iter_common_name().last();
-    match common
-        .and_then(value_text)
-        .is_some_and(|common| is_host(&common, host))
-    {
+    match fits {
         true => Ok(()),
         false => Err(CertificateError::NotValidForName.into()),
     }
 }
 
-/// Whether a common name stands for this host. A star stands for the first label.
+/// For certificates that webpki does not read.
+fn is_name(alternative: &GeneralName<'_>, name: &ServerName<'_>) -> bool {
+    match (alternative, name) {
+        (GeneralName::DNSName(own), ServerName::DnsName(host)) => is_host(own, host.as_ref()),
+        (GeneralName::IPAddress(own), ServerName::IpAddress(address)) => match address {
+            IpAddr::V4(address) => *own == address.as_ref(),
+            IpAddr::V6(address) => *own == address.as_ref(),
+        },
+        _ => false,
+    }
+}
+
+/// Whether a certificate's name stands for this host. A star stands for the first label.
 fn is_host(common: &str, host: &str) -> bool {
     match (common.strip_prefix("*."), host.split_once('.')) {
         (Some(domain), Some((_, rest))) => {

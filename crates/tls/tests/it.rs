@@ -6,7 +6,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use milena_tls::{ClientTls, ServerTls};
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
+use rcgen::{
+    BasicConstraints, CertificateParams, CustomExtension, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, date_time_ymd,
+};
 use rustls::{ClientConnection, NamedGroup, ServerConnection};
 
 /// Keys of a properties file, in which `@` stands for the folder of the stores.
@@ -249,21 +252,24 @@ fn dates_names_and_issuers_are_checked_whatever_the_certificate() {
     let early: Change = |own| own.not_before = date_time_ymd(4000, 1, 1);
     let misnamed: Change = |own| own.subject_alt_names.clear();
     let fine: Change = |_| {};
+    // Each of these is a certificate that Java takes and webpki does not.
+    let authority: Change = |own| own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let any_use: Change = |own| own.extended_key_usages = vec![ExtendedKeyUsagePurpose::Any];
+    let policies: Change = |own| own.custom_extensions.push(critical(&POLICIES));
     for (change, works) in [
         (fine, true),
         (expired, false),
         (early, false),
         (misnamed, false),
     ] {
-        for is_authority in [false, true] {
+        for (number, kind) in [fine, authority, any_use, policies].iter().enumerate() {
             let (server, client) = made(|own| {
                 change(own);
-                if is_authority {
-                    own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-                }
+                kind(own);
             });
             let met = meet(&server, &client, "localhost");
-            assert_eq!(met.is_ok(), works, "{is_authority} {met:?}");
+            assert_eq!(met.is_ok(), works, "kind {number}: {met:?}");
+            assert!(meet(&server, &client, "elsewhere").is_err());
             let pinned = client.with(
                 "truststore.certificates",
                 &server.0["ssl.keystore.certificate.chain"],
@@ -271,6 +277,39 @@ fn dates_names_and_issuers_are_checked_whatever_the_certificate() {
             assert_eq!(meet(&server, &pinned, "localhost").is_ok(), works);
             let (_, stranger) = made(|_| {});
             assert!(meet(&server, &stranger, "localhost").is_err());
+        }
+    }
+}
+
+const POLICIES: [u64; 4] = [2, 5, 29, 32];
+
+/// An extension with the policy 1.2.3 in it.
+fn critical(number: &[u64]) -> CustomExtension {
+    let content = vec![0x30, 6, 0x30, 4, 6, 2, 0x2a, 3];
+    let mut extension = CustomExtension::from_oid_content(number, content);
+    extension.set_criticality(true);
+    extension
+}
+
+#[test]
+fn critical_policies_are_taken_and_unknown_critical_extensions_are_not() {
+    for (number, works) in [(&POLICIES, true), (&[1, 2, 3, 4], false)] {
+        let (own, trust) = made(|own| {
+            *own = CertificateParams::new(["127.0.0.1".into(), "::1".into()]).expect("names");
+            own.custom_extensions.push(critical(number));
+        });
+        let both = own.with(
+            "truststore.certificates",
+            &trust.0["ssl.truststore.certificates"],
+        );
+        for version in ["TLSv1.2", "TLSv1.3"] {
+            let server = both.with("client.auth", "required");
+            let server = server.with("enabled.protocols", version);
+            for host in ["127.0.0.1", "::1"] {
+                let met = meet(&server, &both, host);
+                assert_eq!(met.is_ok(), works, "{version} {host}: {met:?}");
+            }
+            assert!(meet(&server, &both, "127.0.0.2").is_err());
         }
     }
 }
