@@ -1,92 +1,11 @@
-//! Opens a connection to a host. Its name may have several addresses, and some may not answer. So the next address is tried as soon as one
-//! has failed, or has not answered for a moment (RFC 8305, "Happy Eyeballs").
+//! Opens a connection to a host, at the first of its addresses that answers.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::net::{TcpStream, lookup_host};
-use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::net::TcpStream;
 
-/// After this time without an answer, the next address is tried as well.
-const NEXT_AFTER: Duration = Duration::from_millis(250);
-
-/// Connects to the first address that answers. `within` limits the lookup of the name, and each connection. The error is the last one.
+/// `within` limits the lookup of the name, and each connection.
 pub async fn reach(host: &str, port: u16, within: Duration) -> Result<TcpStream, String> {
-    let addresses: Vec<SocketAddr> = match timeout(within, lookup_host((host, port))).await {
-        Ok(Ok(addresses)) => addresses.collect(),
-        Ok(Err(error)) => return Err(error.to_string()),
-        Err(_) => return Err("no name server tells its address".into()),
-    };
-    first_of(addresses, within).await
-}
-
-async fn first_of(addresses: Vec<SocketAddr>, within: Duration) -> Result<TcpStream, String> {
-    let mut addresses = addresses.into_iter();
-    let mut trying = JoinSet::new();
-    let mut failure = "its name has no address".to_string();
-    loop {
-        let next = addresses.next();
-        let is_last = next.is_none();
-        if let Some(address) = next {
-            trying.spawn(async move { timeout(within, TcpStream::connect(address)).await });
-        }
-        // There is no further address, so only the time limits of the connections count.
-        let patience = if is_last { Duration::MAX } else { NEXT_AFTER };
-        match timeout(patience, trying.join_next()).await {
-            Ok(Some(Ok(Ok(Ok(stream))))) => return Ok(stream),
-            Ok(Some(Ok(Ok(Err(error))))) => failure = error.to_string(),
-            Ok(Some(_)) => failure = "no answer to the connection attempt".into(),
-            Ok(None) if is_last => return Err(failure),
-            Ok(None) | Err(_) => {}
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::net::TcpListener;
-
-    use rustix::net::listen;
-
-    use super::*;
-
-    const LONG: Duration = Duration::from_secs(3600);
-
-    /// An address that takes no connection and refuses none: its queue is full.
-    fn silent() -> (SocketAddr, TcpListener, Vec<std::net::TcpStream>) {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        listen(&listener, 0).expect("it listens already");
-        let address = listener.local_addr().expect("it is bound");
-        let moment = Duration::from_millis(100);
-        let connect = || std::net::TcpStream::connect_timeout(&address, moment);
-        let taken = (0..8).map_while(|_| connect().ok()).collect();
-        (address, listener, taken)
-    }
-
-    fn refusing() -> SocketAddr {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        listener.local_addr().expect("it is bound")
-    }
-
-    #[test]
-    fn a_silent_address_does_not_keep_the_next_one_from_being_tried() {
-        let (silent, _listener, _taken) = silent();
-        let good = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let good = (good.local_addr().expect("it is bound"), good);
-        let addresses = vec![silent, refusing(), good.0];
-        let stream = crate::run(first_of(addresses, LONG)).expect("one address answers");
-        assert_eq!(stream.peer_addr().expect("it is connected"), good.0);
-    }
-
-    #[test]
-    fn where_no_address_answers_the_last_failure_is_told() {
-        let (silent, _listener, _taken) = silent();
-        let moment = Duration::from_millis(10);
-        let told = |addresses| crate::run(first_of(addresses, moment)).expect_err("none answers");
-        assert!(told(vec![refusing()]).starts_with("Connection refused"));
-        let late = told(vec![refusing(), silent]);
-        assert_eq!(late, "no answer to the connection attempt");
-        assert_eq!(told(vec![]), "its name has no address");
-    }
+    let reached = milena_errands::reach(host, port, within).await;
+    reached.map_err(|error| error.to_string())
 }

@@ -1,6 +1,10 @@
 //! `errands` carries out what logins need from outside, for nodes and for tools: it asks OAuth's servers for keys and tokens, and lets
 //! Kerberos renew tickets. What is asked, when, and what an answer means is `auth`'s decision. No login waits for it.
+//!
+//! [`reach`] opens their connections, and also those of nodes and tools.
 #![forbid(unsafe_code)]
+
+mod reach;
 
 use std::io;
 use std::path::Path;
@@ -12,14 +16,13 @@ use milena_base::Now;
 use milena_tls::ClientTls;
 use rustls::{CertificateError, Error};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+pub use reach::reach;
+
 /// How often it is to be looked whether there is something to do.
 pub const PAUSE: Duration = Duration::from_secs(1);
-/// An address that does not answer leaves time for the others of its name.
-const CONNECT_MAX: Duration = Duration::from_secs(3);
 const READ_BYTES: usize = 8 * 1024;
 
 /// Whether an errand can be carried out, as far as this machine shows that.
@@ -80,18 +83,8 @@ async fn ask(mut exchange: Exchange) -> Result<Answer, String> {
 async fn connect(exchange: &Exchange) -> Result<Box<dyn Stream>, String> {
     let said = |error: io::Error| reason(&error);
     let host = exchange.host();
-    let addresses = lookup_host((host, exchange.port())).await.map_err(said)?;
-    let mut connected = Err("its name has no address".to_owned());
-    for address in addresses {
-        connected = match timeout(CONNECT_MAX, TcpStream::connect(address)).await {
-            Ok(connected) => connected.map_err(said),
-            Err(_) => Err("no answer to the connection attempt".into()),
-        };
-        if connected.is_ok() {
-            break;
-        }
-    }
-    let socket = connected?;
+    let socket = reach(host, exchange.port(), exchange.patience()).await;
+    let socket = socket.map_err(said)?;
     let Some(tls) = exchange.tls(&read)? else {
         return Ok(Box::new(socket));
     };

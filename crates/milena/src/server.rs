@@ -206,12 +206,13 @@ fn format_if_new(config: &NodeConfig) -> Result<(), String> {
 
 fn ready_line(ready: &Ready, data: &str, console: Option<&str>) -> String {
     let (host, port) = &ready.addresses[0];
+    let address = milena_client::Address::new(host, *port);
     let millis = ready.after.as_millis();
     let console = console.map(|url| format!(" Console: {url}"));
     let console = console.unwrap_or_default();
     format!(
-        "Milena serves on {host}:{port} after {millis} ms, data in {data}. Try: \
-         {} --create --topic test --bootstrap-server {host}:{port}{console}",
+        "Milena serves on {address} after {millis} ms, data in {data}. Try: \
+         {} --create --topic test --bootstrap-server {address}{console}",
         milena_tools::command("kafka-topics")
     )
 }

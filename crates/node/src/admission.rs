@@ -129,14 +129,19 @@ impl Admission {
             >= self.files.connections.saturating_add(more)
     }
 
-    /// Counts a connection to a controller. Only open files limit these, so that clients can't keep other nodes out.
-    pub fn admit_to_quorum(&self) -> Result<Ticket, NotAdmitted> {
+    /// Counts a connection to a controller. Only open files and the listener's own limit count: clients can't keep other nodes out.
+    pub fn admit_to_quorum(&self, listener: usize, most: usize) -> Result<Ticket, NotAdmitted> {
         let mut counts = self.counts();
         if self.lacks_files(&counts, true) {
             return Err(NotAdmitted::Files);
         }
+        let of_listener = counts.of_listener.entry(listener).or_default();
+        if *of_listener >= most {
+            return Err(NotAdmitted::Total);
+        }
+        *of_listener += 1;
         counts.of_quorum += 1;
-        Ok(self.ticket(Of::Quorum))
+        Ok(self.ticket(Of::Quorum(listener)))
     }
 
     /// Counts a refused connection that stays open for a moment; `None` where it has to be closed now.
@@ -188,8 +193,8 @@ pub struct Ticket {
 enum Of {
     /// A client's address and listener.
     Client(IpAddr, usize),
-    /// A connection to a controller.
-    Quorum,
+    /// A controller's listener.
+    Quorum(usize),
     Refused,
 }
 
@@ -198,7 +203,10 @@ impl Drop for Ticket {
         let mut counts = self.admission.counts();
         let (address, listener) = match self.of {
             Of::Client(address, listener) => (address, listener),
-            Of::Quorum => return counts.of_quorum -= 1,
+            Of::Quorum(listener) => {
+                *counts.of_listener.entry(listener).or_default() -= 1;
+                return counts.of_quorum -= 1;
+            }
             Of::Refused => return counts.refused -= 1,
         };
         counts.total -= 1;
@@ -246,6 +254,17 @@ mod tests {
     }
 
     #[test]
+    fn a_controllers_listener_has_a_limit_of_its_own() {
+        let admission = Admission::new(OpenFiles::of(None));
+        let first = admission.admit_to_quorum(1, 1);
+        assert!(first.is_ok());
+        let refused = admission.admit_to_quorum(1, 1).err();
+        assert_eq!(refused, Some(NotAdmitted::Total));
+        drop(first);
+        assert!(admission.admit_to_quorum(1, 1).is_ok());
+    }
+
+    #[test]
     fn connections_leave_files_for_logs_and_for_other_nodes() {
         let files = OpenFiles {
             logs: 0,
@@ -263,13 +282,13 @@ mod tests {
             admission.admit(here, 0, &limits)
         };
         let _first = admit(Some(usize::MAX));
-        let controller = admission.admit_to_quorum();
+        let controller = admission.admit_to_quorum(1, usize::MAX);
         assert!(controller.is_ok());
         let refused = admit(Some(usize::MAX)).err();
         assert_eq!(refused, Some(NotAdmitted::Files));
         let node = admit(None);
         assert!(node.is_ok(), "between nodes there is one more");
-        let refused = admission.admit_to_quorum().err();
+        let refused = admission.admit_to_quorum(1, usize::MAX).err();
         assert_eq!(refused, Some(NotAdmitted::Files));
         drop((controller, node));
         assert!(admit(Some(usize::MAX)).is_ok(), "there is room again");

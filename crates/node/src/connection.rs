@@ -236,8 +236,8 @@ impl Task {
 
     /// How long until the connection is to be checked again; zero where it has to be closed now.
     fn served_for(&mut self, idle_after: Option<Duration>) -> Duration {
-        let has_logged_in = self.peer.end.session.expects() == Expects::Request;
-        if self.peer.login_ends.take().is_none() || has_logged_in {
+        // Only the first login counts: a client may be in the middle of a later one just now.
+        if self.peer.login_ends.take().is_none() || !self.logs_in {
             return idle_after.map_or(NEVER, |idle_after| self.until_idle(idle_after));
         }
         let (peer, listener) = (self.peer.address, self.peer.end.listener);

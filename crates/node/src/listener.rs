@@ -62,8 +62,9 @@ impl SocketOptions {
         }
     }
 
+    /// It has no time limit of its own: the link gives the attempt up.
     pub async fn connect(&self, host: &str, port: u16) -> io::Result<TcpStream> {
-        let stream = TcpStream::connect((host, port)).await?;
+        let stream = milena_errands::reach(host, port, Duration::MAX).await?;
         self.apply(&stream)?;
         Ok(stream)
     }
@@ -144,7 +145,7 @@ pub async fn accept(listener: std::net::TcpListener, index: usize, edge: Arc<Edg
 
 async fn start(stream: TcpStream, address: SocketAddr, listener: usize, edge: &Arc<Edge>) {
     let ticket = match edge.broker.view.listener_kind(listener) {
-        ListenerKind::Controller => edge.admission.admit_to_quorum(),
+        ListenerKind::Controller => admit_to_quorum(address, listener, edge).await,
         ListenerKind::Broker => admit(address, listener, edge).await,
     };
     let ticket = match ticket {
@@ -260,6 +261,28 @@ fn log_accept_error(edge: &Edge, why: &str) {
     }
 }
 
+/// A controller's listener has only the limits that name it, so that those for clients keep no node out.
+async fn admit_to_quorum(
+    address: SocketAddr,
+    listener: usize,
+    edge: &Edge,
+) -> Result<Ticket, NotAdmitted> {
+    let own = |key: &str| {
+        let name = edge.broker.view.listener_name(listener).to_lowercase();
+        let layers = edge.broker.view.layers();
+        let set = layers.current().originals();
+        let text = set.get(&format!("listener.name.{name}.{key}"))?;
+        text.trim().parse::<u32>().ok()
+    };
+    let rates = Rates {
+        of_listener: own("max.connection.creation.rate").map(f64::from),
+        ..Rates::default()
+    };
+    wait_for_turn(address, listener, &rates, edge).await?;
+    let most = || own("max.connections").map_or(usize::MAX, |most| most as usize);
+    wait_for_room(|| edge.admission.admit_to_quorum(listener, most())).await
+}
+
 /// Waits until the connection is within the limits. As in Kafka, the listener accepts no other connection meanwhile.
 async fn admit(
     address: SocketAddr,
@@ -273,22 +296,37 @@ async fn admit(
         let of_address = view.quotas.connection_rate(address.ip());
         Rates::of(layers.current(), name, is_protected, of_address)
     };
-    let now = edge.clock.now().mono;
-    let turn = edge
-        .connection_rates
-        .count(address.ip(), listener, &rates, now);
+    wait_for_turn(address, listener, &rates, edge).await?;
+    let admit = || {
+        let layers = edge.broker.view.layers();
+        let config = layers.current();
+        edge.host_names.look_up(named_hosts(config));
+        let limits = Limits::of(config, &edge.host_names, address.ip(), name, is_protected);
+        edge.admission.admit(address.ip(), listener, &limits)
+    };
+    wait_for_room(admit).await
+}
+
+async fn wait_for_turn(
+    address: SocketAddr,
+    listener: usize,
+    rates: &Rates,
+    edge: &Edge,
+) -> Result<(), NotAdmitted> {
+    let (counted, now) = (&edge.connection_rates, edge.clock.now().mono);
+    let turn = counted.count(address.ip(), listener, rates, now);
     match turn.map_err(NotAdmitted::Rate)? {
         Duration::ZERO => {}
         pause => tokio::time::sleep(pause).await,
     }
+    Ok(())
+}
+
+async fn wait_for_room(
+    admit: impl Fn() -> Result<Ticket, NotAdmitted>,
+) -> Result<Ticket, NotAdmitted> {
     loop {
-        let limits = {
-            let layers = edge.broker.view.layers();
-            edge.host_names.look_up(named_hosts(layers.current()));
-            let config = layers.current();
-            Limits::of(config, &edge.host_names, address.ip(), name, is_protected)
-        };
-        match edge.admission.admit(address.ip(), listener, &limits) {
+        match admit() {
             Err(NotAdmitted::Total) => tokio::time::sleep(ACCEPT_PAUSE).await,
             admitted => return admitted,
         }
@@ -323,7 +361,7 @@ mod tests {
 
     fn run<T>(task: impl Future<Output = T>) -> T {
         let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_io()
+            .enable_all()
             .build();
         runtime.expect("a runtime").block_on(task)
     }

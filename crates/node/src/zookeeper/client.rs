@@ -252,9 +252,12 @@ impl Client {
             .as_ref()
             .map_err(|why| std::io::Error::other(why.clone()))?;
         let mut last = ErrorKind::NotFound.into();
-        for address in (host, port).to_socket_addrs()? {
+        let mut addresses = (host, port).to_socket_addrs()?;
+        while let Some(address) = addresses.next() {
             let left = self.clock.until(self.session.deadline()).max(WAIT_MIN);
-            match TcpStream::connect_timeout(&address, left) {
+            // A silent address leaves time for the others.
+            let share = left / (addresses.len() as u32 + 1);
+            match TcpStream::connect_timeout(&address, share.max(WAIT_MIN)) {
                 Ok(socket) => {
                     socket.set_nodelay(true)?;
                     socket.set_write_timeout(Some(left))?;
