@@ -88,6 +88,11 @@ pub trait Authorizer: fmt::Debug + Send + Sync {
         true
     }
 
+    /// A number that changes whenever a decision may have changed.
+    fn revision(&self) -> u64 {
+        0
+    }
+
     /// A client asked for something by name, and was allowed or refused it: for the audit log.
     fn tell(&self, _asked: &AccessRequest<'_>, _allowed: bool) {}
 }

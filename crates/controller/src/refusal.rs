@@ -1,7 +1,7 @@
 //! An error code with its text, as Kafka answers it (its `ApiError`).
 
 use milena_base::ErrorCode;
-use milena_protocol::Str;
+use milena_protocol::{Str, denial};
 
 /// Why a request, or a part of it, is refused. The client gets it; it is not logged as an error.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub(crate) fn default_text(code: ErrorCode) -> &'static str {
         ErrorCode::UnsupportedVersion => "The version of API is not supported.",
         ErrorCode::TopicDeletionDisabled => "Topic deletion is disabled.",
         ErrorCode::NoReassignmentInProgress => "No partition reassignment is in progress.",
-        other => other.name(),
+        other => denial(other).unwrap_or(other.name()),
     }
 }
 

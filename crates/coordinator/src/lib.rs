@@ -37,7 +37,9 @@ pub use event::{Batch, Effect, Event, LargeAnswer, LoadedRecord, LogEnd, Payload
 pub use fake_logs::FakeLogs;
 pub use front::Front;
 pub use place::partition_for;
-pub use question::{Question, Request, RequestContext, Response, Ticket, append_error};
+pub use question::{
+    Question, Request, RequestContext, Response, Ticket, TopicRights, append_error,
+};
 pub use runtime::{Options, Runtime};
 pub use shard::{KeyValue, Marker, Producer, Shard};
 pub use turn::{Turn, TurnOf, Write, WriteOf};

@@ -3,7 +3,8 @@
 use std::any::Any;
 use std::fmt::{self, Debug};
 use std::marker::PhantomData;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 
 use milena_base::{ErrorCode, Now};
 use milena_protocol::{Answer, EncodeError, Message, Str, Writer};
@@ -12,16 +13,33 @@ use crate::front::Front;
 use crate::shard::Shard;
 use crate::turn::{TurnOf, WriteOf};
 
+/// What a client may see of topics that its request does not name.
+pub trait TopicRights: Debug + Send + Sync {
+    fn may_describe(&self, topic: &str) -> bool;
+}
+
 /// The client of a request, and the request's version.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct RequestContext {
     pub api_version: i16,
     /// From the request header; may be empty.
     pub client_id: Str,
     pub client_host: IpAddr,
+    /// `None` where the client may see every topic.
+    pub rights: Option<Arc<dyn TopicRights>>,
 }
 
 impl RequestContext {
+    /// For a request that the node makes itself.
+    pub fn own(api_version: i16) -> RequestContext {
+        RequestContext {
+            api_version,
+            client_id: Str::EMPTY,
+            client_host: Ipv4Addr::LOCALHOST.into(),
+            rights: None,
+        }
+    }
+
     /// The client's address as Java prints an `InetAddress`: `/127.0.0.1`.
     pub fn host(&self) -> Str {
         format!("/{}", self.client_host).into()

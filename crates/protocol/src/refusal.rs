@@ -23,3 +23,16 @@ impl<T> Answer for Result<T, ErrorCode> {
         Err(error)
     }
 }
+
+/// Kafka's message beside a code that denies a right. Clients show it to their users: an empty one would tell them nothing.
+pub fn denial(error: ErrorCode) -> Option<&'static str> {
+    match error {
+        ErrorCode::TopicAuthorizationFailed => Some("Topic authorization failed."),
+        ErrorCode::GroupAuthorizationFailed => Some("Group authorization failed."),
+        ErrorCode::ClusterAuthorizationFailed => Some("Cluster authorization failed."),
+        ErrorCode::TransactionalIdAuthorizationFailed => {
+            Some("Transactional Id authorization failed.")
+        }
+        _ => None,
+    }
+}

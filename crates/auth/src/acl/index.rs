@@ -8,9 +8,9 @@ use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use milena_base::Uuid;
 use milena_base::acl::{AclHost, AclOperation, Permission, ResourceType};
-use milena_protocol::{AccessControlEntryRecord, Str};
+use milena_protocol::AccessControlEntryRecord;
 
-use super::names::Names;
+use super::names::{ByName, Names};
 use crate::Operation;
 
 /// The ACLs as an image has them.
@@ -66,7 +66,7 @@ pub(super) enum Rule {
 #[derive(Clone, Debug, Default)]
 pub(super) struct AclIndex {
     acls: Acls,
-    by_principal: OrdMap<Str, ByType<Arc<Vec<Grant>>>>,
+    by_principal: ByName<ByType<Arc<Vec<Grant>>>>,
     /// How many ACLs of anybody have a pattern.
     patterns: ByType<usize>,
 }
@@ -95,15 +95,14 @@ impl AclIndex {
 
     fn add(&mut self, acl: &AccessControlEntryRecord) {
         let of_type = self.patterns.entry(acl.resource_type).or_default();
-        let Some(names) = of_type.of(acl.pattern_type) else {
+        let Some(count) = of_type.entry(acl.pattern_type, &acl.resource_name) else {
             return;
         };
-        *names.entry(acl.resource_name.clone()).or_default() += 1;
+        *count += 1;
         let of_principal = self.by_principal.entry(acl.principal.clone()).or_default();
         let of_type = of_principal.entry(acl.resource_type).or_default();
-        let names = of_type.of(acl.pattern_type).expect("it was looked at");
-        let grants = names.entry(acl.resource_name.clone()).or_default();
-        Arc::make_mut(grants).push(Grant {
+        let grants = of_type.entry(acl.pattern_type, &acl.resource_name);
+        Arc::make_mut(grants.expect("its type of pattern is known")).push(Grant {
             id: acl.id,
             host: AclHost::parse(&acl.host),
             operation: acl.operation,
@@ -204,7 +203,7 @@ impl AclIndex {
 }
 
 /// Changes the value of an ACL's pattern, and drops what is empty by that.
-fn remove_from<T: Clone>(
+fn remove_from<T: Clone + Default>(
     all: &mut ByType<T>,
     acl: &AccessControlEntryRecord,
     take_out: impl FnOnce(&mut T) -> bool,
@@ -212,11 +211,9 @@ fn remove_from<T: Clone>(
     let Some(of_type) = all.get_mut(&acl.resource_type) else {
         return;
     };
-    let Some(names) = of_type.of(acl.pattern_type) else {
-        return;
-    };
-    if names.get_mut(&acl.resource_name).is_some_and(take_out) {
-        names.remove(&acl.resource_name);
+    let (pattern_type, name) = (acl.pattern_type, &acl.resource_name);
+    if of_type.entry(pattern_type, name).is_some_and(take_out) {
+        of_type.remove(pattern_type, name);
     }
     if of_type.is_empty() {
         all.remove(&acl.resource_type);

@@ -1,33 +1,40 @@
 //! Patterns of names: literal ones, the wildcard among them, and prefixes.
 
-use imbl::OrdMap;
+use std::hash::{BuildHasherDefault, DefaultHasher};
+
+use imbl::shared_ptr::DefaultSharedPtr;
+use imbl::{GenericHashMap, OrdMap};
 use milena_base::acl::{PatternType, WILDCARD};
 use milena_protocol::Str;
 
+/// Every request looks names up. In an ordered map of 1,000 names that reads ten of them, which are seldom in the cache. The hash
+/// needs no seed: only a client that may alter the cluster chooses the keys.
+pub(super) type ByName<T> =
+    GenericHashMap<Str, T, BuildHasherDefault<DefaultHasher>, DefaultSharedPtr>;
+
 /// A value for each pattern.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Names<T: Clone> {
-    pub literal: OrdMap<Str, T>,
+    pub literal: ByName<T>,
     pub prefixed: OrdMap<Str, T>,
 }
 
-impl<T: Clone> Default for Names<T> {
-    fn default() -> Names<T> {
-        Names {
-            literal: OrdMap::new(),
-            prefixed: OrdMap::new(),
-        }
-    }
-}
-
-impl<T: Clone> Names<T> {
-    /// The patterns of a type; `None` where it is one of filters, or of a later Kafka.
-    pub fn of(&mut self, pattern_type: i8) -> Option<&mut OrdMap<Str, T>> {
+impl<T: Clone + Default> Names<T> {
+    /// The value of a pattern, which is made where there is none. `None` where the type is one of filters, or of a later Kafka.
+    pub fn entry(&mut self, pattern_type: i8, name: &Str) -> Option<&mut T> {
         match PatternType::from_code(pattern_type)? {
-            PatternType::Literal => Some(&mut self.literal),
-            PatternType::Prefixed => Some(&mut self.prefixed),
+            PatternType::Literal => Some(self.literal.entry(name.clone()).or_default()),
+            PatternType::Prefixed => Some(self.prefixed.entry(name.clone()).or_default()),
             PatternType::Any | PatternType::Match => None,
         }
+    }
+
+    pub fn remove(&mut self, pattern_type: i8, name: &Str) {
+        match PatternType::from_code(pattern_type) {
+            Some(PatternType::Literal) => self.literal.remove(name),
+            Some(PatternType::Prefixed) => self.prefixed.remove(name),
+            _ => None,
+        };
     }
 
     pub fn is_empty(&self) -> bool {

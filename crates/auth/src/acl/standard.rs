@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use milena_base::acl::ResourceType;
@@ -29,8 +29,8 @@ pub struct AuthorizerOptions {
 pub struct StandardAuthorizer {
     options: AuthorizerOptions,
     index: ArcSwap<AclIndex>,
-    /// Whether an image was published. Until then there is an answer for super users alone.
-    is_loaded: AtomicBool,
+    /// How often other ACLs were published. Before the first ones only super users get an answer.
+    revision: AtomicU64,
     audit: Audit,
 }
 
@@ -39,7 +39,7 @@ impl StandardAuthorizer {
         StandardAuthorizer {
             options,
             index: ArcSwap::default(),
-            is_loaded: AtomicBool::new(false),
+            revision: AtomicU64::new(0),
             audit: Audit::default(),
         }
     }
@@ -47,10 +47,10 @@ impl StandardAuthorizer {
     /// Takes the ACLs of a newly published image. There is one writer.
     pub fn publish(&self, acls: &Acls) {
         let index = self.index.load();
-        if !index.acls().ptr_eq(acls) {
+        if !self.is_ready() || !index.acls().ptr_eq(acls) {
             self.index.store(index.changed_to(acls).into());
+            self.revision.fetch_add(1, Ordering::Release);
         }
-        self.is_loaded.store(true, Ordering::Release);
     }
 
     pub fn is_super_user(&self, principal: &Principal) -> bool {
@@ -111,7 +111,11 @@ impl Authorizer for StandardAuthorizer {
     }
 
     fn is_ready(&self) -> bool {
-        self.is_loaded.load(Ordering::Acquire)
+        self.revision() > 0
+    }
+
+    fn revision(&self) -> u64 {
+        self.revision.load(Ordering::Acquire)
     }
 
     fn tell(&self, asked: &AccessRequest<'_>, allowed: bool) {

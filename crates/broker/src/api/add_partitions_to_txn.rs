@@ -11,6 +11,7 @@ use milena_protocol::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use super::to_coordinator;
 use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
 use crate::view::View;
+use crate::view::topics::is_internal;
 
 pub(super) const API: Api = Api {
     on: On::Brokers,
@@ -50,7 +51,11 @@ fn client_rights(
     if let Err(code) = caller.need(Operation::Write, id) {
         return Err(answer(topics, |_| code));
     }
-    let right = |name: &str| caller.need(Operation::Write, Resource::Topic(name));
+    // Only a coordinator writes to an internal topic, whatever the client's rights are.
+    let right = |name: &str| match is_internal(name) {
+        true => Err(ErrorCode::TopicAuthorizationFailed),
+        false => caller.need(Operation::Write, Resource::Topic(name)),
+    };
     if topics.iter().all(|topic| right(&topic.name).is_ok()) {
         return Ok(());
     }

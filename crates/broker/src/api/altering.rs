@@ -9,7 +9,7 @@ use milena_controller::ControllerRequest;
 use milena_image::ConfigResource;
 use milena_protocol::alter_configs_request::AlterConfigsResource as Replaced;
 use milena_protocol::incremental_alter_configs_request::AlterConfigsResource as Altered;
-use milena_protocol::{Refuse, Str};
+use milena_protocol::{ApiKey, Refuse, Str};
 
 use super::{Amends, Broker, Caller, Operation, Outbox, Reply, Resource};
 use super::{controller_ask, refuse_some};
@@ -78,9 +78,18 @@ pub(super) fn alter<Q: Alteration>(
     out: &mut Outbox,
 ) -> Reply {
     let mut amends = Amends::default();
-    let right = |asked: &Q::Asked| {
-        let (kind, name) = Q::resource(asked);
-        right(caller, Operation::AlterConfigs, kind, name)
+    let from = broker.view.listener_kind(caller.listener);
+    let right = |asked: &Q::Asked| match (Q::resource(asked), from) {
+        // AlterConfigs knows no loggers, and says so to every client.
+        ((ConfigResource::BROKER_LOGGER, _), ListenerKind::Broker)
+            if Q::API_KEY == ApiKey::AlterConfigs =>
+        {
+            Ok(())
+        }
+        ((ConfigResource::BROKER_LOGGER, _), ListenerKind::Controller) => {
+            caller.need(Operation::ClusterAction, Resource::Cluster)
+        }
+        ((kind, name), _) => right(caller, Operation::AlterConfigs, kind, name),
     };
     refuse_some(
         caller,
@@ -91,7 +100,6 @@ pub(super) fn alter<Q: Alteration>(
         &mut amends,
     );
     let mut answered = Vec::new();
-    let from = broker.view.listener_kind(caller.listener);
     let asked = std::mem::take(request.asked());
     let twice = match from {
         ListenerKind::Broker => named_twice::<Q>(&asked),

@@ -2,7 +2,7 @@
 
 use milena_base::ErrorCode;
 use milena_protocol::consumer_group_describe_response::DescribedGroup;
-use milena_protocol::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
+use milena_protocol::{Answer, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
 
 use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
 use super::{refuse_some, to_coordinator};
@@ -11,6 +11,10 @@ pub(super) const API: Api = Api {
     on: On::Brokers,
     quick: false,
 };
+
+/// Kafka's message for a group that is not shown.
+pub(super) const UNSEEN_TOPICS: &str =
+    "The group has described topic(s) that the client is not authorized to describe.";
 
 pub(super) fn handle(
     _: &Broker,
@@ -28,8 +32,8 @@ pub(super) fn handle(
             .filter(|group| group.error_code == 0)
         {
             if !sees_topics(&describing, group) {
-                group.error_code = ErrorCode::TopicAuthorizationFailed.code();
-                group.members.clear();
+                *group = std::mem::take(group).failed(ErrorCode::TopicAuthorizationFailed);
+                group.error_message = Some(UNSEEN_TOPICS.into());
             } else if with_operations {
                 group.authorized_operations =
                     describing.operations(Resource::Group(&group.group_id));

@@ -62,6 +62,13 @@ fn rights(caller: &Caller, _: &Image, request: &mut ControllerRequest, amends: &
         |topic| creation_right(caller, &topic.name),
         amends,
     );
+    // Kafka has a message of its own here, which its tools print.
+    amends.add(|answer: &mut CreateTopicsResponse| {
+        let denied = ErrorCode::TopicAuthorizationFailed.code();
+        for topic in answer.topics.iter_mut().filter(|t| t.error_code == denied) {
+            topic.error_message = Some("Authorization failed.".into());
+        }
+    });
 }
 
 /// The topic is created, and its configs are not shown.
@@ -72,7 +79,7 @@ fn hide_configs(caller: &Caller, topic: &mut CreatableTopicResult) {
             topic.num_partitions,
             topic.replication_factor,
             topic.configs,
-        ) = (-1, -1, None);
+        ) = (-1, -1, Some(Vec::new()));
     }
 }
 

@@ -6,7 +6,7 @@ use milena_base::ErrorCode;
 use milena_image::{Image, QuotaEntity};
 use milena_protocol::describe_client_quotas_request::ComponentData;
 use milena_protocol::describe_client_quotas_response::{EntityData, EntryData, ValueData};
-use milena_protocol::{DescribeClientQuotasRequest, DescribeClientQuotasResponse, Str};
+use milena_protocol::{DescribeClientQuotasRequest, DescribeClientQuotasResponse, Str, denial};
 
 use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
 
@@ -38,7 +38,7 @@ pub(super) fn handle(
     _: &mut Outbox,
 ) -> Reply {
     let needed = caller.need(Operation::DescribeConfigs, Resource::Cluster);
-    let needed = needed.map_err(|code| (code, String::new()));
+    let needed = needed.map_err(|code| (code, denial(code).unwrap_or_default().into()));
     let answer = match needed.and_then(|()| filter(&request.components)) {
         Ok(filter) => DescribeClientQuotasResponse {
             entries: Some(matching(&broker.view.image(), &filter, request.strict)),

@@ -7,7 +7,7 @@ use milena_protocol::describe_configs_request::DescribeConfigsResource;
 use milena_protocol::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
-use milena_protocol::{DescribeConfigsRequest, DescribeConfigsResponse, Str};
+use milena_protocol::{DescribeConfigsRequest, DescribeConfigsResponse, Str, denial};
 
 use super::altering::right;
 use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, own_keys};
@@ -62,7 +62,8 @@ fn describe(
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<ConfigEntry>, Refusal> {
     let (kind, name) = (resource.resource_type, &resource.resource_name);
-    right(caller, Operation::DescribeConfigs, kind, name).map_err(|code| (code, String::new()))?;
+    right(caller, Operation::DescribeConfigs, kind, name)
+        .map_err(|code| (code, denial(code).unwrap_or_default().into()))?;
     let image = view.image();
     let layers = view.layers();
     let invalid = |why: milena_config::Invalid| (ErrorCode::InvalidRequest, why.0);

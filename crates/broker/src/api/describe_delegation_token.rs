@@ -1,5 +1,5 @@
 //! DescribeDelegationToken (KIP-48). v3: who asked for each (KIP-373). Answered from this node's image: one's own tokens, those
-//! that one may renew, and those that an ACL shows.
+//! that one has asked for or may renew, and those that an ACL shows.
 
 use bytes::Bytes;
 use milena_base::{ErrorCode, TokenSecret};
@@ -47,9 +47,12 @@ pub(super) fn handle(
     })
 }
 
-/// Whether a principal has the token or may renew it.
+/// Whether a principal has the token, has asked for it or may renew it.
 fn is_of(token: &DelegationTokenRecord, principal: &str) -> bool {
-    token.owner == *principal || token.renewers.iter().any(|name| *name == *principal)
+    let mut names = [&token.owner, &token.requester]
+        .into_iter()
+        .chain(&token.renewers);
+    names.any(|name| *name == *principal)
 }
 
 /// No list means all tokens, an empty list none.

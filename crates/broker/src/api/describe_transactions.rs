@@ -1,6 +1,6 @@
-//! DescribeTransactions (KIP-664).
+//! DescribeTransactions (KIP-664). Topics that the client may not describe are left out.
 
-use milena_protocol::DescribeTransactionsRequest;
+use milena_protocol::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 
 use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
 use super::{refuse_some, to_coordinator};
@@ -17,6 +17,13 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let mut amends = Amends::default();
+    let describing = caller.clone();
+    amends.add(move |answer: &mut DescribeTransactionsResponse| {
+        let sees = |topic: &str| describing.may(Operation::Describe, Resource::Topic(topic));
+        for transaction in &mut answer.transaction_states {
+            transaction.topics.retain(|topic| sees(&topic.topic));
+        }
+    });
     refuse_some(
         caller,
         &mut request,

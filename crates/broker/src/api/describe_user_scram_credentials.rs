@@ -39,14 +39,15 @@ pub(super) fn handle(
         users = all.map(|(_, user)| (user.clone(), false)).collect();
     }
     if let Err(code) = caller.need(Operation::Describe, Resource::Cluster) {
-        let refused = |(user, _)| DescribeUserScramCredentialsResult {
-            user,
+        let refused = |_| DescribeUserScramCredentialsResult {
+            error_message: None,
             error_code: code.code(),
             ..DescribeUserScramCredentialsResult::default()
         };
         let users = users.into_iter().filter(|_| names_users);
         return caller.answer(&DescribeUserScramCredentialsResponse {
             error_code: code.code(),
+            error_message: None,
             results: users.map(refused).collect(),
             ..DescribeUserScramCredentialsResponse::default()
         });

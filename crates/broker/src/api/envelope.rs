@@ -32,17 +32,17 @@ pub(super) fn handle(
     if let Err(code) = caller.need(Operation::ClusterAction, Resource::Cluster) {
         return refuse(code);
     }
-    let (api, header, body) = match call::request(request.request_data) {
-        Ok(Some(found)) => found,
-        Ok(None) => return refuse(ErrorCode::UnsupportedVersion),
-        Err(error) => return Reply::Close(format!("a request in an envelope: {error}")),
+    let principal = request.request_principal.and_then(Principal::from_bytes);
+    let Some(principal) = principal else {
+        return refuse(ErrorCode::PrincipalDeserializationFailure);
     };
     let Some(host) = address(&request.client_host_address) else {
         return refuse(ErrorCode::InvalidRequest);
     };
-    let principal = request.request_principal.and_then(Principal::from_bytes);
-    let Some(principal) = principal else {
-        return refuse(ErrorCode::PrincipalDeserializationFailure);
+    let (api, header, body) = match call::request(request.request_data) {
+        Ok(Some(found)) => found,
+        Ok(None) => return refuse(ErrorCode::UnsupportedVersion),
+        Err(error) => return Reply::Close(format!("a request in an envelope: {error}")),
     };
     let version = header.request_api_version;
     let served = super::serves(&broker.view, caller.listener, api, version);

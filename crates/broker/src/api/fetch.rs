@@ -29,7 +29,9 @@ use crate::view::quotas::{Kind, Share};
 use crate::view::settings::{ListenerKind, Settings};
 use crate::waiting::Waiting;
 use crate::waiting::parked::{Cause, DelayedOperation, Parked, Place};
-use crate::waiting::sessions::{AskedPartition, FetchContext, FetchKey, FetchParameters, Looked};
+use crate::waiting::sessions::{
+    AskedPartition, FetchContext, FetchKey, FetchParameters, FetchRights, Looked,
+};
 
 pub(super) const API: Api = Api {
     on: On::Both,
@@ -58,6 +60,14 @@ pub(super) fn handle(
         }
     };
     let reader = Reader::of(&broker.view.settings, caller, &request);
+    if let Some(authorizer) = &caller.authorizer {
+        context.authorize_by(FetchRights {
+            principal: caller.principal.clone(),
+            host: caller.host,
+            is_follower: out.is_follower_fetch,
+            revision: authorizer.revision(),
+        });
+    }
     let share = match &reader {
         Reader::Consumer { .. } => broker.view.quotas.share(Kind::Fetched, caller),
         Reader::Follower(..) => None,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use milena_base::ErrorCode;
 use milena_protocol::find_coordinator_response::Coordinator;
-use milena_protocol::{FindCoordinatorRequest, FindCoordinatorResponse, Str};
+use milena_protocol::{FindCoordinatorRequest, FindCoordinatorResponse, Str, denial};
 use milena_share::SharePartition;
 
 use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
@@ -166,7 +166,10 @@ fn message(view: &View, kind: i8, code: ErrorCode) -> Str {
         ErrorCode::InvalidRequest => {
             "There is no coordinator of this type, or its key has another form.".into()
         }
-        _ => "Not authorized.".into(),
+        ErrorCode::GroupAuthorizationFailed | ErrorCode::TransactionalIdAuthorizationFailed => {
+            Str::EMPTY
+        }
+        _ => denial(code).unwrap_or_default().into(),
     }
 }
 

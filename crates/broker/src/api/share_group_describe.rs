@@ -2,8 +2,9 @@
 
 use milena_base::ErrorCode;
 use milena_protocol::share_group_describe_response::DescribedGroup;
-use milena_protocol::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
+use milena_protocol::{Answer, ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 
+use super::consumer_group_describe::UNSEEN_TOPICS;
 use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
 use super::{refuse_some, to_coordinator};
 
@@ -25,8 +26,8 @@ pub(super) fn handle(
         let groups = answer.groups.iter_mut();
         for group in groups.filter(|group| group.error_code == 0) {
             if !sees_topics(&describing, group) {
-                group.error_code = ErrorCode::TopicAuthorizationFailed.code();
-                group.members.clear();
+                *group = std::mem::take(group).failed(ErrorCode::TopicAuthorizationFailed);
+                group.error_message = Some(UNSEEN_TOPICS.into());
             } else if with_operations {
                 group.authorized_operations =
                     describing.operations(Resource::Group(&group.group_id));

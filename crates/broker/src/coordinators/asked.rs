@@ -1,7 +1,9 @@
 //! A client's request of any API on its way to its coordinator.
 
+use std::sync::Arc;
+
 use milena_base::Now;
-use milena_coordinator::{Request, RequestContext};
+use milena_coordinator::{Request, RequestContext, TopicRights};
 
 use crate::events::caller::{Amends, ClientRequest};
 use crate::events::coordinators::{AnswerTo, FrontOf, Kind, ToCoordinator};
@@ -24,10 +26,15 @@ pub(crate) fn ask<K: Kind, R: Request<K::Shard>>(
     front: &mut FrontOf<K>,
     now: Now,
 ) {
+    let mut caller = asked.caller;
     let context = RequestContext {
-        api_version: asked.caller.version(),
-        client_id: asked.caller.client_id.unwrap_or_default(),
-        client_host: asked.caller.host,
+        api_version: caller.version(),
+        client_id: caller.client_id.take().unwrap_or_default(),
+        client_host: caller.host,
+        rights: match caller.authorizer {
+            Some(_) => Some(Arc::new(caller) as Arc<dyn TopicRights>),
+            None => None,
+        },
     };
     asked.request.ask(front, to(asked.amends), context, now);
 }

@@ -2,7 +2,6 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Now, Prng, Uuid};
@@ -359,11 +358,7 @@ fn survey(front: &mut FrontOf<GroupsKind>, shares: bool, now: Now, out: &mut Out
     seen.awaits_shares = !groups.is_empty();
     out.post(SurveyEvent::Groups(Box::new(seen)));
     if !groups.is_empty() {
-        let context = RequestContext {
-            api_version: 1,
-            client_id: Str::EMPTY,
-            client_host: Ipv4Addr::LOCALHOST.into(),
-        };
+        let context = RequestContext::own(1);
         let request = DescribeShareGroupOffsetsRequest { groups };
         request.ask(front, AnswerTo::Other(GroupsAsker::Survey), context, now);
     }

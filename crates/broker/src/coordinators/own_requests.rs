@@ -3,13 +3,11 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::{BrokerId, ErrorCode, Instant, Now};
 use milena_coordinator::{Request, RequestContext, Response, partition_for};
-use milena_protocol::Str;
 
 use crate::events::coordinators::{AnswerTo, FrontOf, OwnRequest, ResponseTo};
 use crate::events::peers::{PeerAddress, PeerAnswer, PeerCall};
@@ -65,11 +63,7 @@ impl<Q: OwnRequest> OwnRequests<Q> {
             let call = PeerCall::new(to, Q::LANE, request, deadline, Q::ASKER, self.tag);
             return out.call(call);
         }
-        let context = RequestContext {
-            api_version: Q::VERSION,
-            client_id: Str::EMPTY,
-            client_host: Ipv4Addr::LOCALHOST.into(),
-        };
+        let context = RequestContext::own(Q::VERSION);
         request.ask(front, AnswerTo::Other((own, until)), context, now);
     }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use milena_auth::{AccessRequest, Principal, Session};
 pub use milena_auth::{Authorizer, Operation, Resource};
 use milena_base::{ErrorCode, Now};
+use milena_coordinator::TopicRights;
 use milena_net::Incoming;
 use milena_protocol::{ApiKey, Message, Refuse, Str};
 
@@ -176,6 +177,12 @@ impl Caller {
         let mut caller = self.clone();
         (caller.to.api, caller.to.version) = (api, api.max_version());
         caller
+    }
+}
+
+impl TopicRights for Caller {
+    fn may_describe(&self, topic: &str) -> bool {
+        self.may(Operation::Describe, Resource::Topic(topic))
     }
 }
 

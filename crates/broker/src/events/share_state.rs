@@ -3,11 +3,10 @@
 
 use std::any::Any;
 use std::fmt;
-use std::net::Ipv4Addr;
 
 use milena_base::{BrokerId, ErrorCode, Instant, Now, Uuid};
 use milena_coordinator::{RequestContext, Response};
-use milena_protocol::{Request, Str};
+use milena_protocol::Request;
 use milena_share::{SharePartition, ShareShard, StateRequest};
 
 use super::coordinators::{AnswerTo, FrontOf, Kind};
@@ -101,11 +100,7 @@ impl<R: StateRequest> StateCall for Call<R> {
     }
 
     fn ask(&self, front: &mut FrontOf<ShareStateKind>, number: u64, now: Now) {
-        let context = RequestContext {
-            api_version: R::MAX_VERSION,
-            client_id: Str::EMPTY,
-            client_host: Ipv4Addr::LOCALHOST.into(),
-        };
+        let context = RequestContext::own(R::MAX_VERSION);
         let request = R::of_one(&self.of, self.asked.clone());
         request.ask(front, AnswerTo::Other(number), context, now);
     }

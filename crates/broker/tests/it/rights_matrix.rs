@@ -31,7 +31,7 @@ fn each_api_looks_at_the_rights_that_kafka_looks_at() {
          transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n\
          transaction.state.log.num.partitions=1\ndelegation.token.secret.key=sesame\n\
          share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n\
-         share.coordinator.state.topic.num.partitions=1\n\
+         share.coordinator.state.topic.num.partitions=1\ngroup.consumer.assignment.interval.ms=0\n\
          listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT\ninter.broker.listener.name=PLAINTEXT\n",
     );
     let ours = rights_table::of(&mut lone);

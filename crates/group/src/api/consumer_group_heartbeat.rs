@@ -87,7 +87,8 @@ impl Heartbeat {
         let groups = &mut shard.consumer;
         groups.schedule_member_session(&change.group, &new, turn);
         let answer = groups.heartbeat_answer(request, &old, &new);
-        Ok((groups.write_of(change).map_after(After::Consumer), answer))
+        let write = groups.write_of(change, &self.context);
+        Ok((write.map_after(After::Consumer), answer))
     }
 }
 

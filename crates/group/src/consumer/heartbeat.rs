@@ -13,7 +13,7 @@ use crate::consumer::group::{ConsumerGroup, Subscriptions};
 use crate::consumer::member::{ConsumerMember, LEAVE_STATIC_EPOCH, MemberState};
 use crate::consumer::reconcile::Reconciling;
 use crate::consumer::target::{Targeting, is_homogeneous};
-use crate::consumer::{After, ConsumerGroups, Refusal, Write};
+use crate::consumer::{After, ConsumerGroups, Refusal, Resolve, Write};
 pub(crate) use crate::kind::JOIN_EPOCH;
 use crate::kind::{check_room, instance_in_use, unknown_member, wrong_epoch, wrong_instance};
 use crate::record::{ConsumerRecord, GroupRecord};
@@ -78,14 +78,18 @@ impl ConsumerGroups {
         Ok((old, new))
     }
 
-    pub(crate) fn write_of(&mut self, change: Change) -> Write {
+    pub(crate) fn write_of(&mut self, change: Change, context: &RequestContext) -> Write {
         let write = Write::new(change.records);
         let Some(regexes) = change.resolve else {
             return write;
         };
         let group = change.group.id.clone();
         self.watch.resolving.insert(group.clone());
-        write.after(After::Resolve { group, regexes })
+        write.after(After::Resolve(Resolve {
+            group,
+            regexes,
+            rights: context.rights.clone(),
+        }))
     }
 
     /// The answer to a heartbeat. The assignment is told where it has changed, or where the member has told everything.

@@ -29,6 +29,7 @@ pub use member::{ConsumerMember, LEAVE_EPOCH, LEAVE_STATIC_EPOCH, MemberState};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use milena_coordinator::TopicRights;
 use milena_protocol::Str;
 
 use crate::config::GroupConfig;
@@ -41,8 +42,16 @@ pub(crate) type Write = milena_coordinator::Write<GroupRecord, After>;
 /// What remains to be done when a write is committed or has failed.
 #[derive(Debug)]
 pub enum After {
-    /// What a group's regular expressions stand for is to be looked at.
-    Resolve { group: Str, regexes: BTreeSet<Str> },
+    Resolve(Resolve),
+}
+
+/// A group's regular expressions have to be matched with the cluster's topics.
+#[derive(Debug)]
+pub struct Resolve {
+    pub(crate) group: Str,
+    regexes: BTreeSet<Str>,
+    /// Those of the member whose request caused it: as in Kafka, only topics that this member may describe are matched.
+    rights: Option<Arc<dyn TopicRights>>,
 }
 
 /// What the consumer groups of one partition decide with, beside the group itself.

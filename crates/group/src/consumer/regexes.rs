@@ -11,7 +11,7 @@ use crate::consumer::group::{ConsumerGroup, count_regex};
 use crate::consumer::heartbeat::Change;
 use crate::consumer::member::ConsumerMember;
 use crate::consumer::regex::Regex;
-use crate::consumer::{ConsumerGroups, Refusal, Write, refuse};
+use crate::consumer::{ConsumerGroups, Refusal, Resolve, Write, refuse};
 use crate::record::{ConsumerRecord, Resolved};
 use crate::turn::Turn;
 
@@ -92,12 +92,12 @@ impl ConsumerGroups {
     /// Looks at all topics, and writes what the regular expressions stand for now.
     pub(crate) fn resolve_regexes(
         &mut self,
-        group_id: &Str,
+        resolve: &Resolve,
         group: Option<Arc<ConsumerGroup>>,
-        regexes: &BTreeSet<Str>,
         result: Result<(), ErrorCode>,
         turn: &mut Turn<'_>,
     ) -> Option<Write> {
+        let (group_id, regexes) = (&resolve.group, &resolve.regexes);
         self.watch.resolving.remove(group_id);
         result.ok()?;
         let group = group?;
@@ -110,8 +110,12 @@ impl ConsumerGroups {
             .iter()
             .filter(|regex| group.regexes.contains_key(*regex))
         {
+            let mut topics = matching(regex, &names);
+            if let Some(rights) = &resolve.rights {
+                topics.retain(|topic| rights.may_describe(topic));
+            }
             let new = Resolved {
-                topics: Arc::new(matching(regex, &names)),
+                topics: Arc::new(topics),
                 version,
                 timestamp: turn.now.wall.0,
             };

@@ -128,7 +128,8 @@ impl GroupShard {
         self.consumer.schedule_member_session(&group, &new, turn);
         let sync = Timer::ClassicSync(group.id.clone(), new.id.clone());
         turn.schedule(sync, after_ms(turn.now, joining.rebalance_timeout_ms()));
-        let write = self.consumer.write_of(change).map_after(After::Consumer);
+        let write = self.consumer.write_of(change, joining.context);
+        let write = write.map_after(After::Consumer);
         Ok(write.answer(joining.ticket, joined(&new)))
     }
 

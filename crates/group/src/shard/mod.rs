@@ -440,11 +440,9 @@ impl Shard for GroupShard {
             After::Classic(id, after) => {
                 self.classic(id, |group, config| group.after(after, result, config, turn))
             }
-            After::Consumer(consumer::After::Resolve { group: id, regexes }) => {
-                let group = self.consumer_group(&id);
-                let write = self
-                    .consumer
-                    .resolve_regexes(&id, group, &regexes, result, turn);
+            After::Consumer(consumer::After::Resolve(resolve)) => {
+                let group = self.consumer_group(&resolve.group);
+                let write = self.consumer.resolve_regexes(&resolve, group, result, turn);
                 Some(write?.map_after(After::Consumer))
             }
             After::Share(after) => {

@@ -86,7 +86,10 @@ fn secured(place: &Place, clients: u16) -> String {
          authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
          super.users=User:root;User:ANONYMOUS\ndelegation.token.secret.key=sesame\n\
          offsets.topic.num.partitions=1\ntransaction.state.log.num.partitions=1\n\
-         transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n"
+         transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n\
+         share.coordinator.state.topic.num.partitions=1\nshare.coordinator.state.topic.replication.factor=1\n\
+         share.coordinator.state.topic.min.isr=1\ngroup.consumer.assignment.interval.ms=0\n\
+         group.consumer.assignor.offload.enable=false\n"
     )
 }
 

@@ -2,6 +2,7 @@
 //! top, or one at each entry of the request's own list. An API with another form (a code that only some versions have,
 //! two lists, `refusal own` in its text) gets nothing here; its refusal is written by hand.
 
+use crate::emit::expr::is_option;
 use crate::emit::line;
 use crate::model::{Field, Kind, Message, Struct, Type};
 use crate::names;
@@ -61,10 +62,20 @@ fn refusal(request: &Message, response: &Message) -> Option<String> {
 
 fn with_code(response: &Message, r: &Struct, named: &str) -> String {
     let module = names::snake(&response.name);
-    format!(
+    let refusal = format!(
         "{module}::{} {{ {named}error_code, ..Default::default() }}",
         r.name
-    )
+    );
+    // A message that some versions can't carry stays as it is.
+    let is_message = |f: &Field| {
+        f.name == "ErrorMessage" && is_option(f) && (f.ignorable || f.versions == response.versions)
+    };
+    match r.fields.iter().any(is_message) {
+        true => format!(
+            "{{ let mut r = {refusal}; if let Some(text) = denial(error) {{ r.error_message = Some(Str::from_static(text)); }} r }}"
+        ),
+        false => refusal,
+    }
 }
 
 /// One entry of the answer for `q`, an entry of the request.

@@ -105,6 +105,7 @@ impl World {
             api_version: 1,
             client_id: Str::EMPTY,
             client_host: [127, 0, 0, 1].into(),
+            rights: None,
         };
         let now = self.now();
         request.ask(&mut self.coordinator, (), context, now);

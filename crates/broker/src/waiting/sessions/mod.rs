@@ -1,9 +1,20 @@
 //! Incremental fetch sessions (KIP-227): what a fetcher asked for and was told, so that it sends and receives
 //! only what changed, and so that a fetch costs what changed, however many partitions there are.
 //!
-//! A session's epoch moves when its request arrives; what was told moves when the answer is built. A partition is
-//! looked at while it is *ready*: from when the fetcher names it until a look finds nothing new there, and again after
-//! something happened to it ([`FetchSessions::mark_changed`]). To miss nothing a partition is watched before each look.
+//! # An example
+//! A follower copies partitions 0 to 999, and a producer writes to partition 7 alone.
+//! 1. The first fetch (epoch 0) names all 1,000 and opens the session. All are *ready*: the fetch reads each, and answers for each.
+//! 2. The second fetch (epoch 1) names none. It reads the ready ones again, and finds nothing that the follower lacks. So they are
+//!    *at rest* now, and the fetch is parked.
+//! 3. A produce appends to partition 7. [`FetchSessions::mark_changed`] makes it ready, and wakes the fetch. The fetch reads this one
+//!    partition, and its answer names no other.
+//! 4. The third fetch (epoch 2) names partition 7 with its new offset, and reads only that.
+//!
+//! # Rules
+//! - A partition is watched before it is read. Otherwise an append between the read and the watch would wake nobody.
+//! - The epoch moves when a request arrives; the offsets that were sent move when the answer is built.
+//! - All partitions become ready again when the ACLs or the client change, and every quarter of `replica.lag.time.max.ms`: the leader
+//!   has to note that a follower is caught up with a partition at rest, too.
 
 mod session;
 
@@ -16,7 +27,7 @@ use milena_protocol::FetchRequest;
 
 use session::{EPOCH_INITIAL, Session, forgotten_of, wanted_of};
 
-pub use session::{AskedPartition, FetchKey, FetchParameters, Looked};
+pub use session::{AskedPartition, FetchKey, FetchParameters, FetchRights, Looked};
 
 /// Session epoch of a request outside of any session, or one that closes its session.
 const EPOCH_FINAL: i32 = -1;
@@ -50,6 +61,18 @@ impl FetchContext {
             (Some(whole), _) => whole.is_empty(),
             (None, Some((_, session))) => lock(session).len() == 0,
             (None, None) => true,
+        }
+    }
+
+    /// Where the rights differ from those of the session's last fetch, all of its partitions have to be authorized again.
+    pub fn authorize_by(&self, rights: FetchRights) {
+        let Some((_, session)) = &self.session else {
+            return;
+        };
+        let mut session = lock(session);
+        if session.rights.as_ref() != Some(&rights) {
+            session.rights = Some(rights);
+            session.mark_all_changed();
         }
     }
 
@@ -186,8 +209,8 @@ impl FetchSessions {
         }
     }
 
-    /// The fetch's session hears of these partitions when they next stir. Called before they are looked at. Partitions that
-    /// are not here never stir: a session looks at them with each fetch.
+    /// Tells the fetch's session of the next change of these partitions. It is called before they are read. A partition that is not
+    /// hosted here is not watched: each fetch reads it again.
     pub fn watch<'a>(
         &self,
         context: &FetchContext,

@@ -1,8 +1,10 @@
 //! One session: what is wanted of each partition, what was told of it, and which are to be looked at.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
+use milena_auth::Principal;
 use milena_base::{ErrorCode, Instant, TopicIdPartition, Uuid};
 use milena_image::Image;
 use milena_protocol::fetch_response::PartitionData;
@@ -55,6 +57,16 @@ pub struct AskedPartition {
     changes: u64,
 }
 
+/// All that a fetch's rights depend on. A partition at rest is not authorized again while this stays the same.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FetchRights {
+    pub principal: Arc<Principal>,
+    pub host: IpAddr,
+    pub is_follower: bool,
+    /// See `Authorizer::revision`.
+    pub revision: u64,
+}
+
 /// What a look found.
 pub struct Looked {
     pub asked: AskedPartition,
@@ -102,6 +114,8 @@ pub(super) struct Session {
     /// When the next fetch looks at all of it again.
     pub whole_at: Instant,
     pub by_id: bool,
+    /// Those of the last fetch; `None` without an authorizer.
+    pub rights: Option<FetchRights>,
     partitions: BTreeMap<Arc<FetchKey>, Entry>,
     /// What is to be looked at, by place.
     ready: BTreeMap<u64, Arc<FetchKey>>,
@@ -115,6 +129,7 @@ impl Session {
             used_at: now,
             whole_at,
             by_id,
+            rights: None,
             partitions: BTreeMap::new(),
             ready: BTreeMap::new(),
             next_place: 0,

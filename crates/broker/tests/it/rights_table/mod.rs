@@ -1,5 +1,6 @@
 //! Which rights each API looks at: every question is asked by clients that have one right alone, and by clients that have all
-//! but one. `interop` asks Apache Kafka and keeps its answers in `interop/rights.txt`; a test here asks Milena.
+//! but one. `interop` asks Apache Kafka and keeps its answers in `interop/rights.txt`; a test here asks Milena. Of each kind of
+//! refusal one is kept whole, with its message and all that stands beside its code.
 
 mod people;
 mod questions;
@@ -7,8 +8,8 @@ mod questions;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use milena_base::ErrorCode;
-use milena_protocol::{CreateAclsRequest, Json, Request};
+use milena_base::{ErrorCode, Uuid};
+use milena_protocol::{CreateAclsRequest, Json, Request, denial};
 
 pub use people::user_names;
 use people::{Right, Who};
@@ -66,11 +67,22 @@ impl<N: Node> Table<'_, N> {
     }
 
     pub fn as_root<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
-        self.node.ask("root", On::Brokers, version, request)
+        self.as_user("root", version, request)
     }
 
     pub fn wait(&mut self) {
         self.node.wait();
+    }
+
+    /// Tries until there is something.
+    pub fn until<T>(&mut self, mut find: impl FnMut(&mut Self) -> Option<T>) -> T {
+        for _ in 0..600 {
+            match find(self) {
+                Some(found) => return found,
+                None => self.wait(),
+            }
+        }
+        panic!("it did not come in time, after:\n{}", self.text);
     }
 
     /// Asks everybody.
@@ -110,26 +122,41 @@ impl<N: Node> Table<'_, N> {
     /// Asks each something of its own, by its number.
     pub fn ask_anew<R: Request>(&mut self, what: &str, version: i16, request: impl Fn(usize) -> R) {
         self.ask_each::<R>(what, version, |table, name, number| {
-            table.node.ask(name, On::Brokers, version, &request(number))
+            table.as_user(name, version, &request(number))
         });
     }
 
-    fn ask_each<R: Request>(
+    /// One question in the name of a user, which is not kept.
+    pub fn as_user<R: Request>(&mut self, user: &str, version: i16, request: &R) -> R::Response {
+        self.node.ask(user, On::Brokers, version, request)
+    }
+
+    /// Keeps what `ask` finds out for each user, who has a name and a number.
+    pub fn ask_each<R: Request>(
         &mut self,
         what: &str,
         version: i16,
         mut ask: impl FnMut(&mut Self, &str, usize) -> R::Response,
     ) {
         let mut told: BTreeMap<Who, String> = BTreeMap::new();
+        let mut refusals: BTreeMap<String, Option<Json>> = BTreeMap::new();
         for (number, who) in people::everybody().enumerate() {
             let answer = ask(self, &who.name(), number);
             let json = Json::of(&answer, version).expect("it was decoded");
-            told.insert(who, verdict(&json));
+            let verdict = verdict(&json);
+            let kept = refusals.entry(verdict.clone());
+            kept.or_insert_with(|| refusal_in(&json).map(comparable));
+            told.insert(who, verdict);
         }
         let api = format!("{:?}", R::API_KEY);
         let _ = writeln!(self.text, "\n== {api} v{version}{what}");
         self.tell(&told, "with nothing", Who::Nobody, Who::Only);
         self.tell(&told, "with everything", Who::Everybody, Who::AllBut);
+        let mut refusals: Vec<Json> = refusals.into_values().flatten().collect();
+        refusals.dedup();
+        for refusal in refusals {
+            let _ = writeln!(self.text, "refused as: {refusal}");
+        }
     }
 
     /// What one is told, and which rights make a difference to that.
@@ -163,10 +190,8 @@ fn look(json: &Json, path: &str, found: &mut Vec<String>) {
             for (name, value) in members {
                 let path = format!("{path}{}{name}", if path.is_empty() { "" } else { "." });
                 match value {
-                    Json::Int(code) if name.ends_with("rrorCode") => {
-                        let code = i16::try_from(*code).ok().and_then(ErrorCode::from_code);
-                        let refusal = code.filter(|code| REFUSALS.contains(code));
-                        found.extend(refusal.map(|code| format!("{} in {path}", code.name())));
+                    _ if let Some(code) = refusal(name, value) => {
+                        found.push(format!("{} in {path}", code.name()));
                     }
                     Json::Int(bits) if name.ends_with("AuthorizedOperations") => {
                         found.push(format!("{name} {bits}"));
@@ -183,5 +208,56 @@ fn look(json: &Json, path: &str, found: &mut Vec<String>) {
     }
 }
 
+/// The code of a field that refuses.
+fn refusal(name: &str, value: &Json) -> Option<ErrorCode> {
+    let Json::Int(code) = value else {
+        return None;
+    };
+    let code = i16::try_from(*code).ok().and_then(ErrorCode::from_code);
+    code.filter(|code| name.ends_with("rrorCode") && REFUSALS.contains(code))
+}
+
+/// The first part of an answer that refuses.
+fn refusal_in(json: &Json) -> Option<&Json> {
+    match json {
+        Json::Array(items) => items.iter().find_map(refusal_in),
+        Json::Object(members) if members.iter().any(|(n, v)| refusal(n, v).is_some()) => Some(json),
+        Json::Object(members) => members.iter().find_map(|(_, value)| refusal_in(value)),
+        _ => None,
+    }
+}
+
+/// Each cluster has other ids: it only counts whether one is told. And clients show the code's own sentence where a message is null;
+/// where Apache Kafka prints its request object, that sentence is better.
+fn comparable(json: &Json) -> Json {
+    let members = match json {
+        Json::Array(items) => return Json::Array(items.iter().map(comparable).collect()),
+        Json::Object(members) => members,
+        other => return other.clone(),
+    };
+    let code = members
+        .iter()
+        .find_map(|(name, value)| refusal(name, value));
+    let is_usual =
+        |text: &str| code.and_then(denial) == Some(text) || text.starts_with("Request Request(");
+    let members = members.iter().map(|(name, value)| {
+        let value = match (&**name, value) {
+            ("topicId", Json::Text(id)) if **id != Uuid::ZERO.to_string() => {
+                Json::Text("an id".into())
+            }
+            ("errorMessage", Json::Text(text)) if is_usual(text) => Json::Null,
+            _ => comparable(value),
+        };
+        (name.clone(), value)
+    });
+    Json::Object(members.collect())
+}
+
 /// Lists from which things are left out that one may not see.
-const COUNTED: &[&str] = &["groups", "topics", "transactionStates", "tokens"];
+const COUNTED: &[&str] = &[
+    "groups",
+    "topics",
+    "topicPartitions",
+    "transactionStates",
+    "tokens",
+];

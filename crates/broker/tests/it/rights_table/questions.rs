@@ -17,6 +17,7 @@ macro_rules! ask {
 mod at_controllers;
 mod by_id;
 mod by_request;
+mod in_use;
 mod shares;
 
 const TOPIC: &str = "t";
@@ -39,6 +40,7 @@ pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
     by_id::ask_all(table);
     at_controllers::ask_all(table);
     by_request::tokens(table);
+    in_use::ask_all(table);
     by_request::auto_creation(table);
 }
 
@@ -55,12 +57,13 @@ fn make_topic<N: Node>(table: &mut Table<'_, N>, name: &'static str) {
     table.as_root(7, &request);
 }
 
-fn topic_id<N: Node>(table: &mut Table<'_, N>) -> Uuid {
+fn topic_id<N: Node>(table: &mut Table<'_, N>, name: &'static str) -> Uuid {
     let topic = ask!(metadata_request::MetadataRequestTopic {
-        name: Some(TOPIC.into())
+        name: Some(name.into())
     });
     let request = ask!(MetadataRequest {
-        topics: Some(vec![topic])
+        topics: Some(vec![topic]),
+        allow_auto_topic_creation: false,
     });
     table.as_root(12, &request).topics[0].topic_id
 }
@@ -88,7 +91,7 @@ fn prepare<N: Node>(table: &mut Table<'_, N>) {
         producer_epoch: -1,
     });
     // Both coordinators come to be when they are first asked for.
-    for _ in 0..600 {
+    table.until(|table| {
         for (key_type, key) in [(0, GROUP), (1, TRANSACTION)] {
             let find = ask!(FindCoordinatorRequest {
                 key_type: key_type,
@@ -97,12 +100,8 @@ fn prepare<N: Node>(table: &mut Table<'_, N>) {
             table.as_root(4, &find);
         }
         let committed = table.as_root(9, &commit).topics[0].partitions[0].error_code;
-        if committed == 0 && table.as_root(4, &start).error_code == 0 {
-            return;
-        }
-        table.wait();
-    }
-    panic!("there is no coordinator");
+        (committed == 0 && table.as_root(4, &start).error_code == 0).then_some(())
+    });
 }
 
 fn batch(transactional: bool) -> Records {
@@ -295,6 +294,7 @@ fn configs<N: Node>(table: &mut Table<'_, N>) {
     for (what, kind, name) in [
         (", topic", 2, TOPIC),
         (", broker", 4, "1"),
+        (", loggers", 8, "1"),
         (", client metrics", 16, "m"),
         (", group", 32, GROUP),
     ] {

@@ -155,6 +155,7 @@ impl Driver {
             api_version: 1,
             client_id: "c".into(),
             client_host: [127, 0, 0, 1].into(),
+            rights: None,
         };
         let now = self.now();
         request.ask(&mut self.coordinator, (), context, now);

@@ -16,7 +16,7 @@ pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
         resources: vec![resource]
     });
     table.ask_controllers(", at a controller", 4, &request);
-    for (kind, name) in [(2, TOPIC), (4, "1")] {
+    for (what, kind, name) in [("topic", 2, TOPIC), ("broker", 4, "1"), ("loggers", 8, "1")] {
         let resource = ask!(incremental_alter_configs_request::AlterConfigsResource {
             resource_type: kind,
             resource_name: name.into(),
@@ -25,7 +25,6 @@ pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
             resources: vec![resource],
             validate_only: true,
         });
-        let what = if kind == 2 { "topic" } else { "broker" };
         table.ask_controllers(&format!(", {what}, at a controller"), 1, &request);
     }
     let request = ask!(DescribeClusterRequest {
@@ -47,6 +46,15 @@ pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
         voter_id: 99
     });
     table.ask_controllers("", 0, &request);
+    others(table);
+}
+
+fn others<N: Node>(table: &mut Table<'_, N>) {
+    let request = ask!(ControllerRegistrationRequest { controller_id: 99 });
+    table.ask_controllers("", 0, &request);
+    let request = ask!(UnregisterControllerRequest { controller_id: 99 });
+    table.ask_controllers("", 0, &request);
+    table.ask_controllers("", 0, &EnvelopeRequest::default());
 }
 
 fn topics<N: Node>(table: &mut Table<'_, N>) {

@@ -4,12 +4,12 @@ use milena_base::Uuid;
 use milena_protocol::*;
 
 use super::super::{Node, Table};
-use super::{GROUP, PARTITION, batch};
+use super::{GROUP, PARTITION, TOPIC, batch, make_topic};
 
 pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
     let unknown = Uuid::from_parts(7, 7);
     for (what, id) in [
-        (", by id", super::topic_id(table)),
+        (", by id", super::topic_id(table, TOPIC)),
         (", by an unknown id", unknown),
     ] {
         records(table, what, id);
@@ -20,12 +20,28 @@ pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
         });
         table.ask(what, 12, &request);
     }
-    let topic = ask!(delete_topics_request::DeleteTopicState { topic_id: unknown });
-    let request = ask!(DeleteTopicsRequest {
+    table.ask(", by an unknown id", 6, &deletion(unknown));
+    // A broker may still know the topic that the user before has deleted.
+    let mut gone = Uuid::ZERO;
+    table.ask_each::<DeleteTopicsRequest>(", by id", 6, |table, name, _| {
+        make_topic(table, "t-doomed");
+        let id = table.until(|table| {
+            Some(super::topic_id(table, "t-doomed")).filter(|id| *id != Uuid::ZERO && *id != gone)
+        });
+        let answer = table.as_user(name, 6, &deletion(id));
+        if answer.responses[0].error_code == 0 {
+            gone = id;
+        }
+        answer
+    });
+}
+
+fn deletion(id: Uuid) -> DeleteTopicsRequest {
+    let topic = ask!(delete_topics_request::DeleteTopicState { topic_id: id });
+    ask!(DeleteTopicsRequest {
         topics: vec![topic],
         timeout_ms: 1000
-    });
-    table.ask(", by an unknown id", 6, &request);
+    })
 }
 
 fn records<N: Node>(table: &mut Table<'_, N>, what: &str, id: Uuid) {

@@ -13,9 +13,7 @@ pub fn tokens<N: Node>(table: &mut Table<'_, N>) {
     });
     let hmac = table.as_root(3, &for_other).hmac;
     let all = ask!(DescribeDelegationTokenRequest { owners: None });
-    while table.as_root(3, &all).tokens.is_empty() {
-        table.wait();
-    }
+    table.until(|table| table.as_root(3, &all).tokens.pop());
     table.ask("", 3, &all);
     let renewal = ask!(RenewDelegationTokenRequest {
         hmac: hmac.clone(),
@@ -28,6 +26,13 @@ pub fn tokens<N: Node>(table: &mut Table<'_, N>) {
     });
     table.ask("", 2, &end);
     table.ask(", for another user", 3, &for_other);
+    // The broker has all of them once it has a later one.
+    let last = table.as_root(3, &for_other).token_id;
+    table.until(|table| {
+        let mut known = table.as_root(3, &all).tokens.into_iter();
+        known.find(|token| token.token_id == last)
+    });
+    table.ask(", after those for another user", 3, &all);
     let own = ask!(CreateDelegationTokenRequest {
         max_lifetime_ms: -1
     });

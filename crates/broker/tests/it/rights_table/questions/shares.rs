@@ -14,7 +14,7 @@ pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
     table.ask("", 1, &ask!(ShareGroupDescribeRequest { group_ids: ids() }));
     let request = ask!(StreamsGroupDescribeRequest { group_ids: ids() });
     table.ask("", 0, &request);
-    let id = super::topic_id(table);
+    let id = super::topic_id(table, TOPIC);
     fetches(table, id);
     offsets(table);
     states(table, id);

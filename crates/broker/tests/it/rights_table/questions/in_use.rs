@@ -1,0 +1,212 @@
+//! Groups with members, an open transaction and fetch sessions: their answers name topics that the question does not.
+
+use milena_base::ErrorCode;
+use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
+use milena_protocol::*;
+
+use super::super::{Node, Table};
+use super::{TOPIC, TRANSACTION};
+
+const MEMBER: &str = "AAAAAAAAAAAAAAAAAAAAAg";
+
+pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
+    transaction(table);
+    consumer_group(table);
+    share_group(table);
+    streams_group(table);
+    regular_expressions(table);
+    fetch_sessions(table);
+}
+
+fn transaction<N: Node>(table: &mut Table<'_, N>) {
+    let start = ask!(InitProducerIdRequest {
+        transactional_id: Some(TRANSACTION.into()),
+        transaction_timeout_ms: 600_000,
+        producer_id: -1,
+        producer_epoch: -1,
+    });
+    let producer = table.as_root(4, &start);
+    let add = |topic: &'static str| {
+        let topic = ask!(add_partitions_to_txn_request::AddPartitionsToTxnTopic {
+            name: topic.into(),
+            partitions: vec![0],
+        });
+        ask!(AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: TRANSACTION.into(),
+            v3_and_below_producer_id: producer.producer_id,
+            v3_and_below_producer_epoch: producer.producer_epoch,
+            v3_and_below_topics: vec![topic],
+        })
+    };
+    table.as_root(3, &add(TOPIC));
+    let request = ask!(DescribeTransactionsRequest {
+        transactional_ids: vec![TRANSACTION.into()]
+    });
+    table.ask(", that is open", 0, &request);
+    table.ask_each::<AddPartitionsToTxnRequest>(
+        ", an internal topic, by root",
+        3,
+        |table, _, _| table.as_root(3, &add("__consumer_offsets")),
+    );
+}
+
+fn joining(group: Str) -> ConsumerGroupHeartbeatRequest {
+    ask!(ConsumerGroupHeartbeatRequest {
+        group_id: group,
+        member_id: MEMBER.into(),
+        rebalance_timeout_ms: 60_000,
+        topic_partitions: Some(Vec::new()),
+    })
+}
+
+fn consumer_group<N: Node>(table: &mut Table<'_, N>) {
+    let group = || Str::from("g-consumers");
+    let mut heartbeat = joining(group());
+    heartbeat.subscribed_topic_names = Some(vec![TOPIC.into()]);
+    table.until(|table| {
+        let answer = table.as_root(1, &heartbeat);
+        heartbeat.member_epoch = answer.member_epoch;
+        answer.assignment?.topic_partitions.pop()
+    });
+    let request = ask!(ConsumerGroupDescribeRequest {
+        group_ids: vec![group()]
+    });
+    table.ask(", with a member", 1, &request);
+    let request = ask!(DescribeGroupsRequest {
+        groups: vec![group()]
+    });
+    table.ask(", of the consumer protocol", 6, &request);
+}
+
+fn share_group<N: Node>(table: &mut Table<'_, N>) {
+    let group = || Str::from("g-queue");
+    let mut heartbeat = ask!(ShareGroupHeartbeatRequest {
+        group_id: group(),
+        member_id: MEMBER.into(),
+        subscribed_topic_names: Some(vec![TOPIC.into()]),
+    });
+    table.until(|table| {
+        let answer = table.as_root(1, &heartbeat);
+        heartbeat.member_epoch = answer.member_epoch;
+        answer.assignment?.topic_partitions.pop()
+    });
+    let request = ask!(ShareGroupDescribeRequest {
+        group_ids: vec![group()]
+    });
+    table.ask(", with a member", 1, &request);
+    let all = ask!(
+        describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup {
+            group_id: group(),
+            topics: None,
+        }
+    );
+    let request = ask!(DescribeShareGroupOffsetsRequest { groups: vec![all] });
+    table.ask(", all of a group with a member", 0, &request);
+}
+
+fn streams_group<N: Node>(table: &mut Table<'_, N>) {
+    let group = || Str::from("g-streams");
+    let part = ask!(streams_group_heartbeat_request::Subtopology {
+        subtopology_id: "0".into(),
+        source_topics: vec![TOPIC.into()],
+    });
+    let topology = ask!(streams_group_heartbeat_request::Topology {
+        subtopologies: vec![part]
+    });
+    let heartbeat = ask!(StreamsGroupHeartbeatRequest {
+        group_id: group(),
+        member_id: MEMBER.into(),
+        rebalance_timeout_ms: 60_000,
+        topology: Some(topology),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        process_id: Some("p".into()),
+    });
+    assert_eq!(table.as_root(0, &heartbeat).error_code, 0);
+    let request = ask!(StreamsGroupDescribeRequest {
+        group_ids: vec![group()]
+    });
+    table.ask(", with a member", 0, &request);
+    let request = ask!(StreamsGroupTopologyDescriptionUpdateRequest {
+        group_id: group(),
+        member_id: "no-member".into(),
+    });
+    table.ask("", 0, &request);
+}
+
+/// Each subscribes by a regular expression in a group of its own. What is kept is its assignment, once the expression is resolved.
+fn regular_expressions<N: Node>(table: &mut Table<'_, N>) {
+    let what = ", by a regular expression";
+    table.ask_each::<ConsumerGroupHeartbeatRequest>(what, 1, |table, name, number| {
+        let group = Str::from(format!("g-regex-{number}"));
+        let mut heartbeat = joining(group.clone());
+        heartbeat.subscribed_topic_regex = Some(TOPIC.into());
+        let first = table.as_user(name, 1, &heartbeat);
+        if first.error_code != 0 {
+            return first;
+        }
+        heartbeat.member_epoch = first.member_epoch;
+        let mut last = first.clone();
+        // An expression that stands for no topic begins no epoch, so there is nothing to wait for.
+        for _ in 0..5 {
+            if last.member_epoch == first.member_epoch {
+                table.wait();
+                last = table.as_user(name, 1, &heartbeat);
+            }
+        }
+        last
+    });
+}
+
+/// Each has caught up with a topic in a session, and then everybody is denied to read it.
+fn fetch_sessions<N: Node>(table: &mut Table<'_, N>) {
+    const NAME: &str = "t-revoked";
+    super::make_topic(table, NAME);
+    let partition = ask!(fetch_request::FetchPartition {
+        partition_max_bytes: 1000
+    });
+    let topic = ask!(fetch_request::FetchTopic {
+        topic: NAME.into(),
+        partitions: vec![partition],
+    });
+    let opening = ask!(FetchRequest {
+        replica_id: -1,
+        session_epoch: 0,
+        topics: vec![topic],
+    });
+    let code = |answer: FetchResponse| answer.responses[0].partitions[0].error_code;
+    let mut alone = opening.clone();
+    alone.session_epoch = -1;
+    table.until(|table| (code(table.as_user("everybody", 11, &alone)) == 0).then_some(()));
+    let next = |session_id, session_epoch| {
+        ask!(FetchRequest {
+            replica_id: -1,
+            session_id: session_id,
+            session_epoch: session_epoch,
+        })
+    };
+    let mut sessions = Vec::new();
+    for name in super::super::user_names() {
+        let id = table.as_user(&name, 11, &opening).session_id;
+        table.as_user(&name, 11, &next(id, 1));
+        sessions.push(id);
+    }
+    let denial = create_acls_request::AclCreation {
+        resource_type: ResourceType::Topic.code(),
+        resource_name: NAME.into(),
+        resource_pattern_type: PatternType::Literal.code(),
+        principal: "User:*".into(),
+        host: "*".into(),
+        operation: AclOperation::Read.code(),
+        permission_type: Permission::Deny.code(),
+    };
+    let creations = vec![denial];
+    table.as_root(3, &CreateAclsRequest { creations });
+    let refused = ErrorCode::TopicAuthorizationFailed.code();
+    table.until(|table| (code(table.as_user("everybody", 11, &alone)) == refused).then_some(()));
+    let what = ", in a session from before a denial";
+    table.ask_each::<FetchRequest>(what, 11, |table, name, number| {
+        table.as_user(name, 11, &next(sessions[number], 2))
+    });
+}
