@@ -40,6 +40,8 @@ const RENAMED: &[(&str, &[&str])] = &[
 ];
 /// What old brokers encrypted their passwords in ZooKeeper with, and what before it.
 const PASSWORD_SECRETS: [&str; 2] = ["password.encoder.secret", "password.encoder.old.secret"];
+/// Keys that begin so have a value of `kafka-storage format --add-scram` each: a node that asks a ZooKeeper formats itself.
+pub const ADD_SCRAM: &str = "zookeeper.add.scram.";
 /// Keys without a meaning in a cluster that keeps its metadata itself. So is everything that begins with `zookeeper.` or
 /// `password.encoder.`
 const GONE: &[&str] = &[
@@ -73,6 +75,8 @@ pub struct ZooKeeperStart {
     pub forget: Option<String>,
     /// `password.encoder.secret` and `password.encoder.old.secret`.
     pub password_secrets: Vec<Secret>,
+    /// The values of [`ADD_SCRAM`]: the first users of a new cluster.
+    pub scram_users: Vec<Secret>,
     /// `zookeeper.ssl.*`, `zookeeper.set.acl`.
     pub guard: ZooKeeperGuard,
     /// `zookeeper.controller.port`, unless the node finds one.
@@ -175,6 +179,7 @@ impl ZooKeeperStart {
             password_secrets: { PASSWORD_SECRETS.iter() }
                 .filter_map(|key| set(key).map(|secret| Secret::new(secret.trim())))
                 .collect(),
+            scram_users: scram_users(properties),
             guard: ZooKeeperGuard::of(properties),
             controller_port: (port > 0).then_some(port),
             neighbours: BTreeSet::new(),
@@ -282,6 +287,12 @@ impl ZooKeeperStart {
     }
 }
 
+fn scram_users(properties: &Properties) -> Vec<Secret> {
+    let all = properties.as_map().iter();
+    let users = all.filter(|(key, _)| key.starts_with(ADD_SCRAM));
+    users.map(|(_, user)| Secret::new(user.trim())).collect()
+}
+
 /// The listener by which brokers reach each other, and its protocol.
 fn between_brokers(keys: &BTreeMap<String, String>, protocols: &str) -> (String, String) {
     let named = [
@@ -363,7 +374,7 @@ fn drop_old_keys(keys: &mut BTreeMap<String, String>) -> Vec<Warning> {
     let gone = gone.map(|(key, _)| key);
     let gone: Vec<String> = gone
         .filter(|key| {
-            let passed_over = ["password.encoder.", "zookeeper.ssl."];
+            let passed_over = ["password.encoder.", "zookeeper.ssl.", ADD_SCRAM];
             !followed.contains(&&**key) && !passed_over.iter().any(|old| key.starts_with(old))
         })
         .collect();

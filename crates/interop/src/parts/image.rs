@@ -68,8 +68,16 @@ const SETS: &[(&str, &str, &[&str])] = &[
 const USE: &str = r#"set -e
 timeout 20 cub kafka-ready -b localhost:9092 1 15
 timeout 5 milena container health
-nc -z localhost 9092
 at="--bootstrap-server localhost:9092"
+# Health checks as compose files have them.
+nc -z localhost 9092
+echo > /dev/tcp/localhost/9092
+timeout 10 kafka-broker-api-versions $at > /dev/null
+timeout 10 /opt/kafka/bin/kafka-cluster.sh cluster-id $at
+ps aux | grep -q '[k]afka'
+# An init service runs the image with a shell in place of the server, and asks by the service's name.
+timeout 20 /bin/sh -c 'until kafka-topics --bootstrap-server kafka:9092 --list; do sleep 1; done
+  kafka-topics --bootstrap-server kafka:9092 --create --if-not-exists --topic init --partitions 1 --replication-factor 1'
 timeout 10 kafka-topics.sh --create $at --replication-factor 1 --partitions 1 --topic test
 echo it-works | timeout 10 /opt/kafka/bin/kafka-console-producer.sh $at --topic test
 timeout 20 /opt/bitnami/kafka/bin/kafka-console-consumer.sh $at --topic test --from-beginning --max-messages 1
@@ -113,15 +121,31 @@ const CASES: &[(&str, &str, &[&str], &str)] = &[
             "KAFKA_CLIENT_USERS=alice",
             "KAFKA_CLIENT_PASSWORDS=sesame",
         ],
-        r#"for mechanism in PLAIN SCRAM-SHA-512; do
-             printf '%s\n' security.protocol=SASL_PLAINTEXT sasl.mechanism=$mechanism \
-               'sasl.jaas.config=PlainLoginModule required username="alice" password="sesame";' > /tmp/alice
-             cub kafka-ready -b localhost:9092 -c /tmp/alice 1 15
-           done
-           timeout 5 milena container health
-           kafka-cluster list-endpoints --bootstrap-server localhost:9092 --command-config /tmp/alice | grep kafka.example.test"#,
+        BITNAMI_LOGINS,
+    ),
+    (
+        "bitnami's users log in beside a ZooKeeper, and its nodes by SCRAM",
+        "echo '127.0.0.1 kafka.example.test kafka localhost zookeeper' > etc/hosts; rm -r ../root.zookeeper",
+        &[
+            "KAFKA_CFG_ZOOKEEPER_CONNECT=zookeeper:2181",
+            "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:9092",
+            "KAFKA_CFG_INTER_BROKER_LISTENER_NAME=SASL_PLAINTEXT",
+            "KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=SCRAM-SHA-256",
+            "KAFKA_INTER_BROKER_PASSWORD=between",
+            "KAFKA_CLIENT_USERS=alice",
+            "KAFKA_CLIENT_PASSWORDS=sesame",
+        ],
+        BITNAMI_LOGINS,
     ),
 ];
+
+const BITNAMI_LOGINS: &str = r#"for mechanism in PLAIN SCRAM-SHA-512; do
+  printf '%s\n' security.protocol=SASL_PLAINTEXT sasl.mechanism=$mechanism \
+    'sasl.jaas.config=PlainLoginModule required username="alice" password="sesame";' > /tmp/alice
+  cub kafka-ready -b localhost:9092 -c /tmp/alice 1 60
+done
+timeout 5 milena container health
+kafka-cluster list-endpoints --bootstrap-server localhost:9092 --command-config /tmp/alice | grep kafka.example.test"#;
 
 /// A container's own machine: processes, mounts, network and name. Prints what the checks print, then `ended: STATUS`.
 const CONTAINER: &str = r#"
@@ -176,6 +200,31 @@ pub fn run() -> Result<(), String> {
         }
         println!("  {shows}");
     }
+    time_first_record(&root)
+}
+
+/// The classic file's entry point, once its ZooKeeper is up. It notes when it begins.
+const TIMED_START: &str = "until echo srvr | nc -N zookeeper 2181 | grep -q Mode; do sleep .1; done
+date +%s%3N > /tmp/begun; exec start-kafka.sh";
+
+const FIRST_RECORD: &str = r#"set -e
+at="--bootstrap-server localhost:9092"
+timeout 120 sh -c 'until nc -z localhost 9092; do sleep .01; done'
+timeout 60 kafka-topics.sh --create $at --replication-factor 1 --partitions 1 --topic test
+echo first | timeout 60 kafka-console-producer.sh $at --topic test
+timeout 60 kafka-console-consumer.sh $at --topic test --from-beginning --max-messages 1
+echo "took: $(($(date +%s%3N) - $(cat /tmp/begun))) ms"
+"#;
+
+/// Prints a figure, which means something where `MILENA_BIN` is a release build.
+fn time_first_record(root: &Path) -> Result<(), String> {
+    forget_data(root)?;
+    let _ = fs::remove_dir_all(root.with_extension("zookeeper"));
+    fs::write(root.join("timed-start"), TIMED_START).map_err(|error| error.to_string())?;
+    let said = contain(root, "bash /timed-start", FIRST_RECORD, SETS[0].2)?;
+    let took = said.lines().find_map(|line| line.strip_prefix("took: "));
+    let took = took.ok_or_else(|| format!("no first record: {said}"))?;
+    println!("  from the entry point on an empty volume to the first record that is read: {took}");
     Ok(())
 }
 

@@ -8,6 +8,7 @@
 pub mod cub;
 mod file;
 mod folder;
+mod log_levels;
 mod lone;
 mod published;
 mod secrets;
@@ -306,6 +307,9 @@ fn configure(image: Image, environment: &Environment) -> Result<(Keys, bool), St
         Image::Bitnami if has_variables => bitnami(environment).complete(&mut keys)?,
         _ => secrets::of_confluent(&mut keys, Path::new(secrets::CONFLUENT_DIR))?,
     }
+    if image == Image::Bitnami && keys.contains_key("zookeeper.connect") {
+        bitnami(environment).add_first_users(&mut keys)?;
+    }
     for (listener, everywhere) in PAGES {
         let listener = keys.entry(listener.into());
         listener.or_insert_with(|| everywhere.into());
@@ -394,10 +398,8 @@ fn become_server(file: &Path, environment: &Environment) -> Result<ExitCode, Str
     let mut server = Command::new("bash");
     server.args(["-c", WITHOUT_CHILDREN]).arg(own);
     server.arg("kafka-server-start").arg(file);
-    if let Some(level) = environment.get("KAFKA_LOG4J_ROOT_LOGLEVEL")
-        && !environment.contains_key("MILENA_LOG")
-    {
-        server.env("MILENA_LOG", level.to_lowercase());
+    if let Some(levels) = log_levels::of(environment) {
+        server.env("MILENA_LOG", levels);
     }
     Err(format!("bash: {}", server.exec()))
 }

@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use milena_config::zookeeper::ADD_SCRAM;
+
 use super::variables::{Environment, Keys, literal};
 
 pub const CONFLUENT_DIR: &str = "/etc/kafka/secrets";
@@ -235,6 +237,14 @@ impl Bitnami<'_> {
         Ok(())
     }
 
+    /// For a node that asks a ZooKeeper, and so formats itself.
+    pub fn add_first_users(&self, keys: &mut Keys) -> Result<(), String> {
+        for (number, user) in self.scram_users(keys)?.iter().enumerate() {
+            set(keys, format!("{ADD_SCRAM}{number}"), user);
+        }
+        Ok(())
+    }
+
     /// The values of `--add-scram` for a new cluster.
     pub fn scram_users(&self, keys: &Keys) -> Result<Vec<String>, String> {
         let mut all = std::collections::BTreeMap::new();
@@ -283,14 +293,8 @@ fn jaas_line(mechanism: &str, own: Option<&User>, others: &[User]) -> Option<Str
 
 #[cfg(test)]
 mod tests {
+    use super::super::variables::pairs;
     use super::*;
-
-    fn pairs(text: &str) -> Keys {
-        let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
-        pairs
-            .map(|(key, value)| (key.into(), value.into()))
-            .collect()
-    }
 
     #[test]
     fn confluents_files_give_stores_and_passwords() {

@@ -210,21 +210,23 @@ fn push_value(text: &mut String, value: &str) {
     }
 }
 
+/// Variables or keys of a test, parted by blanks.
+#[cfg(test)]
+pub fn pairs(text: &str) -> Environment {
+    let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
+    pairs
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
+}
+
 #[cfg(test)]
 mod tests {
     use milena_config::Properties;
 
     use super::*;
 
-    fn environment(text: &str) -> Environment {
-        let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
-        pairs
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .collect()
-    }
-
     fn keys(text: &str) -> String {
-        let environment = environment(text);
+        let environment = pairs(text);
         let keys = Image::of(&environment).keys(&environment);
         let keys = keys.iter().map(|(key, value)| format!("{key}={value}"));
         keys.collect::<Vec<_>>().join(" ")
@@ -232,7 +234,7 @@ mod tests {
 
     #[test]
     fn the_variables_tell_whose_file_it_is() {
-        let image = |text| Image::of(&environment(text));
+        let image = |text| Image::of(&pairs(text));
         let classic = "KAFKA_ADVERTISED_HOST_NAME=127.0.0.1 KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181";
         assert_eq!(image(classic), Image::Wurstmeister);
         assert_eq!(image("HOSTNAME_COMMAND=hostname"), Image::Wurstmeister);

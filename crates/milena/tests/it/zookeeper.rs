@@ -10,7 +10,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use milena_config::Properties;
-use milena_protocol::{MetadataRequest, MetadataResponse};
+use milena_protocol::{DescribeUserScramCredentialsRequest, MetadataRequest, MetadataResponse};
 use milena_zookeeper::simulated::{Connection, ZooKeeper};
 use milena_zookeeper::{Mode, Request};
 
@@ -171,7 +171,9 @@ fn a_zookeeper_is_a_phone_book() {
     assert_eq!(create(&second.address, "unseen"), 0);
     third.stop();
     let third = homes[2].start();
-    until("it knows both topics", || {
+    // A node serves only once it has the metadata: its first answer counts.
+    assert_eq!(metadata(&third.address).topics.len(), 2);
+    until("it knows both leaders", || {
         let both = ["shown", "unseen"].map(|topic| knows(&third.address, topic));
         (both == [true, true]).then_some(())
     });
@@ -179,7 +181,57 @@ fn a_zookeeper_is_a_phone_book() {
     until("what was missed is shown", || {
         listed(&tree, "/kafka/brokers/topics/unseen")
     });
-    println!("zookeeper: 3 nodes, 2 topics, 1 absence");
+    let late = home(port);
+    assert_eq!(metadata(&late.start().address).topics.len(), 2);
+    println!("zookeeper: 4 nodes, 2 topics, 1 absence");
+}
+
+#[test]
+fn nodes_form_a_cluster_over_ipv6() {
+    if TcpListener::bind("[::1]:0").is_err() {
+        return println!("zookeeper: this machine has no IPv6");
+    }
+    let tree = Tree::default();
+    let zookeeper = Server::at("::1", &tree, 0);
+    let homes = [(); 3].map(|()| {
+        home(0)
+            .with("zookeeper.connect", &format!("[::1]:{}", zookeeper.port))
+            .with("listeners", "PLAINTEXT://[::1]:0")
+    });
+    let nodes = homes.each_ref().map(Home::spawn);
+    let nodes = nodes.map(|node| node.wait_ready());
+    until("all three are there", || {
+        (metadata(&nodes[0].address).brokers.len() == 3).then_some(())
+    });
+    assert_eq!(create(&nodes[1].address, "t"), 0);
+    until("each knows the topic", || {
+        let mut nodes = nodes.iter();
+        nodes.all(|node| knows(&node.address, "t")).then_some(())
+    });
+}
+
+#[test]
+fn a_new_cluster_begins_with_the_scram_users_of_its_file() {
+    let tree = Tree::default();
+    let zookeeper = Server::start(&tree, 0);
+    let user = "SCRAM-SHA-256=[name=alice,password=sesame]";
+    let home = home(zookeeper.port).with("zookeeper.add.scram.1", user);
+    let node = home.start();
+    let all = DescribeUserScramCredentialsRequest { users: None };
+    let users = Wire::connect(&node.address).call(&all, 0).results;
+    assert!(matches!(&users[..], [alice] if alice.user == *"alice"));
+    assert!(!home.log().contains("sesame") && !home.log().contains("passed over"));
+}
+
+#[test]
+fn the_flag_of_old_tools_is_answered_with_the_one_of_today() {
+    let mut tool = Command::new(env!("CARGO_BIN_EXE_milena"));
+    let tool = tool.args(["kafka-topics", "--list", "--zookeeper", "localhost:2181"]);
+    let output = tool.output().expect("it runs");
+    let said = String::from_utf8_lossy(&output.stderr);
+    let first = said.lines().next().unwrap_or_default();
+    assert!(!output.status.success());
+    assert!(first.contains("--bootstrap-server"), "{said}");
 }
 
 /// A ZooKeeper that lost its tree, in which another cluster was founded meanwhile: one of the two has to give way.

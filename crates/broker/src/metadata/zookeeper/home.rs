@@ -258,8 +258,10 @@ impl Home {
             false => InitialControllers::None,
         };
         request.ignore_formatted = true;
-        if old.is_some() {
-            request.features = takeover::features();
+        let users = self.start.scram_users.iter();
+        match old {
+            Some(_) => request.features = takeover::features(),
+            None => request.scram = users.map(|user| user.reveal().to_owned()).collect(),
         }
         request.old = old;
         format(&self.disk, &request, prng, now.wall).map_err(refused)?;
