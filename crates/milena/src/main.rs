@@ -55,7 +55,7 @@ fn main() -> ExitCode {
         "install-tools" => install::start(&args),
         CUB => container::cub::start(&args),
         tool if milena_tools::NAMES.contains(&tool) => {
-            ExitCode::from(milena_tools::run(tool, args).clamp(0, 255) as u8)
+            ExitCode::from(run_tool(tool, args).clamp(0, 255) as u8)
         }
         other => {
             err(format_args!(
@@ -64,6 +64,11 @@ fn main() -> ExitCode {
             ExitCode::from(2)
         }
     }
+}
+
+/// Runs one of Kafka's tools, and returns its exit status.
+fn run_tool(name: &str, args: Vec<OsString>) -> i32 {
+    milena_tools::run(name, args, milena_node::zookeeper::find_old_cluster)
 }
 
 /// A command that Kafka does not have.

@@ -6,4 +6,5 @@
 
 pub mod format;
 pub mod metadata_log;
+pub mod old_cluster;
 pub mod takeover;

@@ -8,10 +8,10 @@ use milena_config::zookeeper::{Place, ZooKeeperStart};
 use milena_disk::{Disk, OsDisk};
 use milena_image::{ConfigResource, Image, Loader};
 use milena_log::names::DirectoryKind;
-use milena_node::zookeeper::OldCluster;
 use milena_protocol::{ConfigRecord, MetadataRecord, Str};
 use milena_storage::format::{Ensemble, give_back};
 use milena_storage::metadata_log::{bootstrap_records, metadata_partition_dir};
+use milena_storage::old_cluster::FindOldCluster;
 use milena_storage::takeover::unfinished;
 
 use crate::metadata_shell::replay;
@@ -22,7 +22,7 @@ use crate::subcommands::Parsed;
 
 const MIN_ISR: &str = "min.insync.replicas";
 
-pub(crate) fn run(parsed: &Parsed) -> Result<i32, String> {
+pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> {
     let path = parsed.value("config").unwrap_or_default();
     let properties = settings::load(Path::new(path))?;
     let named = ZooKeeperStart::named(&properties).map_err(|error| error.to_string())?;
@@ -43,8 +43,8 @@ pub(crate) fn run(parsed: &Parsed) -> Result<i32, String> {
     let ensemble = Ensemble::load(&OsDisk, &dirs).map_err(|fault| fault.to_string())?;
     let image = metadata_to_tell(&ensemble, &request.metadata_dir, &config)?;
     refuse_strays(&ensemble)?;
-    let mut cluster = OldCluster::find(start)?;
-    cluster.tell_last(&request, image.as_ref(), |why| {
+    let mut cluster = find(start)?;
+    cluster.tell_last(&request, image.as_ref(), &|why| {
         out(format_args!("Waiting: {why}\n"))
     })?;
     give_back(&OsDisk, &ensemble, &request.metadata_dir).map_err(|fault| fault.to_string())?;

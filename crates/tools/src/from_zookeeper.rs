@@ -7,16 +7,16 @@ use std::path::Path;
 
 use milena_config::NodeConfig;
 use milena_config::zookeeper::{Place, ZooKeeperStart};
-use milena_node::zookeeper::{Look, OldCluster};
 use milena_storage::format::FormatRequest;
-use milena_storage::takeover::TakenOver;
+use milena_storage::old_cluster::{FindOldCluster, Look, OldCluster};
+use milena_storage::takeover::{Options, TakenOver};
 
 use crate::say::out;
 use crate::settings;
 use crate::storage;
 use crate::subcommands::Parsed;
 
-pub(crate) fn run(parsed: &Parsed) -> Result<i32, String> {
+pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> {
     let path = parsed.value("config").unwrap_or_default();
     let properties = settings::load(Path::new(path))?;
     let named = ZooKeeperStart::named(&properties).map_err(|error| error.to_string())?;
@@ -38,14 +38,14 @@ pub(crate) fn run(parsed: &Parsed) -> Result<i32, String> {
         request.node = node;
     }
     let connect = start.connect.clone();
-    let mut cluster = OldCluster::find(start)?;
+    let mut cluster = find(start)?;
     let mut options = cluster.options(&config);
     options.takes_remote_storage = !is_old_file;
     let look = cluster.look(&request, &options)?;
     tell(&look, &connect);
     if parsed.has("dry-run") {
         if is_old_file {
-            tell_port(&cluster);
+            tell_port(&*cluster);
         }
         out("Nothing was changed.\n".to_owned());
         return Ok(0);
@@ -60,7 +60,7 @@ pub(crate) fn run(parsed: &Parsed) -> Result<i32, String> {
     by_hand(cluster, request, &options)
 }
 
-fn tell_port(cluster: &OldCluster) {
+fn tell_port(cluster: &dyn OldCluster) {
     let (port, wanted) = cluster.controller_port();
     out(format_args!(
         "Port of this node's controller, which the other nodes have to reach: {port}. Another one: zookeeper.controller.port in the \
@@ -74,9 +74,9 @@ fn tell_port(cluster: &OldCluster) {
 }
 
 fn by_hand(
-    cluster: OldCluster,
+    cluster: Box<dyn OldCluster>,
     request: FormatRequest,
-    options: &milena_storage::takeover::Options,
+    options: &Options,
 ) -> Result<i32, String> {
     let (_, formatted) = cluster.format(request, options)?;
     for line in formatted.lines() {

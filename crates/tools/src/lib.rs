@@ -57,58 +57,64 @@ mod transcripts;
 
 use std::ffi::OsString;
 
+use milena_storage::old_cluster::FindOldCluster;
+
 pub use say::{command, err, out, version};
 
-type Tool = fn(Vec<String>) -> i32;
+type Tool = fn(Vec<String>, FindOldCluster) -> i32;
 
 macro_rules! tools {
-    ($($name:literal => $main:path,)*) => {
+    ($($name:literal => $main:path $(, with $find:ident)?;)*) => {
         /// The names that [`run`] knows: those of the scripts in `bin/`, without `.sh`.
         pub const NAMES: &[&str] = &[$($name),*];
-        const MAINS: &[Tool] = &[$($main),*];
+        const MAINS: &[Tool] = &[$(|args, _find| {
+            $(let $find = _find;)?
+            $main(args $(, $find)?)
+        }),*];
     };
 }
 
 tools! {
-    "kafka-acls" => acls::main,
-    "kafka-broker-api-versions" => api_versions::main,
-    "kafka-client-metrics" => client_metrics::main,
-    "kafka-cluster" => cluster::main,
-    "kafka-configs" => configs::main,
-    "kafka-console-consumer" => console_consumer::main,
-    "kafka-console-producer" => console_producer::main,
-    "kafka-console-share-consumer" => console_share_consumer::main,
-    "kafka-consumer-groups" => consumer_groups::main,
-    "kafka-consumer-perf-test" => perf::consumer::main,
-    "kafka-delegation-tokens" => delegation_tokens::main,
-    "kafka-delete-records" => delete_records::main,
-    "kafka-dump-log" => dump_log::main,
-    "kafka-e2e-latency" => perf::e2e::main,
-    "kafka-features" => features::main,
-    "kafka-get-offsets" => get_offsets::main,
-    "kafka-groups" => groups::main,
-    "kafka-jmx" => jmx::main,
-    "kafka-leader-election" => leader_election::main,
-    "kafka-log-dirs" => log_dirs::main,
-    "kafka-metadata-quorum" => metadata_quorum::main,
-    "kafka-metadata-shell" => metadata_shell::main,
-    "kafka-producer-perf-test" => perf::producer::main,
-    "kafka-reassign-partitions" => reassign::main,
-    "kafka-replica-verification" => replica_verification::main,
-    "kafka-share-consumer-perf-test" => perf::share_consumer::main,
-    "kafka-share-groups" => share_groups::main,
-    "kafka-storage" => storage::main,
-    "kafka-streams-application-reset" => streams_reset::main,
-    "kafka-streams-groups" => streams_groups::main,
-    "kafka-topics" => topics::main,
-    "kafka-transactions" => transactions::main,
-    "kafka-verifiable-consumer" => perf::verifiable_consumer::main,
-    "kafka-verifiable-producer" => perf::verifiable_producer::main,
-    "kafka-verifiable-share-consumer" => perf::verifiable_share_consumer::main,
+    "kafka-acls" => acls::main;
+    "kafka-broker-api-versions" => api_versions::main;
+    "kafka-client-metrics" => client_metrics::main;
+    "kafka-cluster" => cluster::main;
+    "kafka-configs" => configs::main;
+    "kafka-console-consumer" => console_consumer::main;
+    "kafka-console-producer" => console_producer::main;
+    "kafka-console-share-consumer" => console_share_consumer::main;
+    "kafka-consumer-groups" => consumer_groups::main;
+    "kafka-consumer-perf-test" => perf::consumer::main;
+    "kafka-delegation-tokens" => delegation_tokens::main;
+    "kafka-delete-records" => delete_records::main;
+    "kafka-dump-log" => dump_log::main;
+    "kafka-e2e-latency" => perf::e2e::main;
+    "kafka-features" => features::main;
+    "kafka-get-offsets" => get_offsets::main;
+    "kafka-groups" => groups::main;
+    "kafka-jmx" => jmx::main;
+    "kafka-leader-election" => leader_election::main;
+    "kafka-log-dirs" => log_dirs::main;
+    "kafka-metadata-quorum" => metadata_quorum::main;
+    "kafka-metadata-shell" => metadata_shell::main;
+    "kafka-producer-perf-test" => perf::producer::main;
+    "kafka-reassign-partitions" => reassign::main;
+    "kafka-replica-verification" => replica_verification::main;
+    "kafka-share-consumer-perf-test" => perf::share_consumer::main;
+    "kafka-share-groups" => share_groups::main;
+    "kafka-storage" => storage::main, with find;
+    "kafka-streams-application-reset" => streams_reset::main;
+    "kafka-streams-groups" => streams_groups::main;
+    "kafka-topics" => topics::main;
+    "kafka-transactions" => transactions::main;
+    "kafka-verifiable-consumer" => perf::verifiable_consumer::main;
+    "kafka-verifiable-producer" => perf::verifiable_producer::main;
+    "kafka-verifiable-share-consumer" => perf::verifiable_share_consumer::main;
 }
 
-/// Runs a tool to its end and returns its exit status. The name is one of [`NAMES`], with or without `.sh`.
-pub fn run(name: &str, args: Vec<OsString>) -> i32 {
+/// Runs a tool to its end and returns its exit status. The name is one of [`NAMES`], with or without `.sh`. `find` is
+/// how `kafka-storage` reaches a ZooKeeper.
+pub fn run(name: &str, args: Vec<OsString>, find: FindOldCluster) -> i32 {
     let name = name.strip_suffix(".sh").unwrap_or(name);
     let Some(at) = NAMES.iter().position(|known| *known == name) else {
         say::err(format_args!(
@@ -126,5 +132,5 @@ pub fn run(name: &str, args: Vec<OsString>) -> i32 {
         say::out(format_args!("{}\n", version()));
         return 0;
     }
-    MAINS[at](args)
+    MAINS[at](args, find)
 }

@@ -11,6 +11,7 @@ use milena_disk::{Disk, OsDisk};
 use milena_image::{FEATURES, METADATA_VERSION, MetadataVersion, feature};
 use milena_log::meta_properties::{self, MetaProperties};
 use milena_storage::format::{FormatRequest, InitialControllers, format, parse_feature};
+use milena_storage::old_cluster::FindOldCluster;
 
 use crate::back_to_zookeeper;
 use crate::connect;
@@ -79,11 +80,11 @@ pub(crate) const TOOL: Tool = Tool {
     ],
 };
 
-pub fn main(args: Vec<String>) -> i32 {
-    TOOL.main(&args, 0, run)
+pub fn main(args: Vec<String>, find: FindOldCluster) -> i32 {
+    TOOL.main(&args, 0, |parsed| run(parsed, find))
 }
 
-fn run(parsed: &Parsed) -> Result<i32, String> {
+fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> {
     match parsed.command {
         "random-uuid" => {
             out(format_args!("{}\n", Uuid::random(&mut connect::seed())));
@@ -97,7 +98,8 @@ fn run(parsed: &Parsed) -> Result<i32, String> {
             texts.map(|texts| shown(texts.concat()))
         }
         "info" => info(parsed),
-        "back-to-zookeeper" => back_to_zookeeper::run(parsed),
+        "back-to-zookeeper" => back_to_zookeeper::run(parsed, find),
+        _ if parsed.has("from-zookeeper") => from_zookeeper::run(parsed, find),
         _ => format_command(parsed),
     }
 }
@@ -171,9 +173,6 @@ fn config(parsed: &Parsed) -> Result<NodeConfig, String> {
 }
 
 fn format_command(parsed: &Parsed) -> Result<i32, String> {
-    if parsed.has("from-zookeeper") {
-        return from_zookeeper::run(parsed);
-    }
     if parsed.has("dry-run") {
         return Err("--dry-run goes with --from-zookeeper".into());
     }

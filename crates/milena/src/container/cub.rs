@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use milena_base::Prng;
 use milena_client::{Client, ClientConfig};
 use milena_config::zookeeper::ZooKeeperStart;
-use milena_node::zookeeper::OldCluster;
+use milena_node::zookeeper::find_old_cluster;
 use milena_tools::settings;
 
 const USAGE: &str =
@@ -107,7 +107,7 @@ fn count_at_zookeeper(wanted: &ReadyCheck) -> Result<usize, String> {
         .map_err(|error| error.to_string())?
         .ok_or("-z is empty")?;
     start.connection_timeout = wanted.within;
-    OldCluster::find(start)?.count_brokers()
+    find_old_cluster(start)?.count_brokers()
 }
 
 fn wait(wanted: &ReadyCheck) -> Result<(), String> {

@@ -153,7 +153,7 @@ fn leave_root(image: Image, environment: &Environment, task: &[&str]) -> Result<
 }
 
 fn tool(name: &str, words: &[&str]) -> ExitCode {
-    match milena_tools::run(name, words.iter().map(OsString::from).collect()) {
+    match crate::run_tool(name, words.iter().map(OsString::from).collect()) {
         0 => ExitCode::SUCCESS,
         _ => ExitCode::FAILURE,
     }

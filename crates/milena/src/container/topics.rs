@@ -66,7 +66,7 @@ pub fn create(environment: &Environment, address: &str) -> i32 {
         }
         let words = ["--bootstrap-server".to_owned(), address.to_owned()];
         let words = words.into_iter().chain(flags).map(OsString::from);
-        milena_tools::run("kafka-topics", words.collect())
+        crate::run_tool("kafka-topics", words.collect())
     };
     let mut topics = wanted(environment).unwrap_or_default();
     topics.sort_by_key(|flags| replicas(flags));

@@ -19,7 +19,7 @@ use crate::threads;
 use client::Client;
 
 pub use entrance::enter;
-pub use old_cluster::{Look, OldCluster};
+pub use old_cluster::find_old_cluster;
 
 /// Between two looks at what there is to tell.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -11,6 +11,7 @@ use milena_config::zookeeper::ZooKeeperStart;
 use milena_disk::{Disk, OsDisk};
 use milena_image::Image;
 use milena_storage::format::{FormatRequest, Formatted};
+use milena_storage::old_cluster::{Look, OldCluster};
 use milena_storage::takeover::{Options, TakenOver};
 
 use super::PAUSE;
@@ -20,7 +21,7 @@ use crate::clock::Clock;
 use crate::limits;
 
 /// A cluster in the ZooKeeper that a properties file names.
-pub struct OldCluster {
+struct InZooKeeper {
     start: ZooKeeperStart,
     client: Client,
     clock: Clock,
@@ -28,57 +29,48 @@ pub struct OldCluster {
     disk: Arc<dyn Disk>,
 }
 
-/// What would be taken over.
-pub struct Look {
-    pub found: TakenOver,
-    /// Old brokers that run, by their ids and addresses.
-    pub running: Vec<(String, String)>,
+/// # Errors
+/// Why ZooKeeper does not answer.
+pub fn find_old_cluster(start: ZooKeeperStart) -> Result<Box<dyn OldCluster>, String> {
+    let seed = limits::seed().map_err(|error| format!("no randomness: {error}"))?;
+    let (clock, mut prng) = (Clock::start(), Prng::new(seed));
+    let mut client = Client::new(address(&start)?, &start, clock, prng.next_u64());
+    let connected = client.connect(start.connection_timeout, usize::MAX);
+    connected.map_err(|why| format!("no ZooKeeper: {why}"))?;
+    Ok(Box::new(InZooKeeper {
+        start,
+        client,
+        clock,
+        prng,
+        disk: Arc::new(OsDisk),
+    }))
 }
 
-impl OldCluster {
-    /// # Errors
-    /// Why ZooKeeper does not answer.
-    pub fn find(start: ZooKeeperStart) -> Result<OldCluster, String> {
-        let seed = limits::seed().map_err(|error| format!("no randomness: {error}"))?;
-        let (clock, mut prng) = (Clock::start(), Prng::new(seed));
-        let mut client = Client::new(address(&start)?, &start, clock, prng.next_u64());
-        let connected = client.connect(start.connection_timeout, usize::MAX);
-        connected.map_err(|why| format!("no ZooKeeper: {why}"))?;
-        Ok(OldCluster {
-            start,
-            client,
-            clock,
-            prng,
-            disk: Arc::new(OsDisk),
-        })
-    }
-
+impl InZooKeeper {
     fn at_zookeeper(&self, why: &dyn std::fmt::Display) -> String {
         format!("ZooKeeper at {}: {why}", self.client.address())
     }
+}
 
-    /// What the node's configuration says about the old cluster.
-    pub fn options(&self, config: &NodeConfig) -> Options {
+impl OldCluster for InZooKeeper {
+    fn options(&self, config: &NodeConfig) -> Options {
         let secrets = self.start.password_secrets.clone();
         Options::new(config, secrets, self.clock.now().wall)
     }
 
-    /// The port at which other nodes have to reach this one's controller, and the one that it would take if all were free.
-    pub fn controller_port(&self) -> (u16, u16) {
+    fn controller_port(&self) -> (u16, u16) {
         let port = controller_port(&self.start, None);
         let wanted = self.start.controller_ports();
         (port, wanted.first().copied().unwrap_or(port))
     }
 
-    /// How many brokers are registered there, old ones or Milena's.
-    pub fn count_brokers(mut self) -> Result<usize, String> {
+    fn count_brokers(mut self: Box<Self>) -> Result<usize, String> {
         let brokers = running(&mut self.client).map_err(|why| self.at_zookeeper(&why));
         self.client.close();
         Ok(brokers?.len())
     }
 
-    /// Changes nothing.
-    pub fn look(&mut self, request: &FormatRequest, options: &Options) -> Result<Look, String> {
+    fn look(&mut self, request: &FormatRequest, options: &Options) -> Result<Look, String> {
         let tree = &mut self.client;
         let looked = cluster_id(tree, &*self.disk, request)
             .and_then(|id| look(tree, &id, options))
@@ -89,9 +81,8 @@ impl OldCluster {
         looked.map_err(|why| self.at_zookeeper(&why))
     }
 
-    /// Formats the directories of a node that starts without ZooKeeper.
-    pub fn format(
-        mut self,
+    fn format(
+        mut self: Box<Self>,
         request: FormatRequest,
         options: &Options,
     ) -> Result<(Arc<TakenOver>, Formatted), String> {
@@ -103,13 +94,11 @@ impl OldCluster {
         Ok(formatted)
     }
 
-    /// Makes the tree say what the metadata of a stopped node does. A node that was killed seems to run until its session ends: `say`
-    /// tells that it is waited for.
-    pub fn tell_last(
+    fn tell_last(
         &mut self,
         request: &FormatRequest,
         image: Option<&Image>,
-        say: impl Fn(&str),
+        say: &dyn Fn(&str),
     ) -> Result<(), String> {
         let id = cluster_id(&mut self.client, &*self.disk, request);
         let id = id.map_err(|why| self.at_zookeeper(&why))?;
@@ -131,16 +120,14 @@ impl OldCluster {
         }
     }
 
-    /// Notes that a node's directories are its old broker's again. Gives the ids of the brokers that have yet to go.
-    pub fn note_returned(mut self, node: i32, is_last: bool) -> Result<Vec<i32>, String> {
+    fn note_returned(mut self: Box<Self>, node: i32, is_last: bool) -> Result<Vec<i32>, String> {
         let left = note_returned(&mut self.client, node, is_last);
         let left = left.map_err(|why| self.at_zookeeper(&why))?;
         self.client.close();
         Ok(left)
     }
 
-    /// Does what the node's first start would do, up to the point where it serves.
-    pub fn enter(self) -> Result<(), String> {
+    fn enter(self: Box<Self>) -> Result<(), String> {
         self.client.close();
         let (_, standing) = enter(self.start)?;
         standing.client.close();
