@@ -2,7 +2,8 @@
 
 use milena_base::{TopicPartition, Uuid};
 
-use crate::clients::admin::{PASSING_TOPIC, Wish, topic_name, topics};
+use crate::clients::admin::{Wish, topic_name, topics};
+use crate::plan::PASSING_TOPIC;
 use crate::world::World;
 
 impl World {

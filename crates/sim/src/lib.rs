@@ -45,7 +45,7 @@ use std::rc::Rc;
 
 use milena_base::{Prng, plant, take_reached};
 
-use clients::admin::{Admin, KEYED_TOPIC, PASSING_TOPIC, topic_name};
+use clients::admin::{Admin, topic_name};
 use clients::consumer::Consumer;
 use clients::guest::Guest;
 use clients::ledger::Ledger;
@@ -58,7 +58,7 @@ use clients::transactor::Transactor;
 use clients::{Actor, Client};
 use logins::GUEST;
 use partition_checks::broken;
-use plan::{MILLI, Plan, Time};
+use plan::{KEYED_TOPIC, MILLI, PASSING_TOPIC, Plan, Time};
 pub use transcript::Transcript;
 use world::{Event, Failure, Figures, World};
 

@@ -267,7 +267,7 @@ impl Node {
         }
     }
 
-    /// Nothing of the topics is left, nor the word that all is well.
+    /// Deletes all partitions, their checkpoints, and the marker of a clean stop.
     fn lose_logs(&self) {
         for dir in self.config.log_dirs() {
             let found = self.disk.list(dir).expect("the directory was formatted");

@@ -11,8 +11,8 @@ use milena_broker::{Broker, Hosted};
 use milena_records::{Batch, Limits, batches};
 use milena_replica::Offsets;
 
-use crate::clients::admin::KEYED_TOPIC;
 use crate::node::{Node, Rot};
+use crate::plan::KEYED_TOPIC;
 use crate::producers;
 use crate::table::{Kept, Table, kept};
 

@@ -17,6 +17,11 @@ pub const MICRO: Time = 1_000;
 pub const MILLI: Time = 1_000_000;
 pub const SECOND: Time = 1_000_000_000;
 
+/// A topic with keys, of one partition, where logs are compacted.
+pub const KEYED_TOPIC: &str = "keyed";
+/// A topic of one partition whose records may be deleted at any time.
+pub const PASSING_TOPIC: &str = "passing";
+
 /// Faults begin within this time after the topics were created.
 const FAULTY: Time = 25 * SECOND;
 

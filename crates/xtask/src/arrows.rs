@@ -95,6 +95,10 @@ fn refuse(from: &str, arrow: &Arrow) -> Option<String> {
     if to == "testkit" && (arrow.dev || from == "sim") || arrow.dev && to == from {
         return None;
     }
+    // So that the two largest crates are built side by side.
+    if from == "tools" && ["broker", "node"].contains(&to) {
+        return Some(format!("tools may not depend on {to}"));
+    }
     let lower = row_of(to).is_some_and(|row| row < own_row);
     (!lower).then(|| format!("{from} (row {own_row}) may not depend on {to}"))
 }
@@ -127,6 +131,23 @@ mod tests {
         assert_eq!(check().unwrap(), Vec::<String>::new());
     }
 
+    /// `kafka-configs --broker-logger` refuses a name that this list lacks.
+    #[test]
+    fn every_crate_that_logs_is_a_logger() {
+        let loggers = files::read("crates/broker/src/view/loggers.rs").unwrap();
+        for krate in ROWS.concat() {
+            let manifest = files::read(&format!("crates/{krate}/Cargo.toml")).unwrap();
+            let logs = arrows(&manifest)
+                .iter()
+                .any(|a| a.to == "tracing" && !a.dev);
+            let is_listed = loggers.contains(&format!("\"milena_{krate}\","));
+            assert!(
+                !logs || is_listed || ["milena", "sim"].contains(&krate),
+                "{krate}"
+            );
+        }
+    }
+
     #[test]
     fn a_manifest_is_read() {
         let text = "[package]\nname = \"x\"\n[dependencies]\n# why\nbytes.workspace = true\nmilena-log = { path = \"\" }\n\
@@ -154,6 +175,7 @@ mod tests {
         assert!(refused("log", "milena-testkit", false));
         assert!(!refused("log", "milena-testkit", true));
         assert!(refused("milena", "milena-xtask", true));
+        assert!(refused("tools", "milena-node", false));
         assert!(refused("broker", "tokio", false));
         assert!(!refused("node", "tokio", false));
         assert!(!refused("xtask", "milena-milena", false));

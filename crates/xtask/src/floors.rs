@@ -1,80 +1,193 @@
-//! Inside a crate its folders stand on floors, too: each uses only those below it. The arrows are read from `crate::`
-//! paths. What runs upwards, or across a floor, stands in a list that may only shrink.
+//! Inside a crate its folders stand on floors, too: each uses only those below it, and a type's methods stand in the type's own
+//! folder. The arrows are read from `crate::` paths and `impl` blocks. What breaks the order stands in a list that may only shrink.
 
 use std::collections::BTreeSet;
 
 use milena_xtask::files::{self, TextFile};
 
-/// For each crate its folders and top files, from the highest floor down.
-const FLOORS: &[(&str, &[&[&str]])] = &[
+/// For each crate with several folders: these and some top files, from the highest floor down. Blanks part those of one floor.
+const FLOORS: &[(&str, &[&str])] = &[
+    ("auth", &["acl server", "client", "kerberos", "oauth"]),
     (
         "broker",
         &[
-            &["metrics"],
-            &["start"],
-            &["api"],
-            &["metadata", "coordinators", "replication", "upkeep"],
-            &["broker"],
-            &["shares", "survey", "telemetry"],
-            &["waiting"],
-            &["partitions"],
-            &["view"],
-            &["events"],
-            &["counts"],
+            "metrics",
+            "start",
+            "api",
+            "metadata coordinators replication upkeep",
+            "broker",
+            "shares survey telemetry",
+            "waiting",
+            "partitions",
+            "view",
+            "events",
+            "counts",
         ],
     ),
+    ("client", &["producer share", "consumer"]),
+    ("console", &["pages", "parts"]),
     (
         "group",
         &[
-            &["api"],
-            &["shard"],
-            &["classic", "consumer", "share", "streams"],
-            &["offsets"],
-            &["kind", "joining"],
-            &["record", "turn"],
-            &["topics"],
-            &["config"],
-            &["assignor"],
+            "api",
+            "shard",
+            "classic consumer share streams",
+            "offsets",
+            "kind joining",
+            "record turn",
+            "topics",
+            "config",
+            "assignor",
+        ],
+    ),
+    ("interop", &["compat parts"]),
+    ("log", &["cleaner", "log", "segment", "producers"]),
+    ("node", &["otlp zookeeper"]),
+    ("records", &["old", "codec"]),
+    ("replica", &["fetcher role"]),
+    ("share", &["partition store"]),
+    ("sim", &["clients", "plan"]),
+    ("storage", &["format", "metadata_log takeover"]),
+    ("telemetry", &["clients", "otlp"]),
+    (
+        "tools",
+        &[
+            "acls doctor features jmx metadata_quorum metadata_shell secure",
+            "certs console_consumer dump_log perf reassign share_groups streams_groups",
+            "configs console_producer consumer_groups topics transactions",
+            "reset_offsets",
         ],
     ),
 ];
 const LIST: &str = "crates/xtask/upward-arrows.txt";
-const HEADER: &str = "# Files that use a folder above their own, or beside it: may only shrink (cargo xtask arrows --update).\n";
+const HEADER: &str = "# Files that use a folder above their own or beside it, or add methods to a type of another folder: may only shrink \
+                      (cargo xtask arrows --update).\n";
 
-/// Every arrow that does not run downwards, as `path folder`.
+/// A Rust file of a crate's library, and the folder or top file that it belongs to.
+struct Source<'a> {
+    file: &'a TextFile,
+    krate: &'a str,
+    folder: &'a str,
+    is_top_file: bool,
+}
+
+impl Source<'_> {
+    fn of(file: &TextFile) -> Option<Source<'_>> {
+        let krate = file.krate().filter(|_| file.is_rust())?;
+        let inside = file.path.strip_prefix(&format!("crates/{krate}/src/"))?;
+        Some(Source {
+            file,
+            krate,
+            folder: inside.split(['/', '.']).next()?,
+            is_top_file: !inside.contains('/'),
+        })
+    }
+
+    /// The floor of a folder of this crate; 0 is the highest.
+    fn floor_of(&self, folder: &str) -> Option<usize> {
+        let (_, floors) = FLOORS.iter().find(|(krate, _)| *krate == self.krate)?;
+        let has_it = |floor: &&str| floor.split(' ').any(|name| name == folder);
+        floors.iter().position(has_it)
+    }
+
+    fn code(&self) -> impl Iterator<Item = &str> {
+        let lines = self.file.text.lines().map(str::trim);
+        lines.filter(|line| !line.starts_with("//"))
+    }
+
+    /// The first names behind `crate::`, also those within braces.
+    fn used(&self) -> BTreeSet<String> {
+        let code = self.code().collect::<Vec<_>>().join(" ");
+        let paths = code.split("crate::").skip(1);
+        paths.flat_map(first_names).map(str::to_owned).collect()
+    }
+
+    fn defines(&self, name: &str) -> bool {
+        let is_it = |line: &str| {
+            let rest = line.split_once("struct ").or(line.split_once("enum "));
+            rest.is_some_and(|(_, rest)| word(rest) == name)
+        };
+        self.code().any(is_it)
+    }
+
+    /// The types that get methods here, without a trait.
+    fn extended(&self) -> impl Iterator<Item = &str> {
+        let blocks = self.code().filter_map(|line| line.strip_prefix("impl"));
+        let own = blocks.filter(|block| !block.contains(" for ") && block.ends_with('{'));
+        own.filter_map(|block| match block.strip_prefix('<') {
+            Some(generic) => Some(word(generic.split_once("> ")?.1)),
+            None => block.strip_prefix(' ').map(word),
+        })
+    }
+}
+
+/// The name that a text begins with.
+fn word(text: &str) -> &str {
+    let end = text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    &text[..end.unwrap_or(text.len())]
+}
+
+/// `a` of `a::b`, and `a` and `d` of `{a::{b, c}, d}`.
+fn first_names(path: &str) -> Vec<&str> {
+    let (mut names, mut depth) = (vec![word(path)], 0);
+    for (at, letter) in path.char_indices() {
+        depth += i32::from(letter == '{') - i32::from(letter == '}');
+        match (depth, letter) {
+            (0, _) => break,
+            (1, '{' | ',') => names.push(word(path[at + 1..].trim_start())),
+            _ => {}
+        }
+    }
+    names
+}
+
+fn sources(files: &[TextFile]) -> Vec<Source<'_>> {
+    files.iter().filter_map(Source::of).collect()
+}
+
+/// Every arrow that does not run downwards, as `path folder` or `path impl Type`.
 fn upwards(files: &[TextFile]) -> BTreeSet<String> {
-    files.iter().flat_map(upwards_of).collect()
+    let all = sources(files);
+    all.iter().flat_map(|one| upwards_of(one, &all)).collect()
 }
 
-fn upwards_of(file: &TextFile) -> Vec<String> {
-    let floors = FLOORS.iter().find(|(krate, _)| file.krate() == Some(krate));
-    let Some((krate, floors)) = floors.filter(|_| file.is_rust()) else {
+fn upwards_of(source: &Source<'_>, all: &[Source<'_>]) -> Vec<String> {
+    let Some(floor) = source.floor_of(source.folder) else {
         return Vec::new();
     };
-    let inside = file.path.strip_prefix(&format!("crates/{krate}/src/"));
-    let own = inside.and_then(|path| path.split(['/', '.']).next());
-    let Some((own, floor)) = own.and_then(|own| Some((own, floor_of(floors, own)?))) else {
-        return Vec::new();
+    let runs_up =
+        |to: &String| to != source.folder && source.floor_of(to).is_some_and(|to| to <= floor);
+    let is_foreign = |name: &&str| {
+        let of_crate = all.iter().filter(|other| other.krate == source.krate);
+        let homes: Vec<_> = of_crate.filter(|other| other.defines(name)).collect();
+        homes.iter().all(|home| home.folder != source.folder)
+            && homes
+                .iter()
+                .any(|home| home.floor_of(home.folder).is_some())
     };
-    let runs_up = |to: &&str| *to != own && floor_of(floors, to).is_some_and(|to| to <= floor);
-    let used = used(&file.text).into_iter().filter(runs_up);
-    used.map(|to| format!("{} {to}", file.path)).collect()
+    let used = source.used().into_iter().filter(runs_up);
+    let extended = source.extended().filter(is_foreign);
+    let wrong = used.chain(extended.map(|name| format!("impl {name}")));
+    let path = &source.file.path;
+    wrong.map(|what| format!("{path} {what}")).collect()
 }
 
-fn floor_of(floors: &[&[&str]], folder: &str) -> Option<usize> {
-    floors.iter().position(|floor| floor.contains(&folder))
-}
-
-/// The first names behind `crate::`.
-fn used(text: &str) -> BTreeSet<&str> {
-    let code = text
-        .lines()
-        .filter(|line| !line.trim_start().starts_with("//"));
-    let paths = code.flat_map(|line| line.split("crate::").skip(1));
-    let name = |path: &str| path.find(|c: char| !c.is_ascii_lowercase() && c != '_');
-    paths
-        .map(|path| &path[..name(path).unwrap_or(path.len())])
-        .collect()
+/// The folders without a floor, in crates that have several.
+fn without_floor(files: &[TextFile]) -> BTreeSet<String> {
+    let mut all = sources(files);
+    all.retain(|source| !source.is_top_file);
+    let has_neighbour = |one: &&Source<'_>| {
+        let mut others = all.iter().filter(|other| other.folder != one.folder);
+        others.any(|other| other.krate == one.krate)
+    };
+    let unplaced = all.iter().filter(|one| one.floor_of(one.folder).is_none());
+    let named = |one: &Source<'_>| {
+        format!(
+            "{}/{} stands on no floor of floors.rs",
+            one.krate, one.folder
+        )
+    };
+    unplaced.filter(has_neighbour).map(named).collect()
 }
 
 fn listed() -> Result<BTreeSet<String>, String> {
@@ -88,10 +201,12 @@ fn listed() -> Result<BTreeSet<String>, String> {
 pub fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
     let (found, listed) = (upwards(files), listed()?);
     let new = found.difference(&listed);
-    let new = new.map(|arrow| format!("{arrow}: a folder uses only those below it"));
+    let new = new.map(|arrow| {
+        format!("{arrow}: a folder uses only those below it, and has its own types' methods")
+    });
     let gone = listed.difference(&found);
     let gone = gone.map(|arrow| format!("{arrow}: is no more; run cargo xtask arrows --update"));
-    Ok(new.chain(gone).collect())
+    Ok(new.chain(gone).chain(without_floor(files)).collect())
 }
 
 /// Writes the list anew, for a person to read the diff.
@@ -104,11 +219,42 @@ pub fn update(files: &[TextFile]) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    fn arrows(path: &str, text: &str) -> Vec<String> {
-        upwards_of(&TextFile {
+    fn file(path: &str, text: &str) -> TextFile {
+        TextFile {
             path: path.into(),
             text: text.into(),
-        })
+        }
+    }
+
+    fn arrows(path: &str, text: &str) -> Vec<String> {
+        upwards(&[file(path, text)]).into_iter().collect()
+    }
+
+    #[test]
+    fn names_within_braces_count() {
+        let text = "use crate::{\n    events::{api, start},\n    metrics,\n};";
+        let path = "crates/broker/src/view/mod.rs";
+        assert_eq!(arrows(path, text), [format!("{path} metrics")]);
+    }
+
+    #[test]
+    fn a_type_has_its_methods_in_its_own_folder() {
+        let files = [
+            file("crates/broker/src/view/mod.rs", "pub struct View<T> {}"),
+            file("crates/broker/src/view/more.rs", "impl<T> View<T> {"),
+            file("crates/broker/src/api/a.rs", "impl<T: Copy> View<T> {"),
+            file("crates/broker/src/api/b.rs", "impl Debug for View<u8> {"),
+        ];
+        let found = Vec::from_iter(upwards(&files));
+        assert_eq!(found, ["crates/broker/src/api/a.rs impl View"]);
+    }
+
+    #[test]
+    fn a_second_folder_needs_a_floor() {
+        let files =
+            ["crates/net/src/a/mod.rs", "crates/net/src/b/mod.rs"].map(|path| file(path, ""));
+        assert!(without_floor(&files[..1]).is_empty());
+        assert_eq!(without_floor(&files).len(), 2);
     }
 
     #[test]

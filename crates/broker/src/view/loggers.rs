@@ -18,9 +18,10 @@ pub(crate) type Refusal = (ErrorCode, String);
 pub const ROOT: &str = "root";
 
 /// Who says something in the log: Kafka's audit log by its name, and crates.
-const SPEAKERS: [&str; 9] = [
+const SPEAKERS: [&str; 10] = [
     "kafka.authorizer.logger",
     "milena",
+    "milena_auth",
     "milena_broker",
     "milena_coordinator",
     "milena_group",
@@ -138,6 +139,7 @@ const MOVED: [(&str, &[&str]); 6] = [
 /// Directives for the modules as they lie now: `milena_broker::publisher=debug` goes on switching what it always did.
 pub fn present_targets(directives: &str) -> String {
     let directives = directives.replace("::dormant", "::unopened");
+    let directives = directives.replace("::consumer::migrate", "::shard::migrate");
     let present = |directive: &str| {
         let rest = directive.trim().strip_prefix("milena_broker::")?;
         let end = rest.find(|c: char| !c.is_ascii_lowercase() && c != '_');
@@ -274,6 +276,8 @@ mod tests {
         assert_eq!(present_targets(now), now);
         let renamed = "milena_broker::partitions::unopened=debug";
         assert_eq!(present_targets("milena_broker::dormant=debug"), renamed);
+        let of_group = present_targets("milena_group::consumer::migrate");
+        assert_eq!(of_group, "milena_group::shard::migrate");
     }
 
     #[test]

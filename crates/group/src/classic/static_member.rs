@@ -165,6 +165,15 @@ impl ClassicGroup {
         self.reschedule_session(&change.old_member, turn);
     }
 
+    /// Answers every member that waits.
+    pub(crate) fn turn_away(&mut self, error: ErrorCode, turn: &mut Turn<'_>) {
+        for member_id in self.member_ids().cloned().collect::<Vec<_>>() {
+            let answer = join_error(member_id.clone(), error);
+            self.answer_join(&member_id, turn, |_| answer);
+            self.answer_sync(&member_id, turn, || sync_error(error));
+        }
+    }
+
     /// Answers the SyncGroup that a member waits with, if it does.
     pub(crate) fn answer_sync(
         &mut self,

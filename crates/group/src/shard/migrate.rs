@@ -21,7 +21,6 @@ use crate::consumer::group::ConsumerGroup;
 use crate::consumer::heartbeat::Change;
 use crate::consumer::member::ConsumerMember;
 use crate::consumer::{Refusal, refuse};
-use crate::joining::{join_error, sync_error};
 use crate::record::{ConsumerRecord, GroupRecord};
 use crate::shard::{After, Group, GroupShard, Write};
 use crate::topics::Topics;
@@ -263,17 +262,6 @@ impl GroupShard {
             self.consumer.schedule_member_session(&group, member, turn);
         }
         self.insert_group(group.id.clone(), Group::Consumer(group));
-    }
-}
-
-impl ClassicGroup {
-    /// Answers every member that waits.
-    fn turn_away(&mut self, error: ErrorCode, turn: &mut Turn<'_>) {
-        for member_id in self.member_ids().cloned().collect::<Vec<_>>() {
-            let answer = join_error(member_id.clone(), error);
-            self.answer_join(&member_id, turn, |_| answer);
-            self.answer_sync(&member_id, turn, || sync_error(error));
-        }
     }
 }
 

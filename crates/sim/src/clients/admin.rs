@@ -12,7 +12,7 @@ use milena_protocol::{
 use super::share_member::SHARE_GROUP;
 use super::{AGAIN, Actor, Cx, orders};
 use crate::partition_checks::{Check, PartitionChecks};
-use crate::plan::{SECOND, Shape, Time};
+use crate::plan::{KEYED_TOPIC, PASSING_TOPIC, SECOND, Shape, Time};
 
 /// A topic, with what its configuration says.
 #[derive(Clone, Debug)]
@@ -21,11 +21,6 @@ pub struct NewTopic {
     pub partitions: i32,
     pub configs: Vec<(&'static str, &'static str)>,
 }
-
-/// A topic with keys, of one partition, where logs are compacted.
-pub const KEYED_TOPIC: &str = "keyed";
-/// A topic of one partition whose records may be deleted at any time.
-pub const PASSING_TOPIC: &str = "passing";
 
 /// The topics of a run.
 pub fn topics(shape: &Shape) -> Vec<NewTopic> {

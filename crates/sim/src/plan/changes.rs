@@ -2,8 +2,7 @@
 
 use milena_base::Prng;
 
-use super::{FAULTY, Fault, Kind, Pick, SECOND, Shape, Time};
-use crate::clients::admin::{KEYED_TOPIC, PASSING_TOPIC};
+use super::{FAULTY, Fault, KEYED_TOPIC, Kind, PASSING_TOPIC, Pick, SECOND, Shape, Time};
 use crate::node::CLEANER;
 
 fn add(faults: &mut Vec<Fault>, at: Time, pick: Pick, kind: Kind) {

@@ -2,8 +2,9 @@
 
 use milena_base::Prng;
 
-use super::{Cut, FAULTY, Fault, Kind, Loss, MILLI, Pick, SECOND, Shape, Sign, Time, Whom};
-use crate::clients::admin::KEYED_TOPIC;
+use super::{
+    Cut, FAULTY, Fault, KEYED_TOPIC, Kind, Loss, MILLI, Pick, SECOND, Shape, Sign, Time, Whom,
+};
 use crate::node::HOUSEKEEPING;
 
 fn add(faults: &mut Vec<Fault>, at: Time, node: usize, kind: Kind) {

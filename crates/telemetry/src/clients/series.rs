@@ -157,14 +157,6 @@ impl AllSeries {
     }
 }
 
-impl Number {
-    fn first(self) -> f64 {
-        match self {
-            Number::Is(value) | Number::Grew(value) => value,
-        }
-    }
-}
-
 impl OfClient {
     fn new(instance: Uuid, client: &Client<'_>, data: &Data<'_>) -> OfClient {
         let label = |name: &str, value: String| (name.to_owned(), value);

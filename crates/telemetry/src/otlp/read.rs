@@ -26,6 +26,15 @@ pub enum Number {
     Grew(f64),
 }
 
+impl Number {
+    /// The value of a series that begins with this point.
+    pub(crate) fn first(self) -> f64 {
+        match self {
+            Number::Is(value) | Number::Grew(value) => value,
+        }
+    }
+}
+
 #[derive(Debug, PartialEq)]
 pub struct Point<'a> {
     pub name: &'a str,
