@@ -131,7 +131,14 @@ impl IssuerKeys {
 
 impl Errand for IssuerKeys {
     fn check(&self, read: Read<'_>) -> Result<(), String> {
-        let checked = check(&self.place, &self.tls, read);
+        let checked = match &self.place {
+            Place::Web(_) => check(&self.place, &self.tls, read),
+            // Without a key in the file nobody could ever log in.
+            Place::File(path) => read(path)
+                .map_err(|error| error.to_string())
+                .and_then(|file| KeySet::parse(&file).map(drop))
+                .map_err(|why| format!("{}: {why}", path.display())),
+        };
         checked.map_err(|why| format!("listener {}: {why}", self.listener))
     }
 

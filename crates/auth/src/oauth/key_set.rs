@@ -81,11 +81,9 @@ impl KeySet {
             }
         };
         match json::each_in_list(document, "keys", &MEMBERS, &mut take) {
-            Err(error) => Err(format!("what came is no set of keys: {error}")),
-            Ok(false) => Err("what came has no list of keys".into()),
-            Ok(true) if keys.is_empty() => {
-                Err("what came has no public key that signs tokens".into())
-            }
+            Err(error) => Err(format!("it is no set of keys: {error}")),
+            Ok(false) => Err("it has no list of keys".into()),
+            Ok(true) if keys.is_empty() => Err("it has no public key that signs tokens".into()),
             Ok(true) => Ok(KeySet(keys)),
         }
     }

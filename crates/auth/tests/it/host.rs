@@ -83,7 +83,12 @@ pub struct Host {
 
 impl Host {
     pub fn new() -> Host {
-        let secret = format!("{ALL}delegation.token.secret.key={TOKEN_SECRET}\n");
+        Host::with("")
+    }
+
+    /// With more lines in the node's properties.
+    pub fn with(more: &str) -> Host {
+        let secret = format!("{ALL}delegation.token.secret.key={TOKEN_SECRET}\n{more}");
         let logins = Arc::new(logins(&secret).unwrap());
         Host {
             session: Session::closed(logins.clone(), PEER),

@@ -164,6 +164,10 @@ fn a_ticket_lets_its_owner_in_under_a_short_name() {
     host.connect();
     let refused = host.log_in("GSSAPI", &line("alice@ELSEWHERE.COM"));
     assert!(refused.is_err(), "no rule fits");
+    let rule =
+        "sasl.kerberos.principal.to.local.rules=RULE:[1:$1@$0](.*@ELSEWHERE.COM)s/@.*/-guest/";
+    let said = Host::with(rule).log_in("GSSAPI", &line("alice@ELSEWHERE.COM"));
+    assert_eq!(said.as_deref(), Ok("User:alice-guest, 0 ms"));
 }
 
 #[test]
@@ -251,4 +255,35 @@ fn tickets_of_kinit_are_renewed_before_they_end() {
     assert_eq!(look(1199, 201), (false, 1));
     assert_eq!(look(1200, 900), (true, 1), "somebody has called kinit");
     assert_eq!(look(1920, 180), (true, 2));
+}
+
+#[test]
+fn keys_say_when_tickets_are_renewed_and_when_that_is_tried_again() {
+    let keys = |key: &str| {
+        let value = match key {
+            "security.protocol" => "SASL_PLAINTEXT",
+            "sasl.kerberos.service.name" => "kafka",
+            "sasl.jaas.config" => "Krb5LoginModule required useTicketCache=true;",
+            "sasl.kerberos.ticket.renew.window.factor" => "0.5",
+            "sasl.kerberos.min.time.before.relogin" => "7000",
+            _ => return None,
+        };
+        Some(value.to_owned())
+    };
+    let looks = |kerberos: Arc<dyn Kerberos>| {
+        let logins = Logins::new(&keys, [0; 32], &kerberos).expect("whole");
+        let errand = logins.and_then(|logins| logins.errand()).expect("tickets");
+        let works = |second: &u64| {
+            let work = errand.clone().work(Now::from_millis(1000 * second, 0));
+            work.map(|work| work()).is_some()
+        };
+        (0..1000).filter(works).take(2).collect::<Vec<u64>>()
+    };
+    let kinit = Kinit {
+        seconds: 1000,
+        left: 500.into(),
+        renewed: 0.into(),
+    };
+    assert_eq!(looks(Arc::new(kinit)), [0, 250]);
+    assert_eq!(looks(realm()), [0, 7], "there are no tickets");
 }

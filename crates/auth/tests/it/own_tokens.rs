@@ -15,6 +15,11 @@ use serde_json::{Value, json};
 const MODULE: &str = "OAuthBearerLoginModule required";
 
 fn source(keys: &[(&str, &str)]) -> Result<TokenSource, String> {
+    lucky_source(keys, 0)
+}
+
+/// `luck`: how much of the jitter it gets.
+fn lucky_source(keys: &[(&str, &str)], luck: u8) -> Result<TokenSource, String> {
     let more = [
         ("sasl.jaas.config", "OAuthBearerLoginModule required;"),
         (
@@ -31,7 +36,7 @@ fn source(keys: &[(&str, &str)]) -> Result<TokenSource, String> {
         oauth_files: vec!["/key".into(), "/template".into()],
         ..SystemProperties::default()
     };
-    TokenSource::new(&get, &system, [0; 32])
+    TokenSource::new(&get, &system, [luck; 32])
 }
 
 fn token(issued: i64, until: i64) -> String {
@@ -151,6 +156,85 @@ fn a_token_is_renewed_before_it_ends() {
     assert_eq!(source.outlook(pass(0)), Outlook::Ready);
     let told = "there is no OAuth token: http://issuer:81/token: it answered with status 401 (invalid_client)";
     assert_eq!(source.outlook(pass(12)), Outlook::Never(told.into()));
+}
+
+const SECRET: (&str, &str) = (
+    "sasl.jaas.config",
+    "OAuthBearerLoginModule required clientId=bob clientSecret=b;",
+);
+
+/// How many milliseconds after `since` the next token is asked for.
+fn next_question(source: &TokenSource, since: u64, step: usize) -> u64 {
+    let mut times = (since..since + 4_000_000).step_by(step);
+    let at = |ms: u64| Now::from_millis(ms, 1_000_000 + ms as i64);
+    let asked = times.find(|ms| source.begin(at(*ms), &no_file).is_some());
+    asked.expect("it is asked for") - since
+}
+
+#[test]
+fn keys_say_when_a_token_of_an_hour_is_renewed() {
+    for (key, value, seconds) in [
+        ("sasl.login.refresh.window.factor", "0.5", 1980),
+        ("sasl.login.refresh.window.jitter", "0.1", 3240),
+        ("sasl.login.refresh.window.jitter", "0", 2880),
+        ("sasl.login.refresh.buffer.seconds", "1000", 2600),
+        ("sasl.login.refresh.min.period.seconds", "3100", 3100),
+    ] {
+        let source = lucky_source(&[SECRET, (key, value)], u8::MAX).unwrap();
+        assert_eq!(next_question(&source, 0, 1000), 0);
+        let token = answer(json!({"access_token": token(1000, 4600)}));
+        source.end(token, Now::from_millis(0, 1_000_000));
+        assert_eq!(next_question(&source, 0, 1000), seconds * 1000, "{key}");
+    }
+}
+
+#[test]
+fn keys_say_how_long_a_token_server_is_waited_for() {
+    let source = source(&[
+        SECRET,
+        ("sasl.login.connect.timeout.ms", "700"),
+        ("sasl.login.read.timeout.ms", "50"),
+        ("sasl.login.retry.backoff.ms", "30"),
+        ("sasl.login.retry.backoff.max.ms", "100"),
+    ]);
+    let source = source.unwrap();
+    let exchange = source.begin(Now::default(), &no_file).unwrap();
+    assert_eq!(exchange.patience(), Duration::from_millis(750));
+    let mut now = 0;
+    for pause in [30, 60, 100, 100] {
+        source.end(Err("no connection".into()), Now::from_millis(now, 0));
+        assert_eq!(next_question(&source, now, 1), pause);
+        now += pause;
+    }
+}
+
+#[test]
+fn keys_say_what_an_assertion_claims_and_open_its_private_key() {
+    let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tls/tests/stores");
+    let read = |_: &Path| std::fs::read(stores.join("server-encrypted-new.pem"));
+    let class = "org.apache.kafka.common.security.oauthbearer.JwtBearerJwtRetriever";
+    let keys = [
+        (
+            "sasl.oauthbearer.assertion.private.key.passphrase",
+            "secret",
+        ),
+        ("sasl.oauthbearer.jwt.retriever.class", class),
+        ("sasl.oauthbearer.assertion.private.key.file", "/key"),
+        ("sasl.oauthbearer.assertion.claim.aud", "issuer"),
+        ("sasl.oauthbearer.assertion.claim.sub", "dora"),
+        ("sasl.oauthbearer.assertion.claim.exp.seconds", "7"),
+        ("sasl.oauthbearer.assertion.claim.nbf.seconds", "3"),
+        ("sasl.oauthbearer.assertion.claim.jti.include", "true"),
+    ];
+    let (_, body) = request(&source(&keys).unwrap(), &read);
+    let claims = BASE64_URL_SAFE_NO_PAD.decode(body.split('.').nth(1).unwrap());
+    let mut claims: Value = serde_json::from_slice(&claims.unwrap()).unwrap();
+    assert!(claims["jti"].take().is_string());
+    let expected =
+        json!({"aud": "issuer", "sub": "dora", "iat": 1000, "exp": 1007, "nbf": 997, "jti": null});
+    assert_eq!(claims, expected);
+    let without_passphrase = source(&keys[1..]).unwrap();
+    assert!(without_passphrase.begin(Now::default(), &read).is_none());
 }
 
 #[test]

@@ -1,5 +1,8 @@
+use std::time::Duration;
+
 use milena_auth::Answer;
 use milena_base::Timestamp;
+use milena_net::Expects;
 use milena_protocol::ApiKey;
 use milena_testkit::check_each;
 
@@ -86,4 +89,19 @@ fn a_deleted_user_and_a_swept_token_let_nobody_in() {
     host.now.wall = Timestamp(100_000);
     host.connect();
     host.log_in("SCRAM-SHA-512", &token).unwrap_err();
+}
+
+#[test]
+fn keys_limit_a_login_and_its_session() {
+    let mut host = Host::with(
+        "connections.max.reauth.ms=7000\n\
+         sasl.server.max.receive.size=900\n\
+         connection.failed.authentication.delay.ms=250\n",
+    );
+    assert_eq!(host.session.expects(), Expects::Login { bytes_max: 900 });
+    assert_eq!(host.session.delay(), Duration::from_millis(250));
+    let bob = "PlainLoginModule required username=bob password=bob-pw;";
+    assert_eq!(host.log_in("PLAIN", bob).unwrap(), "User:bob, 7000 ms");
+    host.pass(7001);
+    assert!(!host.session.takes(ApiKey::Metadata, || host.now.mono));
 }

@@ -192,6 +192,66 @@ fn strangers_make_nobody_ask_more_than_once_a_minute() {
 }
 
 #[test]
+fn keys_name_the_claims_and_say_how_far_clocks_may_differ() {
+    let issuer = Issuer::new();
+    let more = "sasl.oauthbearer.clock.skew.seconds=5\n\
+                sasl.oauthbearer.sub.claim.name=email\n\
+                sasl.oauthbearer.scope.claim.name=roles\n";
+    let logins = Arc::new(logins(&format!("{KNOWN}{more}")).unwrap());
+    let now = Now::from_millis(0, 1_000_000);
+    answer(&*logins.errands().next().unwrap(), issuer.keys("k1"), now);
+    let log_in = |exp: i64, roles: Value| {
+        let claims = json!({"sub": "1", "email": "a@b", "iss": "https://issuer", "aud": "kafka", "iat": 900,
+            "exp": exp, "roles": roles});
+        log_in(
+            &logins,
+            &issuer.sign(&json!({"alg": "ES256"}), &claims),
+            now,
+        )
+    };
+    assert_eq!(log_in(1060, json!(["a"])).unwrap(), "User:a@b, 60000 ms");
+    log_in(1060, json!(["a", "a"])).expect_err("a scope twice");
+    log_in(996, json!(["a"])).expect("within the skew");
+    log_in(995, json!(["a"])).expect_err("expired");
+}
+
+#[test]
+fn keys_say_how_often_the_issuer_is_asked() {
+    let more = "sasl.oauthbearer.jwks.endpoint.refresh.ms=2000\n\
+                sasl.oauthbearer.jwks.endpoint.retry.backoff.ms=30\n\
+                sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms=100\n";
+    let logins = logins(&format!("{KNOWN}{more}")).unwrap();
+    let (errand, keys) = (logins.errands().next().unwrap(), Issuer::new().keys("k1"));
+    let mut asked = Vec::new();
+    for ms in 0..3000 {
+        let now = Now::from_millis(ms, 0);
+        if begin(&*errand, now).is_some() {
+            asked.push(ms);
+            match asked.len() {
+                ..4 => errand.end(Err("no connection".into()), now),
+                _ => answer(&*errand, keys.clone(), now),
+            }
+        }
+    }
+    assert_eq!(asked, [0, 30, 90, 190, 2190]);
+}
+
+#[test]
+fn a_file_without_keys_refuses_the_start() {
+    let logins = logins(&KNOWN.replace(URL, "file:///keys")).unwrap();
+    let errand = logins.errands().next().unwrap();
+    let check = |file: &[u8]| errand.check(&|_| Ok(file.to_vec()));
+    assert_eq!(check(&Issuer::new().keys("k1")), Ok(()));
+    for file in ["", "{}", r#"{"keys": []}"#] {
+        let said = check(file.as_bytes()).expect_err(file);
+        assert!(
+            said.starts_with("listener SASL_PLAINTEXT: /keys: "),
+            "{said}"
+        );
+    }
+}
+
+#[test]
 fn keys_of_a_file_follow_the_file() {
     let issuer = Issuer::new();
     let more = KNOWN.replace(URL, "file:///keys");
@@ -250,7 +310,8 @@ fn a_listener_takes_foreign_tokens_only_where_a_key_says_so() {
             .unwrap_or_default();
         assert!(said.contains(why), "{more}: {said}");
     }
-    let any = "sasl.oauthbearer.allow.unverified.issuer=true\nsasl.oauthbearer.allow.unverified.audience=true\n";
+    let any = "sasl.oauthbearer.allow.unverified.issuer=true\n\
+               sasl.oauthbearer.allow.unverified.audience=true\n";
     logins(&format!("sasl.oauthbearer.jwks.endpoint.url={URL}\n{any}")).unwrap();
 }
 

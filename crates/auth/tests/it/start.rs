@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use milena_auth::{Answer, ServerLogins, Session};
 use milena_base::{Instant, Now};
+use milena_config::SystemProperties;
 use milena_image::Security;
 
 use crate::host::{ALL, PEER, config, logins};
@@ -120,4 +121,26 @@ fn users_and_mechanisms_change_while_the_node_runs() {
             .unwrap()
             .contains("with a restart alone")
     );
+}
+
+#[test]
+fn kafka_opts_allow_and_disallow_login_modules() {
+    const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
+    let more = format!(
+        "sasl.enabled.mechanisms=PLAIN\nlistener.name.sasl_plaintext.plain.sasl.jaas.config={PLAIN} required user_a=b;"
+    );
+    for (option, modules, starts) in [
+        ("allowed", PLAIN, true),
+        ("allowed", "a.B", false),
+        ("disallowed", PLAIN, false),
+        ("disallowed", "a.B", true),
+    ] {
+        let options = format!("-Dorg.apache.kafka.{option}.login.modules={modules}");
+        let system = SystemProperties::of_options(&options);
+        let config = config(&more).unwrap().with_system_properties(system);
+        let made = ServerLogins::new(&config, "SASL_PLAINTEXT", [1; 32], &realm());
+        let refusal = format!("does not allow the login module {PLAIN}");
+        let is_refused = made.err().map(|said| said.contains(&refusal));
+        assert_eq!(is_refused, (!starts).then_some(true), "{options}");
+    }
 }

@@ -13,7 +13,11 @@ const PROPERTIES: &str = "authorizer.class.name=org.apache.kafka.metadata.author
 const CONTROLLERS: usize = 1;
 
 fn start() -> Lone {
-    let mut lone = Lone::start(PROPERTIES);
+    start_with("")
+}
+
+fn start_with(more: &str) -> Lone {
+    let mut lone = Lone::start(&format!("{PROPERTIES}{more}"));
     be(&mut lone, "root");
     let topic = create_topics_request::CreatableTopic {
         name: "orders".into(),
@@ -63,6 +67,16 @@ fn topic_code(lone: &mut Lone) -> i16 {
         ..Default::default()
     };
     ask(lone, &request).topics[0].error_code
+}
+
+#[test]
+fn a_topic_without_acls_may_be_open_to_everybody() {
+    let mut lone = start_with("allow.everyone.if.no.acl.found=true");
+    assert_eq!(topic_code(&mut lone), 0);
+    be(&mut lone, "root");
+    let creations = vec![allow_reading("User:alice")];
+    ask(&mut lone, &CreateAclsRequest { creations });
+    assert_eq!(topic_code(&mut lone), TopicAuthorizationFailed.code());
 }
 
 #[test]

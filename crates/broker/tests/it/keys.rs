@@ -23,9 +23,9 @@ const OFFSETS: &str = "__consumer_offsets";
 const TRANSACTIONS: &str = "__transaction_state";
 const DATA: &str = "/data";
 /// The other broker: it is registered, and answers nobody.
-const OTHER: i32 = 2;
+pub const OTHER: i32 = 2;
 /// With one heartbeat it stays for the whole test.
-const PATIENCE: &str = "broker.session.timeout.ms=3600000\n";
+pub const PATIENCE: &str = "broker.session.timeout.ms=3600000\n";
 
 /// Registers the other broker. One that does not `serve` is in sync with nothing.
 pub fn register_other(lone: &mut Lone, serves: bool) {
@@ -115,7 +115,7 @@ fn set(
 }
 
 /// Asks, and says how many milliseconds the answer took.
-fn timed<R: Request>(lone: &mut Lone, version: i16, request: &R) -> (R::Response, u128) {
+pub fn timed<R: Request>(lone: &mut Lone, version: i16, request: &R) -> (R::Response, u128) {
     let (on, asked) = (lone.connect(), lone.now);
     let answer = lone.ask(on, version, request);
     (answer, lone.now.mono.since(asked.mono).as_millis())
@@ -599,4 +599,12 @@ fn offsets_are_loaded_in_pieces_of_the_size_that_is_set() {
         single >= together + COMMITS - 1,
         "{single} reads, {together}"
     );
+}
+
+#[test]
+fn a_client_is_told_how_large_its_metrics_may_be() {
+    let mut lone = Lone::start("telemetry.max.bytes=700\n");
+    let on = lone.connect();
+    let told = lone.ask(on, 0, &GetTelemetrySubscriptionsRequest::default());
+    assert_eq!((told.error_code, told.telemetry_max_bytes), (0, 700));
 }

@@ -1,5 +1,8 @@
 //! Share groups on a whole node: fetch, acknowledge, time-outs, sessions, dead letters.
 
+mod keys;
+
+use bytes::Bytes;
 use milena_base::{Timestamp, Uuid};
 use milena_broker::ConnectionId;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -166,11 +169,21 @@ fn produce_with(lone: &mut Lone, topic: &'static str, records: usize, header: (&
         };
         builder.append(record).unwrap();
     }
+    send(lone, topic, builder, None);
+}
+
+fn send(
+    lone: &mut Lone,
+    topic: &'static str,
+    builder: BatchBuilder,
+    transaction: Option<&'static str>,
+) {
     let partition = PartitionProduceData {
         index: 0,
         records: Some(Records::Bytes(builder.build().to_bytes())),
     };
     let request = ProduceRequest {
+        transactional_id: transaction.map(Str::from),
         acks: -1,
         timeout_ms: 1000,
         topic_data: vec![TopicProduceData {
@@ -178,15 +191,14 @@ fn produce_with(lone: &mut Lone, topic: &'static str, records: usize, header: (&
             partition_data: vec![partition],
             ..Default::default()
         }],
-        ..Default::default()
     };
     let on = lone.connect();
     let answer = lone.ask(on, 9, &request);
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
 }
 
-/// Sets configs of the group, and gives it the partition from its beginning.
-fn begin(lone: &mut Lone, topic: Uuid, configs: &[(&'static str, &'static str)]) {
+/// Sets configs of the group, and returns the error code.
+fn configure(lone: &mut Lone, configs: &[(&'static str, &'static str)]) -> i16 {
     let configs = configs.iter().map(|(name, value)| AlterableConfig {
         name: (*name).into(),
         value: Some((*value).into()),
@@ -202,20 +214,29 @@ fn begin(lone: &mut Lone, topic: Uuid, configs: &[(&'static str, &'static str)])
         ..Default::default()
     };
     let on = lone.connect();
-    let answer = lone.ask(on, 1, &request);
-    assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
+    lone.ask(on, 1, &request).responses[0].error_code
+}
+
+/// Gives the group the partition from its beginning.
+fn initialization(topic: Uuid) -> InitializeShareGroupStateRequest {
     let partition = initialize::PartitionData {
         partition: 0,
         state_epoch: 1,
         start_offset: 0,
     };
-    let request = InitializeShareGroupStateRequest {
+    InitializeShareGroupStateRequest {
         group_id: GROUP.into(),
         topics: vec![initialize::InitializeStateData {
             topic_id: topic,
             partitions: vec![partition],
         }],
-    };
+    }
+}
+
+/// Sets configs of the group, and gives it the partition from its beginning.
+fn begin(lone: &mut Lone, topic: Uuid, configs: &[(&'static str, &'static str)]) {
+    assert_eq!(configure(lone, configs), 0);
+    let (on, request) = (lone.connect(), initialization(topic));
     for _ in 0..100 {
         let answer = lone.ask(on, 0, &request);
         if answer.results[0].partitions[0].error_code == 0 {
@@ -234,10 +255,10 @@ fn begin(lone: &mut Lone, topic: Uuid, configs: &[(&'static str, &'static str)])
     panic!("the group's state can't be initialized");
 }
 
-/// The records of the first batch.
-fn read(lone: &mut Lone, topic: &str) -> Vec<Record> {
+/// A fetch of a topic's first partition from offset 0.
+fn fetch_of(lone: &Lone, topic: &str) -> FetchRequest {
     let dead = lone.parts.broker.view.topic_id(topic).expect("it is there");
-    let request = FetchRequest {
+    FetchRequest {
         max_bytes: 1 << 20,
         session_epoch: -1,
         topics: vec![fetch_request::FetchTopic {
@@ -249,13 +270,22 @@ fn read(lone: &mut Lone, topic: &str) -> Vec<Record> {
             ..Default::default()
         }],
         ..Default::default()
-    };
-    let on = lone.connect();
+    }
+}
+
+/// The bytes that such a fetch gets.
+fn fetched(lone: &mut Lone, topic: &str) -> Bytes {
+    let (on, request) = (lone.connect(), fetch_of(lone, topic));
     let answer = lone.ask(on, 13, &request);
     let Some(Records::Bytes(bytes)) = &answer.responses[0].partitions[0].records else {
         panic!("{answer:?}");
     };
-    let batch = batches(bytes.clone()).next().unwrap().unwrap();
+    bytes.clone()
+}
+
+/// The records of the first batch.
+fn read(lone: &mut Lone, topic: &str) -> Vec<Record> {
+    let batch = batches(fetched(lone, topic)).next().unwrap().unwrap();
     batch
         .records(Default::default())
         .map(Result::unwrap)
@@ -266,16 +296,17 @@ fn start() -> Lone {
     start_with("")
 }
 
-fn start_with(more: &str) -> Lone {
-    let configs = "share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n\
+const CONFIGS: &str = "share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n\
          share.coordinator.state.topic.num.partitions=1\nerrors.deadletterqueue.auto.create.topics.enable=true\n\
          default.replication.factor=1\n";
-    Lone::start(&format!("{configs}{more}"))
+
+fn start_with(more: &str) -> Lone {
+    Lone::start(&format!("{CONFIGS}{more}"))
 }
 
 #[test]
 fn a_member_beyond_the_session_limit_waits_for_its_refusal() {
-    let mut lone = start_with("group.share.max.size=1\ngroup.share.max.share.sessions=1");
+    let mut lone = start_with("group.share.max.share.sessions=1\ngroup.share.max.size=1");
     let topic = create(&mut lone, "t", &[]);
     begin(&mut lone, topic, &[]);
     let mut a = Member::of(&mut lone, "a", topic);

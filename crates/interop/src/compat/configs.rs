@@ -29,7 +29,7 @@ const LEGEND: &str = "\
 ## Configuration keys
 
 - **yes**: acted upon, and the test named sets the key.
-- **partly (untested)**: acted upon, but no test sets the key by its name; what it tunes may have tests of its own.
+- **partly (untested)**: acted upon, but no test sets the key by its name. What is missing stands behind it.
 - **inert**: any value is accepted and changes nothing. These keys stand in a part of their own, at the end.
 - **no (refused when set)**: the server does not start when it is set to other than its default.
 - **no (taken, without effect)**: a topic, group or subscription keeps the value and shows it, and nothing acts upon it.
@@ -69,10 +69,26 @@ const WHY: &[(&str, &str)] = &[
     ),
 ];
 
-fn inert(key: &str) -> String {
-    match WHY.iter().find(|(end, _)| key.ends_with(end)) {
-        Some((_, why)) => format!("inert: {why}"),
-        None => "inert".into(),
+/// What is missing where no test sets a key.
+const UNTESTED: &[(&str, &str)] = &[
+    (
+        "controller.quorum.auto.join.voters.max",
+        "only the value 3 has tests, which a start with a ZooKeeper sets",
+    ),
+    (
+        "group.share.assignors",
+        "`simple` is the only assignor, and another name refuses the start",
+    ),
+    (
+        "group.share.initialize.retry.interval.ms",
+        "the simulator sets it, and no test looks when the coordinator gives up",
+    ),
+];
+
+fn with_reason(mark: &str, reasons: &[(&str, &str)], key: &str) -> String {
+    match reasons.iter().find(|(end, _)| key.ends_with(end)) {
+        Some((_, why)) => format!("{mark}: {why}"),
+        None => mark.into(),
     }
 }
 
@@ -121,10 +137,10 @@ fn status(key: &Key, tests: &[TestText]) -> String {
     match key.support {
         Support::NotYet if key.scope == Scope::Broker => "no (refused when set)".into(),
         Support::NotYet => "no (taken, without effect)".into(),
-        Support::Inert => inert(key.name),
+        Support::Inert => with_reason("inert", WHY, key.name),
         Support::Served => match tests.iter().find_map(|test| test.sets(key.name)) {
             Some(name) => format!("yes ({name})"),
-            None => "partly (untested)".into(),
+            None => with_reason("partly (untested)", UNTESTED, key.name),
         },
     }
 }

@@ -50,6 +50,8 @@ const DIFFERENCES: &str = "\
 | `kafka-delegation-tokens --describe` without an owner | shows nothing | shows all tokens that one may see |
 | `sasl.jaas.config` and `sasl.enabled.mechanisms` of a listener, changed by `kafka-configs` | count from the next start on | count for new logins at once |
 | An OAuth server that sends for its keys to another address | is followed anywhere | has to be allowed that address as well |
+| Limits on connections, at a controller's listener | all count | only those of `listener.name.NAME.`, so that clients keep no node out |
+| SCRAM between controllers | never forms a quorum | works without `controller.quorum.voters`; with several voters there, the start is refused |
 | Another client takes over a static member of a classic group | DescribeGroups names the client and host of before | those of now |
 | A Produce that names a partition twice | keeps the last batch alone | appends both |
 | A client without a client id | has no quota that is meant for client ids | has their default |

@@ -1,5 +1,6 @@
 //! A listener where clients have to log in, on a real node.
 
+use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 use milena_auth::{GSSAPI, PLAIN};
@@ -127,4 +128,57 @@ fn old_clients_log_in_without_requests_around_their_messages() {
     assert_eq!(handshake(&mut wire, PLAIN, 0), Some(ErrorCode::None));
     wire.send_raw(&frame("\0alice\0wrong"));
     assert_eq!(wire.outcome(ANSWER_WITHIN), Outcome::Closed);
+}
+
+#[test]
+fn the_log_warns_of_unsigned_tokens_and_names_what_was_denied() {
+    let module = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;";
+    let home = home()
+        .with(
+            "listener.name.clients.sasl.enabled.mechanisms",
+            "PLAIN,OAUTHBEARER",
+        )
+        .with("listener.name.clients.oauthbearer.sasl.jaas.config", module)
+        .with(
+            "authorizer.class.name",
+            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        )
+        .with("super.users", "User:node");
+    let node = home.start();
+    let log = home.log();
+    let warns = |line: &str| {
+        ["WARN", "OAUTHBEARER", "CLIENTS"]
+            .iter()
+            .all(|word| line.contains(word))
+    };
+    assert!(log.lines().any(warns), "{log}");
+    let mut wire = Wire::connect(&node.address);
+    wire.call(
+        &SaslHandshakeRequest {
+            mechanism: PLAIN.into(),
+        },
+        1,
+    );
+    wire.call(&message("\0alice\0alice-pw"), 2);
+    let (code, ..) = wire.list_offset("orders", 0, -1);
+    assert_eq!(code, ErrorCode::TopicAuthorizationFailed.code());
+    home.wait_for_log("User:alice is Denied operation = DESCRIBE from host = 127.0.0.1 on resource = Topic:LITERAL:orders");
+}
+
+/// Passwords of dynamic keys stand there in plain text.
+#[test]
+fn only_owner_and_group_may_read_the_metadata_log() {
+    let home = Home::new();
+    home.start().stop();
+    let files = std::fs::read_dir(home.data().join("__cluster_metadata-0")).expect("it is there");
+    let files = files.flatten().filter(|file| {
+        let name = file.file_name().to_string_lossy().into_owned();
+        name.ends_with(".log") || name.ends_with(".checkpoint")
+    });
+    let of_others = |file: std::fs::DirEntry| file.metadata().expect("a file").mode() & 0o007;
+    let modes: Vec<u32> = files.map(of_others).collect();
+    assert!(
+        !modes.is_empty() && modes.iter().all(|mode| *mode == 0),
+        "{modes:?}"
+    );
 }

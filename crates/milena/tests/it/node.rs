@@ -46,7 +46,7 @@ pub struct Home {
     /// Its nodes keep it too: one whose directory is taken away ends.
     dir: Arc<TempDir>,
     pub properties: Properties,
-    /// The network namespace that it runs in, but for the machine's own.
+    /// The network namespace that it runs in; `None` is the machine's own.
     pub namespace: Option<String>,
     /// Of its nodes' processes.
     pub variables: Vec<(&'static str, String)>,

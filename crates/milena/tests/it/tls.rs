@@ -124,6 +124,43 @@ fn records_go_through_tls_and_others_are_refused_with_a_reason() {
 }
 
 #[test]
+fn keys_say_which_protocols_ciphers_and_hosts_a_node_takes() {
+    const AES_128: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
+    let authority = Authority::new();
+    let (home, own) = home(&authority);
+    let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tls/tests/stores");
+    let home = home.with("ssl.enabled.protocols", "TLSv1.2").with(
+        "ssl.cipher.suites",
+        &format!("{AES_128},TLS_AES_128_GCM_SHA256"),
+    );
+    let node = home.start();
+    let is_served = |more: (&str, &str)| {
+        let keys = |key: &str| match key {
+            "ssl.truststore.certificates" => Some(authority.pem.clone()),
+            "ssl.keystore.location" => Some(own.clone()),
+            _ => (key == more.0).then(|| more.1.to_owned()),
+        };
+        let client = ClientTls::new(&keys, &|path| fs::read(path)).expect("good keys");
+        let mut wire = Wire::connect_by(&node.address, &client);
+        wire.try_call(&api_versions(), 3).is_some()
+    };
+    assert!(is_served(("ssl.cipher.suites", AES_128)));
+    let aes_256 = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384";
+    assert!(!is_served(("ssl.cipher.suites", aes_256)));
+    assert!(!is_served(("ssl.enabled.protocols", "TLSv1.3")));
+    node.stop();
+    let home = home.with("ssl.endpoint.identification.algorithm", "ldap");
+    assert!(home.refusal().contains("neither https nor empty"));
+    let store = stores.join("trust.p12").display().to_string();
+    let home = home
+        .with("ssl.truststore.location", &store)
+        .with("ssl.endpoint.identification.algorithm", "https")
+        .with("ssl.truststore.password", "wrong");
+    let refused = home.refusal();
+    assert!(refused.contains("password does not fit"), "{refused}");
+}
+
+#[test]
 fn tls_on_a_plain_listener_is_named_in_the_log() {
     let home = Home::new();
     let node = home.start();

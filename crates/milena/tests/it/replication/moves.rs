@@ -30,7 +30,7 @@ const PAUSE: Duration = Duration::from_millis(25);
 /// By partition, in the order of reading: offset and number.
 pub type Read = BTreeMap<i32, Vec<(i64, i64)>>;
 
-/// A consumer in a process of its own, which commits after each batch but for what `more` says.
+/// A consumer in a process of its own, which commits after each batch, unless `more` says otherwise.
 pub struct Reader {
     group: &'static str,
     child: Child,
