@@ -19,10 +19,16 @@ const PROPERTIES: &str = "group.min.session.timeout.ms=100\n\
 /// Seconds for all tests.
 const LIMIT: &str = "240";
 
-pub fn run() -> Result<(), String> {
+/// A Python, and the folder in which it finds kafka-python.
+pub(super) fn installed() -> Result<(PathBuf, PathBuf), String> {
     let requirements = java::root().join("interop/python/requirements.txt");
     let python = python::with("kafka-python-venv", &requirements, "pytest_timeout")?;
     let source = source(&python)?;
+    Ok((python, source))
+}
+
+pub fn run() -> Result<(), String> {
+    let (python, source) = installed()?;
     let place = Place::standalone()?;
     let properties = fs::OpenOptions::new().append(true).open(place.properties());
     let advertised = format!("advertised.listeners=PLAINTEXT://{}\n", place.bootstrap());

@@ -34,6 +34,7 @@ mod secured;
 mod server;
 mod share_cluster;
 mod shares;
+mod silent;
 mod storage;
 mod streams;
 mod takeover;
@@ -237,6 +238,11 @@ const PARTS: &[(&str, &str, Part)] = &[
 /// What runs by its name alone: it is the same as another part, but longer, or it needs programs and packages that are not everywhere, or it waits
 /// for timeouts.
 const MORE_PARTS: &[(&str, &str, Part)] = &[
+    (
+        "silent",
+        "10,000 connections that never log in take under 512 MiB, keep nobody out, and are closed after 30 s",
+        silent::run,
+    ),
     (
         "secured",
         "clusters of both programs, 4.3.1 and 4.4.0, with TLS, logins and ACLs at once, under a controller of each",

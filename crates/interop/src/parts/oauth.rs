@@ -59,8 +59,7 @@ impl Issuer {
         let root = milena_testkit::temp_dir();
         let script = java::root().join("interop/python/issuer.py");
         let mut python = Command::new("python3");
-        // Isolated: beside the script lies a copy.py, which Python's own library would take for its own.
-        python.arg("-I").arg(script);
+        python.arg(script);
         python.arg(root.path()).stdout(Stdio::piped());
         let mut child = python.spawn().map_err(|e| format!("{python:?}: {e}"))?;
         let mut line = String::new();

@@ -1,5 +1,5 @@
 //! TLS between Milena, Apache Kafka and their clients: a cluster of one node each, whose listeners ask everybody for a certificate,
-//! used by Java's console clients and by librdkafka.
+//! used by Java's console clients, by librdkafka and by kafka-python.
 
 use std::fs;
 use std::io::Write;
@@ -7,8 +7,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::java;
 use super::server::{End, Maker, Server, command, milena};
+use super::{java, kafka_python};
 
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAB0Q";
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -178,6 +178,9 @@ impl Cluster {
         if by_java != typed || by_kcat != typed {
             return Err("other records were read than written".into());
         }
+        if self.python("java")? != "by python\n" {
+            return Err("kafka-python reads another record than it wrote".into());
+        }
         self.wait_for_copies(deadline)
     }
 
@@ -210,6 +213,17 @@ impl Cluster {
             .arg(self.root.path().join("client.properties"));
         tool.args(words);
         said(tool, typed)
+    }
+
+    /// What kafka-python reads of a topic that it has written to.
+    fn python(&self, topic: &str) -> Result<String, String> {
+        let (python, source) = kafka_python::installed()?;
+        let mut python = Command::new(python);
+        python.env("PYTHONPATH", source);
+        python.arg(java::root().join("interop/python/over_tls.py"));
+        python.arg(format!("localhost:{}", self.ports[0]));
+        python.arg(topic).arg(self.root.path());
+        said(python, "")
     }
 
     fn kcat(&self, node: usize, words: &[&str], typed: &str) -> Result<String, String> {

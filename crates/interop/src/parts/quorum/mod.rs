@@ -344,7 +344,7 @@ fn produce_and_consume(
     }
 }
 
-/// Names of the snapshots that the node has, but for the one that formatting wrote.
+/// Names of the snapshots that the node has, except the one that formatting wrote.
 fn snapshots(cluster: &Cluster, id: u16) -> Result<Vec<String>, String> {
     let dir = cluster.metadata(id);
     let mut names = Vec::new();

@@ -31,7 +31,7 @@ impl By {
             }
             By::Librdkafka => {
                 let mut command = Command::new(examples::python()?);
-                command.arg(java::root().join("interop/python/copy.py"));
+                command.arg(java::root().join("interop/python/copier.py"));
                 command.args([bootstrap, "in", "copiers", "copier"]);
                 spawn(command)
             }

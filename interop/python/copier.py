@@ -1,5 +1,5 @@
 """Copies TOPIC to TOPIC-copy exactly once with librdkafka, until nothing is left; says after each transaction how many
-records it has copied: copy.py BOOTSTRAP TOPIC GROUP TRANSACTIONAL_ID"""
+records it has copied: copier.py BOOTSTRAP TOPIC GROUP TRANSACTIONAL_ID"""
 import sys
 
 from confluent_kafka import Consumer, KafkaException, Producer
