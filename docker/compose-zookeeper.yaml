@@ -15,3 +15,6 @@ services:
     environment:
       KAFKA_ADVERTISED_HOST_NAME: 127.0.0.1
       KAFKA_ZOOKEEPER_CONNECT: zookeeper:2181
+    volumes:
+      # Read once at the start, for the port under which Docker publishes 9092.
+      - /var/run/docker.sock:/var/run/docker.sock

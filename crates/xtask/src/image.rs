@@ -4,16 +4,25 @@ use std::path::absolute;
 use std::process::Command;
 
 use milena_xtask::files;
-use milena_xtask::release::{Platform, succeed};
+use milena_xtask::release::{Platform, own_binary, succeed};
 
 pub fn run(arguments: &[String]) -> Result<(), String> {
-    let (platform, [output]) = Platform::of(arguments)? else {
-        return Err("[--platform linux/amd64|linux/arm64] FILE.tar".into());
+    let (platforms, [output]) = Platform::named(arguments)? else {
+        return Err("[--platform linux/amd64,linux/arm64] FILE.tar".into());
     };
     let output = absolute(output).map_err(|error| format!("{output}: {error}"))?;
-    let built = platform.build()?;
     let mut image = Command::new(files::root().join("docker/image"));
-    image.arg("--binary").arg(built.binary);
-    image.arg("--tools").arg(built.tools);
-    succeed(image.args(["--arch", built.arch]).arg(output))
+    let mut tools = None;
+    for platform in platforms.unwrap_or_else(Platform::all_that_build_here) {
+        let binary = platform.binary()?;
+        if platform.is_own() {
+            tools = Some(binary.clone());
+        }
+        image
+            .arg("--binary")
+            .arg(binary)
+            .args(["--arch", platform.arch]);
+    }
+    let tools = tools.map_or_else(own_binary, Ok)?;
+    succeed(image.arg("--tools").arg(tools).arg(output))
 }

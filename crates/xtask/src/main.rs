@@ -72,12 +72,12 @@ const TASKS: &[(&str, &str, Task)] = &[
     ),
     (
         "image",
-        "[--platform linux/amd64|linux/arm64] FILE.tar  the container image, for docker load and podman load",
+        "[--platform linux/amd64,linux/arm64] FILE.tar  the container image, for docker load and podman load",
         image::run,
     ),
     (
         "package",
-        "[--platform linux/amd64|linux/arm64] [DIR]  a Debian package, with a unit for systemd",
+        "[--platform linux/amd64,linux/arm64] [DIR]  a Debian package, with a unit for systemd",
         package::run,
     ),
     (

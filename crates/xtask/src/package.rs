@@ -27,16 +27,18 @@ const AS_IT_CAME: &str = "usr/share/milena/server.properties";
 const OTHER_UNIT_NAME: &str = "usr/lib/systemd/system/kafka.service";
 
 pub fn run(arguments: &[String]) -> Result<(), String> {
-    let (platform, rest) = Platform::of(arguments)?;
+    let (platforms, rest) = Platform::named(arguments)?;
     let dir = match rest {
         [] => ".",
         [dir] if !dir.starts_with('-') => dir,
-        _ => return Err("[--platform linux/amd64|linux/arm64] [DIR]".into()),
+        _ => return Err("[--platform linux/amd64,linux/arm64] [DIR]".into()),
     };
     let dir = absolute(dir).map_err(|error| format!("{dir}: {error}"))?;
-    let package = make(&platform.build()?, "xz", &dir)?;
-    let shown = package.display();
-    println!("package: {shown}: apt-get install {shown}");
+    for platform in platforms.unwrap_or_else(|| vec![Platform::own()]) {
+        let package = make(&platform.build()?, "xz", &dir)?;
+        let shown = package.display();
+        println!("package: {shown}: apt-get install {shown}");
+    }
     Ok(())
 }
 

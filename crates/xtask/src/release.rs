@@ -1,6 +1,6 @@
 //! Milena as it is given away: built for a platform, without its debug sections.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::files;
@@ -35,9 +35,12 @@ pub struct Built {
     pub tools: PathBuf,
 }
 
+/// Platforms that a command line names, if it names any, and its other arguments.
+type Named<'a> = (Option<Vec<Platform>>, &'a [String]);
+
 impl Platform {
-    /// Of `--platform linux/ARCH` or `--arch ARCH` in front of the other arguments; this machine's where neither is there.
-    pub fn of(arguments: &[String]) -> Result<(Platform, &[String]), String> {
+    /// Of `--platform linux/ARCH,…` or `--arch ARCH,…` in front of the other arguments.
+    pub fn named(arguments: &[String]) -> Result<Named<'_>, String> {
         let find = |name: &str| {
             let arch = name.strip_prefix("linux/").unwrap_or(name);
             let found = PLATFORMS.iter().find(|platform| platform.arch == arch);
@@ -46,21 +49,66 @@ impl Platform {
                 .ok_or_else(|| format!("{name}: linux/amd64 and linux/arm64 are built"))
         };
         match arguments {
-            [flag, name, rest @ ..] if flag == "--platform" || flag == "--arch" => {
-                Ok((find(name)?, rest))
+            [flag, names, rest @ ..] if flag == "--platform" || flag == "--arch" => {
+                let named = names.split(',').map(find).collect::<Result<_, _>>()?;
+                Ok((Some(named), rest))
             }
-            rest => {
-                let own = PLATFORMS.iter().find(|platform| platform.is_own());
-                Ok((*own.unwrap_or(&PLATFORMS[0]), rest))
-            }
+            rest => Ok((None, rest)),
         }
     }
 
-    fn is_own(&self) -> bool {
+    /// This machine's.
+    pub fn own() -> Platform {
+        let own = PLATFORMS.iter().find(|platform| platform.is_own());
+        *own.unwrap_or(&PLATFORMS[0])
+    }
+
+    /// This machine's first, then those whose compilers are installed. It says what the others lack.
+    pub fn all_that_build_here() -> Vec<Platform> {
+        let own = Platform::own();
+        let mut all = vec![own];
+        for other in PLATFORMS.iter().filter(|other| other.arch != own.arch) {
+            match other.has_compilers() {
+                true => all.push(*other),
+                false => println!(
+                    "{} is left out: it needs `rustup target add {}` and Debian's package gcc-{}",
+                    other.arch,
+                    other.target,
+                    other.gnu.replace('_', "-")
+                ),
+            }
+        }
+        all
+    }
+
+    fn has_compilers(&self) -> bool {
+        let said = |command: &mut Command| command.current_dir(files::root()).output().ok();
+        let print = ["--print", "target-libdir", "--target", self.target];
+        let library = said(Command::new("rustc").args(print));
+        let library = library.and_then(|output| String::from_utf8(output.stdout).ok());
+        library.is_some_and(|dir| Path::new(dir.trim()).exists())
+            && said(Command::new(format!("{}-gcc", self.gnu)).arg("--version")).is_some()
+    }
+
+    pub fn is_own(&self) -> bool {
         self.target.split('-').next() == Some(std::env::consts::ARCH)
     }
 
     pub fn build(&self) -> Result<Built, String> {
+        let binary = self.binary()?;
+        let tools = match self.is_own() {
+            true => binary.clone(),
+            false => own_binary()?,
+        };
+        Ok(Built {
+            arch: self.arch,
+            binary,
+            tools,
+        })
+    }
+
+    /// Builds the binary, and strips it.
+    pub fn binary(&self) -> Result<PathBuf, String> {
         let variable = self.target.to_uppercase().replace('-', "_");
         let mut cargo = Command::new("cargo");
         cargo.args(["rustc", "--release", "--package", "milena", "--target"]);
@@ -78,19 +126,14 @@ impl Platform {
                 .arg("-o")
                 .args([&binary, &built]),
         )?;
-        let tools = match self.is_own() {
-            true => built,
-            false => {
-                succeed(Command::new("cargo").args(["build", "--package", "milena"]))?;
-                target.join("debug/milena")
-            }
-        };
-        Ok(Built {
-            arch: self.arch,
-            binary,
-            tools,
-        })
+        Ok(binary)
     }
+}
+
+/// A quick build for this machine.
+pub fn own_binary() -> Result<PathBuf, String> {
+    succeed(Command::new("cargo").args(["build", "--package", "milena"]))?;
+    Ok(files::root().join("target/debug/milena"))
 }
 
 /// Runs a command in the project's folder.
