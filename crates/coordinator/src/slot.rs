@@ -1,4 +1,16 @@
 //! One loaded shard with its queues. A request waits here while an append is in progress, and an answer until its records are committed.
+//!
+//! # An example
+//! The shard's log ends at offset 40, and all of it is committed. Two OffsetCommit requests arrive, A and B.
+//! 1. The shard decides A: one record. [`Slot::ask`] returns it as a batch, and the caller appends it.
+//! 2. B arrives during that append. It waits in the queue, since it has to be decided on the state after A.
+//! 3. [`Slot::appended`] reports offset 40. The slot keeps a snapshot of the committed state, replays A's record, and parks A's answer
+//!    until the high watermark is 41. Then the shard decides B, whose answer will wait for 42.
+//! 4. An OffsetFetch now reads the snapshot: it sees neither A nor B, because a new leader may lack both.
+//! 5. [`Slot::high_watermark`] reports 41. A is answered, and the state after A is the committed one.
+//!
+//! If A's append fails, nothing was replayed, and A gets the error. If 41 is not committed in time, A gets a time-out, and its record
+//! stays in the log and in the state. If the broker stops leading the partition, all that wait get NOT_COORDINATOR.
 
 use std::any::Any;
 use std::collections::VecDeque;

@@ -308,7 +308,7 @@ fn rights(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// What a produce of one record costs for being counted, but for its clocks: one request of eight reads three of them more.
+/// What a produce of one record costs for being counted, except for its clocks: one request of eight reads three of them more.
 fn counts(criterion: &mut Criterion) {
     let counts = Counts::default();
     let partition = counts.topics.of("t", 0);

@@ -6,7 +6,7 @@ pub struct Schema {
     pub name: &'static str,
     /// First flexible version; `i16::MAX` where there is none.
     pub flexible_from: i16,
-    /// In the order of the schema, which is that of the wire but for tagged fields.
+    /// In the order of the schema, which is that of the wire except for tagged fields.
     pub fields: &'static [Field],
 }
 

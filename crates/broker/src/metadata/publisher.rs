@@ -1,5 +1,18 @@
 //! Committed metadata becomes what this broker does: logs opened, roles taken, coordinators elected, and last the
 //! view that requests see.
+//!
+//! # An example
+//! One committed batch of metadata deletes the topic `orders` and creates it anew, with broker 1 as the leader of partition 0 and
+//! broker 2 as its follower. The loader makes one delta of it, and each broker publishes that:
+//! 1. Changed configs reach the logs that are open.
+//! 2. The old `orders-0` is closed, and its directory renamed. Deletions come first, because the new partition needs that name.
+//! 3. The new `orders-0` gets a log. On broker 1 it becomes the leader; on broker 2 a fetcher is told to copy it.
+//! 4. The view gets the new image. Only now does a Metadata request name the new topic, so a client that is sent to broker 1 by this
+//!    answer finds the leader there.
+//! 5. The coordinators hear of the deleted topic, and drop its offsets. The broker's next heartbeat reports the batch's offset.
+//!
+//! A snapshot arrives as a delta, too. So does the whole metadata at a start, which is published once the broker has caught up
+//! (`first`); then many logs are opened side by side (`ahead`).
 
 mod again;
 mod ahead;

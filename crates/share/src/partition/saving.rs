@@ -17,7 +17,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 pub(super) struct Writing {
     number: u64,
     begun: Instant,
-    /// What it tells of, but for what has changed since.
+    /// The records that it stores, except those that have changed since.
     offsets: Offsets,
 }
 
