@@ -23,13 +23,15 @@ pub enum Use {
     Server,
 }
 
-/// Whether webpki checks this certificate, which was shown together with `others`.
-pub fn is_ordinary(certificate: &X509Certificate<'_>, others: &[CertificateDer<'_>]) -> bool {
+/// Whether webpki takes a certificate of this version and with this mark.
+pub fn is_ordinary(certificate: &X509Certificate<'_>) -> bool {
+    certificate.version() == X509Version::V3 && !certificate.is_ca()
+}
+
+/// Whether webpki refuses an extension of this certificate, or of one that was shown together with it.
+pub fn has_unusual_chain(certificate: &X509Certificate<'_>, others: &[CertificateDer<'_>]) -> bool {
     let mut others = others.iter().filter_map(|der| parse(der).ok());
-    certificate.version() == X509Version::V3
-        && !certificate.is_ca()
-        && !has_unusual_extension(certificate)
-        && !others.any(|issuer| has_unusual_extension(&issuer))
+    has_unusual_extension(certificate) || others.any(|issuer| has_unusual_extension(&issuer))
 }
 
 fn has_unusual_extension(certificate: &X509Certificate<'_>) -> bool {

@@ -93,7 +93,15 @@ impl Trust {
         if self.certificates.contains(own) {
             return Ok(path::check_alone(&certificate, now, shown_for)?);
         }
-        if !path::is_ordinary(&certificate, others) {
+        // Only webpki checks a root's limits on names, and a peer can make any chain unusual by adding a certificate.
+        let limits_names = || {
+            self.roots
+                .roots
+                .iter()
+                .any(|root| root.name_constraints.is_some())
+        };
+        let is_unusual = || path::has_unusual_chain(&certificate, others) && !limits_names();
+        if !path::is_ordinary(&certificate) || is_unusual() {
             path::check_alone(&certificate, now, shown_for)?;
             let trusted = &self.certificates;
             return Ok(path::find_issuers(

@@ -228,7 +228,13 @@ fn client_certificates_are_asked_for_as_the_key_says() {
 
 /// A server's store with a certificate of its own, signed by an authority that the client trusts.
 fn made(change: impl FnOnce(&mut CertificateParams)) -> (Keys, Keys) {
-    let mut root = CertificateParams::default();
+    made_by(CertificateParams::default(), change)
+}
+
+fn made_by(
+    mut root: CertificateParams,
+    change: impl FnOnce(&mut CertificateParams),
+) -> (Keys, Keys) {
     root.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     root.distinguished_name.push(DnType::CommonName, "Root");
     let root_key = KeyPair::generate().expect("a key");
@@ -312,6 +318,17 @@ fn critical_policies_are_taken_and_unknown_critical_extensions_are_not() {
             assert!(meet(&server, &both, "127.0.0.2").is_err());
         }
     }
+}
+
+#[test]
+fn an_unusual_extension_does_not_lift_a_roots_limit_on_names() {
+    let mut root = CertificateParams::default();
+    root.name_constraints = Some(rcgen::NameConstraints {
+        permitted_subtrees: vec![rcgen::GeneralSubtree::DnsName("example.com".into())],
+        excluded_subtrees: Vec::new(),
+    });
+    let (server, client) = made_by(root, |own| own.custom_extensions.push(critical(&POLICIES)));
+    assert!(meet(&server, &client, "localhost").is_err());
 }
 
 #[test]
