@@ -1,5 +1,6 @@
 //! DescribeTransactions (KIP-664). Topics that the client may not describe are left out.
 
+use milena_coordinator::TopicRights;
 use milena_protocol::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 
 use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
@@ -19,9 +20,10 @@ pub(super) fn handle(
     let mut amends = Amends::default();
     let describing = caller.clone();
     amends.add(move |answer: &mut DescribeTransactionsResponse| {
-        let sees = |topic: &str| describing.may(Operation::Describe, Resource::Topic(topic));
         for transaction in &mut answer.transaction_states {
-            transaction.topics.retain(|topic| sees(&topic.topic));
+            transaction
+                .topics
+                .retain(|topic| describing.may_describe(&topic.topic));
         }
     });
     refuse_some(
