@@ -83,9 +83,13 @@ const OWN: &[&str] = &[
     "super.users",
     "controller.quorum.auto.join.voters.max",
     "log.dir.reserve.bytes",
+    "console.hosts",
     "console.listener",
+    "console.login.listener",
+    "console.proxies",
     "console.token",
     "metrics.exclude",
+    "metrics.hide.names",
     "metrics.listener",
     "metrics.password",
 ];
