@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::header::HOST;
 use hyper::server::conn::http1;
@@ -19,7 +20,8 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::rustls::server::Acceptor;
 
 use crate::patience::Patient;
-use crate::{Body, CurrentTls, Options, Request, Response, Site, hosts};
+use crate::slots::Slot;
+use crate::{CurrentTls, Options, Request, Response, Site, hosts};
 
 /// For a handshake, for the head of a request, and between two requests.
 const HEAD_MAX: Duration = Duration::from_secs(20);
@@ -38,10 +40,10 @@ pub struct Served {
 }
 
 /// Serves a connection until one side ends it.
-pub async fn serve(stream: TcpStream, peer: IpAddr, served: Rc<Served>) {
+pub async fn serve(stream: TcpStream, peer: IpAddr, slot: &Rc<Slot>, served: &Served) {
     stream.set_nodelay(true).ok();
     let Some(tls) = served.options.tls.clone() else {
-        return requests(stream, peer, Way::Plain, &served).await;
+        return requests(stream, peer, Way::Plain, slot, served).await;
     };
     let mut first = [0];
     // A client that goes or says nothing is no news.
@@ -49,10 +51,10 @@ pub async fn serve(stream: TcpStream, peer: IpAddr, served: Rc<Served>) {
         return;
     };
     if first[0] != HANDSHAKE {
-        return requests(stream, peer, Way::ToTls, &served).await;
+        return requests(stream, peer, Way::ToTls, slot, served).await;
     }
     if let Ok(Some(stream)) = timeout(HEAD_MAX, shake_hands(stream, &tls)).await {
-        requests(stream, peer, Way::Tls, &served).await;
+        requests(stream, peer, Way::Tls, slot, served).await;
     }
 }
 
@@ -79,10 +81,12 @@ async fn requests(
     stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
     peer: IpAddr,
     way: Way,
+    slot: &Rc<Slot>,
     served: &Served,
 ) {
     let service = service_fn(|request: hyper::Request<Incoming>| async move {
-        let response = match refuse(&request, way, &served.options.hosts) {
+        let in_progress = slot.begin_request();
+        let response = match refuse(&request, way, &served.options) {
             Some(refused) => refused,
             None => {
                 let request = Request {
@@ -93,7 +97,12 @@ async fn requests(
                 (served.site)(request).await
             }
         };
-        Ok::<hyper::Response<Body>, Infallible>(response.0)
+        // The body owns the guard, so the request stays in progress until the body is sent.
+        let keep_guard = move |error: std::io::Error| {
+            let _guard = &in_progress;
+            error
+        };
+        Ok::<_, Infallible>(response.0.map(|body| body.map_err(keep_guard)))
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -113,7 +122,7 @@ async fn requests(
 }
 
 /// The answer to a request that no page sees.
-fn refuse(request: &hyper::Request<Incoming>, way: Way, names: &[String]) -> Option<Response> {
+fn refuse(request: &hyper::Request<Incoming>, way: Way, options: &Options) -> Option<Response> {
     let uri = request.uri();
     let header = request.headers().get(HOST);
     let host = match (uri.authority(), header) {
@@ -123,7 +132,7 @@ fn refuse(request: &hyper::Request<Incoming>, way: Way, names: &[String]) -> Opt
         (None, None) if way != Way::ToTls => return None,
         (None, None) => return Some(Response::text(400, "This port wants https://.")),
     };
-    if !hosts::is_known(host, names) {
+    if (options.checks_host)(uri.path()) && !hosts::is_known(host, &options.hosts) {
         let why =
             "This name is not known here as one of this machine's. Its address or localhost works.";
         return Some(Response::text(421, why));

@@ -11,7 +11,14 @@ pub fn is_known(header: &str, names: &[String]) -> bool {
     bare.parse::<IpAddr>().is_ok()
         || host == "localhost"
         || host.ends_with(".localhost")
-        || names.iter().any(|name| name.eq_ignore_ascii_case(&host))
+        || is_among(header, names)
+}
+
+/// Whether `host[:port]` has one of these host names. Ports are ignored on both sides.
+pub fn is_among(authority: &str, names: &[String]) -> bool {
+    let host = without_port(authority).trim_end_matches('.');
+    let mut names = names.iter().map(|name| without_port(name));
+    names.any(|name| name.eq_ignore_ascii_case(host))
 }
 
 fn without_port(header: &str) -> &str {

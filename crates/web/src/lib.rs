@@ -39,9 +39,11 @@ mod renewed;
 mod request;
 mod response;
 mod server;
+mod slots;
 
 pub use address::Address;
 pub use body::{Body, Pieces};
+pub use hosts::is_among;
 pub use login::{Login, Secret};
 pub use paths::path;
 pub use renewed::renewed;

@@ -49,6 +49,12 @@ impl Request {
         self.inner.headers().get(name)?.to_str().ok()
     }
 
+    /// The values of all header lines with this name, in order.
+    pub fn headers(&self, name: &str) -> impl Iterator<Item = &[u8]> {
+        let lines = self.inner.headers().get_all(name).into_iter();
+        lines.map(|value| value.as_bytes())
+    }
+
     pub fn peer(&self) -> IpAddr {
         self.peer
     }

@@ -11,12 +11,13 @@ use std::time::Duration;
 use milena_tls::ServerTls;
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::{Semaphore, watch};
-use tokio::task::{LocalSet, spawn_local};
+use tokio::sync::watch;
+use tokio::task::{LocalSet, spawn_local, yield_now};
 use tokio::time::{sleep, timeout};
 
 use crate::address::is_loopback;
 use crate::connection::{self, Served};
+use crate::slots::Slots;
 use crate::{Request, Response};
 
 /// After an error of the system, for example when no more files can be opened.
@@ -40,7 +41,10 @@ pub struct Options {
     pub name: &'static str,
     /// Names under which clients know this machine, beside `localhost` and its addresses. Requests for others are refused.
     pub hosts: Vec<String>,
+    /// Whether `hosts` applies to requests for this path.
+    pub checks_host: fn(&str) -> bool,
     pub tls: Option<CurrentTls>,
+    /// A further connection replaces one of the client that has the most.
     pub connections_max: usize,
 }
 
@@ -50,6 +54,7 @@ impl Options {
         Options {
             name,
             hosts: Vec::new(),
+            checks_host: |_| true,
             tls: None,
             connections_max: 100,
         }
@@ -114,25 +119,26 @@ fn run(
     stopped: watch::Receiver<bool>,
 ) {
     let tasks = LocalSet::new();
+    let mut stop = stopped.clone();
+    let served = Rc::new(Served {
+        options,
+        site,
+        stopped,
+    });
     tasks.block_on(runtime, async move {
-        let connections = Arc::new(Semaphore::new(options.connections_max));
-        let all = options.connections_max as u32;
-        let mut stop = stopped.clone();
-        let served = Rc::new(Served {
-            options,
-            site,
-            stopped,
-        });
         tokio::select! {
-            _ = accept(socket, &served, &connections) => {}
+            _ = accept(socket, &served) => {}
             _ = stop.wait_for(|stopped| *stopped) => {}
         }
-        // Every connection has given its permit back when it has ended.
-        let _ = timeout(STOP_MAX, connections.acquire_many(all)).await;
+    });
+    // The set completes when every connection has ended.
+    runtime.block_on(async {
+        let _ = timeout(STOP_MAX, tasks).await;
     });
 }
 
-async fn accept(socket: StdListener, served: &Rc<Served>, connections: &Arc<Semaphore>) {
+async fn accept(socket: StdListener, served: &Rc<Served>) {
+    let slots = Slots::new(served.options.connections_max);
     let name = served.options.name;
     let listener = match TcpListener::from_std(socket) {
         Ok(listener) => listener,
@@ -143,15 +149,16 @@ async fn accept(socket: StdListener, served: &Rc<Served>, connections: &Arc<Sema
         match listener.accept().await {
             Ok((stream, peer)) => {
                 has_failed = false;
-                // One connection too many is closed at once.
-                if let Ok(permit) = connections.clone().try_acquire_owned() {
-                    let serving =
-                        connection::serve(stream, peer.ip().to_canonical(), served.clone());
-                    spawn_local(async move {
-                        serving.await;
-                        drop(permit);
-                    });
-                }
+                let (peer, served) = (peer.ip().to_canonical(), served.clone());
+                let slot = slots.admit(peer);
+                spawn_local(async move {
+                    tokio::select! {
+                        () = connection::serve(stream, peer, &slot, &served) => {}
+                        () = slot.evicted() => {}
+                    }
+                });
+                // Lets an evicted connection close, and a new one send its request, before more are accepted.
+                yield_now().await;
             }
             Err(error) => {
                 if !std::mem::replace(&mut has_failed, true) {

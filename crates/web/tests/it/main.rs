@@ -83,16 +83,50 @@ fn what_is_too_large_is_refused() {
     assert!(ask(&server, "what?\r\n\r\n").starts_with("HTTP/1.1 400 "));
 }
 
-#[test]
-fn a_connection_too_many_is_closed() {
+fn with_room_for(connections_max: usize) -> Server {
     let options = Options {
-        connections_max: 1,
+        connections_max,
         ..Options::named("test")
     };
-    let server = start(options, echo);
-    let mut first = send(&server, "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n");
-    first.read_exact(&mut [0; 8]).unwrap();
-    assert_eq!(ask(&server, &get("localhost")), "");
+    start(options, echo)
+}
+
+/// Begins a request with a body of one byte, and returns once the server waits for that byte.
+fn begin_post(server: &Server) -> TcpStream {
+    let head = "POST / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: 1\r\n\
+                Expect: 100-continue\r\n\r\n";
+    let mut stream = send(server, head);
+    let mut response = *b"HTTP/1.1 100 Continue\r\n\r\n";
+    stream.read_exact(&mut response).unwrap();
+    stream
+}
+
+#[test]
+fn stalled_connections_do_not_lock_out_new_ones() {
+    let stalls: [fn(&Server) -> TcpStream; 4] = [
+        |server| send(server, ""),
+        |server| send(server, "GET / HTTP/1.1\r\nHo"),
+        |server| send(server, "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"),
+        begin_post,
+    ];
+    for stall in stalls {
+        let server = with_room_for(3);
+        let _stalled: Vec<TcpStream> = (0..10).map(|_| stall(&server)).collect();
+        assert!(ask(&server, &get("localhost")).starts_with("HTTP/1.1 200 "));
+    }
+}
+
+#[test]
+fn an_idle_connection_is_evicted_before_a_busy_one() {
+    let server = with_room_for(2);
+    let mut busy = begin_post(&server);
+    let mut idle = send(&server, "");
+    assert!(ask(&server, &get("localhost")).starts_with("HTTP/1.1 200 "));
+    assert_eq!(idle.read(&mut [0]).unwrap(), 0);
+    busy.write_all(b"x").unwrap();
+    let mut response = String::new();
+    busy.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
 }
 
 #[test]
