@@ -7,6 +7,7 @@
 mod acl;
 mod bearer;
 mod client;
+mod forwarding;
 pub mod jaas;
 mod kerberos;
 mod nonces;
@@ -27,6 +28,7 @@ const MECHANISMS: [&str; 5] = [PLAIN, "SCRAM-SHA-256", "SCRAM-SHA-512", OAUTHBEA
 
 pub use acl::{AuthorizerOptions, StandardAuthorizer};
 pub use client::{Logins, ZooKeeperLogins};
+pub use forwarding::{ForwardedClient, ForwardingKey, InvalidClaim, LocalBroker};
 pub use kerberos::{Context, Identity, Kerberos, NoKerberos};
 pub use principal::Principal;
 pub use rights::{AccessRequest, Authorizer, Operation, Resource};

@@ -14,7 +14,7 @@ use milena_net::Expects;
 use milena_protocol::ApiKey;
 
 use crate::server::{Exchange, Failure, Known, Proven, ServerLogins, Step};
-use crate::{GSSAPI, Principal};
+use crate::{ForwardedClient, GSSAPI, Principal};
 
 /// A session is not prolonged more often.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
@@ -25,6 +25,8 @@ const AGAIN_AFTER: Duration = Duration::from_secs(1);
 pub struct Session {
     principal: ArcSwap<Principal>,
     software: OnceLock<Software>,
+    /// Set if a console opened the connection on behalf of a user.
+    forwarded: OnceLock<ForwardedClient>,
     /// `None` where nobody logs in.
     login: Option<Login>,
 }
@@ -44,7 +46,6 @@ const UNKNOWN_SOFTWARE: &str = "unknown";
 /// The login of a connection on a listener with SASL.
 struct Login {
     logins: Arc<ServerLogins>,
-    peer: IpAddr,
     /// When the session ends, in nanoseconds as [`Instant`]: before the first login at once, and never where nothing limits it.
     /// It is read with every request, without the lock.
     ends: AtomicU64,
@@ -60,6 +61,8 @@ impl fmt::Debug for Login {
 }
 
 struct State {
+    /// The address that is logged if the login fails.
+    peer: IpAddr,
     stage: Stage,
     /// Of the last login.
     mechanism: String,
@@ -112,6 +115,7 @@ impl Session {
         Session {
             principal: ArcSwap::from_pointee(principal),
             software: OnceLock::new(),
+            forwarded: OnceLock::new(),
             login: None,
         }
     }
@@ -121,11 +125,12 @@ impl Session {
         Session {
             principal: ArcSwap::from_pointee(Principal::ANONYMOUS),
             software: OnceLock::new(),
+            forwarded: OnceLock::new(),
             login: Some(Login {
                 logins,
-                peer,
                 ends: AtomicU64::new(0),
                 state: Mutex::new(State {
+                    peer,
                     stage: Stage::Outside,
                     mechanism: String::new(),
                     raw: false,
@@ -137,6 +142,25 @@ impl Session {
 
     pub fn principal(&self) -> Arc<Principal> {
         self.principal.load_full()
+    }
+
+    /// Attributes the connection to the client of a verified claim. Returns false, and changes nothing, if the
+    /// connection already has a claim, its login has begun, or its principal is another user.
+    pub fn forward(&self, client: ForwardedClient) -> bool {
+        let Some(login) = &self.login else {
+            return self.principal().name() == client.user && self.forwarded.set(client).is_ok();
+        };
+        let (mut state, address) = (login.state(), client.address);
+        let is_set = matches!(state.stage, Stage::Outside) && self.forwarded.set(client).is_ok();
+        if is_set {
+            state.peer = address;
+        }
+        is_set
+    }
+
+    /// The address of the browser, if a console opened the connection.
+    pub fn forwarded_address(&self) -> Option<IpAddr> {
+        self.forwarded.get().map(|client| client.address)
     }
 
     /// The client says what it is. The first time counts.
@@ -256,7 +280,7 @@ impl Session {
             let (logins, mechanism) = (&login.logins, &state.mechanism);
             logins
                 .failures
-                .say(login.peer, &logins.listener, mechanism, why, now.mono);
+                .say(state.peer, &logins.listener, mechanism, why, now.mono);
         }
         let done = match step {
             Ok(Step::Send(answer) | Step::Refusing(answer, _)) => {
@@ -275,14 +299,18 @@ impl Session {
                 self.principal.store(Arc::new(proven.principal));
                 Answer::Next(answer, lifetime_ms)
             }
-            Err(failure) => {
-                Answer::Refused(login.refuse(&state.mechanism, again, failure, now.mono))
-            }
+            Err(failure) => Answer::Refused(login.refuse(&state, again, failure, now.mono)),
         }
     }
 
-    /// A session is prolonged by whoever began it.
+    /// A forwarded address applies only to the user it was signed for, and re-authentication cannot change the user.
     fn check_same(&self, principal: &Principal, again: bool) -> Result<(), Failure> {
+        let forwarded = self.forwarded.get();
+        if forwarded.is_some_and(|client| client.user != principal.name()) {
+            return Err(Failure::quiet(format!(
+                "the forwarded address was not signed for {principal}"
+            )));
+        }
         let before = self.principal.load();
         if !again || **before == *principal {
             return Ok(());
@@ -331,10 +359,10 @@ impl Login {
             Stage::Refused => return false,
         };
         state.stage = Stage::Refused;
-        let Login { logins, peer, .. } = self;
+        let logins = &self.logins;
         logins
             .failures
-            .say(*peer, &logins.listener, &state.mechanism, &why, now);
+            .say(state.peer, &logins.listener, &state.mechanism, &why, now);
         false
     }
 
@@ -350,7 +378,7 @@ impl Login {
             let (logins, why) = (&self.logins, "it is not among sasl.enabled.mechanisms");
             logins
                 .failures
-                .say(self.peer, &logins.listener, mechanism, why, now);
+                .say(state.peer, &logins.listener, mechanism, why, now);
             return Handshake::Unsupported;
         };
         let exchange = match again && state.mechanism != mechanism {
@@ -384,11 +412,15 @@ impl Login {
     }
 
     /// Says why in the log, and gives what the client is told.
-    fn refuse(&self, mechanism: &str, again: bool, failure: Failure, now: Instant) -> String {
-        let Login { logins, peer, .. } = self;
-        logins
-            .failures
-            .say(*peer, &logins.listener, mechanism, &failure.reason, now);
+    fn refuse(&self, state: &State, again: bool, failure: Failure, now: Instant) -> String {
+        let (logins, mechanism) = (&self.logins, &state.mechanism);
+        logins.failures.say(
+            state.peer,
+            &logins.listener,
+            mechanism,
+            &failure.reason,
+            now,
+        );
         let doing = if again {
             "re-authentication"
         } else {

@@ -1,14 +1,28 @@
 //! The configuration of a client, from properties (`--command-config`, `--command-property`).
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use milena_protocol::Str;
 use tokio::net::TcpStream;
 
 use crate::reach::reach;
 use crate::security::Security;
 use crate::{Address, Error};
+
+/// Returns a signed claim that the client acts for a user at another address. Claims expire, so each connection gets
+/// a new one.
+#[derive(Clone)]
+pub struct Forwarding(pub Arc<dyn Fn() -> Bytes + Send + Sync>);
+
+impl fmt::Debug for Forwarding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Forwarding")
+    }
+}
 
 /// The keys that all clients have.
 #[derive(Clone, Debug)]
@@ -31,6 +45,8 @@ pub struct ClientConfig {
     /// Addresses that are reached elsewhere, such as those of a node behind a published port from within. Certificates still count for the
     /// address that was asked for.
     pub detours: BTreeMap<Address, Address>,
+    /// Set by the console only.
+    pub forwarding: Option<Forwarding>,
     /// `security.protocol`, `ssl.*` and `sasl.*`.
     pub(crate) security: Security,
 }
@@ -57,6 +73,7 @@ impl ClientConfig {
                 .min(read.millis("socket.connection.setup.timeout.max.ms", 30_000)?),
             metadata_age_max: read.millis("metadata.max.age.ms", 300_000)?,
             detours: BTreeMap::new(),
+            forwarding: None,
             security: Security::new(properties)?,
         })
     }

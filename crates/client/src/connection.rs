@@ -211,12 +211,7 @@ impl Connection {
             },
         })?;
         let (opened, opening) = oneshot::channel();
-        let options = LinkOptions {
-            client_id: config.client_id.clone(),
-            ..LinkOptions::default()
-        };
-        let mut link = Link::new(options, security.login(&address.host));
-        link.connected(Instant::ZERO);
+        let link = connected_link(config, security, &address.host);
         let shared = Arc::new(Shared {
             peer,
             started: tokio::time::Instant::now(),
@@ -337,6 +332,18 @@ impl Connection {
             what,
         })
     }
+}
+
+/// Returns the link for a socket that has just been opened.
+fn connected_link<W>(config: &ClientConfig, security: &Security, host: &str) -> Link<W> {
+    let options = LinkOptions {
+        client_id: config.client_id.clone(),
+        ..LinkOptions::default()
+    };
+    let mut link = Link::new(options, security.login(host));
+    link.forward(config.forwarding.as_ref().map(|sign| sign.0()));
+    link.connected(Instant::ZERO);
+    link
 }
 
 /// An answer that is awaited.

@@ -30,7 +30,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use address::Address;
 pub use client::{Client, Leader, Node, Target, Topic};
-pub use config::{ClientConfig, duration_ms};
+pub use config::{ClientConfig, Forwarding, duration_ms};
 pub use connection::{Connection, Pending};
 pub use consumer::Consumer;
 pub use error::Error;

@@ -13,6 +13,7 @@
 mod ask;
 mod pages;
 mod parts;
+mod proxy;
 mod random;
 mod session;
 mod site;
@@ -23,9 +24,11 @@ mod way_in;
 use std::io;
 use std::sync::Arc;
 
+use milena_auth::LocalBroker;
 use milena_config::NodeConfig;
 use milena_web::{Address, Options, Pairs, Server};
 
+use proxy::Proxies;
 use session::Sessions;
 use site::Site;
 pub use way_in::Own;
@@ -34,44 +37,53 @@ use way_in::WayIn;
 /// A running console. It ends when it is dropped.
 pub struct Console {
     _server: Server,
-    /// Where a browser finds it, with the token that it wants, if any.
+    /// The address for browsers. It is logged, so it includes a generated token but never a configured one.
     pub url: String,
 }
 
 impl Console {
     /// Starts the console that `console.listener` asks for, if it does. `own` are the node's listeners, once they serve. The error says why there is none.
-    pub fn start(config: &NodeConfig, own: &[Own]) -> Option<Result<Console, String>> {
+    pub fn start(
+        config: &NodeConfig,
+        own: &[Own],
+        broker: Arc<dyn LocalBroker>,
+    ) -> Option<Result<Console, String>> {
         let listener = config.text("console.listener")?.trim();
         if listener.is_empty() {
             return None;
         }
-        let started = Console::start_at(listener, config, own);
+        let started = Console::start_at(listener, config, own, broker);
         Some(started.map_err(|why| format!("console.listener={listener}: {why}")))
     }
 
-    fn start_at(listener: &str, config: &NodeConfig, own: &[Own]) -> Result<Console, String> {
+    fn start_at(
+        listener: &str,
+        config: &NodeConfig,
+        own: &[Own],
+        broker: Arc<dyn LocalBroker>,
+    ) -> Result<Console, String> {
         let address: Address = listener.parse()?;
-        let way_in = WayIn::of(config, own)?;
+        let way_in = WayIn::of(config, own, broker)?;
+        let mut proxies = Proxies::of(config)?;
         let taken = |error: io::Error| error.to_string();
         let socket = address.bind().map_err(taken)?;
         let bound = socket.local_addr().map_err(taken)?;
         let is_open = !bound.ip().to_canonical().is_loopback();
-        if is_open && way_in.has_users() && !address.tls {
-            return Err("passwords would go over the network in plain text: it has to be https://, or an address of this machine alone".into());
+        proxies.is_required = is_open && way_in.has_users() && !address.tls;
+        if proxies.is_required && !proxies.has_trusted() {
+            return Err("passwords would cross the network in plain text: use https:// or a loopback address, or set \
+                        console.proxies to a proxy that terminates TLS".into());
         }
-        let token = match is_open && !way_in.has_users() {
-            true => Some(match config.originals().get("console.token") {
-                Some(token) if !token.is_empty() => token.clone(),
-                _ => random::token().map_err(taken)?,
-            }),
-            false => None,
-        };
+        let configured = configured_token(config, &way_in);
+        let needs_token = (is_open || proxies.is_published()) && !way_in.has_users();
+        let generated = (needs_token && configured.is_none()).then(random::token);
+        let generated = generated.transpose().map_err(taken)?;
         let mut options = Options::named("console");
-        options.hosts = hosts(&address, own);
+        options.hosts = [hosts(&address, own), proxies.hosts.clone()].concat();
         if address.tls {
             options.tls = Some(way_in.certificate(config)?);
         }
-        let sessions = Sessions::new(token.as_deref());
+        let sessions = Sessions::new(configured.or(generated.as_deref()));
         let host = match address.host.as_str() {
             "" | "0.0.0.0" | "::" => "localhost".to_owned(),
             host => host.to_owned(),
@@ -83,11 +95,11 @@ impl Console {
             ..address
         }
         .to_string();
-        if let Some(token) = token {
+        if let Some(token) = generated {
             let token = Pairs(vec![("token".into(), token)]).encode();
             url += &format!("/login?{token}");
         }
-        let site = Arc::new(Site::new(way_in, sessions, port)?);
+        let site = Arc::new(Site::new(way_in, sessions, proxies, port)?);
         let answer = move |request| site.clone().answer(request);
         let server = Server::start(socket, options, Arc::new(answer)).map_err(taken)?;
         Ok(Console {
@@ -95,6 +107,19 @@ impl Console {
             url,
         })
     }
+}
+
+/// `console.token`, if it applies.
+fn configured_token<'a>(config: &'a NodeConfig, way_in: &WayIn) -> Option<&'a str> {
+    let token = config.originals().get("console.token")?.trim();
+    if token.is_empty() {
+        return None;
+    }
+    if way_in.has_users() {
+        tracing::warn!("console.token is ignored: users log in with their passwords");
+        return None;
+    }
+    Some(token)
 }
 
 /// The names under which browsers find this node.

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use milena_client::ClientConfig;
+use milena_client::{ClientConfig, Forwarding};
 use milena_web::Secret;
 
 use crate::random;
@@ -19,6 +19,7 @@ const SESSIONS_MAX: usize = 200;
 const NOTICES_MAX: usize = 20;
 
 /// A user at a browser.
+#[derive(Clone)]
 pub struct Session {
     /// The user's name; `None` where the cluster has no users.
     pub user: Option<String>,
@@ -29,7 +30,7 @@ pub struct Session {
     /// Whether somebody has logged in, and can log out.
     pub ends: bool,
     /// Sentences for the next page, by the key in its address.
-    notices: Mutex<VecDeque<(String, String)>>,
+    notices: Arc<Mutex<VecDeque<(String, String)>>>,
 }
 
 impl Session {
@@ -39,8 +40,15 @@ impl Session {
             config,
             form_token: random::token()?,
             ends,
-            notices: Mutex::default(),
+            notices: Arc::default(),
         }))
+    }
+
+    /// Returns the session for one request. A browser's address can change while it is logged in.
+    pub fn forwarded(&self, forwarding: Forwarding) -> Arc<Session> {
+        let mut session = self.clone();
+        session.config.forwarding = Some(forwarding);
+        Arc::new(session)
     }
 
     /// Keeps a sentence for the page that is shown next, and gives its key.

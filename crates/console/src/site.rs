@@ -7,6 +7,7 @@ use milena_web::{Answer, Body, Pairs, Request, Response};
 
 use crate::pages::{self, PAGES, login};
 use crate::parts::{Frame, Tools, trouble};
+use crate::proxy::Proxies;
 use crate::random;
 use crate::session::{Session, Sessions};
 use crate::trouble::Trouble;
@@ -26,13 +27,19 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 pub struct Site {
     pub way_in: WayIn,
     pub sessions: Sessions,
+    proxies: Proxies,
     /// The session of everybody where nobody logs in.
     everybody: Option<Arc<Session>>,
     cookie: String,
 }
 
 impl Site {
-    pub fn new(way_in: WayIn, sessions: Sessions, port: u16) -> Result<Site, String> {
+    pub fn new(
+        way_in: WayIn,
+        sessions: Sessions,
+        proxies: Proxies,
+        port: u16,
+    ) -> Result<Site, String> {
         let everybody = match way_in.has_users() || sessions.wants_token() {
             true => None,
             false => {
@@ -44,6 +51,7 @@ impl Site {
         Ok(Site {
             way_in,
             sessions,
+            proxies,
             everybody,
             // Browsers send a cookie to all ports of a host.
             cookie: format!("milena-console-{port}"),
@@ -65,12 +73,16 @@ impl Site {
     }
 
     async fn page(&self, mut request: Request) -> Response {
-        if let Err(refused) = check_method(&request) {
-            return self.troubled(None, &refused);
-        }
-        let session = self.session(&request);
+        let checked = check_method(&request, &self.proxies.hosts);
+        let browser = match checked.and_then(|()| self.proxies.browser(&request)) {
+            Ok(browser) => browser,
+            Err(refused) => return self.troubled(None, &refused),
+        };
+        let session = self.session(&request).map(|session| {
+            session.forwarded(self.way_in.forwarding(browser, session.user.as_deref()))
+        });
         match (request.path(), session) {
-            ("/login", _) => login::answer(self, request).await,
+            ("/login", _) => login::answer(self, request, browser).await,
             (_, None) => login::ask(&request),
             ("/logout", Some(session)) => match self.form(&mut request, &session).await {
                 Ok(Some(_)) => self.log_out(&request),
@@ -115,7 +127,13 @@ impl Site {
     }
 
     fn cookie(&self, request: &Request, id: &str, more: &str) -> String {
-        let secure = if request.is_tls() { "; Secure" } else { "" };
+        // Behind a proxy that terminates TLS, only the origin shows that the browser uses it.
+        let origin = request.header("origin").unwrap_or_default();
+        let secure = if request.is_tls() || origin.starts_with("https://") {
+            "; Secure"
+        } else {
+            ""
+        };
         let name = &self.cookie;
         format!("{name}={id}; Path=/; HttpOnly; SameSite=Lax{secure}{more}")
     }
@@ -192,10 +210,10 @@ impl Site {
 }
 
 /// Reads are for everybody; changes only for forms of our own pages.
-fn check_method(request: &Request) -> Result<(), Trouble> {
+fn check_method(request: &Request, hosts: &[String]) -> Result<(), Trouble> {
     match request.method() {
         "GET" | "HEAD" => Ok(()),
-        "POST" if is_foreign(request) => Err(Trouble::new(
+        "POST" if is_foreign(request, hosts) => Err(Trouble::new(
             403,
             "This form is from another site, so nothing was done.",
         )),
@@ -204,11 +222,14 @@ fn check_method(request: &Request) -> Result<(), Trouble> {
     }
 }
 
-/// What a browser says of where a form was.
-fn is_foreign(request: &Request) -> bool {
+/// Whether a form was sent from another site. A proxy may rewrite `Host`, so an origin in `console.hosts` is ours too.
+fn is_foreign(request: &Request, hosts: &[String]) -> bool {
     let site = request.header("sec-fetch-site").unwrap_or("same-origin");
     let host = request.header("host").unwrap_or_default();
-    let is_own = |origin: &str| origin.split_once("://").is_some_and(|(_, own)| own == host);
+    let is_own = |origin: &str| {
+        let authority = origin.split_once("://").map(|(_, authority)| authority);
+        authority.is_some_and(|own| own == host || milena_web::is_among(own, hosts))
+    };
     site != "same-origin" || !request.header("origin").is_none_or(is_own)
 }
 

@@ -1,18 +1,18 @@
 //! How the console reaches its node: by which listener, and how a user logs in there. It is the way that any client would take.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
 
-use milena_client::{Address, Client, ClientConfig, Error};
+use milena_auth::{ForwardedClient, LocalBroker, PLAIN, Principal};
+use milena_client::{Address, Client, ClientConfig, Error, Forwarding};
 use milena_config::{NodeConfig, SecurityProtocol, TLS_STORES};
 use milena_tls::ServerTls;
 use milena_web::CurrentTls;
 
-/// Mechanisms by which somebody logs in with a name and a password, those first that don't show it to the server.
-const BY_PASSWORD: [(&str, &str); 3] = [
-    ("SCRAM-SHA-512", "scram.ScramLoginModule"),
-    ("SCRAM-SHA-256", "scram.ScramLoginModule"),
-    ("PLAIN", "plain.PlainLoginModule"),
-];
+/// The mechanisms that take a user name and a password.
+const BY_PASSWORD: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", PLAIN];
+const LISTENER_KEY: &str = "console.login.listener";
 const MODULES: &str = "org.apache.kafka.common.security";
 /// The console's own name among listeners, for keys such as `listener.name.console.ssl.keystore.location`.
 const CONSOLE: &str = "console";
@@ -44,94 +44,131 @@ impl Own {
     }
 }
 
-/// The listener that the console uses.
-pub struct WayIn {
+/// A listener that the console can use.
+struct Route {
     own: Own,
     protocol: SecurityProtocol,
     /// Kafka's keys for a client, without a login.
     properties: BTreeMap<String, String>,
-    /// Mechanisms of the listener by which somebody logs in with a password.
-    mechanisms: Vec<&'static (&'static str, &'static str)>,
+    is_inter_broker: bool,
+}
+
+impl Route {
+    fn new(config: &NodeConfig, own: &Own) -> Result<Route, String> {
+        let protocol = protocol(config, own);
+        let name = &own.name;
+        if protocol.has_sasl() && !has_passwords(config, name) {
+            return Err(format!(
+                "users of listener {name} have no passwords: the console needs a listener with SCRAM or PLAIN"
+            ));
+        }
+        let client_auth = config.at_listener(name, "ssl.client.auth");
+        if protocol == SecurityProtocol::Ssl && client_auth.as_deref() == Some("required") {
+            return Err(format!(
+                "users of listener {name} have certificates and no passwords: the console needs a listener with SCRAM or PLAIN"
+            ));
+        }
+        Ok(Route {
+            properties: properties(config, own, protocol),
+            own: own.clone(),
+            protocol,
+            is_inter_broker: name == config.inter_broker_listener(),
+        })
+    }
+
+    fn client(&self, properties: &BTreeMap<String, String>) -> Result<ClientConfig, Error> {
+        let mut config = ClientConfig::new(properties)?;
+        let (told, here) = (self.own.advertised.clone(), self.own.local.clone());
+        config.detours.insert(told, here);
+        Ok(config)
+    }
+}
+
+/// The listeners that the console uses.
+pub struct WayIn {
+    /// In order of preference, and never empty. Either all have users, or there is only one.
+    routes: Vec<Route>,
+    broker: Arc<dyn LocalBroker>,
 }
 
 impl WayIn {
-    /// A listener with users wins, so that no page shows more than a user may see. Among equal ones that between brokers wins: its addresses reach every node.
-    pub fn of(config: &NodeConfig, own: &[Own]) -> Result<WayIn, String> {
-        let protocol = |own: &&Own| config.security_protocols().get(&own.name).copied();
-        let is_controller = |own: &&Own| config.controller_listener_names().contains(&own.name);
-        let all: Vec<&Own> = own.iter().filter(|own| !is_controller(own)).collect();
-        let has_users = |own: &&Own| protocol(own).is_some_and(SecurityProtocol::has_sasl);
-        let is_plain = |own: &&Own| protocol(own) == Some(SecurityProtocol::Plaintext);
-        let any_users = all.iter().any(has_users);
-        let rank = |own: &&Own| {
-            let passwords = !any_users || !mechanisms(config, &own.name).is_empty();
-            let between = own.name == config.inter_broker_listener();
-            (has_users(own), passwords, is_plain(own), between)
-        };
-        let best = all.into_iter().max_by_key(rank);
-        let best = best.ok_or("the console needs a broker, and this node is a controller")?;
-        let protocol = protocol(&best).unwrap_or(SecurityProtocol::Plaintext);
-        let mechanisms = match protocol.has_sasl() {
-            true => mechanisms(config, &best.name),
-            false => Vec::new(),
-        };
-        if protocol.has_sasl() && mechanisms.is_empty() {
-            return Err("users of this cluster have no passwords: the console wants a listener with SCRAM or PLAIN".into());
-        }
-        let wants_certificate = config.at_listener(&best.name, "ssl.client.auth");
-        if protocol == SecurityProtocol::Ssl && wants_certificate.as_deref() == Some("required") {
-            return Err("users of this cluster have certificates and no passwords: the console wants a listener with SCRAM or PLAIN".into());
-        }
-        Ok(WayIn {
-            properties: properties(config, best, protocol),
-            own: best.clone(),
-            protocol,
-            mechanisms,
-        })
+    pub fn of(
+        config: &NodeConfig,
+        own: &[Own],
+        broker: Arc<dyn LocalBroker>,
+    ) -> Result<WayIn, String> {
+        let routes = candidates(config, own)?.into_iter();
+        let routes = routes.map(|own| Route::new(config, own));
+        let routes = routes.collect::<Result<_, _>>()?;
+        Ok(WayIn { routes, broker })
+    }
+
+    /// Returns the first listener that reaches every broker. Brokers come and go, so this is decided at each login.
+    fn route(&self) -> &Route {
+        let mut routes = self.routes.iter();
+        let reaching = routes.find(|route| {
+            route.is_inter_broker || self.broker.reaches_every_broker(&route.own.name)
+        });
+        reaching.unwrap_or(&self.routes[0])
     }
 
     /// Whether somebody has to log in.
     pub fn has_users(&self) -> bool {
-        self.protocol.has_sasl()
+        self.routes[0].protocol.has_sasl()
     }
 
     /// What tools are told as `--bootstrap-server`.
     pub fn address(&self) -> String {
-        self.own.advertised.to_string()
+        self.route().own.advertised.to_string()
     }
 
     /// How anybody connects where there are no users.
     pub fn anonymous(&self) -> Result<ClientConfig, Error> {
-        self.client(self.properties.clone())
+        let route = self.route();
+        route.client(&route.properties)
     }
 
-    /// Finds the mechanism by which the broker lets this user in. The error is the first one's.
-    pub async fn log_in(&self, user: &str, password: &str) -> Result<ClientConfig, Error> {
-        let mut first = None;
-        for (mechanism, module) in &self.mechanisms {
-            let mut properties = self.properties.clone();
-            properties.insert("sasl.mechanism".into(), (*mechanism).into());
-            let line = format!(
-                "{MODULES}.{module} required username={} password={};",
-                quoted(user),
-                quoted(password)
-            );
-            properties.insert("sasl.jaas.config".into(), line);
-            let config = self.client(properties)?;
-            let mut client = Client::new(config.clone(), milena_base::Prng::new(0));
-            match client.connection(milena_client::Target::Any).await {
-                Ok(_) => return Ok(config),
-                Err(error @ Error::Login { .. }) => drop(first.get_or_insert(error)),
-                Err(error) => return Err(error),
-            }
-        }
-        Err(first.unwrap_or_else(|| Error::Config("nobody can log in here".into())))
+    /// Makes brokers apply ACLs and write logs with the browser's address instead of this node's.
+    pub fn forwarding(&self, browser: IpAddr, user: Option<&str>) -> Forwarding {
+        let anonymous = Principal::ANONYMOUS;
+        let client = ForwardedClient {
+            address: browser,
+            user: user.unwrap_or(anonymous.name()).to_owned(),
+        };
+        let broker = self.broker.clone();
+        Forwarding(Arc::new(move || broker.sign_claim(&client)))
     }
 
-    fn client(&self, properties: BTreeMap<String, String>) -> Result<ClientConfig, Error> {
-        let mut config = ClientConfig::new(&properties)?;
-        let (told, here) = (self.own.advertised.clone(), self.own.local.clone());
-        config.detours.insert(told, here);
+    /// Logs in at the broker with a single attempt, and returns the configuration for the user's clients.
+    pub async fn log_in(
+        &self,
+        user: &str,
+        password: &str,
+        browser: IpAddr,
+    ) -> Result<ClientConfig, Error> {
+        let route = self.route();
+        let listener = &route.own.name;
+        let Some(mechanism) = self.broker.mechanism_for(listener, user, password) else {
+            let why = format!("listener {listener} no longer has SCRAM or PLAIN enabled");
+            return Err(Error::Config(why));
+        };
+        let module = if mechanism == PLAIN {
+            "plain.PlainLoginModule"
+        } else {
+            "scram.ScramLoginModule"
+        };
+        let line = format!(
+            "{MODULES}.{module} required username={} password={};",
+            quoted(user),
+            quoted(password)
+        );
+        let mut properties = route.properties.clone();
+        properties.insert("sasl.mechanism".into(), mechanism.into());
+        properties.insert("sasl.jaas.config".into(), line);
+        let mut config = route.client(&properties)?;
+        config.forwarding = Some(self.forwarding(browser, Some(user)));
+        let mut client = Client::new(config.clone(), milena_base::Prng::new(0));
+        client.connection(milena_client::Target::Any).await?;
         Ok(config)
     }
 
@@ -141,9 +178,12 @@ impl WayIn {
             let own = format!("listener.name.{CONSOLE}.{key}");
             config.originals().contains_key(&own)
         };
-        let listener = match TLS_STORES.iter().any(has_own) {
-            true => CONSOLE,
-            false => &self.own.name,
+        let mut routes = self.routes.iter();
+        let has_tls = |route: &&Route| route.protocol == SecurityProtocol::SaslSsl;
+        let listener = if TLS_STORES.iter().any(has_own) {
+            CONSOLE
+        } else {
+            &routes.find(has_tls).unwrap_or(&self.routes[0]).own.name
         };
         let keys: BTreeMap<&str, Option<String>> = TLS_STORES
             .into_iter()
@@ -158,13 +198,43 @@ impl WayIn {
     }
 }
 
-fn mechanisms(config: &NodeConfig, listener: &str) -> Vec<&'static (&'static str, &'static str)> {
+/// Returns the listeners to use, in order of preference. Listeners with users win, so that no page shows more than a
+/// user may see. Among those the inter-broker listener is the last resort, because it often has only the nodes' users.
+fn candidates<'a>(config: &NodeConfig, own: &'a [Own]) -> Result<Vec<&'a Own>, String> {
+    let is_controller = |own: &&Own| config.controller_listener_names().contains(&own.name);
+    let mut all = own.iter().filter(|own| !is_controller(own));
+    let chosen = config.text(LISTENER_KEY).unwrap_or_default().trim();
+    if !chosen.is_empty() {
+        let found = all.find(|own| own.name.eq_ignore_ascii_case(chosen));
+        let missing = || format!("{LISTENER_KEY}={chosen} is not a broker listener of this node");
+        return Ok(vec![found.ok_or_else(missing)?]);
+    }
+    let has_users = |own: &&Own| protocol(config, own).has_sasl();
+    let is_inter_broker = |own: &&Own| own.name == config.inter_broker_listener();
+    let with_users = all.clone().filter(has_users);
+    let mut usable: Vec<&Own> = with_users
+        .filter(|own| has_passwords(config, &own.name))
+        .collect();
+    if !usable.is_empty() {
+        usable.sort_by_key(is_inter_broker);
+        return Ok(usable);
+    }
+    let is_plain = |own: &&Own| protocol(config, own) == SecurityProtocol::Plaintext;
+    let best = all.max_by_key(|own| (has_users(own), is_plain(own), is_inter_broker(own)));
+    let best = best.ok_or("the console needs a broker, and this node is a controller")?;
+    Ok(vec![best])
+}
+
+fn protocol(config: &NodeConfig, own: &Own) -> SecurityProtocol {
+    let protocol = config.security_protocols().get(&own.name);
+    protocol.copied().unwrap_or(SecurityProtocol::Plaintext)
+}
+
+fn has_passwords(config: &NodeConfig, listener: &str) -> bool {
     let enabled = config.at_listener(listener, "sasl.enabled.mechanisms");
     let enabled = enabled.unwrap_or_default();
-    let enabled: Vec<&str> = enabled.split(',').map(str::trim).collect();
-    let mut known = BY_PASSWORD.iter().collect::<Vec<_>>();
-    known.retain(|(name, _)| enabled.contains(name));
-    known
+    let mut enabled = enabled.split(',');
+    enabled.any(|name| BY_PASSWORD.contains(&name.trim()))
 }
 
 fn properties(

@@ -162,7 +162,7 @@ fn serve(config: NodeConfig, standing: Option<Standing>, log: Log) -> Result<(),
 fn start_console(config: &NodeConfig, ready: &Ready) -> Option<Console> {
     let listeners = ready.addresses.iter().zip(&ready.bound);
     let own = listeners.map(|(told, (name, host, port))| Own::new(name, told, (host, *port)));
-    match Console::start(config, &own.collect::<Vec<_>>())? {
+    match Console::start(config, &own.collect::<Vec<_>>(), ready.broker.clone())? {
         Ok(console) => Some(console),
         Err(why) => {
             warn!("there is no console: {why}");

@@ -188,6 +188,8 @@ struct FramedCall<W> {
 pub struct Link<W> {
     options: LinkOptions,
     session: Option<Session>,
+    /// See [`Link::forward`].
+    forwarded_client: Option<Bytes>,
     state: State,
     input: Input,
     /// Calls that came before the peer's versions were known.
@@ -216,6 +218,7 @@ impl<W> Link<W> {
     pub fn new(options: LinkOptions, login: Option<Box<dyn Login>>) -> Link<W> {
         Link {
             session: login.map(Session::new),
+            forwarded_client: None,
             state: State::Closed {
                 until: Instant::ZERO,
             },
@@ -234,6 +237,11 @@ impl<W> Link<W> {
     /// The next connection logs in by this: said when it is opened, at [`Do::Connect`].
     pub fn log_in_by(&mut self, login: Option<Box<dyn Login>>) {
         self.session = login.map(Session::new);
+    }
+
+    /// Sets the signed claim of a console that the next connection sends in ApiVersions.
+    pub fn forward(&mut self, claim: Option<Bytes>) {
+        self.forwarded_client = claim;
     }
 
     /// Takes a call. Where no connection is open, it waits for one.
@@ -534,6 +542,7 @@ impl<W> Link<W> {
         let request = ApiVersionsRequest {
             client_software_name: "milena".into(),
             client_software_version: env!("CARGO_PKG_VERSION").into(),
+            forwarded_client: self.forwarded_client.clone(),
             ..ApiVersionsRequest::default()
         };
         self.step(&request, version, By::Versions, now);

@@ -20,6 +20,7 @@ mod last_minute;
 mod limits;
 mod link;
 mod listener;
+mod local_broker;
 mod mailbox_threads;
 mod memory;
 mod metrics;

@@ -7,6 +7,7 @@ use std::sync::mpsc::channel;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use milena_auth::LocalBroker;
 use milena_broker::start::{Bound, Parts, start};
 use milena_broker::{
     CatchUpEvent, Chore, CleanerEvent, CoordinatorEvent, FollowersEvent, InSyncEvent, Lane,
@@ -26,6 +27,7 @@ use crate::clock::Clock;
 use crate::edge::{Edge, Life, Process, Senders};
 use crate::limits::OpenFiles;
 use crate::listener::SocketOptions;
+use crate::local_broker::ThisBroker;
 use crate::mailbox_threads::MailboxThreads;
 use crate::peers::{self, Calls};
 use crate::standby_threads::{StandbyThreads, Stop, wait_for_device};
@@ -63,6 +65,8 @@ pub struct Ready {
     pub bound: Vec<(String, String, u16)>,
     /// Since the node's start.
     pub after: Duration,
+    /// For the console.
+    pub broker: Arc<dyn LocalBroker>,
 }
 
 /// Runs a node until it is told to stop: by SIGTERM or SIGINT, or by `stop` being dropped or sent to. `ready` is
@@ -344,6 +348,7 @@ impl Node {
                 .map(|l| (l.name.clone(), l.bind_host.clone(), l.bind_port))
                 .collect(),
             after: Duration::from_nanos(self.edge.clock.now().mono.0),
+            broker: Arc::new(ThisBroker(self.edge.clone())),
         }
     }
 

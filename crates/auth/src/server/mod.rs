@@ -4,6 +4,7 @@ mod bearer;
 mod exchange;
 mod failures;
 mod kerberos;
+mod passwords;
 mod plain;
 mod renewal;
 mod scram;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::exchange::{Exchange, Failure, Known, Proven, Step, check_authorization_id};
+use super::passwords::Fit;
 use crate::jaas::Entry;
 use crate::{Principal, Secret};
 
@@ -23,6 +24,10 @@ impl Users {
 
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    pub(super) fn fit(&self, user: &str, password: &str) -> Fit {
+        Fit::of(self.0.get(user).map(|known| known.is(password.as_bytes())))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Logins, both ends of them, and ACLs against a model.
 
 mod acl_model;
+mod forwarded;
 mod host;
 mod kerberos;
 mod own_tokens;

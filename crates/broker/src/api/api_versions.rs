@@ -40,6 +40,12 @@ pub(super) fn handle(
     if let Some(code) = wrong_node(&broker.view, &request) {
         return caller.refuse(&request, code);
     }
+    if let Some(claim) = &request.forwarded_client
+        && let Err(why) = forward(&broker.view, caller, claim)
+    {
+        // Serving the connection under the console's own address would bypass host ACLs.
+        return Reply::Close(format!("its forwarded address was rejected: {why}"));
+    }
     let image = broker.view.image();
     let response = ApiVersionsResponse {
         api_keys: served(&broker.view, caller.listener),
@@ -49,6 +55,18 @@ pub(super) fn handle(
         ..ApiVersionsResponse::default()
     };
     caller.answer(&response)
+}
+
+/// Attributes the connection to the browser that a broker's console has signed for.
+fn forward(view: &View, caller: &Caller, claim: &[u8]) -> Result<(), String> {
+    let client = view.verify_claim(claim, caller.now.wall);
+    let client = client.map_err(|why| why.to_string())?;
+    let session = caller.session.as_ref();
+    if session.is_some_and(|session| session.forward(client)) {
+        Ok(())
+    } else {
+        Err("it does not belong to this connection".into())
+    }
 }
 
 /// Each API that this listener serves, ascending by key.

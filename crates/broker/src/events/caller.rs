@@ -33,7 +33,10 @@ pub struct Caller {
     /// Where the answer belongs.
     pub to: ReplyTo,
     pub client_id: Option<Str>,
+    /// The address for ACLs and logs: that of the browser if a console forwards the request.
     pub host: IpAddr,
+    /// Whether the connection itself comes from a loopback address.
+    pub is_local: bool,
     pub port: u16,
     /// The address of this node at which its connection arrived.
     pub arrived_at: IpAddr,
@@ -70,7 +73,8 @@ impl Caller {
                 envelope: None,
             },
             client_id: incoming.client_id.clone(),
-            host: from.host,
+            host: from.session.forwarded_address().unwrap_or(from.host),
+            is_local: from.host.to_canonical().is_loopback(),
             port: from.port,
             arrived_at: from.arrived_at,
             listener: from.listener,

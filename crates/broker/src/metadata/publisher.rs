@@ -144,7 +144,8 @@ impl Publisher {
             self.broker.partitions.dirs.set_in_use();
             if self.lacks_records && self.broker.partitions.dirs.were_clean() {
                 reached("a node that was stopped cleanly comes back with less");
-                let incarnation = Uuid::random(&mut self.prng);
+                let key = &self.broker.view.settings.forwarding;
+                let incarnation = key.incarnation(Uuid::random(&mut self.prng));
                 out.post(LifecycleEvent::LogsLackRecords(incarnation));
             }
             out.post(LifecycleEvent::LogsLoaded);

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_auth::Kerberos;
+use milena_auth::{ForwardingKey, Kerberos};
 use milena_base::{Now, Prng, Uuid};
 use milena_config::{NodeConfig, Voter as ConfiguredVoter};
 use milena_controller::{Controller, Options};
@@ -49,7 +49,7 @@ use crate::upkeep::cleaner::Cleaner;
 use crate::upkeep::housekeeping::Housekeeper;
 use crate::upkeep::moves::Moves;
 use crate::view::View;
-use crate::view::peer_logins::PeerLogins;
+use crate::view::peer_logins::{PeerLogins, derived};
 use crate::view::settings::ListenerKind;
 use crate::view::settings::{ListenerSettings, Settings};
 use dirs::{Owned, own_dirs};
@@ -264,6 +264,9 @@ fn check_selector(config: &NodeConfig) -> Result<(), StartError> {
     }
 }
 
+/// The purpose for which the key's seed is derived. Listener names are purposes too, but are in upper case.
+const FORWARDING_KEY: &str = "forwarding key";
+
 fn settings(
     config: &NodeConfig,
     bound: &Bound,
@@ -277,6 +280,7 @@ fn settings(
         listeners: listeners(config, bound),
         inter_broker_listener: config.inter_broker_listener().to_owned(),
         peer_logins: Arc::new(peer_logins),
+        forwarding: Arc::new(ForwardingKey::new(derived(&bound.random, FORWARDING_KEY))),
         quorum_request_timeout: config.millis("controller.quorum.request.timeout.ms"),
         broker_session_timeout: config.millis("broker.session.timeout.ms"),
         replica_fetch_backoff: config.millis("replica.fetch.backoff.ms"),
@@ -396,7 +400,7 @@ fn registration(
     Registration {
         broker_id: settings.node.0,
         cluster_id: settings.cluster_id.clone(),
-        incarnation: Uuid::random(prng),
+        incarnation: settings.forwarding.incarnation(Uuid::random(prng)),
         listeners: brokers.map(listener).collect(),
         features: features(),
         rack: config.text("broker.rack").map(str::to_owned),

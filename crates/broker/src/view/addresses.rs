@@ -62,7 +62,7 @@ impl View {
         else {
             return Some(told);
         };
-        let is_here = caller.host.to_canonical().is_loopback();
+        let is_here = caller.is_local;
         if broker.id == self.settings.node.0 {
             return Some(match is_here {
                 true => ("localhost".into(), own.bind_port),

@@ -18,11 +18,12 @@ pub(crate) type Refusal = (ErrorCode, String);
 pub const ROOT: &str = "root";
 
 /// Who says something in the log: Kafka's audit log by its name, and crates.
-const SPEAKERS: [&str; 10] = [
+const SPEAKERS: [&str; 11] = [
     "kafka.authorizer.logger",
     "milena",
     "milena_auth",
     "milena_broker",
+    "milena_console",
     "milena_coordinator",
     "milena_group",
     "milena_log",

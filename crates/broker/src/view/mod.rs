@@ -3,6 +3,7 @@
 pub(crate) mod addresses;
 pub(crate) mod auto_create;
 pub(crate) mod configs;
+mod console;
 mod controller;
 mod creations;
 pub(crate) mod loggers;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_auth::ServerLogins;
+use milena_auth::{ForwardingKey, ServerLogins};
 use milena_base::BrokerId;
 use milena_protocol::ApiKey;
 use milena_quota::Windows;
@@ -44,6 +44,8 @@ pub struct Settings {
     /// `inter.broker.listener.name`, or the one of the protocol.
     pub inter_broker_listener: String,
     pub peer_logins: Arc<PeerLogins>,
+    /// Signs the browser addresses that this node's console forwards.
+    pub forwarding: Arc<ForwardingKey>,
     /// `controller.quorum.request.timeout.ms`.
     pub quorum_request_timeout: Duration,
     /// `broker.session.timeout.ms`.

@@ -1,5 +1,7 @@
 //! The login: a user of the cluster with a password or, where there are no users, the token of the start-up line.
 
+use std::net::IpAddr;
+
 use maud::{Markup, html};
 use milena_client::Error;
 use milena_web::{Pairs, Request, Response};
@@ -21,7 +23,7 @@ pub fn ask(request: &Request) -> Response {
     }
 }
 
-pub async fn answer(site: &Site, mut request: Request) -> Response {
+pub async fn answer(site: &Site, mut request: Request, browser: IpAddr) -> Response {
     let query = request.query();
     let to = own_path(query.get("to").unwrap_or("/")).to_owned();
     let shown = match request.method() {
@@ -33,7 +35,7 @@ pub async fn answer(site: &Site, mut request: Request) -> Response {
         _ if site.sessions.wants_token() && query.get("token").is_some() => query,
         _ => return page(site, None),
     };
-    match log_in(site, &shown).await {
+    match log_in(site, &shown, browser).await {
         Ok(session) => site.enter(&request, session, &to),
         Err(why) => page(site, Some(&why)),
     }
@@ -46,12 +48,16 @@ fn own_path(to: &str) -> &str {
     if is_own { to } else { "/" }
 }
 
-async fn log_in(site: &Site, shown: &Pairs) -> Result<std::sync::Arc<Session>, Trouble> {
+async fn log_in(
+    site: &Site,
+    shown: &Pairs,
+    browser: IpAddr,
+) -> Result<std::sync::Arc<Session>, Trouble> {
     let field = |name| shown.get(name).unwrap_or_default();
     let (user, config) = match site.way_in.has_users() {
         true => {
             let user = field("user").trim();
-            let config = site.way_in.log_in(user, field("password")).await;
+            let config = site.way_in.log_in(user, field("password"), browser).await;
             let config = config.map_err(|error| match error {
                 Error::Login { .. } => Trouble::new(
                     403,
@@ -63,10 +69,7 @@ async fn log_in(site: &Site, shown: &Pairs) -> Result<std::sync::Arc<Session>, T
         }
         false if site.sessions.opens(field("token").trim()) => (None, site.way_in.anonymous()?),
         false => {
-            return Err(Trouble::new(
-                403,
-                "This is not the token: it stands in the line that the server prints at its start.",
-            ));
+            return Err(Trouble::new(403, "The token is wrong."));
         }
     };
     Session::new(user, config, true)
@@ -100,7 +103,7 @@ fn user_fields() -> Markup {
 
 fn token_field() -> Markup {
     html! {
-        p { "The server has printed a token at its start." }
+        p { "Enter the value of console.token or, if that is not set, the token that the server printed at startup." }
         label { "Token" input name="token" type="password" autocomplete="off" required autofocus; }
     }
 }

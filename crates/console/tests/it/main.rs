@@ -1,5 +1,6 @@
 //! What a browser gets from the console of a real node: logins, rights, foreign sites, and records with markup in them.
 
+mod access;
 mod browser;
 mod node;
 
@@ -17,7 +18,11 @@ const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule req
 
 /// A node whose users log in. Only `node` may do something.
 fn with_users() -> Node {
-    Node::start(&[
+    with_users_and(&[])
+}
+
+fn with_users_and(more: &[(&str, &str)]) -> Node {
+    let keys = [
         (
             "listeners",
             "CLIENTS://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
@@ -39,7 +44,8 @@ fn with_users() -> Node {
             "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         ),
         ("super.users", "User:node;User:ANONYMOUS"),
-    ])
+    ];
+    Node::start(&[&keys[..], more].concat())
 }
 
 #[test]
@@ -399,7 +405,7 @@ fn beyond_this_machine_a_login_is_wanted() {
         browser
             .get("/topics")
             .text
-            .contains("The server has printed a token")
+            .contains("the token that the server printed")
     );
     assert_eq!(browser.get("/login?token=guessed").status, 403);
     assert!(
@@ -411,9 +417,6 @@ fn beyond_this_machine_a_login_is_wanted() {
     assert_eq!(browser.get("/topics").status, 200);
 
     drop(node);
-    let node = Node::start(&[("console.listener", "0.0.0.0:0"), ("console.token", "a b")]);
-    assert!(node.console().ends_with("/login?token=a+b"));
-
     let with_users = with_users();
     let why = with_users
         .try_console("0.0.0.0:0")

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::thread::JoinHandle;
 
+use milena_auth::LocalBroker;
 use milena_base::{Prng, Timestamp, Uuid};
 use milena_broker::Loggers;
 use milena_config::{NodeConfig, Properties};
@@ -27,6 +28,7 @@ console.listener=127.0.0.1:0
 pub struct Node {
     properties: Properties,
     own: Vec<Own>,
+    broker: Arc<dyn LocalBroker>,
     console: Option<Console>,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
@@ -56,14 +58,15 @@ impl Node {
         let (stop, stopped) = oneshot::channel();
         let (say, told) = channel();
         let thread = std::thread::spawn(move || {
-            let ready = move |ready: &Ready| say.send(own(ready)).expect("somebody waits");
+            let ready = move |ready: &Ready| say.send(ready.clone()).expect("somebody waits");
             let loggers = Loggers::new("error".into(), Box::new(|_| {}));
             milena_node::run(config, ready, Some(stopped), loggers).expect("it ran");
         });
-        let own = told.recv().expect("it is ready");
+        let ready = told.recv().expect("it is ready");
         let mut node = Node {
             properties,
-            own,
+            own: own(&ready),
+            broker: ready.broker,
             console: None,
             stop: Some(stop),
             thread: Some(thread),
@@ -98,7 +101,8 @@ impl Node {
     pub fn try_console(&self, listener: &str) -> Result<Console, String> {
         let mut properties = self.properties.clone();
         properties.set("console.listener", listener.to_owned());
-        Console::start(&config(&properties), &self.own).expect("there is a listener")
+        Console::start(&config(&properties), &self.own, self.broker.clone())
+            .expect("there is a listener")
     }
 }
 

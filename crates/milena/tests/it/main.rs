@@ -10,6 +10,7 @@ mod cluster;
 mod cluster_transactions;
 mod compaction;
 mod configs;
+mod console;
 mod console_consumer;
 mod consumer_groups;
 mod controllers;

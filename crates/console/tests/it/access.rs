@@ -1,0 +1,124 @@
+//! Who gets in, at which listener, and from which address.
+
+use crate::browser::Browser;
+use crate::node::Node;
+use crate::with_users_and;
+
+const PROXY: &str = "Origin: https://ui.example.com\r\nSec-Fetch-Site: same-origin\r\n";
+const NODE_LOGIN: &str = "user=node&password=node-pw";
+
+fn logs_in(node: &Node, form: &str) -> bool {
+    Browser::new(&node.console())
+        .post("/login", "", form)
+        .status
+        == 303
+}
+
+#[test]
+fn a_configured_token_is_required_on_loopback_and_never_shown() {
+    let node = Node::start(&[("console.token", "from the vault")]);
+    let url = node.console();
+    assert!(!url.contains("vault"), "{url}");
+    let browser = Browser::new(&url);
+    assert_eq!(
+        browser.ask("GET", "/topics", "localhost", "", "").status,
+        303
+    );
+    assert_eq!(browser.get("/login?token=guessed").status, 403);
+    assert_eq!(
+        browser.post("/login", "", "token=from+the+vault").status,
+        303
+    );
+    assert_eq!(
+        browser.ask("GET", "/topics", "localhost", "", "").status,
+        200
+    );
+    let open = node.try_console("0.0.0.0:0").expect("it starts");
+    assert!(!open.url.contains("vault"), "{}", open.url);
+}
+
+#[test]
+fn a_proxy_may_pass_on_or_rewrite_the_host() {
+    let node = with_users_and(&[("console.hosts", "ui.example.com")]);
+    let browser = Browser::new(&node.console());
+    let log_in = |host, headers| browser.ask("POST", "/login", host, headers, NODE_LOGIN);
+    for host in ["ui.example.com", "127.0.0.1:9080"] {
+        let response = log_in(host, PROXY);
+        assert_eq!(response.status, 303, "{host}");
+        assert!(response.header("set-cookie").contains("; Secure"));
+    }
+    assert_eq!(log_in("other.example.com", PROXY).status, 421);
+    let foreign = "Origin: https://other.example.com\r\nX-Forwarded-Host: other.example.com\r\n";
+    assert_eq!(log_in("ui.example.com", foreign).status, 403);
+}
+
+#[test]
+fn a_published_console_without_users_requires_a_token() {
+    let node = Node::start(&[("console.hosts", "ui.example.com")]);
+    assert!(node.console().contains("/login?token="));
+}
+
+#[test]
+fn a_trusted_proxy_may_terminate_tls() {
+    let node = with_users_and(&[("console.proxies", "192.0.2.0/24")]);
+    assert!(node.try_console("0.0.0.0:0").is_ok());
+}
+
+#[test]
+fn host_acls_apply_to_the_address_of_each_request() {
+    for (proxies, denied_status) in [("127.0.0.1", 403), ("192.0.2.200", 200)] {
+        let node = with_users_and(&[("console.proxies", proxies)]);
+        let admin = Browser::new(&node.console());
+        admin.post("/login", "", NODE_LOGIN);
+        admin.send("/new-topic", &[("topic", "orders")]);
+        // The denial comes first, so that it applies once the permission does.
+        for (permission, host) in [("deny", "192.0.2.1"), ("allow", "*")] {
+            let acl = [
+                ("principal", "User:alice"),
+                ("permission", permission),
+                ("operation", "ALL"),
+                ("kind", "TOPIC"),
+                ("name", "orders"),
+                ("pattern", "literal"),
+                ("host", host),
+            ];
+            let added = admin.send("/rights", &acl);
+            assert!(added.text.contains("The ACL was added."), "{}", added.text);
+        }
+        let alice = Browser::new(&node.console());
+        alice.fill("/login", &[("user", "alice"), ("password", "a\"lice\\pw")]);
+        let status_from = |address: &str| {
+            let header = format!("X-Forwarded-For: {address}\r\n");
+            let page = alice.ask("GET", "/topics/orders/records", "localhost", &header, "");
+            page.status
+        };
+        assert_eq!(status_from("192.0.2.2"), 200);
+        assert_eq!(status_from("192.0.2.1"), denied_status);
+        assert_eq!(status_from("192.0.2.2, 192.0.2.1"), denied_status);
+    }
+}
+
+#[test]
+fn users_log_in_at_the_client_listener_unless_another_is_chosen() {
+    let keys = [
+        (
+            "listeners",
+            "OUTSIDE://127.0.0.1:0,CLIENTS://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+        ),
+        (
+            "listener.security.protocol.map",
+            "OUTSIDE:SASL_PLAINTEXT,CLIENTS:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+        ),
+        (
+            "listener.name.outside.plain.sasl.jaas.config",
+            "org.apache.kafka.common.security.plain.PlainLoginModule required user_bob=pw;",
+        ),
+        ("console.login.listener", "clients"),
+    ];
+    let who_logs_in = |keys: &[(&str, &str)]| {
+        let node = with_users_and(keys);
+        ["user=bob&password=pw", NODE_LOGIN].map(|form| logs_in(&node, form))
+    };
+    assert_eq!(who_logs_in(&keys[..3]), [true, false]);
+    assert_eq!(who_logs_in(&keys), [false, true]);
+}

@@ -1,0 +1,32 @@
+//! This node as its console sees it.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use milena_auth::{ForwardedClient, LocalBroker};
+
+use crate::edge::Edge;
+
+pub struct ThisBroker(pub Arc<Edge>);
+
+impl fmt::Debug for ThisBroker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ThisBroker")
+    }
+}
+
+impl LocalBroker for ThisBroker {
+    fn sign_claim(&self, client: &ForwardedClient) -> Bytes {
+        let (settings, now) = (&self.0.broker.view.settings, self.0.clock.now());
+        settings.forwarding.sign(settings.node, client, now.wall)
+    }
+
+    fn mechanism_for(&self, listener: &str, user: &str, password: &str) -> Option<&'static str> {
+        self.0.broker.view.mechanism_for(listener, user, password)
+    }
+
+    fn reaches_every_broker(&self, listener: &str) -> bool {
+        self.0.broker.view.reaches_every_broker(listener)
+    }
+}
