@@ -11,6 +11,7 @@ mod distribution;
 mod histogram;
 mod recent;
 mod text;
+mod unnamed;
 
 pub use beans::{BeanQuery, Beans};
 pub use choice::{Choice, Chosen};
@@ -19,6 +20,7 @@ pub use distribution::Distribution;
 pub use histogram::{Histogram, QUANTILES};
 pub use recent::Recent;
 pub use text::Text;
+pub use unnamed::Unnamed;
 
 /// One metric with all its series. Those of this node are statics; what clients push is named by them.
 #[derive(Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use milena_broker::{Machine, SurveyEvent, metrics};
 use milena_config::{NodeConfig, Value};
-use milena_metrics::{BeanQuery, Beans, Choice, Chosen, Sink, Text};
+use milena_metrics::{BeanQuery, Beans, Choice, Chosen, Sink, Text, Unnamed};
 use milena_web::{Address, Answer, Body, Login, Options, Request, Response, Server};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -64,7 +64,22 @@ fn start_at(listener: &str, config: &NodeConfig, edge: &Arc<Edge>) -> Result<Ser
         _ => None,
     };
     let password = password.filter(|password| !password.is_empty());
+    // A web page can reach a loopback port through DNS rebinding. Other listeners are open to the network or need a
+    // password, and are scraped under names that this node cannot know.
+    let bound = socket.local_addr().map_err(|error| error.to_string())?;
+    options.checks_host = if bound.ip().to_canonical().is_loopback() && password.is_none() {
+        |path| path == "/metrics"
+    } else {
+        |_| false
+    };
+    let hides_names = config.boolean("metrics.hide.names") && password.is_none();
+    if hides_names {
+        warn!(
+            "metrics that name topics, groups or users are omitted until metrics.password is set"
+        );
+    }
     let site = Arc::new(Site {
+        hides_names,
         edge: edge.clone(),
         login: password.map(|password| Login::new(None, password)),
         turn: Arc::new(Semaphore::new(1)),
@@ -85,6 +100,8 @@ fn hosts(address: &Address, edge: &Edge) -> Vec<String> {
 struct Site {
     edge: Arc<Edge>,
     login: Option<Login>,
+    /// `metrics.hide.names` is set, and there is no password.
+    hides_names: bool,
     /// One page is written at a time.
     turn: Arc<Semaphore>,
 }
@@ -127,17 +144,24 @@ impl Site {
             true => CONTENT_TYPE,
             false => "application/x-ndjson",
         };
-        let edge = self.edge.clone();
+        let (edge, hides_names) = (self.edge.clone(), self.hides_names);
         let body = Body::written(move |out| {
             let _turn = turn;
             threads::yield_cores();
+            let show = |sink: &mut dyn Sink| {
+                if hides_names {
+                    edge.show_metrics(only, &mut Unnamed(sink));
+                } else {
+                    edge.show_metrics(only, sink);
+                }
+            };
             if !beans.is_empty() {
                 let mut beans = Beans::new(beans, out);
-                edge.show_metrics(only, &mut beans);
+                show(&mut beans);
                 return beans.end();
             }
             let mut text = Text::new(out);
-            edge.show_metrics(only, &mut text);
+            show(&mut text);
             text.end()
         });
         Response::new(200, content_type, body)

@@ -1,7 +1,7 @@
 //! What `metrics.listener` shows, and to whom.
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use crate::node::{Home, Node, PATIENCE};
 use crate::tools::tool;
@@ -88,9 +88,49 @@ fn strangers_see_nothing() {
     assert_eq!(get(&address, "/metrics", &shown("open")).0, 401);
     assert_eq!(get(&address, "/metrics", &shown("sesame")).0, 200);
     assert_eq!(get(&address, "/live", LOCAL).0, 200, "without a login");
-    let foreign = "Host: evil.example\r\nAuthorization: Bearer sesame";
-    assert_eq!(get(&address, "/metrics", foreign).0, 421);
+    let by_service_name = "Host: kafka:9404\r\nAuthorization: Bearer sesame";
+    assert_eq!(get(&address, "/metrics", by_service_name).0, 200);
     assert!(!home.log().contains("sesame"));
+}
+
+#[test]
+fn the_host_is_checked_only_for_metrics_on_loopback_without_a_password() {
+    for (listener, status) in [("127.0.0.1:0", 421), ("0.0.0.0:0", 200)] {
+        let home = Home::new().with("metrics.listener", listener);
+        let _node = home.start();
+        let bound: SocketAddr = address(&home).parse().expect("an address");
+        let address = format!("127.0.0.1:{}", bound.port());
+        assert_eq!(get(&address, "/metrics", "Host: kafka:9404").0, status);
+        assert_eq!(get(&address, "/live", "Host: kafka:9404").0, 200);
+    }
+}
+
+#[test]
+fn idle_connections_do_not_block_the_liveness_probe() {
+    let home = Home::new().with("metrics.listener", "127.0.0.1:0");
+    let _node = home.start();
+    let address = address(&home);
+    let connect = |_| TcpStream::connect(&address).expect("it listens");
+    let _idle: Vec<TcpStream> = (0..110).map(connect).collect();
+    assert_eq!(get(&address, "/live", LOCAL).0, 200);
+}
+
+#[test]
+fn hidden_names_need_the_password() {
+    for password in ["", "sesame"] {
+        let home = Home::new().with("metrics.listener", "127.0.0.1:0");
+        let home = home.with("metrics.hide.names", "true");
+        let home = home.with("metrics.password", password);
+        let node = home.start();
+        produce(&node, "1");
+        let headers = format!("{LOCAL}\r\nAuthorization: Bearer sesame");
+        for path in ["/metrics", "/metrics?mbean[]=*:*"] {
+            let (status, page) = get(&address(&home), path, &headers);
+            assert_eq!(status, 200);
+            assert!(page.to_lowercase().contains("messagesin"), "{page}");
+            assert_eq!(page.contains("orders"), !password.is_empty(), "{page}");
+        }
+    }
 }
 
 #[test]
