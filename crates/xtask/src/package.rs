@@ -120,3 +120,25 @@ fn output(command: &str, dir: &Path) -> Result<String, String> {
         false => Err(format!("{command}: {}", output.status)),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Without them, a node cannot verify an OAuth issuer or a collector that has a public certificate.
+    #[test]
+    fn the_package_and_the_images_install_the_root_certificates() {
+        for (path, packages) in [
+            ("debian/control", "Depends:"),
+            ("docker/Dockerfile", "libgssapi-krb5-2"),
+            ("docker/image", "PACKAGES ="),
+        ] {
+            let text = files::read(path).expect("it is there");
+            let line = text.lines().find(|line| line.contains(packages));
+            assert!(
+                line.is_some_and(|line| line.contains("ca-certificates")),
+                "{path}"
+            );
+        }
+    }
+}
