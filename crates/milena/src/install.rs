@@ -40,6 +40,7 @@ const ENTRY: (&str, &str) = (
 );
 /// Folders that the server writes to, under any user of group 0.
 const WRITTEN: &[&str] = &[
+    "bitnami",
     "bitnami/kafka",
     "kafka",
     "opt/kafka/config",

@@ -68,6 +68,7 @@ const SETS: &[(&str, &str, &[&str])] = &[
 const USE: &str = r#"set -e
 timeout 20 cub kafka-ready -b localhost:9092 1 15
 timeout 5 milena container health
+grep -q 'BEGIN CERTIFICATE' /etc/ssl/certs/ca-certificates.crt
 at="--bootstrap-server localhost:9092"
 # Health checks as compose files have them.
 nc -z localhost 9092
@@ -98,6 +99,15 @@ const CASES: &[(&str, &str, &[&str], &str)] = &[
          all=$(kafka-configs --bootstrap-server localhost:9092 --describe --all --broker 1)
          grep -q ' log.retention.hours=-1' <<< $all; grep -q ' num.partitions=7' <<< $all
          grep -q never /opt/kafka/config/server.properties",
+    ),
+    (
+        "bitnami's mounted file applies without any variable",
+        "mkdir bitnami/kafka/config; printf '%s\\n' process.roles=broker,controller node.id=1 log.retention.hours=-1 \
+         controller.quorum.voters=1@kafka:9093 controller.listener.names=CONTROLLER \
+         listeners=PLAINTEXT://:9092,CONTROLLER://:9093 > bitnami/kafka/config/server.properties",
+        &[],
+        "cub kafka-ready -b localhost:9092 1 15; test -f /bitnami/kafka/data/meta.properties
+         grep -q ' log.retention.hours=-1' <<< $(kafka-configs --bootstrap-server localhost:9092 --describe --all --broker 1)",
     ),
     (
         "a file with listeners and a ZooKeeper is wurstmeister's",

@@ -58,17 +58,29 @@ fn is_formatted(dir: &Path) -> bool {
     dir.join("meta.properties").exists()
 }
 
-/// Whether the compose file has a volume for this folder. `mounts` is `/proc/self/mountinfo`. The image's own volumes don't count: their
-/// names are 64 random hexadecimal digits.
-pub fn has_volume(data: &Path, mounts: &str) -> bool {
+/// A mount of the container, other than its root.
+pub struct Mount<'a> {
+    pub at: &'a Path,
+    /// Docker created it for a `VOLUME` of the image. The name of such a volume is 64 random hexadecimal digits.
+    pub is_anonymous: bool,
+}
+
+/// Returns the mounts that contain `dir`. `mounts` is `/proc/self/mountinfo`.
+pub fn mounts_around<'a>(dir: &'a Path, mounts: &'a str) -> impl Iterator<Item = Mount<'a>> {
     let is_random = |name: &str| name.len() == 64 && name.bytes().all(|b| b.is_ascii_hexdigit());
-    mounts.lines().any(|line| {
+    mounts.lines().filter_map(move |line| {
         let mut words = line.split(' ').skip(3);
-        let mount = words.next().zip(words.next());
-        mount.is_some_and(|(source, at)| {
-            at != "/" && data.starts_with(at) && !source.split('/').any(is_random)
+        let (source, at) = words.next().zip(words.next())?;
+        (at != "/" && dir.starts_with(at)).then(|| Mount {
+            at: Path::new(at),
+            is_anonymous: source.split('/').any(is_random),
         })
     })
+}
+
+/// Whether the compose file has a volume for this directory.
+pub fn has_volume(data: &Path, mounts: &str) -> bool {
+    mounts_around(data, mounts).any(|mount| !mount.is_anonymous)
 }
 
 /// A container that was made anew has another name, and its data lies under the earlier one.

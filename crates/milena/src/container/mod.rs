@@ -5,6 +5,7 @@
 //! It begins as root only to look at the data folder, and goes on as that folder's owner. Only variables that are commands by
 //! definition reach a shell.
 
+mod bitnami_volume;
 pub mod cub;
 mod file;
 mod folder;
@@ -76,6 +77,7 @@ fn run(mut environment: Environment, task: &[&str]) -> Result<ExitCode, String> 
         leave_root(image, &environment, task)?;
     }
     run_commands(&mut environment)?;
+    warn_of_ignored(image, &environment);
     let (mut keys, mut is_alone) = configure(image, &environment)?;
     let mut file = file::write(&keys)?;
     if let Some(script) = environment.get("CUSTOM_INIT_SCRIPT") {
@@ -108,10 +110,13 @@ fn run(mut environment: Environment, task: &[&str]) -> Result<ExitCode, String> 
 fn image_of(environment: &Environment) -> Image {
     let guess = Image::of(environment);
     let has = |name: &str| environment.contains_key(name);
+    let mounts = mounts();
+    if guess != Image::Bitnami && is_bitnami_without_variables(environment, &mounts) {
+        return Image::Bitnami;
+    }
     if guess == Image::Bitnami || !has("KAFKA_ZOOKEEPER_CONNECT") || has("KAFKA_PROCESS_ROLES") {
         return guess;
     }
-    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let signs = |image: &Image| {
         let data = PathBuf::from(image.data(&host(environment)));
         let has_file = *image == Image::Wurstmeister && file::of_user().is_some();
@@ -125,15 +130,68 @@ fn image_of(environment: &Environment) -> Image {
     std::cmp::max_by_key(Image::Wurstmeister, Image::Apache, signs)
 }
 
+fn mounts() -> String {
+    fs::read_to_string("/proc/self/mountinfo").unwrap_or_default()
+}
+
+/// bitnami's image can be configured by a mounted file alone, and shares its short variables with the other images.
+/// Data at their places takes precedence, so that a node never loses sight of it.
+fn is_bitnami_without_variables(environment: &Environment, mounts: &str) -> bool {
+    let root = Path::new(bitnami_volume::ROOT);
+    let has_file = !file::of_image(Image::Bitnami).is_empty();
+    let has_signs = has_file || bitnami_volume::is_in_use(root, mounts);
+    let is_in_use = |image: Image| {
+        let keys = given_keys(image, environment).unwrap_or_default().0;
+        log_dirs(&keys, image, environment).ok().is_none_or(|dirs| {
+            dirs.split(',').map(|dir| Path::new(dir.trim())).any(|dir| {
+                if dir.starts_with(root) {
+                    !has_file
+                } else {
+                    folder::has_data(dir) || folder::has_volume(dir, mounts)
+                }
+            })
+        })
+    };
+    has_signs && !is_in_use(Image::Wurstmeister) && !is_in_use(Image::Apache)
+}
+
+fn warn(text: &str) {
+    milena_tools::err(format_args!("milena container: warning: {text}\n"));
+}
+
+/// Reports the files and variables that have no effect under the image's rules.
+fn warn_of_ignored(image: Image, environment: &Environment) {
+    for path in file::ignored(image) {
+        let (path, image) = (path.display(), image.name());
+        warn(&format!(
+            "{path} is ignored: this container follows the rules of {image}"
+        ));
+    }
+    let keys: Vec<String> = image.keys(environment).into_keys().collect();
+    if let Some(file) = file::replacing_variables(image).filter(|_| !keys.is_empty()) {
+        let (keys, file) = (keys.join(", "), file.display());
+        warn(&format!(
+            "the variables for {keys} are ignored, because {file} is mounted"
+        ));
+    }
+    for name in image.ignored(environment) {
+        warn(&format!(
+            "KAFKA_{name} is ignored: {} reads KAFKA_CFG_{name}",
+            image.name()
+        ));
+    }
+}
+
 /// Starts this program again as the owner of the data. It comes back only where that is root.
 fn leave_root(image: Image, environment: &Environment, task: &[&str]) -> Result<(), String> {
     // The server's user can write the other images' files: root gives away no folder that they name.
-    let keys = match image {
+    let mut keys = match image {
         Image::Apache => given_keys(image, environment)?.0,
         _ => image.keys(environment),
     };
-    let data = log_dirs(&keys, image, environment)?;
-    let dirs = data
+    keys.insert("log.dirs".into(), log_dirs(&keys, image, environment)?);
+    bitnami_volume::redirect(&mut keys, Path::new(bitnami_volume::ROOT), &mounts());
+    let dirs = keys["log.dirs"]
         .split(',')
         .chain(keys.get("metadata.log.dir").map(String::as_str));
     let mut owner = None;
@@ -144,8 +202,11 @@ fn leave_root(image: Image, environment: &Environment, task: &[&str]) -> Result<
     let Some(owner) = owner.filter(|owner| owner.user != 0) else {
         return Ok(());
     };
-    // A container without this folder writes elsewhere.
-    let _ = chown(file::DIR, Some(owner.user), Some(owner.group));
+    // A directory with the user's file may be mounted from the host, so it keeps its owner.
+    if file::of_user().is_none() {
+        // If this fails, the server's file is written elsewhere.
+        let _ = chown(file::DIR, Some(owner.user), Some(owner.group));
+    }
     let mut own = this_program()?;
     own.arg("container").args(task).envs(environment);
     let error = own.uid(owner.user).gid(owner.group).exec();
@@ -287,7 +348,7 @@ fn shell(name: &str, command: &str) -> Result<String, String> {
 /// The keys of the user's file and variables, and whether variables count: in bitnami's image a file turns them off.
 fn given_keys(image: Image, environment: &Environment) -> Result<(Keys, bool), String> {
     let mut keys = file::mounted(image)?;
-    let has_variables = image != Image::Bitnami || keys.is_empty();
+    let has_variables = keys.is_empty() || file::replacing_variables(image).is_none();
     if has_variables {
         keys.extend(image.keys(environment));
     }
@@ -310,10 +371,7 @@ fn configure(image: Image, environment: &Environment) -> Result<(Keys, bool), St
     if image == Image::Bitnami && keys.contains_key("zookeeper.connect") {
         bitnami(environment).add_first_users(&mut keys)?;
     }
-    for (listener, everywhere) in PAGES {
-        let listener = keys.entry(listener.into());
-        listener.or_insert_with(|| everywhere.into());
-    }
+    open_pages(&mut keys);
     if !keys.contains_key("log.dirs") && !keys.contains_key("log.dir") {
         let dir = log_dirs(&keys, image, environment)?;
         if dir != image.data(&host(environment)) {
@@ -323,7 +381,25 @@ fn configure(image: Image, environment: &Environment) -> Result<(Keys, bool), St
         }
         keys.insert("log.dirs".into(), dir);
     }
+    for warning in bitnami_volume::redirect(&mut keys, Path::new(bitnami_volume::ROOT), &mounts()) {
+        warn(&warning);
+    }
     Ok((keys, is_alone))
+}
+
+/// Opens the console and the metrics listener, unless the user has configured them.
+fn open_pages(keys: &mut Keys) {
+    let authorizer = keys.get("authorizer.class.name");
+    let has_authorizer = authorizer.is_some_and(|class| !class.trim().is_empty());
+    if has_authorizer && !keys.contains_key("metrics.listener") {
+        // The user did not ask for this listener, so it must not reveal names that ACLs hide.
+        let hides = keys.entry("metrics.hide.names".into());
+        hides.or_insert_with(|| "true".into());
+    }
+    for (listener, everywhere) in PAGES {
+        let listener = keys.entry(listener.into());
+        listener.or_insert_with(|| everywhere.into());
+    }
 }
 
 /// As `kafka-storage format` does it, with the flags that Apache's image takes from a variable.
@@ -424,5 +500,28 @@ fn health() -> ExitCode {
             Ok(_) => ExitCode::SUCCESS,
             Err(_) => ExitCode::FAILURE,
         },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_default_metrics_listener_of_a_node_with_acls_hides_names() {
+        let hides = |text| {
+            let mut keys = variables::pairs(text);
+            open_pages(&mut keys);
+            keys.remove("metrics.hide.names").as_deref() == Some("true")
+        };
+        assert!(hides("authorizer.class.name=Standard"));
+        assert!(!hides(
+            "authorizer.class.name=Standard metrics.listener=:9404"
+        ));
+        assert!(!hides(
+            "authorizer.class.name=Standard metrics.hide.names=false"
+        ));
+        assert!(!hides("authorizer.class.name="));
+        assert!(!hides(""));
     }
 }

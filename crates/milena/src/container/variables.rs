@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use milena_config::Scope;
+
 /// Variables by their names.
 pub type Environment = BTreeMap<String, String>;
 /// The server's keys, with their values as a properties file has them.
@@ -59,6 +61,8 @@ const BITNAMI_KEYS: &[&str] = &[
     "LOG_RETENTION_BYTES",
     "LOG_RETENTION_CHECK_INTERVAL_MS",
     "LOG_RETENTION_HOURS",
+    "LOG_SEGMENT_BYTES",
+    "MESSAGE_MAX_BYTES",
     "NODE_ID",
     "NUM_IO_THREADS",
     "NUM_NETWORK_THREADS",
@@ -69,6 +73,7 @@ const BITNAMI_KEYS: &[&str] = &[
     "SOCKET_RECEIVE_BUFFER_BYTES",
     "SOCKET_REQUEST_MAX_BYTES",
     "SOCKET_SEND_BUFFER_BYTES",
+    "SSL_ENDPOINT_IDENTIFICATION_ALGORITHM",
     "TRANSACTION_STATE_LOG_MIN_ISR",
     "TRANSACTION_STATE_LOG_REPLICATION_FACTOR",
     "ZOOKEEPER_CONNECT",
@@ -95,6 +100,14 @@ impl Image {
         }
     }
 
+    pub fn name(self) -> &'static str {
+        match self {
+            Image::Wurstmeister => "wurstmeister/kafka",
+            Image::Bitnami => "bitnami/kafka",
+            Image::Apache => "apache/kafka",
+        }
+    }
+
     /// Where the image keeps its data. `host` is the container's own name.
     pub fn data(self, host: &str) -> String {
         match self {
@@ -104,12 +117,17 @@ impl Image {
         }
     }
 
-    /// A properties file that users mount.
-    pub fn mounted_file(self) -> Option<&'static str> {
+    /// The places at which users mount a properties file. The first one that exists is used.
+    pub fn mounted_files(self) -> &'static [&'static str] {
         match self {
-            Image::Wurstmeister => None,
-            Image::Bitnami => Some("/bitnami/kafka/config/server.properties"),
-            Image::Apache => Some("/mnt/shared/config/server.properties"),
+            Image::Wurstmeister => &[],
+            Image::Bitnami => &[
+                "/bitnami/kafka/config/server.properties",
+                "/bitnami/kafka/conf/server.properties",
+                "/opt/bitnami/kafka/config/server.properties",
+                "/opt/bitnami/kafka/conf/server.properties",
+            ],
+            Image::Apache => &["/mnt/shared/config/server.properties"],
         }
     }
 
@@ -124,12 +142,26 @@ impl Image {
         keys.collect()
     }
 
+    /// Returns the variables, without `KAFKA_`, that spell a broker key and that this image's rules ignore.
+    pub fn ignored(self, environment: &Environment) -> Vec<&str> {
+        let names = environment.keys();
+        let names = names.filter_map(|name| name.strip_prefix("KAFKA_"));
+        let broker_keys = milena_config::keys(Scope::Broker);
+        let is_broker_key = |name: &str| broker_keys.get(&dotted(name)).is_some();
+        let ignored = names.filter(|name| self.key(name).is_none() && is_broker_key(name));
+        ignored.collect()
+    }
+
     fn key(self, name: &str) -> Option<String> {
         if self == Image::Bitnami {
             let name = match name.strip_prefix("CFG_") {
                 Some(name) => name,
                 None if name == "MAX_MESSAGE_BYTES" => "MESSAGE_MAX_BYTES",
                 None if name == "SEGMENT_BYTES" => "LOG_SEGMENT_BYTES",
+                None if name == "LOG_RETENTION_CHECK_INTERVALS_MS" => {
+                    "LOG_RETENTION_CHECK_INTERVAL_MS"
+                }
+                None if name == "ZOOKEEPER_CONNECT_TIMEOUT_MS" => "ZOOKEEPER_CONNECTION_TIMEOUT_MS",
                 None => *BITNAMI_KEYS.iter().find(|known| **known == name)?,
             };
             let key = name.to_lowercase().replace('_', ".");
@@ -263,6 +295,25 @@ mod tests {
             keys("KAFKA_CFG_LISTENER_NAME_SASL_SSL_X=1"),
             "listener.name.sasl_ssl.x=1"
         );
+    }
+
+    #[test]
+    fn bitnamis_short_variables_set_sizes() {
+        assert_eq!(
+            keys(
+                "ALLOW_PLAINTEXT_LISTENER=yes KAFKA_MESSAGE_MAX_BYTES=9 KAFKA_LOG_SEGMENT_BYTES=5"
+            ),
+            "log.segment.bytes=5 message.max.bytes=9"
+        );
+    }
+
+    #[test]
+    fn variables_that_an_image_ignores_are_reported() {
+        let environment = pairs(
+            "KAFKA_CFG_NODE_ID=0 KAFKA_LOG_RETENTION_MS=-1 KAFKA_NUM_PARTITIONS=3 KAFKA_CLIENT_USERS=u",
+        );
+        assert_eq!(Image::Bitnami.ignored(&environment), ["LOG_RETENTION_MS"]);
+        assert!(Image::Apache.ignored(&environment).is_empty());
     }
 
     #[test]
