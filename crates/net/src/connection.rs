@@ -350,7 +350,8 @@ fn parse(
         return Err(Refused::Api { key, version });
     };
     let served = serves(api, version);
-    let unsupported_version = !served && api == ApiKey::ApiVersions;
+    // If even version 0 is refused, the version is not the reason: the client's session has expired, for example.
+    let unsupported_version = !served && api == ApiKey::ApiVersions && serves(api, 0);
     if !served && !unsupported_version {
         return Err(Refused::Api { key, version });
     }

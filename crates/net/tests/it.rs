@@ -252,3 +252,11 @@ fn what_came_before_the_client_closed_its_direction_is_answered() {
     assert_eq!(connection.next_step(), Next::Close);
     assert_eq!(connection.refused(), None);
 }
+
+#[test]
+fn api_versions_closes_a_connection_that_accepts_no_requests() {
+    let mut connection = Connection::new(Limits::default());
+    send(&mut connection, &ApiVersionsRequest::default(), 3, 1);
+    assert!(connection.next_request(|_, _| false).is_none());
+    assert_eq!(connection.next_step(), Next::Close);
+}

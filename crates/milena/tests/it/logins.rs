@@ -83,6 +83,12 @@ fn nothing_is_served_before_a_login() {
     wire.send(&MetadataRequest::default(), 1);
     assert_eq!(wire.outcome(ANSWER_WITHIN), Outcome::Closed);
 
+    // Like any other request, ApiVersions closes the connection if the session does not accept it.
+    let mut wire = connect(&node);
+    assert_eq!(handshake(&mut wire, PLAIN, 1), Some(ErrorCode::None));
+    wire.send(&ApiVersionsRequest::default(), 0);
+    assert_eq!(wire.outcome(ANSWER_WITHIN), Outcome::Closed);
+
     // A frame as large as a produce may be is too large for a stranger.
     let mut wire = connect(&node);
     wire.send_raw(&(1_i32 << 20).to_be_bytes());
