@@ -299,6 +299,9 @@ fn settings(
         partitions_per_page_max: config.int("max.request.partition.size.limit").max(1),
         unstable_apis: config.boolean("unstable.api.versions.enable"),
         auto_create_topics: config.boolean("auto.create.topics.enable"),
+        auto_create_partitions: explicit_int(config, "num.partitions"),
+        auto_create_replication: explicit_int(config, "default.replication.factor")
+            .map(|n| n as i16),
         offsets_topic_partitions: config.int("offsets.topic.num.partitions"),
         offsets_topic_replication: config.int("offsets.topic.replication.factor") as i16,
         offsets_topic_segment_bytes: config.int("offsets.topic.segment.bytes"),
@@ -663,4 +666,9 @@ fn metadata_log_options(config: &NodeConfig) -> MetadataLogOptions {
             .clamp(1, i32::MAX.into()) as u32,
         segment_ms: config.long("metadata.log.segment.ms"),
     }
+}
+
+/// The value of a key, unless it is left at its default.
+fn explicit_int(config: &NodeConfig, key: &str) -> Option<i32> {
+    config.is_set(key).then(|| config.int(key))
 }

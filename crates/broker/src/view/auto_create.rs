@@ -97,13 +97,19 @@ fn refusal(topic: &CreatableTopicResult) -> String {
     )
 }
 
-fn creatable(s: &Settings, name: &Str) -> CreatableTopic {
-    let mut topic = CreatableTopic {
-        name: name.detached(),
-        num_partitions: -1,
-        replication_factor: -1,
+/// A topic with the partition count and replication factor that are set on this broker. For one that is not set, −1
+/// selects the controller's value (KIP-1211).
+pub(crate) fn with_broker_defaults(settings: &Settings, name: &str) -> CreatableTopic {
+    CreatableTopic {
+        name: Str::copy(name),
+        num_partitions: settings.auto_create_partitions.unwrap_or(-1),
+        replication_factor: settings.auto_create_replication.unwrap_or(-1),
         ..CreatableTopic::default()
-    };
+    }
+}
+
+fn creatable(s: &Settings, name: &Str) -> CreatableTopic {
+    let mut topic = with_broker_defaults(s, name);
     if name.as_str() == topics::CONSUMER_OFFSETS {
         topic.num_partitions = s.offsets_topic_partitions;
         topic.replication_factor = s.offsets_topic_replication;

@@ -84,6 +84,10 @@ pub struct Settings {
     pub unstable_apis: bool,
     /// `auto.create.topics.enable`.
     pub auto_create_topics: bool,
+    /// `num.partitions`, if it is set on this node. Otherwise the controller's value applies.
+    pub auto_create_partitions: Option<i32>,
+    /// `default.replication.factor`, if it is set on this node. Otherwise the controller's value applies.
+    pub auto_create_replication: Option<i16>,
     /// `offsets.topic.num.partitions`.
     pub offsets_topic_partitions: i32,
     /// `offsets.topic.replication.factor`.

@@ -3,6 +3,7 @@
 
 mod admin;
 mod answers;
+mod auto_creation;
 mod bad_batches;
 mod bad_input;
 mod brought_files;

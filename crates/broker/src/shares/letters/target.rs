@@ -5,7 +5,7 @@ use milena_protocol::Str;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
 use crate::events::reply::Outbox;
-use crate::view::auto_create::creation_of;
+use crate::view::auto_create::{creation_of, with_broker_defaults};
 use crate::view::{View, topics};
 
 /// The partition that takes the letters of one partition.
@@ -75,14 +75,11 @@ fn create(view: &View, name: &str, now: Now, out: &mut Outbox) {
         value: Some(value.into()),
     };
     let topic = CreatableTopic {
-        name: Str::copy(name),
-        num_partitions: -1,
-        replication_factor: -1,
         configs: vec![
             config("errors.deadletterqueue.group.enable", "true"),
             config("message.timestamp.type", "CreateTime"),
         ],
-        ..CreatableTopic::default()
+        ..with_broker_defaults(&view.settings, name)
     };
     if let Some(request) = creation_of(view, [topic], now) {
         view.ask_controller(request, None, out);

@@ -1,0 +1,52 @@
+//! Whose defaults apply to an automatically created topic if brokers and controller are separate nodes.
+
+use milena_base::Uuid;
+use milena_protocol::MetadataRequest;
+use milena_protocol::metadata_request::MetadataRequestTopic;
+use milena_storage::format::InitialControllers;
+use milena_testkit::free_ports;
+
+use crate::cluster::{home, static_voters, until};
+use crate::node::{Home, Node};
+use crate::wire::Wire;
+
+/// Requests a topic's metadata until it exists. Returns its partition count and replication factor.
+fn auto_create(broker: &Node, topic: &'static str) -> (usize, usize) {
+    let request = MetadataRequest {
+        topics: Some(vec![MetadataRequestTopic {
+            name: Some(topic.into()),
+            ..Default::default()
+        }]),
+        allow_auto_topic_creation: true,
+        ..Default::default()
+    };
+    let mut wire = Wire::connect(&broker.address);
+    until("the topic is created", || {
+        let response = wire.call(&request, 12);
+        let partitions = &response.topics[0].partitions;
+        Some((partitions.len(), partitions.first()?.replica_nodes.len()))
+    })
+}
+
+#[test]
+fn keys_that_are_set_on_the_broker_override_the_controllers() {
+    let ports = free_ports::<1>();
+    let homes = [
+        home(1, "controller", &ports).with("num.partitions", "3"),
+        home(2, "broker", &ports)
+            .with("num.partitions", "5")
+            .with("default.replication.factor", "2"),
+        home(3, "broker", &ports),
+    ];
+    let homes = homes.map(|home| {
+        let home = home.with("controller.quorum.voters", &static_voters(&ports));
+        home.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
+        home
+    });
+    let nodes = homes
+        .each_ref()
+        .map(Home::spawn)
+        .map(|node| node.wait_ready());
+    assert_eq!(auto_create(&nodes[1], "by-broker"), (5, 2));
+    assert_eq!(auto_create(&nodes[2], "by-controller"), (3, 1));
+}
