@@ -2,7 +2,7 @@
 //! Kafka's error codes and texts. The controller calls this for each resource. For its own resource, a broker calls
 //! [`Layers::check_broker_change`](crate::Layers::check_broker_change) before.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use milena_base::ErrorCode;
@@ -208,13 +208,23 @@ fn list_change(
         .or_else(|| row.default_text())
         .unwrap_or_default();
     let mut items: Vec<&str> = start.split(',').filter(|item| !item.is_empty()).collect();
-    for item in java::split_plain(argument) {
-        let found = items.iter().position(|known| *known == item);
-        match (op, found) {
-            (AlterOp::Append, None) => items.push(item),
-            (AlterOp::Subtract, Some(at)) => drop(items.remove(at)),
-            _ => {}
+    let arguments = java::split_plain(argument);
+    if op == AlterOp::Append {
+        let mut known: BTreeSet<&str> = items.iter().copied().collect();
+        items.extend(arguments.into_iter().filter(|item| known.insert(item)));
+    } else {
+        // Each argument removes the first occurrence that is left.
+        let mut removals: BTreeMap<&str, usize> = BTreeMap::new();
+        for item in arguments {
+            *removals.entry(item).or_default() += 1;
         }
+        items.retain(|item| match removals.get_mut(item) {
+            Some(left) if *left > 0 => {
+                *left -= 1;
+                false
+            }
+            _ => true,
+        });
     }
     Ok(items.join(","))
 }
@@ -230,9 +240,8 @@ pub fn replace(
         .filter(|(key, value)| current.get(key) != value.as_ref() || kind == ResourceType::Broker)
         .cloned()
         .collect();
-    let dropped = current
-        .keys()
-        .filter(|key| new.iter().all(|(named, _)| named != *key));
+    let named: BTreeSet<&String> = new.iter().map(|(key, _)| key).collect();
+    let dropped = current.keys().filter(|key| !named.contains(key));
     changes.extend(dropped.map(|key| (key.clone(), None)));
     changes
 }
@@ -357,6 +366,7 @@ fn check_broker_record(
         ),
         "cordoned.log.dirs" if !context.forwarded => {
             let old = java::split_list(current.get(key).map_or("", String::as_str));
+            let old: BTreeSet<_> = old.into_iter().collect();
             let new = java::split_list(value.unwrap_or_default());
             if new.iter().all(|dir| old.contains(dir)) {
                 return Ok(());

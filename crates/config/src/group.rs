@@ -1,6 +1,6 @@
 //! The settings of consumer, share and streams groups, within the bounds of the broker.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::alter::Refused;
 use crate::java;
@@ -212,11 +212,7 @@ fn check_tags(new: &BTreeMap<String, String>) -> Result<(), Refused> {
         new.get("streams.rack.aware.assignment.tags")
             .map_or("", |v| v),
     );
-    let twice = tags
-        .iter()
-        .enumerate()
-        .any(|(at, tag)| tags[..at].contains(tag));
-    if twice {
+    if tags.iter().collect::<BTreeSet<_>>().len() < tags.len() {
         return Err(Refused::config(
             "streams.rack.aware.assignment.tags must not contain duplicate tag keys.",
         ));

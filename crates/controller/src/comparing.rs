@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use milena_base::{Instant, Now, TopicIdPartition, Uuid, reached};
 use milena_image::{Broker, Partition};
-use milena_protocol::{BrokerRegistrationRequest, ElectLeadersRequest, MetadataRecord, Str};
+use milena_protocol::{BrokerRegistrationRequest, MetadataRecord, Str};
 
 use crate::decision::RecordList;
 use crate::elections::{ELECTIONS_PER_TICK_MAX, UNCLEAN};
@@ -613,11 +613,14 @@ impl Controller {
         let ControllerRequest::ElectLeaders(request) = request else {
             return false;
         };
+        let named = request.topic_partitions.iter().flatten();
+        let named = self.partition_ids(named.map(|topic| (&*topic.topic, &topic.partitions[..])));
+        let is_named = |key| request.topic_partitions.is_none() || named.contains(key);
         let mut compared = self.comparing.partitions.iter();
         request.election_type == UNCLEAN
             && compared.any(|(key, compared)| {
                 let partition = self.state.partition(*key);
-                let partition = partition.filter(|_| self.is_named(request, *key));
+                let partition = partition.filter(|_| is_named(key));
                 partition.is_some_and(|p| {
                     let mut silent = self.silent_replicas(p, compared);
                     silent.any(|replica| self.is_being_asked(replica, now.mono))
@@ -628,19 +631,5 @@ impl Controller {
     fn is_being_asked(&self, broker: i32, now: Instant) -> bool {
         let ask_from = self.comparing.brokers.get(&broker).map(|b| b.ask_from);
         ask_from.is_none_or(|at| at == Instant::NEVER || at <= now)
-    }
-
-    fn is_named(&self, request: &ElectLeadersRequest, key: TopicIdPartition) -> bool {
-        let topic = self.state.topic(key.topic_id);
-        let named = |topics: &Vec<_>| {
-            let mut topics = topics.iter();
-            topics.any(
-                |t: &milena_protocol::elect_leaders_request::TopicPartitions| {
-                    topic.is_some_and(|known| known.name == t.topic)
-                        && t.partitions.contains(&key.partition)
-                },
-            )
-        };
-        request.topic_partitions.as_ref().is_none_or(named)
     }
 }

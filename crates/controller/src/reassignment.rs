@@ -192,16 +192,31 @@ impl Controller {
         )
     }
 
+    /// The ids of the partitions that a request names. Unknown topics are omitted.
+    pub(crate) fn partition_ids<'a>(
+        &self,
+        topics: impl Iterator<Item = (&'a str, &'a [i32])>,
+    ) -> BTreeSet<TopicIdPartition> {
+        let mut ids = BTreeSet::new();
+        for (name, indexes) in topics {
+            if let Some(id) = self.state.image.topics.id(name) {
+                ids.extend(
+                    indexes
+                        .iter()
+                        .map(|&index| TopicIdPartition::new(id, index)),
+                );
+            }
+        }
+        ids
+    }
+
     pub(crate) fn list_reassignments(
         &self,
         request: &ListPartitionReassignmentsRequest,
     ) -> Decision {
-        let wanted = |name: &str, partition: i32| match &request.topics {
-            None => true,
-            Some(topics) => topics
-                .iter()
-                .any(|t| &*t.name == name && t.partition_indexes.contains(&partition)),
-        };
+        let named = request.topics.iter().flatten();
+        let named =
+            self.partition_ids(named.map(|topic| (&*topic.name, &topic.partition_indexes[..])));
         let mut topics: Vec<OngoingTopicReassignment> = Vec::new();
         for key in self.state.index.reassigning() {
             let (Some(topic), Some(p)) =
@@ -209,7 +224,7 @@ impl Controller {
             else {
                 continue;
             };
-            if !wanted(&topic.name, key.partition) {
+            if request.topics.is_some() && !named.contains(&key) {
                 continue;
             }
             if topics.last().is_none_or(|last| last.name != topic.name) {

@@ -1,5 +1,6 @@
 //! ListTransactions (KIP-664): the transactions that this node coordinates. v1: filter by duration. v2: filter by a pattern for the id.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Now};
@@ -76,9 +77,9 @@ impl Question<TxnShard> for List {
 /// Which transactions are listed. An empty field or `None` matches all.
 #[derive(Debug)]
 struct Filter {
-    states: Vec<State>,
+    states: BTreeSet<State>,
     any_state: bool,
-    producer_ids: Vec<i64>,
+    producer_ids: BTreeSet<i64>,
     duration_ms: i64,
     pattern: Option<Regex>,
 }
@@ -88,10 +89,10 @@ impl Filter {
     ///
     /// Errors: INVALID_REGULAR_EXPRESSION.
     fn parse(request: &ListTransactionsRequest) -> Result<(Filter, Vec<Str>), ErrorCode> {
-        let (mut states, mut unknown) = (Vec::new(), Vec::new());
+        let (mut states, mut unknown) = (BTreeSet::new(), Vec::new());
         for name in &request.state_filters {
             match State::of_name(name) {
-                Some(state) => states.push(state),
+                Some(state) => _ = states.insert(state),
                 None => unknown.push(name.clone()),
             }
         }
@@ -102,7 +103,7 @@ impl Filter {
         let filter = Filter {
             states,
             any_state: request.state_filters.is_empty(),
-            producer_ids: request.producer_id_filters.clone(),
+            producer_ids: request.producer_id_filters.iter().copied().collect(),
             duration_ms: request.duration_filter,
             pattern: pattern.map_err(|_| ErrorCode::InvalidRegularExpression)?,
         };

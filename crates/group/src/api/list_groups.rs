@@ -2,6 +2,8 @@
 //!
 //! A shard only names its groups. They are chosen, sorted and written aside, so that heartbeats do not wait for that.
 
+use std::collections::BTreeSet;
+
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};
 use milena_protocol::list_groups_response::ListedGroup;
@@ -26,9 +28,13 @@ fn answer(
     parts: Vec<Result<Vec<ListedGroup>, ErrorCode>>,
 ) -> ListGroupsResponse {
     let mut response = ListGroupsResponse::default();
+    let (states, types) = (
+        filter(&request.states_filter),
+        filter(&request.types_filter),
+    );
     for part in parts {
         match part {
-            Ok(groups) => response.groups.extend(chosen(request, groups)),
+            Ok(groups) => response.groups.extend(chosen(groups, &states, &types)),
             Err(error) => response.error_code = error.code(),
         }
     }
@@ -38,16 +44,24 @@ fn answer(
     response
 }
 
+fn filter(names: &[Str]) -> BTreeSet<String> {
+    names
+        .iter()
+        .map(|name| name.trim().to_ascii_lowercase())
+        .collect()
+}
+
 /// One shard's groups of the states and types that were asked for, in Kafka's order. Upper and lower case are the same; no filter
 /// means all.
-fn chosen(request: &ListGroupsRequest, mut groups: Vec<ListedGroup>) -> Vec<ListedGroup> {
-    let wanted = |filter: &[Str], value: &str| {
-        filter.is_empty() || filter.iter().any(|f| f.trim().eq_ignore_ascii_case(value))
+fn chosen(
+    mut groups: Vec<ListedGroup>,
+    states: &BTreeSet<String>,
+    types: &BTreeSet<String>,
+) -> Vec<ListedGroup> {
+    let wanted = |filter: &BTreeSet<String>, value: &str| {
+        filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
     };
-    groups.retain(|group| {
-        wanted(&request.states_filter, &group.group_state)
-            && wanted(&request.types_filter, &group.group_type)
-    });
+    groups.retain(|group| wanted(states, &group.group_state) && wanted(types, &group.group_type));
     groups.sort_by_cached_key(|group| java::place(&group.group_id));
     groups
 }

@@ -12,6 +12,7 @@ use milena_protocol::offset_commit_response::{
 use milena_protocol::{OffsetCommitRequest, OffsetCommitResponse, Refuse};
 
 use crate::GroupCoordinator;
+use crate::api::merging::merge_topics;
 use crate::kind::Committing;
 use crate::offsets::commit::commit;
 use crate::shard::{Group, GroupShard, Write};
@@ -184,25 +185,19 @@ fn refuse(
 
 /// What was refused first, then what the group answered; a topic that is in both stands once.
 pub(crate) fn merge(
-    mut refused: Vec<OffsetCommitResponseTopic>,
+    refused: Vec<OffsetCommitResponseTopic>,
     answer: OffsetCommitResponse,
 ) -> OffsetCommitResponse {
     if refused.is_empty() {
         return answer;
     }
-    for topic in answer.topics {
-        let same = |t: &&mut OffsetCommitResponseTopic| {
-            t.name == topic.name && t.topic_id == topic.topic_id
-        };
-        match refused.iter_mut().find(same) {
-            Some(there) => there.partitions.extend(topic.partitions),
-            None => refused.push(topic),
-        }
-    }
-    OffsetCommitResponse {
-        topics: refused,
-        ..answer
-    }
+    let topics = merge_topics(
+        refused,
+        answer.topics,
+        |topic| (topic.name.clone(), topic.topic_id),
+        |first, other| first.partitions.extend(other.partitions),
+    );
+    OffsetCommitResponse { topics, ..answer }
 }
 
 fn partition_errors(

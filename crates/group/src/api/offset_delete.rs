@@ -9,6 +9,7 @@ use milena_protocol::offset_delete_response::{
 use milena_protocol::{OffsetDeleteRequest, OffsetDeleteResponse, Refuse};
 
 use crate::GroupCoordinator;
+use crate::api::merging::merge_topics;
 use crate::shard::{GroupShard, Write};
 use crate::topics::Topics;
 use crate::turn::Turn;
@@ -87,20 +88,17 @@ fn split(request: &mut OffsetDeleteRequest, topics: &dyn Topics) -> Vec<OffsetDe
 
 /// What was refused first, then what the group answered.
 fn merge(
-    mut refused: Vec<OffsetDeleteResponseTopic>,
+    refused: Vec<OffsetDeleteResponseTopic>,
     answer: OffsetDeleteResponse,
 ) -> OffsetDeleteResponse {
     if refused.is_empty() {
         return answer;
     }
-    for topic in answer.topics {
-        match refused.iter_mut().find(|there| there.name == topic.name) {
-            Some(there) => there.partitions.extend(topic.partitions),
-            None => refused.push(topic),
-        }
-    }
-    OffsetDeleteResponse {
-        topics: refused,
-        ..answer
-    }
+    let topics = merge_topics(
+        refused,
+        answer.topics,
+        |topic| topic.name.clone(),
+        |first, other| first.partitions.extend(other.partitions),
+    );
+    OffsetDeleteResponse { topics, ..answer }
 }

@@ -2,7 +2,7 @@
 //! topic is evened out until nothing moves any more. Source: `UniformHeterogeneousAssignmentBuilder`.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_base::Uuid;
@@ -73,8 +73,9 @@ impl<'a> Builder<'a> {
         for member in 0..self.order.len() {
             let spec = &self.group.members[self.order[member]];
             let mut kept: Option<Partitions> = None;
+            let subscribed: BTreeSet<&Uuid> = spec.topics.iter().collect();
             for (id, partitions) in spec.target.iter() {
-                if !spec.topics.contains(id) {
+                if !subscribed.contains(id) {
                     kept.get_or_insert_with(|| Partitions::clone(&spec.target))
                         .remove(id);
                     continue;

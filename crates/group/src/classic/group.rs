@@ -342,8 +342,10 @@ impl ClassicGroup {
                 true => *count += 1,
                 false => *count = count.saturating_sub(1),
             }
+            if *count == 0 {
+                self.supported.remove(name);
+            }
         }
-        self.supported.retain(|_, count| *count > 0);
     }
 
     /// What the members subscribe to, where they are consumers that say so readably.

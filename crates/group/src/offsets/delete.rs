@@ -1,5 +1,7 @@
 //! What ends committed offsets: OffsetDelete (KIP-496), a deleted group, a deleted topic.
 
+use std::collections::BTreeSet;
+
 use milena_base::{ErrorCode, Uuid};
 use milena_protocol::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
@@ -59,11 +61,10 @@ impl Offsets {
 
     /// Tombstones of the offsets of deleted topics; those of a newer topic of the same name stay.
     pub(crate) fn delete_topics(&self, topics: &[DeletedTopic]) -> Vec<GroupRecord> {
-        let gone = |name: &Str, id: Uuid| {
-            let gone =
-                |topic: &DeletedTopic| topic.name == *name && (id.is_zero() || id == topic.id);
-            topics.iter().any(gone)
-        };
+        let names: BTreeSet<&Str> = topics.iter().map(|topic| &topic.name).collect();
+        let ids: BTreeSet<Uuid> = topics.iter().map(|topic| topic.id).collect();
+        let gone =
+            |name: &Str, id: Uuid| names.contains(name) && (id.is_zero() || ids.contains(&id));
         let committed = self.table.iter();
         let committed = committed.filter(|(key, offset)| gone(&key.topic, offset.topic_id));
         let open = self.open.all();

@@ -3,6 +3,7 @@
 //! target. A member that is to give something back, or can get more, is told to join again. Source: the functions
 //! `…ToConsumerGroup` of Kafka's `GroupMetadataManager`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Uuid};
@@ -216,6 +217,7 @@ impl GroupShard {
     ) -> (LeaveGroupResponse, Write) {
         let mut members = Vec::with_capacity(request.members.len());
         let mut leaving: Vec<Arc<ConsumerMember>> = Vec::new();
+        let mut seen = BTreeSet::new();
         for identity in &request.members {
             let found = leaving_member(group, identity);
             members.push(MemberResponse {
@@ -224,7 +226,7 @@ impl GroupShard {
                 error_code: found.as_ref().err().map_or(0, |code| code.code()),
             });
             if let Ok(member) = found
-                && leaving.iter().all(|other| other.id != member.id)
+                && seen.insert(&member.id)
             {
                 leaving.push(member.clone());
             }

@@ -343,8 +343,11 @@ fn classic_of(
 ) -> Result<ClassicGroup, Unusable> {
     let group = change.group;
     let mut classic = ClassicGroup::stable(group.id.clone(), group.epoch, turn.now.wall.0);
-    let leaves = |member: &ConsumerMember| change.leaving.iter().any(|l| l.id == member.id);
-    for member in group.members().filter(|member| !leaves(member)) {
+    let leaving: BTreeSet<&Str> = change.leaving.iter().map(|member| &member.id).collect();
+    for member in group
+        .members()
+        .filter(|member| !leaving.contains(&member.id))
+    {
         classic.add(classic_member(member)?);
     }
     if let Some(joining) = change.joining {

@@ -2,6 +2,7 @@
 //! records what it is about to do: whoever coordinates it next goes on from there.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeBounds;
 use std::sync::Arc;
 
 use milena_base::{Epoch, ErrorCode, TopicIdPartition, Uuid};
@@ -348,8 +349,11 @@ fn settled(group: &ShareGroup, told: &StateResults, begins: bool) -> ShareTopics
 }
 
 /// Why the states of some topics could not all be deleted. Those of a topic that is gone went with it.
-fn deletion_error(told: &StateResults, concerns: impl Fn(Uuid) -> bool) -> ErrorCode {
-    let results = told.results.iter().filter(|(of, _)| concerns(of.topic_id));
+fn deletion_error(
+    told: &StateResults,
+    partitions: impl RangeBounds<TopicIdPartition>,
+) -> ErrorCode {
+    let results = told.results.range(partitions);
     let mut errors = results.filter_map(|(_, result)| result.err());
     let error = errors.find(|error| *error != ErrorCode::UnknownTopicOrPartition);
     error.unwrap_or(ErrorCode::None)
@@ -364,7 +368,8 @@ fn offsets_deleted(
     let mut topics = ShareTopics::clone(&group.topics);
     let ids: BTreeSet<Uuid> = told.results.keys().map(|of| of.topic_id).collect();
     for topic_id in ids {
-        let error = deletion_error(told, |id| id == topic_id);
+        let partition = |index| TopicIdPartition::new(topic_id, index);
+        let error = deletion_error(told, partition(i32::MIN)..=partition(i32::MAX));
         let name = topics.deleting.get(&topic_id).cloned();
         if error.is_none() {
             topics.deleting.remove(&topic_id);
@@ -384,7 +389,7 @@ fn group_deleted(
     told: &StateResults,
     ticket: Ticket<DeletableGroupResult>,
 ) -> Write {
-    let error = match deletion_error(told, |_| true) {
+    let error = match deletion_error(told, ..) {
         ErrorCode::None => group.validate_delete().err().unwrap_or(ErrorCode::None),
         error => error,
     };

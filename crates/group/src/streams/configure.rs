@@ -169,8 +169,11 @@ impl<'a> Configuring<'a> {
             };
             done[at] = true;
             for sink in &subtopologies[at].repartition_sink_topics {
-                self.decided.entry(sink).or_insert(partitions);
-                open.extend(readers.get(sink).into_iter().flatten());
+                self.decided.entry(sink).or_insert_with(|| {
+                    // Only once for each topic, however many subtopologies write it.
+                    open.extend(readers.get(sink).into_iter().flatten());
+                    partitions
+                });
             }
         }
         let settled = |topic: &&Str| self.decided.contains_key(*topic);
