@@ -1,5 +1,7 @@
 //! DescribeConfigs. v1: sources and synonyms. v3: types and documentation. v4: flexible.
 
+use std::collections::BTreeSet;
+
 use milena_base::ErrorCode;
 use milena_config::{ConfigEntry, ConfigSource, Owner, Type};
 use milena_image::ConfigResource;
@@ -36,10 +38,9 @@ pub(super) fn handle(
         };
         match described {
             Ok(entries) => {
-                let wanted = |entry: &ConfigEntry| match &resource.configuration_keys {
-                    Some(keys) if !keys.is_empty() => keys.iter().any(|k| **k == *entry.name),
-                    _ => true,
-                };
+                let keys = resource.configuration_keys.iter().flatten();
+                let keys: BTreeSet<&str> = keys.map(|key| key.as_str()).collect();
+                let wanted = |entry: &ConfigEntry| keys.is_empty() || keys.contains(&*entry.name);
                 let shown = entries.into_iter().filter(wanted);
                 result.configs = shown.map(|entry| row(entry, &request)).collect();
             }

@@ -1,6 +1,8 @@
 //! DescribeDelegationToken (KIP-48). v3: who asked for each (KIP-373). Answered from this node's image: one's own tokens, those
 //! that one has asked for or may renew, and those that an ACL shows.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use milena_base::{ErrorCode, TokenSecret};
 use milena_protocol::describe_delegation_token_request::DescribeDelegationTokenOwner;
@@ -38,7 +40,12 @@ pub(super) fn handle(
     };
     let image = broker.view.image();
     let tokens = image.security.tokens.values();
-    let shown = tokens.filter(|token| is_wanted(token, &request) && is_visible(token, caller));
+    let owners = owners(&request);
+    let is_wanted = |token: &DelegationTokenRecord| {
+        let owners = owners.as_ref();
+        owners.is_none_or(|owners| principals(token).any(|name| owners.contains(name)))
+    };
+    let shown = tokens.filter(|token| is_wanted(token) && is_visible(token, caller));
     caller.answer(&DescribeDelegationTokenResponse {
         tokens: shown
             .map(|token| described(token, &secret, caller.version()))
@@ -47,25 +54,22 @@ pub(super) fn handle(
     })
 }
 
-/// Whether a principal has the token, has asked for it or may renew it.
-fn is_of(token: &DelegationTokenRecord, principal: &str) -> bool {
-    let mut names = [&token.owner, &token.requester]
-        .into_iter()
-        .chain(&token.renewers);
-    names.any(|name| *name == *principal)
+/// The owner, the requester and the renewers of a token.
+fn principals(token: &DelegationTokenRecord) -> impl Iterator<Item = &str> {
+    let names = [&token.owner, &token.requester].into_iter();
+    names.chain(&token.renewers).map(Str::as_str)
 }
 
-/// No list means all tokens, an empty list none.
-fn is_wanted(token: &DelegationTokenRecord, request: &DescribeDelegationTokenRequest) -> bool {
-    let named = |o: &DescribeDelegationTokenOwner| {
-        is_of(token, &format!("{}:{}", o.principal_type, o.principal_name))
+/// The principals whose tokens are requested. No list means all tokens, and an empty list means none.
+fn owners(request: &DescribeDelegationTokenRequest) -> Option<BTreeSet<String>> {
+    let name = |owner: &DescribeDelegationTokenOwner| {
+        format!("{}:{}", owner.principal_type, owner.principal_name)
     };
-    let owners = request.owners.as_ref();
-    owners.is_none_or(|owners| owners.iter().any(named))
+    Some(request.owners.as_ref()?.iter().map(name).collect())
 }
 
 fn is_visible(token: &DelegationTokenRecord, caller: &Caller) -> bool {
-    is_of(token, caller.principal())
+    principals(token).any(|name| name == caller.principal())
         || caller.may(
             Operation::Describe,
             Resource::DelegationToken(&token.token_id),

@@ -44,7 +44,7 @@ pub(super) fn handle(
         });
         let hidden: Vec<OffsetFetchResponseGroup> = hidden.collect();
         let whole = request.groups.iter().filter(|group| group.topics.is_none());
-        let whole: Vec<Str> = whole.map(|group| group.group_id.clone()).collect();
+        let whole: BTreeSet<Str> = whole.map(|group| group.group_id.clone()).collect();
         let asks_all = request.topics.is_none();
         let (view, caller) = (broker.view.clone(), caller.clone());
         amends.add(move |answer: &mut OffsetFetchResponse| {
@@ -105,7 +105,7 @@ fn hide_topics(
     caller: &Caller,
     answer: &mut OffsetFetchResponse,
     asks_all: bool,
-    whole: &[Str],
+    whole: &BTreeSet<Str>,
 ) {
     macro_rules! hide {
         ($topics:expr, $asks_all:expr, $id:expr) => {

@@ -59,7 +59,15 @@ pub(super) fn redirect(
         if ours.is_empty() {
             continue;
         }
+        let mut seen = BTreeSet::new();
         let stored = ours.into_iter().map(|config| {
+            // Each key is checked against all other configs, so duplicates would cost quadratic time.
+            if !seen.insert(config.name.clone()) {
+                return Err((
+                    ErrorCode::InvalidRequest,
+                    "Error due to duplicate config keys".into(),
+                ));
+            }
             let key = OwnKey::of(owner, &config.name).expect("it was found above");
             check(key, &config)?;
             stored(view, &image, resource, key, config)
@@ -231,11 +239,17 @@ fn tell_owners(
         (Some(at), false) => Some(answer.responses[at].clone()),
         (None, _) => None,
     };
-    for ((resource_type, resource_name), has_more) in asked {
-        let is_its = |response: &&mut AlterConfigsResourceResponse| {
-            response.resource_type == resource_type && response.resource_name == resource_name
-        };
-        let already = answer.responses.iter_mut().find(is_its);
+    let mut places = BTreeMap::new();
+    for (place, response) in answer.responses.iter().enumerate() {
+        places
+            .entry((response.resource_type, response.resource_name.clone()))
+            .or_insert(place);
+    }
+    for (resource, has_more) in asked {
+        let already = places
+            .get(&resource)
+            .map(|&place| &mut answer.responses[place]);
+        let (resource_type, resource_name) = resource;
         let (error_code, error_message) = match (has_more, &all) {
             (Err((code, why)), _) => (code.code(), Some(why.into())),
             (Ok(_), Some(all)) => (all.error_code, all.error_message.clone()),

@@ -1,5 +1,6 @@
 //! WriteTxnMarkers: the end of transactions, from their coordinators. v2: the transaction's protocol (KIP-890).
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use milena_base::{ErrorCode, TopicPartition};
@@ -93,7 +94,15 @@ impl MarkerAsker for Place {
 #[derive(Debug)]
 struct Gather {
     to: ReplyTo,
-    state: Mutex<(WriteTxnMarkersResponse, usize)>,
+    state: Mutex<Gathered>,
+}
+
+#[derive(Debug)]
+struct Gathered {
+    response: WriteTxnMarkersResponse,
+    /// The index of each topic within its marker.
+    places: BTreeMap<(usize, Str), usize>,
+    missing: usize,
 }
 
 impl Gather {
@@ -110,25 +119,34 @@ impl Gather {
         };
         Gather {
             to,
-            state: Mutex::new((response, missing)),
+            state: Mutex::new(Gathered {
+                response,
+                places: BTreeMap::new(),
+                missing,
+            }),
         }
     }
 
     fn put(&self, marker: usize, topic: &Str, partition: i32, error: ErrorCode, out: &mut Outbox) {
         let mut state = self.state.lock().expect("no panic while held");
-        let (response, missing) = &mut *state;
+        let Gathered {
+            response,
+            places,
+            missing,
+        } = &mut *state;
         let result = WritableTxnMarkerPartitionResult {
             partition_index: partition,
             error_code: error.code(),
         };
         let topics = &mut response.markers[marker].topics;
-        match topics.iter_mut().find(|t| t.name == *topic) {
-            Some(there) => there.partitions.push(result),
-            None => topics.push(WritableTxnMarkerTopicResult {
+        let place = places.entry((marker, topic.clone())).or_insert_with(|| {
+            topics.push(WritableTxnMarkerTopicResult {
                 name: topic.clone(),
-                partitions: vec![result],
-            }),
-        }
+                partitions: Vec::new(),
+            });
+            topics.len() - 1
+        });
+        topics[*place].partitions.push(result);
         *missing -= 1;
         if *missing == 0 {
             out.reply(self.to, response);

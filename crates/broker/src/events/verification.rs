@@ -76,23 +76,26 @@ impl OwnRequest for Question {
     }
 
     fn request(&self) -> AddPartitionsToTxnRequest {
-        let mut topics: Vec<AddPartitionsToTxnTopic> = Vec::new();
+        let mut by_topic: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
         for partition in &self.partitions {
-            match topics.iter_mut().find(|t| t.name == partition.topic) {
-                Some(topic) => topic.partitions.push(partition.partition),
-                None => topics.push(AddPartitionsToTxnTopic {
-                    name: Str::copy(&partition.topic),
-                    partitions: vec![partition.partition],
-                }),
-            }
+            by_topic
+                .entry(&partition.topic)
+                .or_default()
+                .push(partition.partition);
         }
+        let topics = by_topic
+            .into_iter()
+            .map(|(name, partitions)| AddPartitionsToTxnTopic {
+                name: Str::copy(name),
+                partitions,
+            });
         AddPartitionsToTxnRequest {
             transactions: vec![AddPartitionsToTxnTransaction {
                 transactional_id: self.transactional_id.clone(),
                 producer_id: self.producer_id,
                 producer_epoch: self.producer_epoch,
                 verify_only: self.support != Support::AddsImplicitly,
-                topics,
+                topics: topics.collect(),
             }],
             ..Default::default()
         }

@@ -39,7 +39,10 @@ pub(in crate::api) fn take_from_new_topics(
     request.topics.retain_mut(|topic| {
         let is_ours =
             |config: &mut CreatableTopicConfig| OwnKey::of(Owner::Topic, &config.name).is_some();
-        let ours: Vec<_> = topic.configs.extract_if(.., is_ours).collect();
+        // The last value of a key applies, as for Kafka's own keys.
+        let ours = topic.configs.extract_if(.., is_ours);
+        let ours: BTreeMap<_, _> = ours.map(|config| (config.name.clone(), config)).collect();
+        let ours: Vec<_> = ours.into_values().collect();
         if ours.is_empty() {
             return true;
         }
