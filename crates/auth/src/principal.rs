@@ -44,6 +44,11 @@ impl Principal {
         &self.text
     }
 
+    /// The same as [`Principal::as_str`], in a form that can be cloned without an allocation.
+    pub fn text(&self) -> &Str {
+        &self.text
+    }
+
     /// `User`.
     pub fn kind(&self) -> &str {
         self.text.split_once(':').map_or("User", |(kind, _)| kind)

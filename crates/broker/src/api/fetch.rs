@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{BrokerId, ErrorCode, Now, Offset, TopicIdPartition};
+use milena_base::{BrokerId, ErrorCode, Offset, TopicIdPartition};
 use milena_disk::FileSlice;
 use milena_image::Image;
 use milena_protocol::fetch_response::{
@@ -19,11 +19,12 @@ use milena_replica::{
     FetchNote, Isolation, Offsets, PartitionRead, ReadAnswer, ReadFrom, ReadRefused,
 };
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource, to_quorum};
+use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, to_quorum};
 use crate::counts::topics::TopicCounts;
 use crate::events::replication::InSyncEvent;
 use crate::events::reply::ReplyTo;
 use crate::partitions::hosted::Hosted;
+use crate::partitions::permit::ReadPermit;
 use crate::view::View;
 use crate::view::quotas::{Kind, Share};
 use crate::view::settings::{ListenerKind, Settings};
@@ -50,7 +51,12 @@ pub(super) fn handle(
         return to_quorum(broker, caller, request, Operation::ClusterAction, out);
     }
     let sessions = &broker.waiting.sessions;
-    let context = match sessions.open(&request, caller.version(), caller.now.mono) {
+    let context = match sessions.open(
+        &request,
+        caller.version(),
+        &caller.principal,
+        caller.now.mono,
+    ) {
         Ok(context) => context,
         Err(code) => {
             return caller.answer(&FetchResponse {
@@ -62,7 +68,6 @@ pub(super) fn handle(
     let reader = Reader::of(&broker.view.settings, caller, &request);
     if let Some(authorizer) = &caller.authorizer {
         context.authorize_by(FetchRights {
-            principal: caller.principal.clone(),
             host: caller.host,
             is_follower: out.is_follower_fetch,
             revision: authorizer.revision(),
@@ -78,18 +83,17 @@ pub(super) fn handle(
     let max_bytes = bounded(request.max_bytes, broker.view.settings.fetch_bytes_max);
     let max_bytes = max_bytes.min(all_windows.unwrap_or(usize::MAX));
     let fetch = Fetch {
-        to: caller.to,
+        caller: caller.for_parking(),
         min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
         max_bytes,
         reader,
         share,
-        at: caller.now,
         context,
     };
     if caller.to.throttle_time_ms > 0 {
         return fetch.empty_answer(&broker.waiting, caller.to);
     }
-    let attempt = fetch.attempt(&broker.waiting, Look::First(caller), out);
+    let attempt = fetch.attempt(&broker.waiting, Look::First, out);
     let waits = request.max_wait_ms > 0 && !fetch.context.is_empty();
     if !waits || fetch.is_answered_by(&attempt) {
         return fetch.answer(&broker.waiting, attempt);
@@ -134,33 +138,37 @@ impl Reader {
         }
     }
 
-    /// What the reader may not read. That a topic's id is unknown is told to everybody.
-    fn right(&self, caller: &Caller, image: &Image, key: &FetchKey) -> Result<(), ErrorCode> {
-        if caller.authorizer.is_none() {
-            return Ok(());
-        }
-        let name = match key.topic.is_empty() {
-            true => image.topics.get(key.topic_id).map(|topic| &topic.name),
-            false => Some(&key.topic),
+    fn permit<'a>(&self, caller: &'a Caller, topic: &'a str) -> Result<ReadPermit<'a>, ErrorCode> {
+        let permit = match self {
+            Reader::Follower(..) => ReadPermit::for_follower(caller),
+            Reader::Consumer { .. } => ReadPermit::for_consumer(caller, topic),
         };
-        let allowed = match self {
-            Reader::Follower(..) => caller
-                .need(Operation::ClusterAction, Resource::Cluster)
-                .is_ok(),
-            Reader::Consumer { .. } => {
-                name.is_none_or(|name| caller.need(Operation::Read, Resource::Topic(name)).is_ok())
+        permit.map_err(|_| ErrorCode::TopicAuthorizationFailed)
+    }
+
+    /// The partition that the key names, and the permit to read it.
+    fn authorize<'a>(
+        &self,
+        caller: &'a Caller,
+        image: &'a Image,
+        key: &FetchKey,
+    ) -> Result<(TopicIdPartition, ReadPermit<'a>), ErrorCode> {
+        match key.resolve_with_name(image) {
+            Ok((id, topic)) => Ok((id, self.permit(caller, topic)?)),
+            // An unknown id has no name to authorize.
+            Err(code) if key.topic.is_empty() && matches!(self, Reader::Consumer { .. }) => {
+                Err(code)
             }
-        };
-        allowed
-            .then_some(())
-            .ok_or(ErrorCode::TopicAuthorizationFailed)
+            // An unauthorized client must not learn whether the topic exists.
+            Err(code) => self.permit(caller, &key.topic).and(Err(code)),
+        }
     }
 }
 
-/// A follower's fetch is noted once, when it comes. So are rights looked at: where one is missing, that is told at once.
+/// A fetch is counted, and a follower's position is recorded, only when the request arrives.
 #[derive(Clone, Copy)]
-enum Look<'a> {
-    First(&'a Caller),
+enum Look {
+    First,
     Again,
 }
 
@@ -170,14 +178,12 @@ fn bounded(asked: i32, most: usize) -> usize {
 
 /// A Fetch request that is being answered, or that waits for data.
 struct Fetch {
-    to: ReplyTo,
+    caller: Caller,
     min_bytes: usize,
     max_bytes: usize,
     reader: Reader,
     /// The consumer's quota, if it has one.
     share: Option<Share>,
-    /// When it came.
-    at: Now,
     context: FetchContext,
 }
 
@@ -193,7 +199,7 @@ impl Parked for Fetch {
                 }
             }
             let reply = self.answer(place.waiting, attempt);
-            out.replies.push((self.to, reply));
+            out.replies.push((self.caller.to, reply));
         }
     }
 
@@ -232,18 +238,15 @@ impl Fetch {
         attempt.must_answer || attempt.bytes >= self.min_bytes
     }
 
-    fn attempt(&self, waiting: &Waiting, look: Look<'_>, out: &mut Outbox) -> Attempt {
+    fn attempt(&self, waiting: &Waiting, look: Look, out: &mut Outbox) -> Attempt {
         let asked = self.context.asked();
         let image = waiting.partitions.view.image();
         let find = |asked: &AskedPartition| {
-            if let Look::First(caller) = look {
-                self.reader.right(caller, &image, &asked.key)?;
-            }
-            let id = asked.key.resolve(&image)?;
+            let (id, permit) = self.reader.authorize(&self.caller, &image, &asked.key)?;
             let hosted = waiting.partitions.find(id)?;
-            Ok(HostedPartition { id, hosted })
+            Ok(HostedPartition { id, hosted, permit })
         };
-        let found: Vec<Result<HostedPartition, ErrorCode>> = asked.iter().map(find).collect();
+        let found: Vec<Result<HostedPartition<'_>, ErrorCode>> = asked.iter().map(find).collect();
         let here = asked.iter().zip(&found);
         let here = here.filter_map(|(asked, found)| Some((asked, found.as_ref().ok()?.id)));
         waiting.sessions.watch(&self.context, here);
@@ -291,14 +294,14 @@ impl Fetch {
         let quotas = &waiting.partitions.view.quotas;
         let counted = self.share.as_ref().map(|share| {
             let bytes = attempt.bytes;
-            quotas.fetch(share, bytes, self.at.mono)
+            quotas.fetch(share, bytes, self.caller.now.mono)
         });
         let held_back = |throttle_time_ms| ReplyTo {
             throttle_time_ms,
-            ..self.to
+            ..self.caller.to
         };
         match counted {
-            None => self.whole_answer(waiting, self.to, attempt),
+            None => self.whole_answer(waiting, self.caller.to, attempt),
             Some(Ok(ms)) => self.whole_answer(waiting, held_back(ms), attempt),
             Some(Err(ms)) => self.empty_answer(waiting, held_back(ms)),
         }
@@ -351,8 +354,9 @@ impl Fetch {
     }
 }
 
-/// A partition that is held here.
-struct HostedPartition {
+/// A partition that is held here, and that the client may read.
+struct HostedPartition<'a> {
+    permit: ReadPermit<'a>,
     id: TopicIdPartition,
     hosted: Arc<Hosted>,
 }
@@ -364,7 +368,7 @@ struct One<'a> {
     wanted: &'a FetchParameters,
     /// Bytes that partitions before this one have given.
     taken: usize,
-    look: Look<'a>,
+    look: Look,
 }
 
 /// What is read here, or the replica that is nearer to the reader.
@@ -375,9 +379,9 @@ enum Read {
 }
 
 impl One<'_> {
-    fn read(&self, found: &HostedPartition, out: &mut Outbox) -> Result<Read, ErrorCode> {
+    fn read(&self, found: &HostedPartition<'_>, out: &mut Outbox) -> Result<Read, ErrorCode> {
         let (id, hosted) = (found.id, &*found.hosted);
-        if matches!(self.look, Look::First(_)) {
+        if matches!(self.look, Look::First) {
             hosted.traffic.fetches.one();
         }
         let partitions = &self.waiting.partitions;
@@ -389,7 +393,7 @@ impl One<'_> {
                     log_start: Offset(self.wanted.log_start),
                     broker_epoch: *epoch,
                 };
-                self.read_as_follower(id, hosted, &note, out)
+                self.replicate(found, &note, out)
             }
             Reader::Consumer {
                 from,
@@ -406,7 +410,7 @@ impl One<'_> {
                         .leader_for(self.wanted.current_leader_epoch)?;
                     return Ok(Read::At(replica, hosted.partition.offsets()));
                 }
-                let answer = hosted.partition.read(self.whole(*from));
+                let answer = found.permit.read(&hosted.partition, self.whole(*from));
                 answer.map(|answer| {
                     let rests = answer.at_bound;
                     (answer, rests)
@@ -438,29 +442,30 @@ impl One<'_> {
         }
     }
 
-    fn read_as_follower(
+    fn replicate(
         &self,
-        id: TopicIdPartition,
-        hosted: &Hosted,
+        found: &HostedPartition<'_>,
         note: &FetchNote,
         out: &mut Outbox,
     ) -> Result<(ReadAnswer, bool), ReadRefused> {
+        let (id, hosted, permit) = (found.id, &*found.hosted, found.permit);
         let mut wanted = self.whole(ReadFrom::Replica);
         let partitions = &self.waiting.partitions;
         let throttles = &partitions.throttles;
-        if throttles.holds_back_from(hosted, note.follower, self.fetch.at) {
+        if throttles.holds_back_from(hosted, note.follower, self.fetch.caller.now) {
             (wanted.bytes_max, wanted.at_least_one) = (0, false);
         }
         let partition = &hosted.partition;
         if partitions.is_slow(hosted) {
             // To note a fetch takes the partition's lock, which an append may hold until the device answers.
             (wanted.bytes_max, wanted.at_least_one) = (0, false);
-            return Ok((partition.read(wanted)?, false));
+            return Ok((permit.read(partition, wanted)?, false));
         }
         let answer = match self.look {
-            Look::Again => partition.read(wanted)?,
-            Look::First(_) => {
-                let (answer, noted) = partition.read_as_follower(wanted, note, self.fetch.at)?;
+            Look::Again => permit.read(partition, wanted)?,
+            Look::First => {
+                let (answer, noted) =
+                    permit.read_for_replication(partition, wanted, note, self.fetch.caller.now)?;
                 if noted.high_watermark_moved {
                     self.waiting.high_watermark_moved(id, hosted, out);
                 }
@@ -474,7 +479,7 @@ impl One<'_> {
             .slice
             .as_ref()
             .map_or(0, |slice| slice.length as usize);
-        throttles.note_read(hosted, bytes, self.fetch.at);
+        throttles.note_read(hosted, bytes, self.fetch.caller.now);
         // A follower that is not in sync is looked at with each fetch: it may be refused now and let in later.
         let rests = answer.at_bound && partition.is_in_sync(note.follower);
         Ok((answer, rests))

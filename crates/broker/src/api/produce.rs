@@ -12,7 +12,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use milena_base::{ErrorCode, Now, Offset, TopicIdPartition, Uuid, reached};
-use milena_log::AppendOrigin;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::produce_response::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
@@ -26,12 +25,15 @@ use crate::events::coordinators::{Append, TxnEvent};
 use crate::events::mailbox::Post;
 use crate::events::verification::{AwaitsVerification, Question, Support, Verdicts};
 use crate::partitions::hosted::Hosted;
+use crate::partitions::permit::WritePermit;
 use crate::view::topics;
 use crate::waiting::parked::Cause;
 use parked::{ParkedProduce, Pending};
 
 /// The client id whose writes to internal topics are taken (`AdminUtils.ADMIN_CLIENT_ID`).
 const ADMIN_CLIENT_ID: &str = "__admin_client";
+/// The first version that names topics by id.
+const TOPIC_IDS_FROM: i16 = 13;
 
 pub(super) const API: Api = Api {
     on: On::Brokers,
@@ -49,15 +51,12 @@ pub(super) fn handle(
         caller,
         now: caller.now,
         acks: request.acks,
+        right: authorize_transaction(caller, request.transactional_id.as_deref()),
         transactional_id: request.transactional_id,
         pending: Vec::new(),
-        right: Ok(()),
         held: Vec::new(),
         failed: false,
     };
-    if let Some(id) = &produce.transactional_id {
-        produce.right = caller.need(Operation::Write, Resource::TransactionalId(id));
-    }
     let topics = request.topic_data.into_iter().enumerate();
     let responses = topics
         .map(|(place, topic)| produce.topic(place, topic, out))
@@ -71,6 +70,12 @@ pub(super) fn handle(
         true => produce.finish(response, timeout, out),
         false => produce.hold(response, timeout, out),
     }
+}
+
+fn authorize_transaction(caller: &Caller, id: Option<&str>) -> Result<(), ErrorCode> {
+    id.map_or(Ok(()), |id| {
+        caller.need(Operation::Write, Resource::TransactionalId(id))
+    })
 }
 
 /// Older producers do not try again after some errors of the coordinator: they are told another one, after which they do.
@@ -99,6 +104,7 @@ fn unverified(error: ErrorCode) -> Refusal {
 struct HeldProduce {
     broker: Broker,
     caller: Caller,
+    transactional_id: Str,
     acks: i16,
     timeout: Duration,
     /// With the answers of the partitions that did not have to wait.
@@ -138,6 +144,7 @@ impl Append for HeldProduce {
         let HeldProduce {
             broker,
             caller,
+            transactional_id,
             acks,
             timeout,
             mut response,
@@ -153,7 +160,7 @@ impl Append for HeldProduce {
             acks,
             transactional_id: None,
             pending,
-            right: Ok(()),
+            right: authorize_transaction(&caller, Some(&transactional_id)),
             held: Vec::new(),
             failed,
         };
@@ -161,10 +168,7 @@ impl Append for HeldProduce {
             let (topic, partition) = held.place;
             let index = held.id.partition;
             let result = match verdicts.get(&held.hosted.partition.name) {
-                Some(ErrorCode::None) => {
-                    let txn_check = TransactionCheck::Verified(held.guard);
-                    produce.append_batch(&held.hosted, held.id, held.batch, txn_check, out)
-                }
+                Some(ErrorCode::None) => produce.append_verified(held, out),
                 Some(error) => {
                     reached("a transaction's coordinator refused a batch");
                     Err(unverified(*error))
@@ -227,7 +231,7 @@ impl From<Refusal> for Outcome {
     }
 }
 
-impl Produce<'_> {
+impl<'a> Produce<'a> {
     fn finish(self, response: ProduceResponse, timeout: Duration, out: &mut Outbox) -> Reply {
         if self.acks == 0 {
             return match self.failed {
@@ -256,8 +260,9 @@ impl Produce<'_> {
             .held
             .iter()
             .map(|held| held.hosted.partition.name.clone());
+        let transactional_id = self.transactional_id.unwrap_or_default().detached();
         let question = Question {
-            transactional_id: self.transactional_id.unwrap_or_default().detached(),
+            transactional_id: transactional_id.clone(),
             producer_id: first.producer_id(),
             producer_epoch: first.producer_epoch(),
             partitions: names.collect(),
@@ -265,6 +270,7 @@ impl Produce<'_> {
             held: Box::new(HeldProduce {
                 broker: self.broker.clone(),
                 caller: self.caller.clone(),
+                transactional_id,
                 acks: self.acks,
                 timeout,
                 response,
@@ -285,12 +291,13 @@ impl Produce<'_> {
         topic: TopicProduceData,
         out: &mut Outbox,
     ) -> TopicProduceResponse {
-        let found = self.find(&topic);
+        let name = self.name_of(&topic);
+        let found = self.find(topic.topic_id, name.as_deref());
         let partitions = topic.partition_data.into_iter().enumerate();
         let partition_responses = partitions
             .map(|(partition, data)| {
                 let index = data.index;
-                match self.partition(found, data, out) {
+                match self.partition((place, partition), found, data, out) {
                     Outcome::Done(result) => self.answer(index, result),
                     Outcome::AwaitsVerification(hosted, id, batch, guard) => {
                         self.held.push(HeldBatch {
@@ -315,43 +322,53 @@ impl Produce<'_> {
         }
     }
 
-    /// The topic's id, if the client may write to it.
-    fn find(&self, topic: &TopicProduceData) -> Result<Uuid, ErrorCode> {
-        let (caller, view) = (self.caller, &self.broker.view);
-        let by_id = caller.version() >= 13;
-        let name = match by_id {
-            true => view
-                .topic_name(topic.topic_id)
-                .ok_or(ErrorCode::UnknownTopicId),
-            false => Ok(topic.name.clone()),
-        };
+    /// `None` if the request has an unknown topic id.
+    fn name_of(&self, topic: &TopicProduceData) -> Option<Str> {
+        if self.caller.version() >= TOPIC_IDS_FROM {
+            self.broker.view.topic_name(topic.topic_id)
+        } else {
+            Some(topic.name.clone())
+        }
+    }
+
+    /// The topic's id, and the permit to write to it.
+    fn find<'t>(
+        &self,
+        id: Uuid,
+        name: Option<&'t str>,
+    ) -> Result<(Uuid, WritePermit<'t>), ErrorCode>
+    where
+        'a: 't,
+    {
+        let caller = self.caller;
         self.right?;
-        let name = name?;
-        caller.need(Operation::Write, Resource::Topic(&name))?;
-        let id = match by_id {
-            true => topic.topic_id,
-            false => view
-                .topic_id(&name)
-                .ok_or(ErrorCode::UnknownTopicOrPartition)?,
+        let name = name.ok_or(ErrorCode::UnknownTopicId)?;
+        let permit = WritePermit::for_producer(caller, name)?;
+        let id = if caller.version() >= TOPIC_IDS_FROM {
+            id
+        } else {
+            let id = self.broker.view.topic_id(name);
+            id.ok_or(ErrorCode::UnknownTopicOrPartition)?
         };
         let is_admin = caller.client_id.as_deref() == Some(ADMIN_CLIENT_ID);
-        match topics::is_internal(&name) && !is_admin {
-            true => Err(ErrorCode::InvalidTopicException),
-            false => Ok(id),
+        if topics::is_internal(name) && !is_admin {
+            return Err(ErrorCode::InvalidTopicException);
         }
+        Ok((id, permit))
     }
 
     fn partition(
         &mut self,
-        topic: Result<Uuid, ErrorCode>,
+        place: (usize, usize),
+        topic: Result<(Uuid, WritePermit<'_>), ErrorCode>,
         data: PartitionProduceData,
         out: &mut Outbox,
     ) -> Outcome {
         if !matches!(self.acks, -1..=1) {
             return Refusal::from(ErrorCode::InvalidRequiredAcks).into();
         }
-        let topic_id = match topic {
-            Ok(id) => id,
+        let (topic_id, permit) = match topic {
+            Ok(found) => found,
             Err(code) => return Refusal::from(code).into(),
         };
         let id = TopicIdPartition::new(topic_id, data.index);
@@ -370,7 +387,7 @@ impl Produce<'_> {
                 Outcome::AwaitsVerification(hosted, id, batch, guard)
             }
             Ok((batch, Voucher::Known(txn_check))) => {
-                Outcome::Done(self.append_batch(&hosted, id, batch, txn_check, out))
+                Outcome::Done(self.append_batch(permit, &hosted, place, batch, txn_check, out))
             }
         }
     }
@@ -413,22 +430,29 @@ impl Produce<'_> {
         }
     }
 
+    /// Appends a batch that the coordinator has accepted. The ACLs may have changed while the batch waited.
+    fn append_verified(&mut self, held: HeldBatch, out: &mut Outbox) -> Result<Appended, Refusal> {
+        self.right?;
+        let permit = WritePermit::for_producer(self.caller, &held.hosted.partition.name.topic)?;
+        let txn_check = TransactionCheck::Verified(held.guard);
+        self.append_batch(permit, &held.hosted, held.place, held.batch, txn_check, out)
+    }
+
     fn append_batch(
         &mut self,
+        permit: WritePermit<'_>,
         hosted: &Hosted,
-        id: TopicIdPartition,
+        place: (usize, usize),
         batch: ValidBatch,
         txn_check: TransactionCheck,
         out: &mut Outbox,
     ) -> Result<Appended, Refusal> {
-        let all = self.acks == -1;
-        let origin = AppendOrigin::Client;
+        let (id, all) = (hosted.partition.id, self.acks == -1);
         let partitions = &self.broker.partitions;
         let begun = partitions.begin_in(hosted);
         let appended = partitions.making_room(id, hosted, self.now, || {
             let (batch, txn_check) = (batch.clone(), txn_check.clone());
-            let partition = &hosted.partition;
-            partition.append_transactional(batch, all, origin, txn_check, self.now)
+            permit.append(&hosted.partition, batch, all, txn_check, self.now)
         });
         drop(begun);
         let dir = self.broker.partitions.dirs.get(hosted.dir());
@@ -440,6 +464,7 @@ impl Produce<'_> {
         if all && hosted.partition.high_watermark() < appended.end {
             self.pending.push(Pending {
                 partition: id,
+                place,
                 epoch: appended.leader_epoch,
                 until: appended.end,
             });

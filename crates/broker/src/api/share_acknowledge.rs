@@ -133,6 +133,7 @@ pub(super) fn check_caller(
     Ok(Member {
         group: group.detached(),
         id: member.detached(),
+        principal: caller.principal.text().clone(),
     })
 }
 

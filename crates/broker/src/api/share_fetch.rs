@@ -162,6 +162,7 @@ impl Fetch {
             .min(broker.view.settings.fetch_bytes_max)
             .min(all_windows.unwrap_or(usize::MAX));
         let wanted = ShareFetchParameters {
+            caller: caller.for_parking(),
             member: member.id.clone(),
             connection: caller.to.connection,
             records_max: i64::from(request.max_records),

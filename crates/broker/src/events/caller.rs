@@ -139,6 +139,11 @@ impl Caller {
         }
     }
 
+    /// Requires `DESCRIBE` on a topic that the request names. Unlike `may_describe`, it writes to the audit log.
+    pub(crate) fn need_describe(&self, topic: &str) -> Result<(), ErrorCode> {
+        self.need(Operation::Describe, Resource::Topic(topic))
+    }
+
     /// What it may do with a resource, as a bit for each operation.
     pub(crate) fn operations(&self, resource: Resource<'_>) -> i32 {
         let allowed = resource
@@ -170,6 +175,17 @@ impl Caller {
         let mut caller = self.clone();
         caller.to.throttle_time_ms = ms;
         caller
+    }
+
+    /// A copy for a parked request. It omits the client id, which would keep the request's buffer alive.
+    pub(crate) fn for_parking(&self) -> Caller {
+        Caller {
+            client_id: None,
+            session: None,
+            principal: self.principal.clone(),
+            authorizer: self.authorizer.clone(),
+            ..*self
+        }
     }
 
     /// The same client, for a request that this node makes in its name. Nobody waits for the answer.

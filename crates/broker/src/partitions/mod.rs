@@ -6,6 +6,7 @@ pub(crate) mod dirs;
 pub(crate) mod hosted;
 mod make_room;
 pub(crate) mod pace;
+pub(crate) mod permit;
 pub(crate) mod recovery_points;
 pub(crate) mod reserve;
 mod throttle;

@@ -19,6 +19,8 @@ pub(crate) const FINAL_EPOCH: i32 = -1;
 pub(crate) struct Member {
     pub group: Str,
     pub id: Str,
+    /// Part of the key, so that a principal cannot use the session of another.
+    pub principal: Str,
 }
 
 struct Session {
@@ -157,6 +159,7 @@ impl Sessions {
         let first = Member {
             group: member.group.clone(),
             id: Str::EMPTY,
+            principal: Str::EMPTY,
         };
         let mut others = table.sessions.range(first..);
         Some(
@@ -179,6 +182,7 @@ impl Sessions {
         let nobody = Member {
             group: Str::EMPTY,
             id: Str::EMPTY,
+            principal: Str::EMPTY,
         };
         let its = table.by_connection.range((connection, nobody)..);
         its.take_while(|(of, _)| *of == connection)
@@ -199,6 +203,7 @@ mod tests {
         Member {
             group: Str::copy("g"),
             id: Str::copy(id),
+            principal: Str::EMPTY,
         }
     }
 

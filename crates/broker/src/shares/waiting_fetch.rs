@@ -12,9 +12,11 @@ use milena_share::{Acquired, Taker, Taking};
 use super::batches::{not_before, scan};
 use super::group_rules::GroupRules;
 use super::leader::{ShareLeader, readable_to};
+use crate::events::caller::Caller;
 use crate::events::coordinators::Append;
 use crate::events::mailbox::Post;
 use crate::events::reply::{ConnectionId, Outbox};
+use crate::partitions::permit::ReadPermit;
 use crate::waiting::Waiting;
 use crate::waiting::parked::{DelayedOperation, Parked, Place, WaiterId};
 
@@ -23,6 +25,7 @@ const LOOKS_MAX: usize = 16;
 
 /// What a member wants.
 pub(crate) struct ShareFetchParameters {
+    pub caller: Caller,
     pub member: Str,
     pub connection: ConnectionId,
     pub records_max: i64,
@@ -176,6 +179,7 @@ impl WaitingFetch {
         };
         let again = WaitingFetch::new(
             ShareFetchParameters {
+                caller: self.wanted.caller.clone(),
                 member: self.wanted.member.clone(),
                 ..self.wanted
             },
@@ -210,34 +214,44 @@ impl WaitingFetch {
         }
         let mut bytes = 0;
         for leader in &self.leaders {
+            let Ok(permit) = self.permit(leader) else {
+                return true; // the error is returned at once
+            };
             let next = leader.with(|deliveries, rules| {
                 (deliveries.next(&rules.deliveries, now), rules.read_from())
             });
             let Some((Some(offset), from)) = next else {
                 continue;
             };
-            let read = self.read(leader, offset, bytes, from);
+            let read = self.read(permit, leader, offset, bytes, from);
             let slice = read.ok().and_then(|read| read.slice);
             bytes += slice.map_or(0, |slice| slice.length as usize);
         }
         bytes >= self.wanted.min_bytes
     }
 
+    fn permit<'a>(&'a self, leader: &'a ShareLeader) -> Result<ReadPermit<'a>, ErrorCode> {
+        let topic = &leader.hosted.partition.name.topic;
+        ReadPermit::for_share_consumer(&self.wanted.caller, &leader.of.group, topic)
+    }
+
     fn read(
         &self,
+        permit: ReadPermit<'_>,
         leader: &ShareLeader,
         offset: i64,
         taken: usize,
         from: milena_replica::ReadFrom,
     ) -> Result<ReadAnswer, ReadRefused> {
-        leader.hosted.partition.read(PartitionRead {
+        let wanted = PartitionRead {
             offset: Offset(offset),
             bytes_max: self.wanted.max_bytes.saturating_sub(taken) as u32,
             at_least_one: taken == 0,
             current_leader_epoch: leader.epoch.0,
             last_fetched_epoch: -1,
             from,
-        })
+        };
+        permit.read(&leader.hosted.partition, wanted)
     }
 
     /// Takes what is there.
@@ -249,7 +263,14 @@ impl WaitingFetch {
             if left <= 0 || (bytes > 0 && bytes >= self.wanted.max_bytes) {
                 break;
             }
-            match self.look_at(leader, left, bytes, now, out) {
+            let permit = match self.permit(leader) {
+                Ok(permit) => permit,
+                Err(code) => {
+                    found.refused.push((leader.id, code));
+                    continue;
+                }
+            };
+            match self.look_at(permit, leader, left, bytes, now, out) {
                 Ok(Some((got, number))) => {
                     records += number;
                     bytes += got.slice.length as usize;
@@ -267,6 +288,7 @@ impl WaitingFetch {
 
     fn look_at(
         &self,
+        permit: ReadPermit<'_>,
         leader: &Arc<ShareLeader>,
         records_max: i64,
         taken: usize,
@@ -283,7 +305,7 @@ impl WaitingFetch {
             let Some(from) = next.flatten() else {
                 return Ok(None);
             };
-            let read = match self.read(leader, from, taken, rules.read_from()) {
+            let read = match self.read(permit, leader, from, taken, rules.read_from()) {
                 Ok(read) => read,
                 // The log has just been trimmed, or is shorter than it was under an earlier leader.
                 Err(ReadRefused::Code(ErrorCode::OffsetOutOfRange)) => return Ok(None),

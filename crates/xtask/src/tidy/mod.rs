@@ -37,6 +37,21 @@ const MACHINE_PATHS: &[[&str; 2]] = &[
     ["/Us", "ers/"],
     ["/wo", "rk/"],
 ];
+/// Code that serves clients. It must access records through `ReadPermit` and `WritePermit`.
+const SERVES_CLIENTS: &[&str] = &[
+    "crates/broker/src/api/",
+    "crates/broker/src/waiting/",
+    "crates/broker/src/shares/waiting_fetch.rs",
+];
+/// Calls that access records without an ACL check.
+const UNAUTHORIZED_ACCESS: &[&str] = &[
+    "partition.read(",
+    ".reader().read",
+    ".read_as_follower(",
+    ".append_as_leader(",
+    ".append_transactional(",
+    ".with_log(",
+];
 /// Crates that may have unsafe code, for the operating system's sake, or to call a library of C.
 const MAY_BE_UNSAFE: &[&str] = &["disk", "kerberos", "node"];
 
@@ -64,6 +79,7 @@ fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
         if file.is_rust() {
             wrong.extend(banned_words(file));
             wrong.extend(opening(file));
+            wrong.extend(unauthorized_access(file));
         }
     }
     wrong.extend(ratchet::check(files)?);
@@ -103,6 +119,23 @@ fn banned_words(file: &TextFile) -> Vec<String> {
         }
     }
     wrong
+}
+
+fn unauthorized_access(file: &TextFile) -> Vec<String> {
+    if !SERVES_CLIENTS
+        .iter()
+        .any(|path| file.path.starts_with(path))
+    {
+        return Vec::new();
+    }
+    // A chain of calls can span several lines.
+    let code: String = source::code(&file.text).split_whitespace().collect();
+    let found = UNAUTHORIZED_ACCESS
+        .iter()
+        .filter(|call| code.contains(**call));
+    found
+        .map(|call| format!("{}: {call} needs a ReadPermit or WritePermit", file.path))
+        .collect()
 }
 
 /// Whether a line has a word, not as a part of a longer one.

@@ -13,6 +13,8 @@ use crate::waiting::parked::{DelayedOperation, Parked, Place};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pending {
     pub partition: TopicIdPartition,
+    /// The indexes of its topic and partition in the response.
+    pub place: (usize, usize),
     /// The leader epoch of the append: under another one the offset means something else.
     pub epoch: Epoch,
     /// The high watermark that completes it.
@@ -56,7 +58,7 @@ impl Parked for ParkedProduce {
         pending.retain(|waiting| {
             let outcome = waiting.outcome(partitions, place.expired);
             if let Some(code) = outcome.filter(|code| !code.is_none()) {
-                refuse(partitions, response, waiting.partition, code);
+                refuse(response, waiting.place, code);
             }
             outcome.is_none()
         });
@@ -73,20 +75,9 @@ impl Parked for ParkedProduce {
     }
 }
 
-fn refuse(
-    partitions: &Partitions,
-    response: &mut ProduceResponse,
-    id: TopicIdPartition,
-    code: ErrorCode,
-) {
-    let name = partitions.view.topic_name(id.topic_id);
-    for topic in &mut response.responses {
-        let same = topic.topic_id == id.topic_id || name.as_deref() == Some(topic.name.as_str());
-        let partitions = topic.partition_responses.iter_mut();
-        for partition in partitions.filter(|p| same && p.index == id.partition) {
-            partition.error_code = code.code();
-            partition.base_offset = -1;
-            partition.log_start_offset = -1;
-        }
-    }
+fn refuse(response: &mut ProduceResponse, (topic, partition): (usize, usize), code: ErrorCode) {
+    let partition = &mut response.responses[topic].partition_responses[partition];
+    partition.error_code = code.code();
+    partition.base_offset = -1;
+    partition.log_start_offset = -1;
 }

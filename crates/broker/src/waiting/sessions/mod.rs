@@ -13,6 +13,9 @@
 //! # Rules
 //! - A partition is watched before it is read. Otherwise an append between the read and the watch would wake nobody.
 //! - The epoch moves when a request arrives; the offsets that were sent move when the answer is built.
+//! - A session belongs to the principal that opened it. For other principals it does not exist, so they can neither
+//!   learn its topics nor close it.
+//! - A session grants no access: each read of a partition is authorized.
 //! - All partitions become ready again when the ACLs or the client change, and every quarter of `replica.lag.time.max.ms`: the leader
 //!   has to note that a follower is caught up with a partition at rest, too.
 
@@ -22,6 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
+use milena_auth::Principal;
 use milena_base::{ErrorCode, Instant, Prng, TopicIdPartition};
 use milena_protocol::FetchRequest;
 
@@ -159,6 +163,7 @@ impl Watched {
 }
 
 struct Open {
+    owner: Arc<Principal>,
     session: Shared,
     /// How many partitions it knew after its last request.
     partitions: usize,
@@ -279,27 +284,34 @@ impl FetchSessions {
         &self,
         request: &FetchRequest,
         version: i16,
+        principal: &Arc<Principal>,
         now: Instant,
     ) -> Result<FetchContext, ErrorCode> {
         let by_id = version >= 13;
         if request.session_epoch == EPOCH_FINAL || version < 7 {
-            lock(&self.table).close(request.session_id);
+            lock(&self.table).close_own(request.session_id, principal);
             return Ok(outside(wanted_of(request, by_id)));
         }
         if request.session_epoch == EPOCH_INITIAL {
-            return Ok(self.start(request, by_id, now));
+            return Ok(self.start(request, by_id, principal, now));
         }
-        self.resume(request, by_id, now)
+        self.resume(request, by_id, principal, now)
     }
 
-    fn start(&self, request: &FetchRequest, by_id: bool, now: Instant) -> FetchContext {
+    fn start(
+        &self,
+        request: &FetchRequest,
+        by_id: bool,
+        principal: &Arc<Principal>,
+        now: Instant,
+    ) -> FetchContext {
         let wanted = wanted_of(request, by_id);
         let mut session = Session::new(by_id, now, now + self.whole_every);
         for asked in &wanted {
             session.want(asked.key.clone(), asked.wanted);
         }
         let mut table = lock(&self.table);
-        table.close(request.session_id);
+        table.close_own(request.session_id, principal);
         let has_room = table.partitions + session.len() <= PARTITIONS_MAX;
         if wanted.is_empty() || !has_room || !table.make_room(self.sessions_max, now) {
             return outside(wanted);
@@ -307,7 +319,12 @@ impl FetchSessions {
         let id = table.fresh_id();
         let partitions = session.len();
         let session = Arc::new(Mutex::new(session));
-        table.open(id, session.clone(), partitions, now);
+        let open = Open {
+            owner: principal.clone(),
+            session: session.clone(),
+            partitions,
+        };
+        table.open(id, open, now);
         FetchContext {
             session: Some((id, session)),
             whole: Some(wanted),
@@ -318,10 +335,11 @@ impl FetchSessions {
         &self,
         request: &FetchRequest,
         by_id: bool,
+        principal: &Principal,
         now: Instant,
     ) -> Result<FetchContext, ErrorCode> {
         let id = request.session_id;
-        let found = lock(&self.table).find(id);
+        let found = lock(&self.table).find(id, principal);
         let shared = found.ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let (was_used_at, partitions) = {
             let mut session = lock(&shared);
@@ -358,18 +376,22 @@ impl FetchSessions {
 }
 
 impl Table {
-    fn open(&mut self, id: i32, session: Shared, partitions: usize, now: Instant) {
-        let open = Open {
-            session,
-            partitions,
-        };
+    fn open(&mut self, id: i32, open: Open, now: Instant) {
+        self.partitions += open.partitions;
         self.sessions.insert(id, open);
         self.by_use.insert((now, id));
-        self.partitions += partitions;
     }
 
-    fn find(&self, id: i32) -> Option<Shared> {
-        self.sessions.get(&id).map(|open| open.session.clone())
+    /// The session, if it belongs to the principal. A delegation token counts as its owner.
+    fn find(&self, id: i32, principal: &Principal) -> Option<Shared> {
+        let open = self.sessions.get(&id)?;
+        (open.owner.as_str() == principal.as_str()).then(|| open.session.clone())
+    }
+
+    fn close_own(&mut self, id: i32, principal: &Principal) {
+        if self.find(id, principal).is_some() {
+            self.close(id);
+        }
     }
 
     /// Notes a request of a session, and how many partitions that knows now. Where all of them know too many, this one is
@@ -465,6 +487,10 @@ mod tests {
         TopicIdPartition::new(Uuid::ONE, partition)
     }
 
+    fn owner() -> Arc<Principal> {
+        Arc::new(Principal::ANONYMOUS)
+    }
+
     fn sessions() -> FetchSessions {
         FetchSessions::new(1, Duration::from_secs(5), Prng::new(1))
     }
@@ -497,7 +523,7 @@ mod tests {
     #[test]
     fn a_session_says_only_what_changed() {
         let sessions = sessions();
-        let first = sessions.open(&request(0, 0, &[0, 1]), 13, Instant(0));
+        let first = sessions.open(&request(0, 0, &[0, 1]), 13, &owner(), Instant(0));
         let first = first.unwrap();
         let session = first.session_id();
         assert_ne!(session, 0);
@@ -509,31 +535,31 @@ mod tests {
             partitions: vec![1],
             ..ForgottenTopic::default()
         }];
-        let second = sessions.open(&next, 13, Instant(1)).unwrap();
+        let second = sessions.open(&next, 13, &owner(), Instant(1)).unwrap();
         assert_eq!(look(&sessions, &second, 5).len(), 1, "1 was forgotten");
         sessions.mark_changed(id(0));
         assert!(told(&second, look(&sessions, &second, 5)).is_empty());
         sessions.mark_changed(id(0));
         assert_eq!(told(&second, look(&sessions, &second, 6)), [0]);
 
-        let again = sessions.open(&request(session, 1, &[]), 13, Instant(1));
+        let again = sessions.open(&request(session, 1, &[]), 13, &owner(), Instant(1));
         assert_eq!(again.err(), Some(ErrorCode::InvalidFetchSessionEpoch));
-        let by_name = sessions.open(&request(session, 2, &[]), 12, Instant(1));
+        let by_name = sessions.open(&request(session, 2, &[]), 12, &owner(), Instant(1));
         assert_eq!(by_name.err(), Some(ErrorCode::FetchSessionTopicIdError));
-        let unknown = sessions.open(&request(session + 1, 2, &[]), 13, Instant(1));
+        let unknown = sessions.open(&request(session + 1, 2, &[]), 13, &owner(), Instant(1));
         assert_eq!(unknown.err(), Some(ErrorCode::FetchSessionIdNotFound));
     }
 
     #[test]
     fn a_fetch_looks_at_what_stirred_and_now_and_then_at_all() {
         let sessions = sessions();
-        let first = sessions.open(&request(0, 0, &[0, 1, 2]), 13, Instant(0));
+        let first = sessions.open(&request(0, 0, &[0, 1, 2]), 13, &owner(), Instant(0));
         let first = first.unwrap();
         let session = first.session_id();
         told(&first, look(&sessions, &first, 5));
         let next = |epoch, wanted: &[i32], at| {
             let request = request(session, epoch, wanted);
-            sessions.open(&request, 13, at).unwrap()
+            sessions.open(&request, 13, &owner(), at).unwrap()
         };
         let looked_at = |context: &FetchContext| {
             let looked = look(&sessions, context, 5);
@@ -578,7 +604,11 @@ mod tests {
     #[test]
     fn room_is_made_only_of_sessions_long_unused() {
         let sessions = sessions();
-        let open = |at| sessions.open(&request(0, 0, &[0]), 13, at).unwrap();
+        let open = |at| {
+            sessions
+                .open(&request(0, 0, &[0]), 13, &owner(), at)
+                .unwrap()
+        };
         assert_ne!(open(Instant(0)).session_id(), 0);
         assert_eq!(open(Instant(1)).session_id(), 0);
         assert_ne!(open(Instant::from_millis(120_001)).session_id(), 0);

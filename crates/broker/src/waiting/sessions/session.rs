@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use milena_auth::Principal;
 use milena_base::{ErrorCode, Instant, TopicIdPartition, Uuid};
 use milena_image::Image;
 use milena_protocol::fetch_response::PartitionData;
@@ -24,13 +23,24 @@ pub struct FetchKey {
 impl FetchKey {
     /// The partition that it names.
     pub(crate) fn resolve(&self, image: &Image) -> Result<TopicIdPartition, ErrorCode> {
+        self.resolve_with_name(image).map(|(id, _)| id)
+    }
+
+    /// The partition that it names, and the name of its topic.
+    pub(crate) fn resolve_with_name<'a>(
+        &self,
+        image: &'a Image,
+    ) -> Result<(TopicIdPartition, &'a str), ErrorCode> {
         let by_name = !self.topic.is_empty();
         let found = match by_name {
             true => image.topics.named(&self.topic),
             false => image.topics.get(self.topic_id),
         };
         match found {
-            Some(topic) => Ok(TopicIdPartition::new(topic.id, self.partition)),
+            Some(topic) => Ok((
+                TopicIdPartition::new(topic.id, self.partition),
+                topic.name.as_str(),
+            )),
             None if by_name => Err(ErrorCode::UnknownTopicOrPartition),
             None => Err(ErrorCode::UnknownTopicId),
         }
@@ -57,10 +67,10 @@ pub struct AskedPartition {
     changes: u64,
 }
 
-/// All that a fetch's rights depend on. A partition at rest is not authorized again while this stays the same.
+/// What the authorization of a session's fetches depends on. If it changes, the next fetch checks the partitions at rest
+/// too, so that the client gets the error without waiting for new records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchRights {
-    pub principal: Arc<Principal>,
     pub host: IpAddr,
     pub is_follower: bool,
     /// See `Authorizer::revision`.
@@ -222,15 +232,17 @@ impl Session {
     }
 }
 
-fn key(by_id: bool, topic_id: Uuid, topic: &Str, partition: i32) -> FetchKey {
-    FetchKey {
-        topic_id: if by_id { topic_id } else { Uuid::ZERO },
-        // Detached: a session outlives the request's buffer.
-        topic: if by_id {
-            Str::default()
-        } else {
-            topic.detached()
-        },
+/// Makes the keys of a topic's partitions. They share one copy of its name.
+fn keys(by_id: bool, topic_id: Uuid, topic: &Str) -> impl Fn(i32) -> FetchKey + use<> {
+    // Detached: a session outlives the request's buffer.
+    let (topic_id, topic) = if by_id {
+        (topic_id, Str::default())
+    } else {
+        (Uuid::ZERO, topic.detached())
+    };
+    move |partition| FetchKey {
+        topic_id,
+        topic: topic.clone(),
         partition,
     }
 }
@@ -238,6 +250,7 @@ fn key(by_id: bool, topic_id: Uuid, topic: &Str, partition: i32) -> FetchKey {
 pub(super) fn wanted_of(request: &FetchRequest, by_id: bool) -> Vec<AskedPartition> {
     let mut all = Vec::new();
     for topic in &request.topics {
+        let key = keys(by_id, topic.topic_id, &topic.topic);
         for partition in &topic.partitions {
             let wanted = FetchParameters {
                 offset: partition.fetch_offset,
@@ -247,12 +260,7 @@ pub(super) fn wanted_of(request: &FetchRequest, by_id: bool) -> Vec<AskedPartiti
                 log_start: partition.log_start_offset,
             };
             all.push(AskedPartition {
-                key: Arc::new(key(
-                    by_id,
-                    topic.topic_id,
-                    &topic.topic,
-                    partition.partition,
-                )),
+                key: Arc::new(key(partition.partition)),
                 wanted,
                 changes: 0,
             });
@@ -266,7 +274,9 @@ pub(super) fn forgotten_of(request: &FetchRequest, by_id: bool) -> Vec<FetchKey>
     topics
         .flat_map(|topic| {
             let partitions = topic.partitions.iter();
-            partitions.map(move |p| key(by_id, topic.topic_id, &topic.topic, *p))
+            partitions
+                .copied()
+                .map(keys(by_id, topic.topic_id, &topic.topic))
         })
         .collect()
 }

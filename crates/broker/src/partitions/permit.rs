@@ -1,0 +1,109 @@
+//! Proof that a client may read or append records.
+//!
+//! Request handlers access a log only through these types, and only an ACL check creates them. A permit borrows the
+//! caller, so a parked request cannot keep one: it must pass the check again each time it resumes. `cargo xtask tidy`
+//! rejects handlers that call [`Partition`] directly.
+
+use milena_base::{ErrorCode, Now};
+use milena_log::AppendOrigin;
+use milena_records::ValidBatch;
+use milena_replica::{
+    AppendRefused, Appended, FetchNote, FollowerFetched, Partition, PartitionRead, ReadAnswer,
+    ReadRefused, TransactionCheck,
+};
+
+use crate::events::caller::{Caller, Operation, Resource};
+
+/// Permission to read records.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReadPermit<'a> {
+    /// `None` for a follower, which may read every topic.
+    topic: Option<&'a str>,
+}
+
+impl<'a> ReadPermit<'a> {
+    /// Requires `READ` on the topic.
+    pub fn for_consumer(caller: &'a Caller, topic: &'a str) -> Result<Self, ErrorCode> {
+        caller.need(Operation::Read, Resource::Topic(topic))?;
+        Ok(ReadPermit { topic: Some(topic) })
+    }
+
+    /// Requires `READ` on the share group and on the topic.
+    pub fn for_share_consumer(
+        caller: &'a Caller,
+        group: &str,
+        topic: &'a str,
+    ) -> Result<Self, ErrorCode> {
+        let allowed = caller.need(Operation::Read, Resource::Group(group));
+        // Clients do not expect GROUP_AUTHORIZATION_FAILED for a single partition.
+        allowed.map_err(|_| ErrorCode::TopicAuthorizationFailed)?;
+        ReadPermit::for_consumer(caller, topic)
+    }
+
+    /// Requires `CLUSTER_ACTION` on the cluster.
+    pub fn for_follower(caller: &'a Caller) -> Result<Self, ErrorCode> {
+        caller.need(Operation::ClusterAction, Resource::Cluster)?;
+        Ok(ReadPermit { topic: None })
+    }
+
+    /// See [`Partition::read`].
+    pub fn read(
+        self,
+        partition: &Partition,
+        wanted: PartitionRead,
+    ) -> Result<ReadAnswer, ReadRefused> {
+        if self
+            .topic
+            .is_some_and(|topic| topic != partition.name.topic)
+        {
+            return Err(ReadRefused::Code(ErrorCode::TopicAuthorizationFailed));
+        }
+        partition.read(wanted)
+    }
+
+    /// See [`Partition::read_as_follower`]. It can move the high watermark, so a consumer's permit is not enough.
+    pub fn read_for_replication(
+        self,
+        partition: &Partition,
+        wanted: PartitionRead,
+        note: &FetchNote,
+        now: Now,
+    ) -> Result<(ReadAnswer, FollowerFetched), ReadRefused> {
+        if self.topic.is_some() {
+            return Err(ReadRefused::Code(ErrorCode::TopicAuthorizationFailed));
+        }
+        partition.read_as_follower(wanted, note, now)
+    }
+}
+
+/// Permission to append records to one topic.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WritePermit<'a> {
+    topic: &'a str,
+}
+
+impl<'a> WritePermit<'a> {
+    /// Requires `WRITE` on the topic.
+    pub fn for_producer(caller: &'a Caller, topic: &'a str) -> Result<Self, ErrorCode> {
+        caller.need(Operation::Write, Resource::Topic(topic))?;
+        Ok(WritePermit { topic })
+    }
+
+    /// See [`Partition::append_transactional`].
+    pub fn append(
+        self,
+        partition: &Partition,
+        batch: ValidBatch,
+        acks_all: bool,
+        txn_check: TransactionCheck,
+        now: Now,
+    ) -> Result<Appended, AppendRefused> {
+        if self.topic != partition.name.topic {
+            return Err(AppendRefused::Refused(
+                ErrorCode::TopicAuthorizationFailed,
+                String::new(),
+            ));
+        }
+        partition.append_transactional(batch, acks_all, AppendOrigin::Client, txn_check, now)
+    }
+}
