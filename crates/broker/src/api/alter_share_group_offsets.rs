@@ -8,8 +8,8 @@ use milena_protocol::alter_share_group_offsets_response::{
 use milena_protocol::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
 use tracing::info;
 
-use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
-use super::{refuse_some_by, to_coordinator};
+use super::group_acls::authorize_offset_change;
+use super::{Api, Broker, Caller, On, Operation, Outbox, Post, Reply, to_coordinator};
 
 pub(super) const API: Api = Api {
     on: On::Brokers,
@@ -22,20 +22,20 @@ pub(super) fn handle(
     mut request: AlterShareGroupOffsetsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    if let Err(code) = caller.need(Operation::Read, Resource::Group(&request.group_id)) {
-        return caller.refuse(&request, code);
-    }
-    let mut amends = Amends::default();
-    refuse_some_by(
+    let (group, by) = (request.group_id.clone(), caller.named());
+    let authorized = authorize_offset_change(
         caller,
+        (Operation::Read, &group),
         &mut request,
         |q| &mut q.topics,
+        |topic| &topic.topic_name,
         |a| &mut a.responses,
         refused,
-        |topic| caller.need(Operation::Read, Resource::Topic(&topic.topic_name)),
-        &mut amends,
     );
-    let (group, by) = (request.group_id.clone(), caller.named());
+    let mut amends = match authorized {
+        Ok(amends) => amends,
+        Err(code) => return caller.refuse(&request, code),
+    };
     amends.add(move |answer: &mut AlterShareGroupOffsetsResponse| log_done(&group, answer, &by));
     to_coordinator(Post::Groups, caller, request, amends, out)
 }

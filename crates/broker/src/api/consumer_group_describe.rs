@@ -2,19 +2,15 @@
 
 use milena_base::ErrorCode;
 use milena_protocol::consumer_group_describe_response::DescribedGroup;
-use milena_protocol::{Answer, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
+use milena_protocol::{Answer, ConsumerGroupDescribeRequest, Str};
 
-use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
-use super::{refuse_some, to_coordinator};
+use super::group_acls::{Described, UNSEEN_TOPICS, authorize_describe};
+use super::{Api, Broker, Caller, On, Outbox, Post, Reply, to_coordinator};
 
 pub(super) const API: Api = Api {
     on: On::Brokers,
     quick: false,
 };
-
-/// Kafka's message for a group that is not shown.
-pub(super) const UNSEEN_TOPICS: &str =
-    "The group has described topic(s) that the client is not authorized to describe.";
 
 pub(super) fn handle(
     _: &Broker,
@@ -22,41 +18,59 @@ pub(super) fn handle(
     mut request: ConsumerGroupDescribeRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let mut amends = Amends::default();
     let with_operations = request.include_authorized_operations;
-    let describing = caller.clone();
-    amends.add(move |answer: &mut ConsumerGroupDescribeResponse| {
-        for group in answer
-            .groups
-            .iter_mut()
-            .filter(|group| group.error_code == 0)
-        {
-            if !sees_topics(&describing, group) {
-                *group = std::mem::take(group).failed(ErrorCode::TopicAuthorizationFailed);
-                group.error_message = Some(UNSEEN_TOPICS.into());
-            } else if with_operations {
-                group.authorized_operations =
-                    describing.operations(Resource::Group(&group.group_id));
-            }
-        }
-    });
-    refuse_some(
+    let amends = authorize_describe(
         caller,
+        with_operations,
         &mut request,
         |q| &mut q.group_ids,
         |a| &mut a.groups,
-        |group| caller.need(Operation::Describe, Resource::Group(group)),
-        &mut amends,
     );
     to_coordinator(Post::Groups, caller, request, amends, out)
 }
 
-/// A group is shown to clients that may describe all topics that its members read.
-fn sees_topics(caller: &Caller, group: &DescribedGroup) -> bool {
-    let sees = |topic: &str| caller.may(Operation::Describe, Resource::Topic(topic));
-    group.members.iter().all(|member| {
-        let mut assigned = member.assignment.topic_partitions.iter();
-        let mut subscribed = member.subscribed_topic_names.iter();
-        subscribed.all(|name| sees(name)) && assigned.all(|topic| sees(&topic.topic_name))
-    })
+impl Described for DescribedGroup {
+    fn id_and_operations(&mut self) -> Option<(&Str, &mut i32)> {
+        (self.error_code == 0).then_some((&self.group_id, &mut self.authorized_operations))
+    }
+
+    fn topics(&self) -> impl Iterator<Item = &Str> {
+        self.members.iter().flat_map(|member| {
+            let assignments = [&member.assignment, &member.target_assignment].into_iter();
+            let assigned = assignments.flat_map(|assignment| &assignment.topic_partitions);
+            assigned
+                .map(|topic| &topic.topic_name)
+                .chain(&member.subscribed_topic_names)
+        })
+    }
+
+    fn hide(&mut self) {
+        *self = std::mem::take(self).failed(ErrorCode::TopicAuthorizationFailed);
+        self.error_message = Some(UNSEEN_TOPICS.into());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::consumer_group_describe_response::{Member, TopicPartitions};
+
+    use super::*;
+
+    /// With a regular expression, a topic is first named in the target assignment alone.
+    #[test]
+    fn the_target_assignment_is_authorized() {
+        let mut member = Member::default();
+        member
+            .target_assignment
+            .topic_partitions
+            .push(TopicPartitions {
+                topic_name: "t".into(),
+                ..Default::default()
+            });
+        let group = DescribedGroup {
+            members: vec![member],
+            ..Default::default()
+        };
+        assert!(group.topics().map(Str::as_str).eq(["t"]));
+    }
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Once;
 
-use milena_base::ErrorCode;
 use milena_protocol::ConsumerGroupHeartbeatRequest;
 
 use super::kept_back::say_if_kept_back;
@@ -26,14 +25,9 @@ pub(super) fn handle(
     if let Err(code) = caller.need(Operation::Read, Resource::Group(&request.group_id)) {
         return caller.refuse(&request, code);
     }
-    let sees = |topic: &str| {
-        caller
-            .need(Operation::Describe, Resource::Topic(topic))
-            .is_ok()
-    };
     let mut topics = request.subscribed_topic_names.iter().flatten();
-    if !topics.all(|topic| sees(topic)) {
-        return caller.refuse(&request, ErrorCode::TopicAuthorizationFailed);
+    if let Err(code) = topics.try_for_each(|topic| caller.need_describe(topic)) {
+        return caller.refuse(&request, code);
     }
     say_if_kept_back(broker, &SAID, "the consumer protocol", &request.group_id);
     to_coordinator(Post::Groups, caller, request, Amends::default(), out)

@@ -6,8 +6,8 @@ use milena_protocol::delete_share_group_offsets_response::DeleteShareGroupOffset
 use milena_protocol::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 use tracing::info;
 
-use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
-use super::{refuse_some_by, to_coordinator};
+use super::group_acls::authorize_offset_change;
+use super::{Api, Broker, Caller, On, Operation, Outbox, Post, Reply, to_coordinator};
 
 pub(super) const API: Api = Api {
     on: On::Brokers,
@@ -20,20 +20,20 @@ pub(super) fn handle(
     mut request: DeleteShareGroupOffsetsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    if let Err(code) = caller.need(Operation::Delete, Resource::Group(&request.group_id)) {
-        return caller.refuse(&request, code);
-    }
-    let mut amends = Amends::default();
-    refuse_some_by(
+    let (group, by) = (request.group_id.clone(), caller.named());
+    let authorized = authorize_offset_change(
         caller,
+        (Operation::Delete, &group),
         &mut request,
         |q| &mut q.topics,
+        |topic| &topic.topic_name,
         |a| &mut a.responses,
         refused,
-        |topic| caller.need(Operation::Read, Resource::Topic(&topic.topic_name)),
-        &mut amends,
     );
-    let (group, by) = (request.group_id.clone(), caller.named());
+    let mut amends = match authorized {
+        Ok(amends) => amends,
+        Err(code) => return caller.refuse(&request, code),
+    };
     amends.add(move |answer: &mut DeleteShareGroupOffsetsResponse| log_done(&group, answer, &by));
     to_coordinator(Post::Groups, caller, request, amends, out)
 }

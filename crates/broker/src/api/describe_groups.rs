@@ -1,9 +1,10 @@
 //! DescribeGroups. v3: authorized operations (KIP-430). v4: static members. v6: GROUP_ID_NOT_FOUND, with a message.
 
-use milena_protocol::{DescribeGroupsRequest, DescribeGroupsResponse};
+use milena_protocol::describe_groups_response::DescribedGroup;
+use milena_protocol::{DescribeGroupsRequest, Str};
 
-use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
-use super::{refuse_some, to_coordinator};
+use super::group_acls::{Described, authorize_describe};
+use super::{Api, Broker, Caller, On, Outbox, Post, Reply, to_coordinator};
 
 pub(super) const API: Api = Api {
     on: On::Brokers,
@@ -16,26 +17,19 @@ pub(super) fn handle(
     mut request: DescribeGroupsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let mut amends = Amends::default();
-    if request.include_authorized_operations {
-        let caller = caller.clone();
-        amends.add(move |answer: &mut DescribeGroupsResponse| {
-            for group in answer
-                .groups
-                .iter_mut()
-                .filter(|group| group.error_code == 0)
-            {
-                group.authorized_operations = caller.operations(Resource::Group(&group.group_id));
-            }
-        });
-    }
-    refuse_some(
+    let with_operations = request.include_authorized_operations;
+    let amends = authorize_describe(
         caller,
+        with_operations,
         &mut request,
         |q| &mut q.groups,
         |a| &mut a.groups,
-        |group| caller.need(Operation::Describe, Resource::Group(group)),
-        &mut amends,
     );
     to_coordinator(Post::Groups, caller, request, amends, out)
+}
+
+impl Described for DescribedGroup {
+    fn id_and_operations(&mut self) -> Option<(&Str, &mut i32)> {
+        (self.error_code == 0).then_some((&self.group_id, &mut self.authorized_operations))
+    }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_base::ErrorCode;
+use milena_coordinator::TopicRights;
 use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic as Asked;
 use milena_protocol::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponsePartition, DescribeShareGroupOffsetsResponseTopic as Answered,
@@ -32,23 +33,24 @@ pub(super) fn handle(
         let Some(topics) = &mut group.topics else {
             continue;
         };
-        let sees = |topic: &mut Asked| {
-            let topic = Resource::Topic(&topic.topic_name);
-            caller.need(Operation::Describe, topic).is_err()
-        };
-        let unseen = topics.extract_if(.., sees).map(unseen).collect();
-        refused.insert(group.group_id.clone(), unseen);
+        let is_denied = |topic: &mut Asked| caller.need_describe(&topic.topic_name).is_err();
+        let denied = topics.extract_if(.., is_denied).map(unseen);
+        refused
+            .entry(group.group_id.clone())
+            .or_default()
+            .extend(denied);
     }
     let describing = caller.clone();
     amends.add(move |answer: &mut DescribeShareGroupOffsetsResponse| {
         let groups = answer.groups.iter_mut();
         for group in groups.filter(|group| group.error_code == 0) {
-            match refused.remove(&group.group_id) {
-                Some(unseen) => group.topics.extend(unseen),
-                None => group.topics.retain(|topic| {
-                    describing.may(Operation::Describe, Resource::Topic(&topic.topic_name))
-                }),
-            }
+            // Every entry is filtered: a request can name a group twice, with and without topics.
+            group
+                .topics
+                .retain(|topic| describing.may_describe(&topic.topic_name));
+            group
+                .topics
+                .extend(refused.remove(&group.group_id).unwrap_or_default());
         }
     });
     refuse_some(

@@ -1,6 +1,7 @@
 //! DescribeTopicPartitions (KIP-966): topics in pages, with eligible leader replicas.
 
 use milena_base::ErrorCode;
+use milena_coordinator::TopicRights;
 use milena_image::{Image, Topic};
 use milena_protocol::describe_topic_partitions_request::TopicRequest;
 use milena_protocol::describe_topic_partitions_response::{
@@ -10,7 +11,7 @@ use milena_protocol::describe_topic_partitions_response::{
 use milena_protocol::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, Str};
 
 use super::metadata::{leader_error, offline_replicas};
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, On, Outbox, Reply, Resource};
 use crate::events::caller::OPERATIONS_UNASKED;
 use crate::view::topics;
 
@@ -49,13 +50,12 @@ pub(super) fn handle(
         None => (Str::default(), 0),
     };
     for name in names(&image, &request.topics, &first) {
-        let topic = Resource::Topic(&name);
         if request.topics.is_empty() {
             // A client does not learn of topics that it may not describe.
-            if !caller.may(Operation::Describe, topic) {
+            if !caller.may_describe(&name) {
                 continue;
             }
-        } else if let Err(code) = caller.need(Operation::Describe, topic) {
+        } else if let Err(code) = caller.need_describe(&name) {
             page.topics.push(failed(&name, code));
             continue;
         }

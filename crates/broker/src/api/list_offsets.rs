@@ -12,7 +12,7 @@ use milena_protocol::list_offsets_response::{
 use milena_protocol::{ListOffsetsRequest, ListOffsetsResponse, Str};
 use milena_replica::{Isolation, LookedUpBy, Lookup, ReadRefused};
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, On, Outbox, Reply};
 use crate::metadata::log_ends::DEBUGGING_REPLICA;
 use crate::partitions::Partitions;
 
@@ -98,7 +98,7 @@ fn look_up(
     by: LookedUpBy,
     out: &mut Outbox,
 ) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
-    caller.need(Operation::Describe, Resource::Topic(topic))?;
+    caller.need_describe(topic)?;
     let lookup = lookup(wanted.timestamp, caller.version())?;
     let (_, hosted) = partitions.find_named(topic, wanted.partition_index)?;
     let found = hosted

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Uuid};
+use milena_coordinator::TopicRights;
 use milena_image::{Image, Partition, Topic};
 use milena_protocol::metadata_request::MetadataRequestTopic;
 use milena_protocol::metadata_response::{
@@ -52,12 +53,17 @@ pub(super) fn handle(
             let seen = image
                 .topics
                 .by_name()
-                .filter(|topic| caller.may(Operation::Describe, Resource::Topic(&topic.name)));
+                .filter(|topic| caller.may_describe(&topic.name));
             seen.map(|topic| view.topic(topic)).collect()
         }
         Some(wanted) => {
             let mut answered = BTreeSet::new();
-            let rows = wanted.iter().map(|topic| view.wanted(topic));
+            // Duplicates are dropped first, because each row lists all partitions of its topic.
+            let mut asked = BTreeSet::new();
+            let distinct = wanted
+                .iter()
+                .filter(|&topic| asked.insert(identity(&image, topic)));
+            let rows = distinct.map(|topic| view.wanted(topic));
             rows.filter(|row| answered.insert((row.name.clone(), row.topic_id)))
                 .inspect(|row| missing.extend(missing_name(row)))
                 .collect()
@@ -83,6 +89,12 @@ pub(super) fn handle(
         },
         ..MetadataResponse::default()
     })
+}
+
+/// What makes two requested topics the same. The name is ignored next to the id of an existing topic.
+fn identity<'a>(image: &Image, topic: &'a MetadataRequestTopic) -> (Uuid, Option<&'a Str>) {
+    let is_known_id = image.topics.get(topic.topic_id).is_some();
+    (topic.topic_id, topic.name.as_ref().filter(|_| !is_known_id))
 }
 
 /// The name of a topic that is not there and could be made.
@@ -121,11 +133,6 @@ struct View<'a> {
 }
 
 impl View<'_> {
-    fn right(&self, topic: &str) -> Result<(), ErrorCode> {
-        self.caller
-            .need(Operation::Describe, Resource::Topic(topic))
-    }
-
     fn brokers(&self) -> Vec<MetadataResponseBroker> {
         let alive = self.image.cluster.brokers.values().filter(|b| !b.fenced);
         let rows = alive.filter_map(|broker| {
@@ -150,7 +157,7 @@ impl View<'_> {
         // Beside an id a name says nothing, and nobody needs a right to hear that there is no such id.
         let asked = topic.name.as_ref().filter(|_| !by_id);
         let name = found.map(|found| &found.name).or(asked);
-        let right = name.map_or(Ok(()), |name| self.right(name));
+        let right = name.map_or(Ok(()), |name| self.caller.need_describe(name));
         if let (Some(found), Ok(())) = (found, right) {
             return self.topic(found);
         }

@@ -55,6 +55,7 @@ mod fetch;
 mod fetch_snapshot;
 mod find_coordinator;
 mod get_telemetry_subscriptions;
+mod group_acls;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;

@@ -8,8 +8,8 @@ use milena_protocol::offset_delete_response::{
 use milena_protocol::{OffsetDeleteRequest, OffsetDeleteResponse};
 use tracing::info;
 
-use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
-use super::{refuse_some_by, to_coordinator};
+use super::group_acls::authorize_offset_change;
+use super::{Api, Broker, Caller, On, Operation, Outbox, Post, Reply, to_coordinator};
 
 pub(super) const API: Api = Api {
     on: On::Brokers,
@@ -22,20 +22,20 @@ pub(super) fn handle(
     mut request: OffsetDeleteRequest,
     out: &mut Outbox,
 ) -> Reply {
-    if let Err(code) = caller.need(Operation::Delete, Resource::Group(&request.group_id)) {
-        return caller.refuse(&request, code);
-    }
-    let mut amends = Amends::default();
-    refuse_some_by(
+    let (group, by) = (request.group_id.clone(), caller.named());
+    let authorized = authorize_offset_change(
         caller,
+        (Operation::Delete, &group),
         &mut request,
         |q| &mut q.topics,
+        |topic| &topic.name,
         |a| &mut a.topics,
         refused,
-        |topic| caller.need(Operation::Read, Resource::Topic(&topic.name)),
-        &mut amends,
     );
-    let (group, by) = (request.group_id.clone(), caller.named());
+    let mut amends = match authorized {
+        Ok(amends) => amends,
+        Err(code) => return caller.refuse(&request, code),
+    };
     amends.add(move |answer: &mut OffsetDeleteResponse| log_deleted(&group, answer, &by));
     to_coordinator(Post::Groups, caller, request, amends, out)
 }

@@ -53,7 +53,7 @@ fn end_of(
     wanted: &OffsetForLeaderPartition,
 ) -> Result<(i32, i64), ErrorCode> {
     if !caller.may(Operation::ClusterAction, Resource::Cluster) {
-        caller.need(Operation::Describe, Resource::Topic(topic))?;
+        caller.need_describe(topic)?;
     }
     let (_, hosted) = partitions.find_named(topic, wanted.partition)?;
     let asked = Epoch(wanted.leader_epoch);

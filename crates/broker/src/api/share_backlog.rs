@@ -25,7 +25,7 @@ pub(super) fn handle(
     let mut asked = Vec::new();
     let topics = request.topics.iter().enumerate().map(|(place, topic)| {
         let id = right
-            .and_then(|()| caller.need(Operation::Describe, Resource::Topic(&topic.name)))
+            .and_then(|()| caller.need_describe(&topic.name))
             .and_then(|()| {
                 let id = broker.view.topic_id(&topic.name);
                 id.ok_or(ErrorCode::UnknownTopicOrPartition)

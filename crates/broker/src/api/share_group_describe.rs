@@ -2,11 +2,10 @@
 
 use milena_base::ErrorCode;
 use milena_protocol::share_group_describe_response::DescribedGroup;
-use milena_protocol::{Answer, ShareGroupDescribeRequest, ShareGroupDescribeResponse};
+use milena_protocol::{Answer, ShareGroupDescribeRequest, Str};
 
-use super::consumer_group_describe::UNSEEN_TOPICS;
-use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
-use super::{refuse_some, to_coordinator};
+use super::group_acls::{Described, UNSEEN_TOPICS, authorize_describe};
+use super::{Api, Broker, Caller, On, Outbox, Post, Reply, to_coordinator};
 
 pub(super) const API: Api = Api {
     on: On::Brokers,
@@ -19,35 +18,33 @@ pub(super) fn handle(
     mut request: ShareGroupDescribeRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let mut amends = Amends::default();
     let with_operations = request.include_authorized_operations;
-    let describing = caller.clone();
-    amends.add(move |answer: &mut ShareGroupDescribeResponse| {
-        let groups = answer.groups.iter_mut();
-        for group in groups.filter(|group| group.error_code == 0) {
-            if !sees_topics(&describing, group) {
-                *group = std::mem::take(group).failed(ErrorCode::TopicAuthorizationFailed);
-                group.error_message = Some(UNSEEN_TOPICS.into());
-            } else if with_operations {
-                group.authorized_operations =
-                    describing.operations(Resource::Group(&group.group_id));
-            }
-        }
-    });
-    refuse_some(
+    let amends = authorize_describe(
         caller,
+        with_operations,
         &mut request,
         |q| &mut q.group_ids,
         |a| &mut a.groups,
-        |group| caller.need(Operation::Describe, Resource::Group(group)),
-        &mut amends,
     );
     to_coordinator(Post::Groups, caller, request, amends, out)
 }
 
-/// A group is shown to clients that may describe all topics that its members read.
-fn sees_topics(caller: &Caller, group: &DescribedGroup) -> bool {
-    let members = group.members.iter();
-    let mut topics = members.flat_map(|member| &member.assignment.topic_partitions);
-    topics.all(|topic| caller.may(Operation::Describe, Resource::Topic(&topic.topic_name)))
+impl Described for DescribedGroup {
+    fn id_and_operations(&mut self) -> Option<(&Str, &mut i32)> {
+        (self.error_code == 0).then_some((&self.group_id, &mut self.authorized_operations))
+    }
+
+    fn topics(&self) -> impl Iterator<Item = &Str> {
+        self.members.iter().flat_map(|member| {
+            let assigned = member.assignment.topic_partitions.iter();
+            assigned
+                .map(|topic| &topic.topic_name)
+                .chain(&member.subscribed_topic_names)
+        })
+    }
+
+    fn hide(&mut self) {
+        *self = std::mem::take(self).failed(ErrorCode::TopicAuthorizationFailed);
+        self.error_message = Some(UNSEEN_TOPICS.into());
+    }
 }

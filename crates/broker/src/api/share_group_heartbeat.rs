@@ -2,7 +2,6 @@
 
 use std::sync::Once;
 
-use milena_base::ErrorCode;
 use milena_protocol::ShareGroupHeartbeatRequest;
 
 use super::kept_back::say_if_kept_back;
@@ -26,13 +25,9 @@ pub(super) fn handle(
     if let Err(code) = caller.need(Operation::Read, Resource::Group(&request.group_id)) {
         return caller.refuse(&request, code);
     }
-    let sees = |topic: &str| {
-        let needed = caller.need(Operation::Describe, Resource::Topic(topic));
-        needed.is_ok()
-    };
     let mut topics = request.subscribed_topic_names.iter().flatten();
-    if !topics.all(|topic| sees(topic)) {
-        return caller.refuse(&request, ErrorCode::TopicAuthorizationFailed);
+    if let Err(code) = topics.try_for_each(|topic| caller.need_describe(topic)) {
+        return caller.refuse(&request, code);
     }
     say_if_kept_back(broker, &SAID, "a share group", &request.group_id);
     to_coordinator(Post::Groups, caller, request, Amends::default(), out)

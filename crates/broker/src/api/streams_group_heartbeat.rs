@@ -77,11 +77,8 @@ fn check(caller: &Caller, topology: &Topology) -> Result<(), (ErrorCode, Option<
     if let Some(name) = names().find(|name| !topics::is_legal(name)) {
         return invalid(topics::illegal(name));
     }
-    let right = |name: &Str| caller.need(Operation::Describe, Resource::Topic(name));
-    match names().all(|name| right(name).is_ok()) {
-        true => Ok(()),
-        false => Err((ErrorCode::TopicAuthorizationFailed, None)),
-    }
+    let allowed = names().try_for_each(|name| caller.need_describe(name));
+    allowed.map_err(|code| (code, None))
 }
 
 /// Asks the controller for the internal topics that are missing. The member hears why it can't have them.

@@ -1,0 +1,76 @@
+//! The authorization that several APIs for groups share.
+
+use milena_base::ErrorCode;
+use milena_coordinator::TopicRights;
+use milena_protocol::{Refuse, Str};
+
+use super::{Amends, Caller, Operation, Resource, refuse_some, refuse_some_by};
+
+/// Kafka's message for a group that is hidden because of its topics.
+pub(super) const UNSEEN_TOPICS: &str =
+    "The group has described topic(s) that the client is not authorized to describe.";
+
+/// A group in the response of a describe API.
+pub(super) trait Described: Send + Sync + 'static {
+    /// The group's id and its field for the authorized operations; `None` if the group has an error.
+    fn id_and_operations(&mut self) -> Option<(&Str, &mut i32)>;
+
+    /// Every topic that the description names. The descriptions of classic groups are opaque to the broker.
+    fn topics(&self) -> impl Iterator<Item = &Str> {
+        std::iter::empty()
+    }
+
+    /// Replaces the description by TOPIC_AUTHORIZATION_FAILED.
+    fn hide(&mut self) {}
+}
+
+/// Removes the groups that the caller may not describe from the request. The returned amends add their errors, and hide
+/// each group that uses a topic that the caller may not describe.
+pub(super) fn authorize_describe<Q: Refuse, G: Described>(
+    caller: &Caller,
+    with_operations: bool,
+    request: &mut Q,
+    ids: fn(&mut Q) -> &mut Vec<Str>,
+    groups: fn(&mut Q::Response) -> &mut Vec<G>,
+) -> Amends {
+    let mut amends = Amends::default();
+    let describing = caller.clone();
+    amends.add(move |response: &mut Q::Response| {
+        for group in groups(response) {
+            if !group.topics().all(|topic| describing.may_describe(topic)) {
+                group.hide();
+            } else if with_operations && let Some((id, operations)) = group.id_and_operations() {
+                *operations = describing.operations(Resource::Group(id));
+            }
+        }
+    });
+    let allowed = |id: &Str| caller.need(Operation::Describe, Resource::Group(id));
+    refuse_some(caller, request, ids, groups, allowed, &mut amends);
+    amends
+}
+
+/// Authorizes a request that alters or deletes a group's offsets. It needs an operation on the group, and `READ` on
+/// each topic. Denied topics are removed from the request, and the returned amends add their errors.
+pub(super) fn authorize_offset_change<Q: Refuse, T, A: Send + Sync + 'static>(
+    caller: &Caller,
+    (operation, group): (Operation, &str),
+    request: &mut Q,
+    topics: fn(&mut Q) -> &mut Vec<T>,
+    name: fn(&T) -> &Str,
+    results: fn(&mut Q::Response) -> &mut Vec<A>,
+    refusal: fn(Q, ErrorCode) -> Q::Response,
+) -> Result<Amends, ErrorCode> {
+    caller.need(operation, Resource::Group(group))?;
+    let mut amends = Amends::default();
+    let allowed = |topic: &T| caller.need(Operation::Read, Resource::Topic(name(topic)));
+    refuse_some_by(
+        caller,
+        request,
+        topics,
+        results,
+        refusal,
+        allowed,
+        &mut amends,
+    );
+    Ok(amends)
+}
