@@ -334,8 +334,13 @@ impl Lone {
         sequence: u64,
         version: i16,
     ) -> Option<R::Response> {
-        let frame = self.answers.remove(&(on, sequence))?;
-        Some(call::decode::<R>(bytes_of(&frame), version).unwrap())
+        let bytes = self.response_bytes(on, sequence)?;
+        Some(call::decode::<R>(bytes, version).unwrap())
+    }
+
+    /// The response to a request as the client receives it, if it is ready.
+    pub fn response_bytes(&mut self, on: ConnectionId, sequence: u64) -> Option<Bytes> {
+        self.answers.remove(&(on, sequence)).as_ref().map(bytes_of)
     }
 
     /// Sends a request and waits for its answer.

@@ -1,8 +1,10 @@
 mod acls;
 mod addresses;
+mod authorization;
 mod disks;
 mod full_disk;
 mod keys;
+mod large_requests;
 mod lone;
 mod memory;
 mod metrics;

@@ -1,0 +1,298 @@
+//! Authorization of requests that park, resume or use a session.
+
+mod interleaving;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use milena_auth::Principal;
+use milena_base::ErrorCode::{self, FetchSessionIdNotFound, TopicAuthorizationFailed};
+use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
+use milena_base::{Timestamp, TopicIdPartition, Uuid};
+use milena_broker::{Authorizer, Operation, Resource};
+use milena_protocol::*;
+use milena_records::{BatchBuilder, Codec, NewRecord};
+
+use crate::lone::Lone;
+
+const PROPERTIES: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users=User:root;User:ANONYMOUS
+offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1
+transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\ntransaction.state.log.num.partitions=1
+share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1
+share.coordinator.state.topic.num.partitions=1
+group.share.assignment.interval.ms=0
+";
+const TOPICS: [&str; 3] = ["topic-alpha", "topic-beta", "topic-gamma"];
+const GROUP: &str = "g";
+/// The last version of Fetch that names topics.
+const FETCH_BY_NAME: i16 = 12;
+
+/// A broker with an authorizer, the topics, and a share group that subscribes to them.
+struct Node {
+    lone: Lone,
+    ids: Vec<Uuid>,
+}
+
+impl Node {
+    fn start() -> Node {
+        let mut node = Node {
+            lone: Lone::start(PROPERTIES),
+            ids: Vec::new(),
+        };
+        let topics = TOPICS.map(|name| create_topics_request::CreatableTopic {
+            name: name.into(),
+            num_partitions: 1,
+            replication_factor: 1,
+            ..Default::default()
+        });
+        let request = CreateTopicsRequest {
+            topics: topics.into(),
+            ..Default::default()
+        };
+        let created = node.ask("root", 7, &request).topics;
+        node.ids = created.iter().map(|topic| topic.topic_id).collect();
+        let share_key = format!("{GROUP}:{}:0", node.ids[0]);
+        for (key_type, key) in [(0, GROUP), (1, GROUP), (2, &share_key)] {
+            let request = FindCoordinatorRequest {
+                key_type,
+                coordinator_keys: vec![Str::copy(key)],
+                ..Default::default()
+            };
+            node.ask("root", 6, &request);
+        }
+        node.lone.pass(1000);
+        let join = ShareGroupHeartbeatRequest {
+            group_id: GROUP.into(),
+            member_id: "root".into(),
+            subscribed_topic_names: Some(TOPICS.map(Str::from).into()),
+            ..Default::default()
+        };
+        assert_eq!(node.ask("root", 1, &join).error_code, 0);
+        node.lone.pass(1000);
+        node
+    }
+
+    fn ask<R: Request>(&mut self, user: &str, version: i16, request: &R) -> R::Response {
+        self.lone.principal = Some(Principal::user(user));
+        let on = self.lone.connect();
+        self.lone.ask(on, version, request)
+    }
+
+    /// Creates or deletes an ACL that allows the operation.
+    fn set_acl(
+        &mut self,
+        user: &str,
+        operation: AclOperation,
+        (kind, name): (ResourceType, &'static str),
+        exists: bool,
+    ) {
+        let principal = Str::from(format!("User:{user}"));
+        let code = if exists {
+            let creations = vec![create_acls_request::AclCreation {
+                resource_type: kind.code(),
+                resource_name: name.into(),
+                resource_pattern_type: PatternType::Literal.code(),
+                principal,
+                host: "*".into(),
+                operation: operation.code(),
+                permission_type: Permission::Allow.code(),
+            }];
+            self.ask("root", 3, &CreateAclsRequest { creations })
+                .results[0]
+                .error_code
+        } else {
+            let filters = vec![delete_acls_request::DeleteAclsFilter {
+                resource_type_filter: kind.code(),
+                resource_name_filter: Some(name.into()),
+                pattern_type_filter: PatternType::Literal.code(),
+                principal_filter: Some(principal),
+                host_filter: None,
+                operation: operation.code(),
+                permission_type: Permission::Allow.code(),
+            }];
+            self.ask("root", 3, &DeleteAclsRequest { filters })
+                .filter_results[0]
+                .error_code
+        };
+        assert_eq!(code, 0);
+    }
+
+    fn log_end(&self, topic: usize) -> i64 {
+        let id = TopicIdPartition::new(self.ids[topic], 0);
+        let hosted = self.lone.parts.broker.partitions.hosted(id).unwrap();
+        hosted.partition.reader().log_end().0
+    }
+
+    /// A fetch that starts at the end of each topic, and waits for up to a second.
+    fn fetch(&self, (session_id, session_epoch): (i32, i32), topics: &[usize]) -> FetchRequest {
+        let topics = topics.iter().map(|&topic| fetch_request::FetchTopic {
+            topic: TOPICS[topic].into(),
+            topic_id: self.ids[topic],
+            partitions: vec![fetch_request::FetchPartition {
+                fetch_offset: self.log_end(topic),
+                partition_max_bytes: 1 << 20,
+                ..Default::default()
+            }],
+        });
+        FetchRequest {
+            max_wait_ms: 1000,
+            min_bytes: 1,
+            max_bytes: 1 << 20,
+            session_id,
+            session_epoch,
+            topics: topics.collect(),
+            ..Default::default()
+        }
+    }
+}
+
+/// The value of every record of a topic. It does not contain the topic's name.
+fn secret(topic: usize) -> String {
+    format!("secret number {topic}")
+}
+
+fn produce(topic: usize, mut batch: BatchBuilder) -> ProduceRequest {
+    let value = secret(topic);
+    let record = NewRecord {
+        timestamp: Timestamp(1_795_440_000_000),
+        key: None,
+        value: Some(value.as_bytes()),
+        headers: &[],
+    };
+    batch.append(record).unwrap();
+    ProduceRequest {
+        transactional_id: None,
+        acks: -1,
+        timeout_ms: 1000,
+        topic_data: vec![produce_request::TopicProduceData {
+            name: TOPICS[topic].into(),
+            partition_data: vec![produce_request::PartitionProduceData {
+                index: 0,
+                records: Some(Records::Bytes(batch.build().to_bytes())),
+            }],
+            ..Default::default()
+        }],
+    }
+}
+
+#[test]
+fn a_parked_fetch_does_not_read_a_topic_that_another_fetch_added_to_its_session() {
+    let mut node = Node::start();
+    node.set_acl(
+        "bob",
+        AclOperation::Read,
+        (ResourceType::Topic, TOPICS[0]),
+        true,
+    );
+    let session = node
+        .ask("bob", FETCH_BY_NAME, &node.fetch((0, 0), &[0]))
+        .session_id;
+    let (on, request) = (node.lone.connect(), node.fetch((session, 1), &[]));
+    let parked = node.lone.send(on, FETCH_BY_NAME, &request);
+    node.ask("bob", FETCH_BY_NAME, &node.fetch((session, 2), &[1]));
+    node.ask("root", 9, &produce(1, BatchBuilder::new(Codec::NONE)));
+    node.lone.pass(1000);
+    let response = node
+        .lone
+        .answered::<FetchRequest>(on, parked, FETCH_BY_NAME);
+    let partition = &response.unwrap().responses[0].partitions[0];
+    assert_eq!(partition.error_code, TopicAuthorizationFailed.code());
+    assert!(partition.records.as_ref().is_none_or(Records::is_empty));
+}
+
+#[test]
+fn another_principal_can_neither_use_nor_close_a_fetch_session() {
+    let mut node = Node::start();
+    let session = node
+        .ask("root", FETCH_BY_NAME, &node.fetch((0, 0), &[0]))
+        .session_id;
+    let response = node.ask("bob", FETCH_BY_NAME, &node.fetch((session, 1), &[]));
+    assert_eq!(response.error_code, FetchSessionIdNotFound.code());
+    for closing_epoch in [-1, 0] {
+        node.ask(
+            "bob",
+            FETCH_BY_NAME,
+            &node.fetch((session, closing_epoch), &[]),
+        );
+    }
+    let response = node.ask("root", FETCH_BY_NAME, &node.fetch((session, 1), &[]));
+    assert_eq!((response.error_code, response.session_id), (0, session));
+}
+
+/// Behaves as if the ACL for writing to a topic were deleted right after its first use.
+#[derive(Debug, Default)]
+struct AllowsOneWrite(AtomicBool);
+
+impl Authorizer for AllowsOneWrite {
+    fn allows(&self, _: &Principal, _: IpAddr, operation: Operation, on: Resource<'_>) -> bool {
+        let is_write = matches!((operation, on), (Operation::Write, Resource::Topic(_)));
+        !is_write || !self.0.swap(true, Ordering::Relaxed)
+    }
+}
+
+#[test]
+fn a_produce_is_authorized_again_after_its_transaction_was_verified() {
+    let mut node = Node::start();
+    let init = InitProducerIdRequest {
+        transactional_id: Some("txn".into()),
+        transaction_timeout_ms: 60_000,
+        ..Default::default()
+    };
+    let attempts = (0..100).map(|_| {
+        node.lone.pass(100);
+        node.ask("root", 4, &init)
+    });
+    let producer = { attempts }
+        .find(|response| response.error_code == 0)
+        .unwrap();
+    let attempt = |node: &mut Node| {
+        let batch = BatchBuilder::new(Codec::NONE)
+            .producer(producer.producer_id, producer.producer_epoch, 0)
+            .transactional(true);
+        let request = ProduceRequest {
+            transactional_id: Some("txn".into()),
+            ..produce(0, batch)
+        };
+        let code = node.ask("root", 12, &request).responses[0].partition_responses[0].error_code;
+        (code, node.log_end(0))
+    };
+    node.lone.authorizer = Some(Arc::new(AllowsOneWrite::default()));
+    assert_eq!(attempt(&mut node), (TopicAuthorizationFailed.code(), 0));
+    node.lone.authorizer = None;
+    assert_eq!(attempt(&mut node), (ErrorCode::None.code(), 1));
+}
+
+#[test]
+fn naming_a_share_group_twice_does_not_reveal_its_topics() {
+    let mut node = Node::start();
+    node.set_acl(
+        "bob",
+        AclOperation::Read,
+        (ResourceType::Group, GROUP),
+        true,
+    );
+    node.set_acl(
+        "bob",
+        AclOperation::Read,
+        (ResourceType::Topic, TOPICS[0]),
+        true,
+    );
+    let response = node.ask("bob", 1, &share_offsets_twice());
+    let topics = response.groups.iter().flat_map(|group| &group.topics);
+    let names: Vec<&str> = topics.map(|topic| &*topic.topic_name).collect();
+    assert_eq!(names, [TOPICS[0]]);
+}
+
+/// Names the group twice: for all of its topics, and for none.
+fn share_offsets_twice() -> DescribeShareGroupOffsetsRequest {
+    let group =
+        |topics| describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup {
+            group_id: GROUP.into(),
+            topics,
+        };
+    DescribeShareGroupOffsetsRequest {
+        groups: vec![group(None), group(Some(Vec::new()))],
+    }
+}

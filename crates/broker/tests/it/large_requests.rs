@@ -1,0 +1,133 @@
+//! Requests with many elements, or with the same element many times.
+
+use milena_base::ErrorCode;
+use milena_protocol::*;
+use milena_testkit::peak_memory;
+
+use crate::lone::Lone;
+
+const ELEMENTS: usize = 20_000;
+
+/// A node with topic `t`, and a group coordinator.
+fn start(partitions: i32) -> Lone {
+    let mut lone =
+        Lone::start("offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\n");
+    let topic = create_topics_request::CreatableTopic {
+        name: "t".into(),
+        num_partitions: partitions,
+        replication_factor: 1,
+        ..Default::default()
+    };
+    let create = CreateTopicsRequest {
+        topics: vec![topic],
+        ..Default::default()
+    };
+    assert_eq!(ask(&mut lone, 7, &create).topics[0].error_code, 0);
+    let find = FindCoordinatorRequest {
+        coordinator_keys: vec!["g".into()],
+        ..Default::default()
+    };
+    ask(&mut lone, 6, &find);
+    lone.pass(1000);
+    lone
+}
+
+fn ask<R: Request>(lone: &mut Lone, version: i16, request: &R) -> R::Response {
+    let on = lone.connect();
+    lone.ask(on, version, request)
+}
+
+fn unknown_names() -> impl Iterator<Item = Str> {
+    (0..ELEMENTS).map(|number| format!("unknown-{number}").into())
+}
+
+#[test]
+fn metadata_describes_a_repeated_topic_only_once() {
+    const REPEATS: usize = 1000;
+    let mut lone = start(20);
+    let topic = metadata_request::MetadataRequestTopic {
+        name: Some("t".into()),
+        ..Default::default()
+    };
+    let request = MetadataRequest {
+        topics: Some(vec![topic; REPEATS]),
+        ..Default::default()
+    };
+    let peak = peak_memory(|| assert_eq!(ask(&mut lone, 12, &request).topics.len(), 1));
+    assert!(
+        peak.allocations < REPEATS as u64,
+        "{} allocations",
+        peak.allocations
+    );
+}
+
+#[test]
+fn offset_commit_joins_the_results_of_a_repeated_topic() {
+    let mut lone = start(1);
+    let names = unknown_names().chain(std::iter::repeat_n("t".into(), ELEMENTS));
+    let topics = names.map(|name| offset_commit_request::OffsetCommitRequestTopic {
+        name,
+        partitions: vec![Default::default()],
+        ..Default::default()
+    });
+    let request = OffsetCommitRequest {
+        group_id: "g".into(),
+        topics: topics.collect(),
+        ..Default::default()
+    };
+    let topics = ask(&mut lone, 8, &request).topics;
+    let (known, unknown) = topics.split_last().unwrap();
+    assert_eq!((&*known.name, known.partitions.len()), ("t", ELEMENTS));
+    assert!(
+        unknown
+            .iter()
+            .map(|topic| topic.name.clone())
+            .eq(unknown_names())
+    );
+}
+
+#[test]
+fn write_txn_markers_returns_each_topic_once() {
+    let mut lone = start(1);
+    let topics = unknown_names().map(|name| write_txn_markers_request::WritableTxnMarkerTopic {
+        name,
+        partition_indexes: vec![0, 1],
+    });
+    let markers = vec![write_txn_markers_request::WritableTxnMarker {
+        topics: topics.collect(),
+        ..Default::default()
+    }];
+    let response = ask(&mut lone, 1, &WriteTxnMarkersRequest { markers });
+    let topics = &response.markers[0].topics;
+    assert!(
+        topics
+            .iter()
+            .map(|topic| topic.name.clone())
+            .eq(unknown_names())
+    );
+    assert!(topics.iter().all(|topic| topic.partitions.len() == 2));
+}
+
+#[test]
+fn a_repeated_milena_key_is_rejected() {
+    let mut lone = start(1);
+    let config = incremental_alter_configs_request::AlterableConfig {
+        name: "retention.on.full".into(),
+        value: Some("true".into()),
+        ..Default::default()
+    };
+    let request = IncrementalAlterConfigsRequest {
+        resources: vec![incremental_alter_configs_request::AlterConfigsResource {
+            resource_type: 2,
+            resource_name: "t".into(),
+            configs: vec![config; ELEMENTS],
+        }],
+        ..Default::default()
+    };
+    let responses = ask(&mut lone, 1, &request).responses;
+    let codes: Vec<i16> = responses
+        .iter()
+        .map(|response| response.error_code)
+        .collect();
+    assert_eq!(codes, [ErrorCode::InvalidRequest.code()]);
+}
