@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -22,6 +23,8 @@ const NOTICES_MAX: usize = 20;
 pub struct Session {
     /// The user's name; `None` where the cluster has no users.
     pub user: Option<String>,
+    /// Set when the user logs out or the session expires. Responses that are still streaming check it.
+    is_closed: Arc<AtomicBool>,
     /// The user's way to the cluster, with the login.
     pub config: ClientConfig,
     /// Stands in each form of the session's pages. Another site can't know it.
@@ -36,6 +39,7 @@ impl Session {
     pub fn new(user: Option<String>, config: ClientConfig, ends: bool) -> io::Result<Arc<Session>> {
         Ok(Arc::new(Session {
             user,
+            is_closed: Arc::default(),
             config,
             form_token: random::token()?,
             ends,
@@ -54,6 +58,10 @@ impl Session {
         key
     }
 
+    pub fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
+    }
+
     /// Gives the sentence once.
     pub fn told(&self, key: &str) -> Option<String> {
         let mut notices = lock(&self.notices);
@@ -68,6 +76,12 @@ struct Open {
     session: Arc<Session>,
     since: Instant,
     used: Instant,
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        self.session.is_closed.store(true, Ordering::Release);
+    }
 }
 
 /// All sessions.

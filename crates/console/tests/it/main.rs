@@ -1,6 +1,7 @@
 //! What a browser gets from the console of a real node: logins, rights, foreign sites, and records with markup in them.
 
 mod browser;
+mod live;
 mod node;
 
 use std::collections::BTreeMap;

@@ -157,6 +157,10 @@ impl Search {
             Way::Forwards(_) => self.next_forwards().await?,
             Way::Backwards { .. } => self.next_backwards().await?,
         };
+        // A live view must not show records that arrive after its user has logged out.
+        if self.session.is_closed() {
+            return Ok(Err(End::Limit));
+        }
         if let Ok(record) = &found {
             self.went.found += 1;
             let (own, is_back) = (
