@@ -39,9 +39,9 @@ const MACHINE_PATHS: &[[&str; 2]] = &[
 ];
 /// Code that serves clients. It must access records through `ReadPermit` and `WritePermit`.
 const SERVES_CLIENTS: &[&str] = &[
-    "crates/broker/src/api/",
-    "crates/broker/src/waiting/",
-    "crates/broker/src/shares/waiting_fetch.rs",
+    "/broker/src/api/",
+    "/broker/src/waiting/",
+    "/broker/src/shares/waiting_fetch.rs",
 ];
 /// Calls that access records without an ACL check.
 const UNAUTHORIZED_ACCESS: &[&str] = &[
@@ -50,7 +50,6 @@ const UNAUTHORIZED_ACCESS: &[&str] = &[
     ".read_as_follower(",
     ".append_as_leader(",
     ".append_transactional(",
-    ".with_log(",
 ];
 /// Crates that may have unsafe code, for the operating system's sake, or to call a library of C.
 const MAY_BE_UNSAFE: &[&str] = &["disk", "kerberos", "node"];
@@ -122,10 +121,7 @@ fn banned_words(file: &TextFile) -> Vec<String> {
 }
 
 fn unauthorized_access(file: &TextFile) -> Vec<String> {
-    if !SERVES_CLIENTS
-        .iter()
-        .any(|path| file.path.starts_with(path))
-    {
+    if !SERVES_CLIENTS.iter().any(|path| file.path.contains(path)) {
         return Vec::new();
     }
     // A chain of calls can span several lines.

@@ -67,8 +67,8 @@ pub struct AskedPartition {
     changes: u64,
 }
 
-/// What the authorization of a session's fetches depends on. If it changes, the next fetch checks the partitions at rest
-/// too, so that the client gets the error without waiting for new records.
+/// What the authorization of a session's fetches depends on. If it changes, the next fetch checks the partitions at
+/// rest too, so that the client gets the error without waiting for new records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchRights {
     pub host: IpAddr,
