@@ -17,7 +17,7 @@ use bytes::Bytes;
 use milena_base::{ErrorCode, Timestamp};
 
 use crate::record::record_timestamp;
-use crate::walk::{RecordHead, RecordSource, SliceSource, StreamSource, walk_record};
+use crate::walk::{RecordHead, RecordSource, SliceSource, StreamSource};
 use crate::{
     Batch, BatchError, BatchHeader, Codec, Compression, Decoder, HEADER_BYTES, Limits, RecordError,
     TimestampType, ValidBatch, rewrite, split_first,
@@ -288,7 +288,7 @@ impl<'a> RecordRules<'a> {
             contiguous: true,
         };
         for index in 0..self.header.count() {
-            let record = walk_record(source, record_max)?;
+            let record = source.record(record_max)?;
             let timestamp = record_timestamp(self.header, record.timestamp_delta);
             summary.max_timestamp = summary.max_timestamp.max(timestamp);
             summary.contiguous &= record.offset_delta == index;

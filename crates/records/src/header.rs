@@ -231,12 +231,12 @@ impl BatchHeader {
 
     /// The CRC of the covered bytes in the header.
     pub(crate) fn covered_crc(&self) -> u32 {
-        crc32c::crc32c(&self.bytes[COVERED_AT..])
+        crate::crc::crc32c(&self.bytes[COVERED_AT..])
     }
 
     /// The CRC that the batch should have. `records` are the bytes after the header.
     pub fn computed_crc(&self, records: &[u8]) -> u32 {
-        crc32c::crc32c_append(self.covered_crc(), records)
+        crate::crc::crc32c_append(self.covered_crc(), records)
     }
 
     pub(crate) fn set_flags(
@@ -308,7 +308,7 @@ impl BatchHeader {
         let difference = before ^ self.covered_crc();
         let crc = match records_bytes {
             0 => self.crc() ^ difference,
-            bytes => crc32c::crc32c_combine(difference, self.crc(), bytes),
+            bytes => crate::crc::crc32c_combine(difference, self.crc(), bytes),
         };
         self.set_crc(crc);
     }

@@ -17,6 +17,7 @@ mod builder;
 mod check;
 mod codec;
 mod control;
+mod crc;
 mod header;
 mod old;
 mod record;
@@ -31,6 +32,7 @@ pub use builder::{BatchBuilder, BuildError, NewRecord};
 pub use check::{CheckOptions, Rejected, check};
 pub use codec::{Codec, Compression, DecodeLimitError, Decoder, compress, decompress};
 pub use control::{ControlType, control_record_key};
+pub use crc::{crc32c, crc32c_append};
 pub use header::{
     BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, NO_SEQUENCE, TimestampType, decrement_sequence,
     increment_sequence,

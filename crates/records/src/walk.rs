@@ -1,16 +1,13 @@
 //! Reads the structure of records without keeping them, from memory or from a compressed stream of any length. It needs
 //! a fixed amount of memory.
 
-use std::io::Read;
+use std::io::BufRead;
 
 use crate::varint::{unzigzag32, unzigzag64};
 use crate::{Decoder, RecordError};
 
-/// Number of decompressed bytes in memory.
-const WINDOW_BYTES: usize = 16 * 1024;
-
 /// The bytes with the records.
-pub(crate) trait RecordSource {
+pub(crate) trait RecordSource: Sized {
     /// The next byte. [`RecordError::Cut`] at the end.
     fn byte(&mut self) -> Result<u8, RecordError>;
     /// Skips bytes. It is an error if there are fewer.
@@ -19,8 +16,14 @@ pub(crate) trait RecordSource {
     fn position(&self) -> u64;
     fn at_end(&mut self) -> Result<bool, RecordError>;
 
-    /// A zigzag-encoded int of at most 5 bytes. More than 32 bits are ignored, as in Kafka.
+    /// Reads one record of at most `max` bytes.
     #[inline]
+    fn record(&mut self, max: u32) -> Result<RecordHead, RecordError> {
+        walk_record(self, max)
+    }
+
+    /// A zigzag-encoded int of at most 5 bytes. More than 32 bits are ignored, as in Kafka.
+    #[inline(always)]
     fn varint(&mut self) -> Result<i32, RecordError> {
         let mut value = 0u32;
         for shift in [0, 7, 14, 21, 28] {
@@ -34,7 +37,7 @@ pub(crate) trait RecordSource {
     }
 
     /// A zigzag-encoded long of at most 10 bytes.
-    #[inline]
+    #[inline(always)]
     fn varlong(&mut self) -> Result<i64, RecordError> {
         let mut value = 0u64;
         for index in 0..10 {
@@ -64,7 +67,7 @@ pub struct RecordHead {
 }
 
 /// Reads the length of a record, which can be at most `max`.
-#[inline]
+#[inline(always)]
 pub(crate) fn walk_length(source: &mut impl RecordSource, max: u32) -> Result<u32, RecordError> {
     let length = source.varint()?;
     let length = u32::try_from(length).map_err(|_| RecordError::Malformed("a negative length"))?;
@@ -75,11 +78,8 @@ pub(crate) fn walk_length(source: &mut impl RecordSource, max: u32) -> Result<u3
 }
 
 /// Reads one record. Its fields have to fill its length exactly.
-#[inline]
-pub(crate) fn walk_record(
-    source: &mut impl RecordSource,
-    max: u32,
-) -> Result<RecordHead, RecordError> {
+#[inline(always)]
+fn walk_record(source: &mut impl RecordSource, max: u32) -> Result<RecordHead, RecordError> {
     let body_bytes = walk_length(source, max)?;
     let end = source.position() + u64::from(body_bytes);
     let attributes = source.byte()? as i8;
@@ -104,7 +104,7 @@ pub(crate) fn walk_record(
     })
 }
 
-#[inline]
+#[inline(always)]
 fn walk_bytes(source: &mut impl RecordSource) -> Result<i32, RecordError> {
     let length = source.varint()?;
     if length > 0 {
@@ -113,6 +113,7 @@ fn walk_bytes(source: &mut impl RecordSource) -> Result<i32, RecordError> {
     Ok(length)
 }
 
+#[inline(always)]
 fn walk_headers(source: &mut impl RecordSource, end: u64) -> Result<u32, RecordError> {
     let count = u32::try_from(source.varint()?)
         .map_err(|_| RecordError::Malformed("a negative number of headers"))?;
@@ -174,11 +175,7 @@ impl RecordSource for SliceSource<'_> {
 /// A compressed stream, of which a small part is in memory.
 pub(crate) struct StreamSource<'a> {
     decoder: Decoder<'a>,
-    window: Vec<u8>,
-    at: usize,
-    end: usize,
-    /// Number of decompressed bytes before the current part.
-    before: u64,
+    position: u64,
     bytes_max: u64,
 }
 
@@ -187,72 +184,84 @@ impl<'a> StreamSource<'a> {
     pub(crate) fn new(decoder: Decoder<'a>, bytes_max: u64) -> StreamSource<'a> {
         StreamSource {
             decoder,
-            window: vec![0; WINDOW_BYTES],
-            at: 0,
-            end: 0,
-            before: 0,
+            position: 0,
             bytes_max,
         }
     }
 
-    /// Decompresses the next part. Returns `false` at the end of the stream.
-    fn refill(&mut self) -> Result<bool, RecordError> {
-        self.before += self.end as u64;
-        (self.at, self.end) = (0, 0);
-        self.end = self.decoder.read(&mut self.window)?;
-        if self.before + self.end as u64 > self.bytes_max {
-            let max = self.bytes_max;
-            return Err(RecordError::BatchTooLarge { max });
+    /// The next decompressed bytes. They are empty only at the end of the stream.
+    fn fill(&mut self) -> Result<&[u8], RecordError> {
+        let bytes = self.decoder.fill_buf()?;
+        if self.position + bytes.len() as u64 > self.bytes_max {
+            return Err(RecordError::BatchTooLarge {
+                max: self.bytes_max,
+            });
         }
-        Ok(self.end > 0)
+        Ok(bytes)
+    }
+
+    #[inline]
+    fn consume(&mut self, count: usize) {
+        self.decoder.consume(count);
+        self.position += count as u64;
+    }
+
+    /// Passes the next `count` bytes to `sink`, in one or more pieces.
+    fn read_pieces(
+        &mut self,
+        count: usize,
+        mut sink: impl FnMut(&[u8]),
+    ) -> Result<(), RecordError> {
+        let mut missing = count;
+        while missing > 0 {
+            let bytes = self.fill()?;
+            if bytes.is_empty() {
+                return Err(RecordError::Cut);
+            }
+            let step = missing.min(bytes.len());
+            sink(&bytes[..step]);
+            self.consume(step);
+            missing -= step;
+        }
+        Ok(())
     }
 
     /// Appends the next `count` bytes to `out`. The memory grows with the bytes that exist, not with `count`.
     pub(crate) fn read_into(&mut self, count: usize, out: &mut Vec<u8>) -> Result<(), RecordError> {
-        let mut missing = count;
-        while missing > 0 {
-            if self.at == self.end && !self.refill()? {
-                return Err(RecordError::Cut);
-            }
-            let step = missing.min(self.end - self.at);
-            out.extend_from_slice(&self.window[self.at..self.at + step]);
-            self.at += step;
-            missing -= step;
-        }
-        Ok(())
+        self.read_pieces(count, |piece| out.extend_from_slice(piece))
     }
 }
 
 impl RecordSource for StreamSource<'_> {
-    #[inline]
     fn byte(&mut self) -> Result<u8, RecordError> {
-        if self.at == self.end && !self.refill()? {
-            return Err(RecordError::Cut);
-        }
-        let byte = self.window[self.at];
-        self.at += 1;
+        let byte = *self.fill()?.first().ok_or(RecordError::Cut)?;
+        self.consume(1);
         Ok(byte)
     }
 
     fn skip(&mut self, count: usize) -> Result<(), RecordError> {
-        let mut missing = count;
-        while missing > 0 {
-            if self.at == self.end && !self.refill()? {
-                return Err(RecordError::Cut);
-            }
-            let step = missing.min(self.end - self.at);
-            self.at += step;
-            missing -= step;
-        }
-        Ok(())
+        self.read_pieces(count, |_| {})
     }
 
     fn position(&self) -> u64 {
-        self.before + self.at as u64
+        self.position
     }
 
     fn at_end(&mut self) -> Result<bool, RecordError> {
-        Ok(self.at == self.end && !self.refill()?)
+        Ok(self.fill()?.is_empty())
+    }
+
+    /// Most records lie wholly in the decoder's buffer, where they are read much faster. One that does not, or that is
+    /// invalid, is read again from the stream.
+    #[inline]
+    fn record(&mut self, max: u32) -> Result<RecordHead, RecordError> {
+        let mut buffered = SliceSource::new(self.decoder.buffered());
+        let Ok(head) = walk_record(&mut buffered, max) else {
+            return walk_record(self, max);
+        };
+        let length = buffered.at;
+        self.consume(length);
+        Ok(head)
     }
 }
 

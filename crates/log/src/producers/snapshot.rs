@@ -29,7 +29,7 @@ pub fn format_snapshot<'a>(entries: impl ExactSizeIterator<Item = &'a ProducerEn
         bytes.extend_from_slice(&entry.coordinator_epoch.to_be_bytes());
         bytes.extend_from_slice(&txn_first_offset.0.to_be_bytes());
     }
-    let crc = crc32c::crc32c(&bytes[HEADER..]);
+    let crc = milena_records::crc32c(&bytes[HEADER..]);
     bytes[2..HEADER].copy_from_slice(&crc.to_be_bytes());
     bytes
 }
@@ -44,7 +44,7 @@ pub fn parse_snapshot(bytes: &[u8]) -> Result<Vec<ProducerEntry>, Malformed> {
         )));
     }
     let stored = u32::from_be_bytes(reader.take()?);
-    let computed = crc32c::crc32c(reader.bytes);
+    let computed = milena_records::crc32c(reader.bytes);
     if stored != computed {
         return Err(Malformed(format!(
             "producer snapshot with CRC {computed}, {stored} stored"

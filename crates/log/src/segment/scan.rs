@@ -252,7 +252,7 @@ impl<W: AsMut<[u8]> + AsRef<[u8]>> Scan<W> {
             let bytes = self.bytes(at, length)?;
             match legacy {
                 true => old_crc.update(bytes),
-                false => crc = crc32c::crc32c_append(crc, bytes),
+                false => crc = milena_records::crc32c_append(crc, bytes),
             }
             at += length as u64;
         }

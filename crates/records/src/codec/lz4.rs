@@ -1,12 +1,13 @@
 //! LZ4 frames as Kafka reads and writes them. Blocks are independent and have at most 4 MiB. Checksums of blocks are
 //! verified, a checksum of the content is ignored. Nothing is read after the end mark.
 
-use std::io::{self, Read};
+use std::io;
 
 use lz4::block::CompressionMode;
+use xxhash_rust::xxh32::xxh32;
 
+use super::buffer::Buffer;
 use super::corrupt;
-use super::xxhash::xxh32;
 
 const MAGIC: u32 = 0x184D_2204;
 const UNCOMPRESSED_BLOCK: u32 = 0x8000_0000;
@@ -24,8 +25,6 @@ pub(super) struct Unlz4<'a> {
     rest: &'a [u8],
     block_bytes_max: usize,
     block_checksums: bool,
-    block: Vec<u8>,
-    at: usize,
     finished: bool,
 }
 
@@ -48,8 +47,6 @@ impl<'a> Unlz4<'a> {
             rest: compressed,
             block_bytes_max: 0,
             block_checksums: false,
-            block: Vec::new(),
-            at: 0,
             finished: false,
         };
         let is_intact = reader.read_head()?;
@@ -93,53 +90,42 @@ impl<'a> Unlz4<'a> {
             self.take(8)?;
         }
         let descriptor = &descriptor[..if sized { 10 } else { 2 }];
-        Ok(self.take(1)?[0] == (xxh32(descriptor) >> 8) as u8)
+        Ok(self.take(1)?[0] == (xxh32(descriptor, 0) >> 8) as u8)
     }
 
-    fn fill(&mut self) -> io::Result<()> {
-        self.at = 0;
-        self.block.clear();
+    /// Decompresses one block and returns its size. Size 0 ends the stream, also for an empty block, as in Kafka.
+    pub(super) fn next_block(&mut self, buffer: &mut Buffer) -> io::Result<usize> {
+        if self.finished {
+            return Ok(0);
+        }
         let word = self.take_u32()?;
         let length = (word & !UNCOMPRESSED_BLOCK) as usize;
         if length == 0 {
             self.finished = true;
-            return Ok(());
+            return Ok(0);
         }
         if length > self.block_bytes_max {
             return Err(corrupt("LZ4 block longer than its frame allows"));
         }
         let block = self.take(length)?;
-        if word & UNCOMPRESSED_BLOCK != 0 {
-            self.block.extend_from_slice(block);
+        let size = if word & UNCOMPRESSED_BLOCK != 0 {
+            buffer.room(length).copy_from_slice(block);
+            length
         } else {
             let room = length.saturating_mul(RATIO_MAX).min(self.block_bytes_max);
-            self.block.resize(room, 0);
-            let size = lz4::block::decompress_to_buffer(block, Some(room as i32), &mut self.block)?;
-            self.block.truncate(size);
-        }
-        if self.block_checksums && self.take_u32()? != xxh32(block) {
+            lz4::block::decompress_to_buffer(block, Some(room as i32), buffer.room(room))?
+        };
+        if self.block_checksums && self.take_u32()? != xxh32(block, 0) {
             return Err(corrupt("checksum of an LZ4 block"));
         }
-        Ok(())
-    }
-}
-
-impl Read for Unlz4<'_> {
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        if self.at == self.block.len() && !self.finished {
-            self.fill()?; // an empty block reads as an end, as it does in Kafka
-        }
-        let count = buf.len().min(self.block.len() - self.at);
-        buf[..count].copy_from_slice(&self.block[self.at..self.at + count]);
-        self.at += count;
-        Ok(count)
+        Ok(size)
     }
 }
 
 /// Replaces the checksum of a frame's head by the one that Kafka's first LZ4 clients expect. It covers the magic number,
 /// too (KAFKA-3160).
 pub(crate) fn use_old_checksum(frame: &mut [u8]) {
-    frame[6] = (xxh32(&frame[..6]) >> 8) as u8;
+    frame[6] = (xxh32(&frame[..6], 0) >> 8) as u8;
 }
 
 pub(crate) struct Lz4 {
@@ -153,7 +139,7 @@ impl Lz4 {
         let descriptor = [FLAGS, BLOCK_BYTES_CODE << 4];
         out.extend_from_slice(&MAGIC.to_le_bytes());
         out.extend_from_slice(&descriptor);
-        out.push((xxh32(&descriptor) >> 8) as u8);
+        out.push((xxh32(&descriptor, 0) >> 8) as u8);
         let mode = match level {
             FAST_LEVEL => CompressionMode::DEFAULT,
             level => CompressionMode::HIGHCOMPRESSION(level),

@@ -2,15 +2,18 @@
 //! frames with independent blocks, and zstd. [`Decoder`] decompresses piece by piece, and never returns more than the
 //! caller asks for. [`decompress`] returns everything, up to a limit.
 
+mod buffer;
 mod gzip;
 mod lz4;
 mod snappy;
-mod xxhash;
+mod zstd;
 
 pub(crate) use lz4::use_old_checksum as use_old_lz4_checksum;
 
 use std::fmt;
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead, Read, Write};
+
+use buffer::Buffer;
 
 /// The codec of a batch: the lowest three bits of its attributes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -104,6 +107,10 @@ impl From<Compression> for Codec {
 /// snappy 22 times the compressed block). No memory is reserved just because the stream states a size.
 pub struct Decoder<'a> {
     kind: DecoderKind<'a>,
+    buffer: Buffer,
+    /// The part of `buffer` that is decompressed and not consumed yet.
+    start: usize,
+    end: usize,
 }
 
 enum DecoderKind<'a> {
@@ -111,48 +118,78 @@ enum DecoderKind<'a> {
     Gzip(Box<gzip::Gunzip<'a>>),
     Snappy(snappy::Unsnap<'a>),
     Lz4(lz4::Unlz4<'a>),
-    Zstd(zstd::stream::read::Decoder<'a, &'a [u8]>),
+    Zstd(zstd::Unzstd<'a>),
 }
 
 impl<'a> Decoder<'a> {
-    /// Begins to read. A stream of another format is an error at once.
+    /// Fails at once if the stream begins in another format.
     pub fn new(compression: Compression, compressed: &'a [u8]) -> io::Result<Decoder<'a>> {
-        let kind = match compression {
+        Ok(Decoder::of_kind(match compression {
             Compression::None => DecoderKind::None(compressed),
             Compression::Gzip => DecoderKind::Gzip(Box::new(gzip::Gunzip::new(compressed))),
             Compression::Snappy => DecoderKind::Snappy(snappy::Unsnap::new(compressed)?),
             Compression::Lz4 => DecoderKind::Lz4(lz4::Unlz4::new(compressed)?),
-            Compression::Zstd => {
-                DecoderKind::Zstd(zstd::stream::read::Decoder::with_buffer(compressed)?)
-            }
-        };
-        Ok(Decoder { kind })
+            Compression::Zstd => DecoderKind::Zstd(zstd::Unzstd::new(compressed)),
+        }))
     }
 
-    /// The same for a message of format 0 or 1. In format 0 the checksum of an LZ4 frame's head is a wrong one.
+    /// Decodes a message of format 0 or 1. In format 0, the header checksum of an LZ4 frame is wrong and is ignored.
     pub(crate) fn of_message(
         compression: Compression,
         magic: i8,
         compressed: &'a [u8],
     ) -> io::Result<Decoder<'a>> {
         match (compression, magic) {
-            (Compression::Lz4, 0) => Ok(Decoder {
-                kind: DecoderKind::Lz4(lz4::Unlz4::with_any_head(compressed)?),
-            }),
+            (Compression::Lz4, 0) => Ok(Decoder::of_kind(DecoderKind::Lz4(
+                lz4::Unlz4::with_any_head(compressed)?,
+            ))),
             _ => Decoder::new(compression, compressed),
         }
+    }
+
+    fn of_kind(kind: DecoderKind<'a>) -> Decoder<'a> {
+        Decoder {
+            kind,
+            buffer: Buffer::take(),
+            start: 0,
+            end: 0,
+        }
+    }
+
+    /// The bytes that are decompressed and not consumed yet.
+    #[inline]
+    pub(crate) fn buffered(&self) -> &[u8] {
+        self.buffer.get(self.start..self.end)
+    }
+}
+
+impl BufRead for Decoder<'_> {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        if self.start == self.end {
+            let buffer = &mut self.buffer;
+            self.end = match &mut self.kind {
+                DecoderKind::None(reader) => reader.read(buffer.window()),
+                DecoderKind::Gzip(reader) => reader.read(buffer.window()),
+                DecoderKind::Zstd(reader) => reader.read(buffer.window()),
+                DecoderKind::Snappy(reader) => reader.next_block(buffer),
+                DecoderKind::Lz4(reader) => reader.next_block(buffer),
+            }?;
+            self.start = 0;
+        }
+        Ok(self.buffered())
+    }
+
+    #[inline]
+    fn consume(&mut self, count: usize) {
+        self.start = self.end.min(self.start + count);
     }
 }
 
 impl Read for Decoder<'_> {
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        match &mut self.kind {
-            DecoderKind::None(reader) => reader.read(buf),
-            DecoderKind::Gzip(reader) => reader.read(buf),
-            DecoderKind::Snappy(reader) => reader.read(buf),
-            DecoderKind::Lz4(reader) => reader.read(buf),
-            DecoderKind::Zstd(reader) => reader.read(buf),
-        }
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let count = self.fill_buf()?.read(out)?;
+        self.consume(count);
+        Ok(count)
     }
 }
 
@@ -208,7 +245,7 @@ pub(crate) enum Encoder {
     Gzip(Box<flate2::write::GzEncoder<Vec<u8>>>),
     Snappy(Box<snappy::Snap>),
     Lz4(lz4::Lz4),
-    Zstd(zstd::stream::write::Encoder<'static, Vec<u8>>),
+    Zstd(::zstd::stream::write::Encoder<'static, Vec<u8>>),
 }
 
 impl Encoder {
@@ -219,7 +256,7 @@ impl Encoder {
             Compression::Snappy => Encoder::Snappy(Box::new(snappy::Snap::new(out))),
             Compression::Lz4 => Encoder::Lz4(lz4::Lz4::new(codec.level, out)),
             Compression::Zstd => {
-                Encoder::Zstd(zstd::stream::write::Encoder::new(out, codec.level)?)
+                Encoder::Zstd(::zstd::stream::write::Encoder::new(out, codec.level)?)
             }
         })
     }
@@ -299,6 +336,35 @@ mod tests {
                 let packed = compress(Codec { compression, level }, &bytes).unwrap();
                 assert!(decompress(compression, &packed, bytes.len()).unwrap() == bytes);
             }
+        }
+    }
+
+    #[test]
+    fn a_stream_is_not_affected_by_an_abandoned_one() {
+        let (abandoned, bytes) = (sample(300_000), sample(1000));
+        for compression in Compression::ALL {
+            let packed = compress(compression.into(), &abandoned).unwrap();
+            assert!(decompress(compression, &packed, 100).is_err());
+            let packed = compress(compression.into(), &bytes).unwrap();
+            assert!(decompress(compression, &packed, 1000).unwrap() == bytes);
+        }
+    }
+
+    #[test]
+    fn an_lz4_match_at_offset_zero_does_not_reveal_an_earlier_stream() {
+        let secret = compress(Compression::Lz4.into(), &[b'S'; 60_000]).unwrap();
+        for length in [0, 10, 200] {
+            decompress(Compression::Lz4, &secret, 60_000).unwrap();
+            let block = [&[0x1f, b'a', 0, 0, length, 0xc0][..], &[b'b'; 12]].concat();
+            let frame = [
+                &secret[..7],
+                &(block.len() as u32).to_le_bytes(),
+                &block,
+                &[0; 4],
+            ]
+            .concat();
+            let result = decompress(Compression::Lz4, &frame, 1000).unwrap_or_default();
+            assert!(!result.contains(&b'S'));
         }
     }
 

@@ -1,8 +1,9 @@
 //! Snappy in the xerial format of snappy-java: a header of 16 bytes, and then blocks, each with its length. A stream
 //! without the header is a single block, as librdkafka writes it.
 
-use std::io::{self, Read};
+use std::io;
 
+use super::buffer::Buffer;
 use super::corrupt;
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
@@ -16,8 +17,6 @@ const RATIO_MAX: usize = 22;
 pub(super) struct Unsnap<'a> {
     rest: &'a [u8],
     raw: bool,
-    block: Vec<u8>,
-    at: usize,
 }
 
 impl<'a> Unsnap<'a> {
@@ -26,8 +25,6 @@ impl<'a> Unsnap<'a> {
         let mut reader = Unsnap {
             rest: compressed,
             raw: !framed,
-            block: Vec::new(),
-            at: 0,
         };
         if framed {
             let version = i32::from_be_bytes(*compressed[8..].first_chunk().expect("16 bytes"));
@@ -40,7 +37,7 @@ impl<'a> Unsnap<'a> {
     }
 
     /// The next compressed block; `None` at the end.
-    fn next_block(&mut self) -> io::Result<Option<&'a [u8]>> {
+    fn next_compressed(&mut self) -> io::Result<Option<&'a [u8]>> {
         if self.raw {
             let block = std::mem::take(&mut self.rest);
             return Ok((!block.is_empty()).then_some(block));
@@ -64,37 +61,19 @@ impl<'a> Unsnap<'a> {
         }
     }
 
-    fn fill(&mut self) -> io::Result<bool> {
-        let Some(block) = self.next_block()? else {
-            return Ok(false);
-        };
-        let length = snap::raw::decompress_len(block).map_err(io::Error::other)?;
-        if length > block.len().saturating_mul(RATIO_MAX) {
-            return Err(corrupt("snappy block claims more than it can hold"));
-        }
-        self.block.resize(length, 0);
-        snap::raw::Decoder::new()
-            .decompress(block, &mut self.block)
-            .map_err(io::Error::other)?;
-        self.at = 0;
-        Ok(true)
-    }
-}
-
-impl Read for Unsnap<'_> {
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        if buf.is_empty() {
-            return Ok(0);
-        }
-        while self.at == self.block.len() {
-            if !self.fill()? {
-                return Ok(0);
+    /// Decompresses the next block that is not empty and returns its size, or 0 at the end of the stream.
+    pub(super) fn next_block(&mut self, buffer: &mut Buffer) -> io::Result<usize> {
+        while let Some(block) = self.next_compressed()? {
+            let length = snap::raw::decompress_len(block).map_err(io::Error::other)?;
+            if length > block.len().saturating_mul(RATIO_MAX) {
+                return Err(corrupt("snappy block claims more than it can hold"));
+            }
+            let size = snap::raw::Decoder::new().decompress(block, buffer.room(length));
+            if size.map_err(io::Error::other)? > 0 {
+                return Ok(length);
             }
         }
-        let count = buf.len().min(self.block.len() - self.at);
-        buf[..count].copy_from_slice(&self.block[self.at..self.at + count]);
-        self.at += count;
-        Ok(count)
+        Ok(0)
     }
 }
 

@@ -227,5 +227,5 @@ fn subscription_id(instance: Uuid, metrics: &[String], interval_ms: i32) -> i32 
     let bits = u128::from_be_bytes(instance.0);
     let folded = (bits >> 64) as u64 ^ bits as u64;
     let hash = (folded >> 32) as u32 ^ folded as u32;
-    (crc32c::crc32c(text.as_bytes()) ^ hash) as i32
+    (milena_records::crc32c(text.as_bytes()) ^ hash) as i32
 }

@@ -1,0 +1,81 @@
+//! zstd streams of one or more frames. Each thread keeps a decompression context, because creating one takes longer than
+//! decompressing a small batch.
+
+use std::cell::Cell;
+use std::io::{self, Read};
+
+use zstd::zstd_safe::{DCtx, InBuffer, OutBuffer, ResetDirective, get_error_name};
+
+use super::corrupt;
+
+/// A context holds its last window. The default level of Kafka's Java client uses one of 2 MiB.
+const KEPT_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+thread_local! {
+    static SPARE: Cell<Option<DCtx<'static>>> = const { Cell::new(None) };
+}
+
+pub(super) struct Unzstd<'a> {
+    input: InBuffer<'a>,
+    context: Option<DCtx<'static>>,
+    is_frame_complete: bool,
+}
+
+impl<'a> Unzstd<'a> {
+    pub(super) fn new(compressed: &'a [u8]) -> Unzstd<'a> {
+        Unzstd {
+            input: InBuffer::around(compressed),
+            context: SPARE.take(),
+            is_frame_complete: false,
+        }
+    }
+}
+
+impl Read for Unzstd<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let context = self.context.get_or_insert_with(DCtx::create);
+        let mut output = OutBuffer::around(out);
+        while output.pos() == 0 && output.capacity() > 0 {
+            let is_input_consumed = self.input.pos == self.input.src.len();
+            if is_input_consumed && self.is_frame_complete {
+                break;
+            }
+            let missing = context.decompress_stream(&mut output, &mut self.input);
+            self.is_frame_complete = missing.map_err(|code| corrupt(get_error_name(code)))? == 0;
+            if is_input_consumed && !self.is_frame_complete && output.pos() == 0 {
+                return Err(corrupt("incomplete zstd frame"));
+            }
+        }
+        Ok(output.pos())
+    }
+}
+
+impl Drop for Unzstd<'_> {
+    fn drop(&mut self) {
+        if let Some(mut context) = self.context.take()
+            && context.sizeof() <= KEPT_BYTES_MAX
+            && context.reset(ResetDirective::SessionOnly).is_ok()
+        {
+            // This fails only while the thread exits, and then the context is simply freed.
+            let _ = SPARE.try_with(|spare| spare.set(Some(context)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Compression, compress, decompress};
+
+    #[test]
+    fn a_stream_may_have_several_frames_but_no_incomplete_one() {
+        let frames = [&b"one "[..], b"", b"two"]
+            .map(|text| compress(Compression::Zstd.into(), text).unwrap());
+        let packed = frames.concat();
+        assert_eq!(
+            decompress(Compression::Zstd, &packed, 100).unwrap(),
+            b"one two"
+        );
+        assert!(decompress(Compression::Zstd, &packed[..packed.len() - 1], 100).is_err());
+        assert!(decompress(Compression::Zstd, b"", 100).is_err());
+    }
+}
