@@ -1,6 +1,6 @@
-//! The client's message of OAUTHBEARER (RFC 7628): a token, and extensions that Kafka passes on.
+//! The client's OAUTHBEARER message (RFC 7628): a token and optional extensions.
 
-/// Ends each part of the message; alone it is the client's answer to a refusal.
+/// Terminates each part of the message. On its own, it acknowledges the server's error.
 pub const END: u8 = 1;
 const SCHEME: &str = "Bearer ";
 
@@ -12,7 +12,7 @@ pub fn encode(token: &str, extensions: &[(String, String)]) -> String {
     message + "\x01"
 }
 
-/// The message as the server reads it. Extensions are not looked at: nobody here asks for them.
+/// The message as the server parses it. Extensions are ignored.
 pub struct Message<'a> {
     pub authorization_id: &'a str,
     pub token: &'a str,

@@ -1,15 +1,80 @@
-//! JAAS configurations, in which Kafka's files name users and their passwords: a line such as that of `sasl.jaas.config`, and a
+//! JAAS configurations, which hold Kafka's users and passwords: a line such as the value of `sasl.jaas.config`, or a
 //! file with a section for each login, such as `KafkaServer`.
 //!
-//! An error repeats nothing that was read: where a quote is forgotten, part of a password stands in an option's place.
+//! A syntax error never quotes the input, because a missing quote can make part of a password look like an option name.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
 
 use milena_config::Properties;
 
 use crate::{MECHANISMS, Secret, listener_key};
+
+/// The key of a client's JAAS configuration.
+pub(crate) const KEY: &str = "sasl.jaas.config";
+
+/// An error in a JAAS configuration. It never contains the value of an option.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum JaasError {
+    #[error("no login module is specified")]
+    Empty,
+    #[error("a comment is not terminated")]
+    UnterminatedComment,
+    #[error("a quoted string is not terminated")]
+    UnterminatedQuote,
+    /// `part` is "login module" or "section", and the first one has the number 1.
+    #[error("{part} {number}: expected {expected}")]
+    Syntax {
+        part: &'static str,
+        number: usize,
+        expected: Expected,
+    },
+    #[error("{0} is not one of Kafka's login modules: {known}", known = crate::client::MODULES.join(", "))]
+    UnknownModule(String),
+    #[error("KAFKA_OPTS does not allow the login module {0}")]
+    DisallowedModule(String),
+    #[error("{mechanism} needs {module}")]
+    MissingModule {
+        mechanism: String,
+        module: &'static str,
+    },
+    #[error("{module} has no option {option}")]
+    MissingOption { module: String, option: String },
+    #[error("option {option} must be {expected}")]
+    InvalidOption {
+        option: String,
+        expected: &'static str,
+    },
+    #[error(
+        "Krb5LoginModule needs useKeyTab=true with keyTab and principal, or useTicketCache=true"
+    )]
+    NoKerberosCredentials,
+    #[error("on a listener, Krb5LoginModule needs useKeyTab=true with keyTab and principal")]
+    NoKeytab,
+    #[error(
+        "OAuthBearerLoginModule has no token: set sasl.login.callback.handler.class={} to fetch one, or, for testing, \
+         the option unsecuredLoginStringClaim_sub",
+        crate::client::FETCHES_TOKENS[0]
+    )]
+    NoTokenSource,
+}
+
+/// What the parser expected at the position of a syntax error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Expected {
+    #[error("a section name")]
+    SectionName,
+    #[error("a class name")]
+    Class,
+    #[error("a control flag, such as required, after the class name")]
+    ControlFlag,
+    #[error("an option or ';'")]
+    OptionOrEnd,
+    #[error("the value of an option")]
+    OptionValue,
+    #[error("{0:?}")]
+    Symbol(char),
+}
 
 /// One login module of a configuration, with its options.
 pub struct Entry {
@@ -23,34 +88,28 @@ impl Entry {
         self.options.get(name)
     }
 
-    /// An option without blanks around it; `None` where nothing is left.
+    /// The trimmed value of an option, or `None` if it is missing or blank.
     pub(crate) fn text(&self, name: &str) -> Option<&str> {
         let value = self.option(name)?.reveal().trim();
         (!value.is_empty()).then_some(value)
     }
 
-    /// An option that has to be there.
-    pub(crate) fn needed(&self, name: &str) -> Result<Secret, String> {
+    /// The value of a required option.
+    pub(crate) fn needed(&self, name: &str) -> Result<Secret, JaasError> {
         let value = self.option(name).cloned();
-        value.ok_or_else(|| format!("{} has no option {name}", self.short_module()))
+        value.ok_or_else(|| JaasError::MissingOption {
+            module: self.short_module().to_owned(),
+            option: name.to_owned(),
+        })
     }
 
-    /// The options whose names begin so, without that beginning.
+    /// The options whose names begin with `prefix`, with the prefix removed.
     pub fn options_of<'a>(
         &'a self,
         prefix: &'a str,
     ) -> impl Iterator<Item = (&'a str, &'a Secret)> {
         let options = self.options.iter();
         options.filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value)))
-    }
-
-    /// The options `ssl.*`: how OAuth's servers are reached.
-    pub(crate) fn tls_options(&self) -> Arc<[(String, Secret)]> {
-        let options = self.options.iter();
-        let options = options.filter(|(name, _)| name.starts_with("ssl."));
-        options
-            .map(|(name, value)| (name.clone(), value.clone()))
-            .collect()
     }
 
     /// The module without its package: `PlainLoginModule`.
@@ -61,52 +120,58 @@ impl Entry {
     }
 }
 
-/// Refuses the modules of a line that `KAFKA_OPTS` does not allow. What else is wrong in it says [`parse_line`].
+/// Rejects the modules of a line that `KAFKA_OPTS` does not allow. Syntax errors are left to [`parse_line`].
 pub fn refuse_disallowed(
     line: &str,
     system: &milena_config::SystemProperties,
-) -> Result<(), String> {
+) -> Result<(), JaasError> {
     for Entry { module, .. } in &parse_line(line).unwrap_or_default() {
         let is_in = |list: &Option<Vec<String>>| list.as_ref().map(|list| list.contains(module));
         if is_in(&system.disallowed_login_modules) == Some(true)
             || is_in(&system.allowed_login_modules) == Some(false)
         {
-            return Err(format!(
-                "KAFKA_OPTS does not allow the login module {module}"
-            ));
+            return Err(JaasError::DisallowedModule(module.clone()));
         }
     }
     Ok(())
 }
 
-/// The modules of a line: `Module required option="value" …;`, one behind the other.
-pub fn parse_line(text: &str) -> Result<Vec<Entry>, String> {
+/// Parses a sequence of one or more modules: `Module required option="value" …;`.
+pub fn parse_line(text: &str) -> Result<Vec<Entry>, JaasError> {
     let mut tokens = Tokens::of(text)?;
     let mut entries = Vec::new();
     while !tokens.rest.is_empty() {
-        let within = |why| format!("login module {}: {why}", entries.len() + 1);
+        let within = |expected| JaasError::Syntax {
+            part: "login module",
+            number: entries.len() + 1,
+            expected,
+        };
         let entry = tokens.entry().map_err(within)?;
         entries.push(entry);
     }
     match entries.is_empty() {
-        true => Err("it names no login module".into()),
+        true => Err(JaasError::Empty),
         false => Ok(entries),
     }
 }
 
 /// A file with sections: `KafkaServer { Module required …; };`.
 pub struct JaasFile {
-    /// What stands between a section's braces: it has the form of a line.
+    /// The text between the braces of each section. It has the syntax of a line.
     sections: BTreeMap<String, String>,
 }
 
 impl JaasFile {
-    pub fn parse(text: &str) -> Result<JaasFile, String> {
+    pub fn parse(text: &str) -> Result<JaasFile, JaasError> {
         let mut tokens = Tokens::of(text)?;
         let mut sections = BTreeMap::new();
         while !tokens.rest.is_empty() {
-            let within = |why| format!("section {}: {why}", sections.len() + 1);
-            let name = tokens.word("its name").map_err(within)?;
+            let within = |expected| JaasError::Syntax {
+                part: "section",
+                number: sections.len() + 1,
+                expected,
+            };
+            let name = tokens.word(Expected::SectionName).map_err(within)?;
             let start = tokens.symbol('{').map_err(within)?.end;
             while !tokens.is_at('}') {
                 tokens.entry().map_err(within)?;
@@ -118,13 +183,13 @@ impl JaasFile {
         Ok(JaasFile { sections })
     }
 
-    /// A section in the form of a line, as [`parse_line`] takes it.
+    /// The contents of a section, which [`parse_line`] accepts.
     pub fn section(&self, name: &str) -> Option<&str> {
         self.sections.get(name).map(String::as_str)
     }
 
-    /// Gives the listeners of a node what the file has for them, where they have no line of their own: the section
-    /// `<listener>.KafkaServer`, the name in lower case, or else `KafkaServer`.
+    /// Sets `sasl.jaas.config` for each listener that has none, from the section `<listener>.KafkaServer` (with the
+    /// listener's name in lower case), or else from `KafkaServer`.
     pub fn complete(&self, properties: &mut Properties) {
         let mut names = Vec::new();
         for key in [
@@ -161,13 +226,13 @@ enum Token {
     Symbol(char),
 }
 
-/// The tokens of a text, the next one last.
+/// The remaining tokens, in reverse order.
 struct Tokens {
     rest: Vec<(Token, Range<usize>)>,
 }
 
 impl Tokens {
-    fn of(text: &str) -> Result<Tokens, String> {
+    fn of(text: &str) -> Result<Tokens, JaasError> {
         let mut rest = Vec::new();
         let mut at = 0;
         while let Some(first) = text[at..].chars().next() {
@@ -182,7 +247,9 @@ impl Tokens {
                     continue;
                 }
                 _ if text[at..].starts_with("/*") => {
-                    let length = text[at..].find("*/").ok_or("a comment has no end")?;
+                    let length = text[at..]
+                        .find("*/")
+                        .ok_or(JaasError::UnterminatedComment)?;
                     at += length + 2;
                     continue;
                 }
@@ -212,32 +279,32 @@ impl Tokens {
         matches!(self.rest.last(), Some((Token::Symbol(next), _)) if *next == symbol)
     }
 
-    fn word(&mut self, what: &str) -> Result<String, String> {
+    fn word(&mut self, expected: Expected) -> Result<String, Expected> {
         match self.rest.pop() {
             Some((Token::Word(word), _)) => Ok(word),
-            _ => Err(format!("{what} is missing")),
+            _ => Err(expected),
         }
     }
 
-    fn symbol(&mut self, wanted: char) -> Result<Range<usize>, String> {
+    fn symbol(&mut self, wanted: char) -> Result<Range<usize>, Expected> {
         match self.rest.pop() {
             Some((Token::Symbol(symbol), at)) if symbol == wanted => Ok(at),
-            _ => Err(format!("{wanted:?} is missing")),
+            _ => Err(Expected::Symbol(wanted)),
         }
     }
 
-    fn entry(&mut self) -> Result<Entry, String> {
-        let module = self.word("its class")?;
-        let flag = self.word("the word required")?;
+    fn entry(&mut self) -> Result<Entry, Expected> {
+        let module = self.word(Expected::Class)?;
+        let flag = self.word(Expected::ControlFlag)?;
         let flags = ["required", "requisite", "sufficient", "optional"];
         if !flags.contains(&flag.to_ascii_lowercase().as_str()) {
-            return Err("behind its class comes the word required".into());
+            return Err(Expected::ControlFlag);
         }
         let mut options = BTreeMap::new();
         while !self.is_at(';') {
-            let name = self.word("the ';' behind its last option")?;
+            let name = self.word(Expected::OptionOrEnd)?;
             self.symbol('=')?;
-            let value = self.word("an option's value")?;
+            let value = self.word(Expected::OptionValue)?;
             options.insert(name, Secret::from(value));
         }
         self.symbol(';')?;
@@ -245,8 +312,9 @@ impl Tokens {
     }
 }
 
-/// What stands before the closing quote, and its length with that quote. Escapes are those of Java's `StreamTokenizer`.
-fn quoted(text: &str, quote: char) -> Result<(String, usize), String> {
+/// Returns the text before the closing quote, and its length including that quote. The escapes are those of Java's
+/// `StreamTokenizer`.
+fn quoted(text: &str, quote: char) -> Result<(String, usize), JaasError> {
     let mut word = String::new();
     let mut chars = text.char_indices().peekable();
     while let Some((at, c)) = chars.next() {
@@ -283,7 +351,7 @@ fn quoted(text: &str, quote: char) -> Result<(String, usize), String> {
             _ => word.push(c),
         }
     }
-    Err("a quote has no end".into())
+    Err(JaasError::UnterminatedQuote)
 }
 
 #[cfg(test)]
@@ -323,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listeners_own_line_counts_before_the_file() {
+    fn a_listeners_own_line_overrides_the_file() {
         let file = "KafkaServer { A required; }; internal.KafkaServer { B required; };";
         let file = JaasFile::parse(file).unwrap();
         let own = "listener.name.clients.plain.sasl.jaas.config";
@@ -343,29 +411,28 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_without_a_password() {
-        for (line, why) in [
-            ("", "it names no login module"),
-            ("M", "login module 1: the word required is missing"),
-            (
-                "M a=b;",
-                "login module 1: behind its class comes the word required",
-            ),
-            (
-                "M required a=b",
-                "login module 1: the ';' behind its last option is missing",
-            ),
+    fn syntax_errors_do_not_contain_passwords() {
+        let syntax = |expected| JaasError::Syntax {
+            part: "login module",
+            number: 1,
+            expected,
+        };
+        for (line, error) in [
+            ("", JaasError::Empty),
+            ("M", syntax(Expected::ControlFlag)),
+            ("M a=b;", syntax(Expected::ControlFlag)),
+            ("M required a=b", syntax(Expected::OptionOrEnd)),
             (
                 "M required password=secret secret;",
-                "login module 1: '=' is missing",
+                syntax(Expected::Symbol('=')),
             ),
+            ("M required password=;", syntax(Expected::OptionValue)),
             (
-                "M required password=;",
-                "login module 1: an option's value is missing",
+                "M required password=\"secret;",
+                JaasError::UnterminatedQuote,
             ),
-            ("M required password=\"secret;", "a quote has no end"),
         ] {
-            assert_eq!(parse_line(line).err().as_deref(), Some(why), "{line}");
+            assert_eq!(parse_line(line).err(), Some(error), "{line}");
         }
     }
 }

@@ -1,12 +1,14 @@
-//! `auth` decides who is at the other end of a connection, and what a principal may do. It opens no file and no socket, and is
-//! told the time.
+//! `auth` authenticates the peer of a connection and authorizes its requests. It opens no files or sockets, and
+//! receives the time as an argument.
 //!
-//! Start at [`Session`] for a connection's login, at [`Logins`] for the other end of one, and at [`Authorizer`] for rights.
+//! Start at [`Session`] for the server's side of a login, at [`Logins`] for the client's side, and at [`Authorizer`]
+//! for ACLs.
 #![forbid(unsafe_code)]
 
 mod acl;
 mod bearer;
 mod client;
+mod error;
 pub mod jaas;
 mod kerberos;
 mod nonces;
@@ -18,18 +20,20 @@ mod secret;
 mod server;
 mod session;
 
-/// Names of SASL mechanisms; those of SCRAM are in `milena_base::ScramMechanism`.
+/// The names of the SASL mechanisms. Those of SCRAM are in `milena_base::ScramMechanism`.
 pub const PLAIN: &str = "PLAIN";
 pub const OAUTHBEARER: &str = "OAUTHBEARER";
 pub const GSSAPI: &str = "GSSAPI";
-/// Every mechanism of Kafka's.
+/// All mechanisms that Kafka supports.
 const MECHANISMS: [&str; 5] = [PLAIN, "SCRAM-SHA-256", "SCRAM-SHA-512", OAUTHBEARER, GSSAPI];
 
-pub use acl::{AuthorizerOptions, StandardAuthorizer};
-pub use client::{Logins, ZooKeeperLogins};
-pub use kerberos::{Context, Identity, Kerberos, NoKerberos};
+pub use acl::{AuthorizerOptions, StandardAuthorizer, pattern_warning};
+pub use client::{Logins, ZooKeeperLoginError, ZooKeeperLogins};
+pub use error::SaslConfigError;
+pub use kerberos::{Context, Identity, Kerberos, KerberosError, NoKerberos};
 pub use principal::Principal;
 pub use rights::{AccessRequest, Authorizer, Operation, Resource};
+pub use scram::scram_name_warning;
 pub use secret::Secret;
 pub use server::{ServerLogins, listener_key};
 pub use session::{Answer, Handshake, Session};

@@ -1,4 +1,4 @@
-//! Texts that nobody can guess and that never come twice, out of one random key that the edge draws.
+//! Unique, unpredictable nonces, derived from one random key that the caller provides.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use milena_base::ScramMechanism;
 
-/// See the module's words.
+/// A generator of nonces.
 pub struct Nonces {
     key: [u8; 32],
     drawn: AtomicU64,
@@ -20,7 +20,7 @@ impl Nonces {
         }
     }
 
-    /// 32 letters.
+    /// Returns a new nonce of 32 characters.
     pub fn draw(&self) -> String {
         let count = self.drawn.fetch_add(1, Ordering::Relaxed);
         let bytes = ScramMechanism::Sha256.hmac(&self.key, &[&count.to_be_bytes()]);

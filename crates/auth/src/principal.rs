@@ -1,4 +1,4 @@
-//! The name under which somebody is known, for example `User:alice`.
+//! The identity of an authenticated client, for example `User:alice`.
 
 use std::fmt;
 
@@ -8,20 +8,20 @@ use milena_protocol::{EncodeError, Reader, Str, Writer};
 /// Kafka's `KafkaPrincipal`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Principal {
-    /// Type and name, as ACLs have them: `User:alice`.
+    /// The type and name, as they appear in ACLs: `User:alice`.
     text: Str,
-    /// A delegation token logged it in: it may not ask for further tokens.
+    /// Whether it logged in with a delegation token. Such a principal may not request further tokens.
     pub by_token: bool,
 }
 
 impl Principal {
-    /// Nobody vouches for this client.
+    /// The principal of a client that has not authenticated.
     pub const ANONYMOUS: Principal = Principal {
         text: Str::from_static("User:ANONYMOUS"),
         by_token: false,
     };
 
-    /// A principal of Kafka's usual type.
+    /// A principal of the type `User`.
     pub fn user(name: &str) -> Principal {
         Principal {
             text: format!("User:{name}").into(),
@@ -29,7 +29,7 @@ impl Principal {
         }
     }
 
-    /// Reads `Type:name`. `None` where there is no type or no name.
+    /// Parses `Type:name`. Returns `None` if the type or the name is missing.
     pub fn parse(text: &str) -> Option<Principal> {
         let (kind, name) = text.split_once(':')?;
         let whole = !kind.is_empty() && !name.is_empty();
@@ -56,7 +56,7 @@ impl Principal {
             .map_or(&*self.text, |(_, name)| name)
     }
 
-    /// Kafka's `DefaultPrincipalData`, version 0, in which a broker passes a client's principal on.
+    /// Encodes Kafka's `DefaultPrincipalData`, version 0, in which a broker forwards a client's principal.
     pub fn to_bytes(&self) -> Result<Bytes, EncodeError> {
         let mut w = Writer::new();
         w.i16(0);
@@ -67,7 +67,7 @@ impl Principal {
         w.into_bytes()
     }
 
-    /// The reverse. `None` where the bytes are not of that form.
+    /// Decodes `DefaultPrincipalData`. Returns `None` if the bytes are malformed.
     pub fn from_bytes(bytes: Bytes) -> Option<Principal> {
         let mut r = Reader::new(bytes);
         if r.i16().ok()? != 0 {

@@ -1,4 +1,4 @@
-//! What somebody can want to do with what.
+//! Operations, resources, and the interface of an authorizer.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -8,7 +8,7 @@ use milena_protocol::ApiKey;
 
 use crate::Principal;
 
-/// What somebody wants to do with a [`Resource`]: Kafka's `AclOperation`, with its codes.
+/// An operation on a [`Resource`]: Kafka's `AclOperation`, with the same codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Operation {
     Read = 3,
@@ -30,18 +30,18 @@ pub enum Operation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource<'a> {
     Topic(&'a str),
-    /// Any topic whatever: an idempotent producer has to be allowed to write to one.
+    /// At least one topic. An idempotent producer must be allowed to write to some topic.
     SomeTopic,
     Group(&'a str),
     Cluster,
     TransactionalId(&'a str),
     DelegationToken(&'a str),
-    /// With its type, for example `User:alice`.
+    /// A principal with its type, for example `User:alice`.
     User(&'a str),
 }
 
 impl Resource<'_> {
-    /// The operations that a resource of this type knows.
+    /// The operations that apply to this type of resource.
     pub fn operations(self) -> &'static [Operation] {
         use Operation::*;
         match self {
@@ -74,7 +74,7 @@ impl Resource<'_> {
 
 /// Decides what a principal may do.
 pub trait Authorizer: fmt::Debug + Send + Sync {
-    /// Whether a principal that asks from this address may do it.
+    /// Whether a principal that connects from this address may perform the operation.
     fn allows(
         &self,
         principal: &Principal,
@@ -83,7 +83,8 @@ pub trait Authorizer: fmt::Debug + Send + Sync {
         resource: Resource<'_>,
     ) -> bool;
 
-    /// Whether it knows the ACLs. Before that it refuses whoever needs one, and that is no answer to rely on.
+    /// Whether the ACLs are loaded. Until then, every request that needs an ACL is denied, and such a denial is not
+    /// final.
     fn is_ready(&self) -> bool {
         true
     }
@@ -93,18 +94,18 @@ pub trait Authorizer: fmt::Debug + Send + Sync {
         0
     }
 
-    /// A client asked for something by name, and was allowed or refused it: for the audit log.
+    /// Writes the decision about a request that named a resource to the audit log.
     fn tell(&self, _asked: &AccessRequest<'_>, _allowed: bool) {}
 }
 
-/// Who asked for what.
+/// A principal's request for an operation on a resource.
 #[derive(Clone, Copy, Debug)]
 pub struct AccessRequest<'a> {
     pub principal: &'a Principal,
     pub host: IpAddr,
     pub operation: Operation,
     pub resource: Resource<'a>,
-    /// The request that needs it.
+    /// The API that needs the permission.
     pub api: ApiKey,
     pub now: Instant,
 }

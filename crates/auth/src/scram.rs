@@ -1,14 +1,14 @@
-//! The messages of SCRAM (RFC 5802) as Kafka has them: attributes with names of one letter, parted by commas.
+//! The messages of SCRAM (RFC 5802) as Kafka uses them: comma-separated attributes with one-letter names.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-/// What stands before a client's first message: no channel binding, and no other name to act under.
+/// The GS2 header of a client's first message: no channel binding and no authorization id.
 pub const NO_BINDING: &str = "n,,";
-/// The extension of Kafka's by which a delegation token logs in.
+/// Kafka's extension for logging in with a delegation token.
 pub const TOKEN_AUTH: &str = "tokenauth";
 
-/// The attributes of a message. `None` where it does not have that form.
+/// Splits a message into its attributes. Returns `None` if it is malformed.
 pub fn attributes(message: &str) -> Option<Vec<(&str, &str)>> {
     message
         .split(',')
@@ -16,7 +16,7 @@ pub fn attributes(message: &str) -> Option<Vec<(&str, &str)>> {
         .collect()
 }
 
-/// The value of the attribute in this place, where it has that name.
+/// The value of the attribute at this position, if it has this name.
 pub fn value<'a>(attributes: &[(&'a str, &'a str)], place: usize, name: &str) -> Option<&'a str> {
     let found = attributes.get(place).filter(|(found, _)| *found == name);
     found.map(|(_, value)| *value)
@@ -30,16 +30,24 @@ pub fn decode(text: &str) -> Option<Vec<u8>> {
     BASE64_STANDARD.decode(text).ok()
 }
 
-/// A name as it travels: `,` and `=` have a meaning of their own.
+/// Returns a warning if a user with this name can be created but can never log in. As in Kafka, the name in a SCRAM
+/// message must be ASCII.
+pub fn scram_name_warning(name: &str) -> Option<String> {
+    (!name.is_ascii()).then(|| {
+        format!("The user {name:?} will not be able to log in: SCRAM user names must be ASCII.")
+    })
+}
+
+/// Escapes `,` and `=` in a user name.
 pub fn escape(name: &str) -> String {
     name.replace('=', "=3D").replace(',', "=2C")
 }
 
-/// Of two keys or signatures of the same length.
+/// Both arguments must have the same length.
 pub fn xor(one: &[u8], other: &[u8]) -> Vec<u8> {
     one.iter().zip(other).map(|(a, b)| a ^ b).collect()
 }
-/// The reverse. `None` where `=` begins anything else.
+/// The inverse of [`escape`]. Returns `None` for an invalid escape sequence.
 pub fn unescape(name: &str) -> Option<String> {
     let mut parts = name.split('=');
     let mut text = parts.next()?.to_owned();
@@ -59,7 +67,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_travel_with_their_commas() {
+    fn only_names_that_are_not_ascii_get_a_warning() {
+        assert!(scram_name_warning("Zoë").is_some());
+        assert_eq!(scram_name_warning("a=b, c"), None);
+    }
+
+    #[test]
+    fn escaping_a_name_is_reversible() {
         for name in ["", "alice", "a=b,c", "=3D", ",,="] {
             assert_eq!(unescape(&escape(name)).as_deref(), Some(name));
         }

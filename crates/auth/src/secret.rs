@@ -1,13 +1,13 @@
-//! Passwords and keys: they are never printed, and comparing them takes as long whatever differs.
+//! Passwords and keys. They are never printed, and are compared in constant time.
 
 use subtle::ConstantTimeEq;
 
-/// A text that nobody may see.
+/// A string that must not be displayed or logged.
 #[derive(Clone)]
 pub struct Secret(Box<str>);
 
 impl Secret {
-    /// The text itself, for whoever needs it.
+    /// The secret itself, for the code that uses it.
     pub fn reveal(&self) -> &str {
         &self.0
     }
@@ -23,7 +23,7 @@ impl From<String> for Secret {
     }
 }
 
-/// Whether two secrets are the same. The time that it takes tells only their lengths.
+/// Compares two secrets. The time that this takes depends only on their lengths.
 pub fn same(one: &[u8], other: &[u8]) -> bool {
     one.ct_eq(other).into()
 }

@@ -1,4 +1,4 @@
-//! A connection's login, from its first byte to its last.
+//! The authentication state of a connection.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -16,37 +16,37 @@ use milena_protocol::ApiKey;
 use crate::server::{Exchange, Failure, Known, Proven, ServerLogins, Step};
 use crate::{GSSAPI, Principal};
 
-/// A session is not prolonged more often.
+/// The minimum time between two re-authentications.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-/// Who is at the other end of a connection. The edge makes one for each, and every request of the connection is asked by its
-/// principal.
+/// The identity of a connection's peer. Each connection has one session, and its requests are authorized for the
+/// session's principal.
 #[derive(Debug)]
 pub struct Session {
     principal: ArcSwap<Principal>,
     software: OnceLock<Software>,
-    /// `None` where nobody logs in.
+    /// `None` on a listener without SASL.
     login: Option<Login>,
 }
 
-/// What the client calls itself in ApiVersions.
+/// The client's software name and version from ApiVersions.
 #[derive(Debug)]
 struct Software {
     name: String,
     version: String,
 }
 
-/// Of the client's name for itself, and of its version, no more is kept.
+/// The software name and version are each truncated to this length.
 const SOFTWARE_BYTES_MAX: usize = 128;
-/// Kafka's word for clients that have said nothing.
+/// Kafka's value for clients that have not sent their software name.
 const UNKNOWN_SOFTWARE: &str = "unknown";
 
 /// The login of a connection on a listener with SASL.
 struct Login {
     logins: Arc<ServerLogins>,
     peer: IpAddr,
-    /// When the session ends, in nanoseconds as [`Instant`]: before the first login at once, and never where nothing limits it.
-    /// It is read with every request, without the lock.
+    /// When the session expires, in nanoseconds as an [`Instant`]: immediately before the first login, and never if
+    /// there is no limit. Every request reads it without taking the lock.
     ends: AtomicU64,
     state: Mutex<State>,
 }
@@ -61,53 +61,54 @@ impl fmt::Debug for Login {
 
 struct State {
     stage: Stage,
-    /// Of the last login.
+    /// The mechanism of the last login.
     mechanism: String,
-    /// Messages come in frames of their own, without a request around them (SaslHandshake v0).
+    /// Whether SASL messages are sent as bare frames, without a request header (SaslHandshake v0).
     raw: bool,
-    /// When the session was last prolonged.
+    /// The time of the last re-authentication.
     prolonged: Option<Instant>,
 }
 
 enum Stage {
-    /// SaslHandshake is to come.
+    /// SaslHandshake is expected.
     Outside,
     UnderWay {
         exchange: Box<dyn Exchange>,
-        /// The client was in before.
+        /// Whether this is a re-authentication.
         again: bool,
     },
-    /// A message of the mechanism is looked at, which may take long.
+    /// A SASL message is being processed, which may block.
     Looking,
     Inside,
-    /// The connection ends.
+    /// The login has failed, and the connection will be closed.
     Refused,
 }
 
-/// What SaslHandshake is answered.
+/// The result of a SaslHandshake request.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Handshake {
-    /// The mechanism's messages come next.
+    /// The mechanism's messages follow.
     Begun,
-    /// Nobody logs in here, or not now. The connection goes on.
+    /// A handshake is not valid on this listener, or at this point. The connection stays open.
     Illegal,
-    /// The mechanism is not taken. The connection ends.
+    /// The mechanism is not enabled. The connection is closed.
     Unsupported,
 }
 
-/// What a message of a mechanism is answered.
+/// The response to a SASL message.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// With the session's length in milliseconds, where the client is in and that has a limit.
+    /// The server's message and, once the client is authenticated, the session's lifetime in milliseconds if it is
+    /// limited.
     Next(Bytes, i64),
-    /// This is said, and the connection ends.
+    /// This error is returned, and the connection is closed.
     Refused(String),
-    /// Nobody has asked for it. The connection goes on.
+    /// No SASL message was expected. The connection stays open.
     Illegal,
 }
 
 impl Session {
-    /// On a listener where nobody logs in: the principal is that of the client's certificate, or anonymous.
+    /// A session on a listener without SASL. The principal comes from the client's certificate, or is anonymous.
     pub fn open(principal: Principal) -> Session {
         Session {
             principal: ArcSwap::from_pointee(principal),
@@ -116,7 +117,7 @@ impl Session {
         }
     }
 
-    /// On a listener where this client has to log in.
+    /// A session on a listener that requires a login.
     pub fn closed(logins: Arc<ServerLogins>, peer: IpAddr) -> Session {
         Session {
             principal: ArcSwap::from_pointee(Principal::ANONYMOUS),
@@ -139,7 +140,7 @@ impl Session {
         self.principal.load_full()
     }
 
-    /// The client says what it is. The first time counts.
+    /// Records the client's software. Only the first call has an effect.
     pub fn know_software(&self, name: &str, version: &str) {
         let cut = |text: &str| text[..text.floor_char_boundary(SOFTWARE_BYTES_MAX)].to_owned();
         self.software.get_or_init(|| Software {
@@ -156,14 +157,14 @@ impl Session {
         })
     }
 
-    /// Whether a request may be taken now: before a login only those that belong to it, and none when the session has ended. The
-    /// time is asked for where a session can end.
+    /// Whether a request is accepted now: only authentication requests before the login, and none after the session has
+    /// expired. `now` is called only if the session can expire.
     pub fn takes(&self, api: ApiKey, now: impl FnOnce() -> Instant) -> bool {
         let login = self.login.as_ref();
         login.is_none_or(|login| login.is_endless() || login.takes(api, now()))
     }
 
-    /// What the connection's next frame may be.
+    /// The kind of frame that the connection may receive next.
     pub fn expects(&self) -> Expects {
         let Some(login) = self.login.as_ref().filter(|login| !login.is_endless()) else {
             return Expects::Request;
@@ -177,20 +178,20 @@ impl Session {
         }
     }
 
-    /// The client was refused, and the log says so as often as it should.
+    /// Whether the login has failed. The failure has already been passed to the log.
     pub fn is_refused(&self) -> bool {
         let login = self.login.as_ref();
         login.is_some_and(|login| matches!(login.state().stage, Stage::Refused))
     }
 
-    /// How long a client that is refused waits for its answer.
+    /// The delay before a failed login is answered.
     pub fn delay(&self) -> Duration {
         self.login
             .as_ref()
             .map_or(Duration::ZERO, |login| login.logins.delay)
     }
 
-    /// Whether the next message of the login may take long to answer: Kerberos reads keys from files.
+    /// Whether processing the next SASL message may block. Kerberos reads keys from files.
     pub fn may_take_long(&self) -> bool {
         let login = self.login.as_ref().filter(|login| !login.is_endless());
         login.is_some_and(|login| {
@@ -199,24 +200,24 @@ impl Session {
         })
     }
 
-    /// Whether clients log in here.
+    /// Whether this listener uses SASL.
     pub fn has_login(&self) -> bool {
         self.login.is_some()
     }
 
-    /// The mechanisms that are taken here.
+    /// The mechanisms that are enabled on this listener.
     pub fn mechanisms(&self) -> impl Iterator<Item = &str> {
         self.login
             .iter()
             .flat_map(|login| login.logins.mechanisms())
     }
 
-    /// Whether messages are answered without a response around them.
+    /// Whether SASL messages are sent as bare frames, without a response header.
     pub fn is_raw(&self) -> bool {
         self.login.as_ref().is_some_and(|login| login.state().raw)
     }
 
-    /// SaslHandshake: the client has chosen a mechanism.
+    /// Handles SaslHandshake, in which the client chooses a mechanism.
     pub fn handshake(&self, mechanism: &str, version: i16, now: Instant) -> Handshake {
         match &self.login {
             Some(login) => login.handshake(mechanism, version, now),
@@ -224,7 +225,7 @@ impl Session {
         }
     }
 
-    /// A message of the mechanism has come.
+    /// Handles a message of the chosen mechanism.
     pub fn authenticate(&self, message: &[u8], security: &Security, now: Now) -> Answer {
         let Some(login) = &self.login else {
             return Answer::Illegal;
@@ -281,7 +282,7 @@ impl Session {
         }
     }
 
-    /// A session is prolonged by whoever began it.
+    /// Re-authentication must not change the principal.
     fn check_same(&self, principal: &Principal, again: bool) -> Result<(), Failure> {
         let before = self.principal.load();
         if !again || **before == *principal {
@@ -324,7 +325,7 @@ impl Login {
             Stage::Inside if now < self.ends() => return true,
             Stage::Inside if api == ApiKey::SaslHandshake && state.may_prolong(now) => return true,
             Stage::Inside => {
-                // That is no failure: the client had its time.
+                // An expired session is not a failed login.
                 state.stage = Stage::Refused;
                 return false;
             }
@@ -347,7 +348,10 @@ impl Login {
         };
         let Some(exchange) = self.logins.begin(mechanism) else {
             state.stage = Stage::Refused;
-            let (logins, why) = (&self.logins, "it is not among sasl.enabled.mechanisms");
+            let (logins, why) = (
+                &self.logins,
+                "the mechanism is not in sasl.enabled.mechanisms",
+            );
             logins
                 .failures
                 .say(self.peer, &logins.listener, mechanism, why, now);
@@ -367,7 +371,7 @@ impl Login {
         Handshake::Begun
     }
 
-    /// Begins a session, or prolongs it. Gives its length in milliseconds, 0 where nothing limits it.
+    /// Starts or extends the session. Returns its lifetime in milliseconds, or 0 if it is unlimited.
     fn let_in(&self, state: &mut State, proven: &Proven, now: Now) -> i64 {
         let own = proven
             .until
@@ -383,7 +387,7 @@ impl Login {
         })
     }
 
-    /// Says why in the log, and gives what the client is told.
+    /// Logs the reason, and returns the message for the client.
     fn refuse(&self, mechanism: &str, again: bool, failure: Failure, now: Instant) -> String {
         let Login { logins, peer, .. } = self;
         logins
@@ -407,7 +411,7 @@ impl State {
     }
 }
 
-/// A session is to be prolonged by another mechanism than it was begun with: the client's next message ends it.
+/// A re-authentication with a different mechanism. It fails at the client's next message.
 struct OtherMechanism {
     asked: String,
     before: String,

@@ -43,11 +43,11 @@ impl ClientConfig {
         let controllers = properties.get("bootstrap.controllers");
         let servers = controllers.or(properties.get("bootstrap.servers"));
         let servers = servers.map(String::as_str).unwrap_or_default();
-        let client_id = properties.get("client.id").filter(|id| !id.is_empty());
+        let client_id = read.text("client.id").filter(|id| !id.is_empty());
         Ok(ClientConfig {
             bootstrap: Address::parse_list(servers)?,
             controllers: controllers.is_some(),
-            client_id: client_id.map(|id| Str::copy(id)),
+            client_id: client_id.map(Str::copy),
             request_timeout: read.millis("request.timeout.ms", 30_000)?,
             api_timeout: read.millis("default.api.timeout.ms", 60_000)?,
             retry_backoff: read.millis("retry.backoff.ms", 100)?,

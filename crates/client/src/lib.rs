@@ -35,12 +35,11 @@ pub use connection::{Connection, Pending};
 pub use consumer::Consumer;
 pub use error::Error;
 pub use metrics::Metric;
-pub use milena_errands::carry_out as ask_web;
 pub use page::{Page, PageAccess, read_page};
 pub use ports::mismatch as port_mismatch;
 pub use producer::Producer;
 pub use reach::reach;
-pub use security::system_properties;
+pub use security::{client_tls, system_properties};
 pub use share::ShareConsumer;
 pub use shown::certificates;
 

@@ -6,6 +6,6 @@ use tokio::net::TcpStream;
 
 /// `within` limits the lookup of the name, and each connection.
 pub async fn reach(host: &str, port: u16, within: Duration) -> Result<TcpStream, String> {
-    let reached = milena_errands::reach(host, port, within).await;
+    let reached = milena_errands::connect_tcp(host, port, within).await;
     reached.map_err(|error| error.to_string())
 }

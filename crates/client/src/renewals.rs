@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_auth::Logins;
-use milena_auth::oauth::{Errand, Outlook, TokenSource};
+use milena_auth::oauth::{Refresher, TokenSource, TokenStatus};
 use milena_base::{Instant, Now, Timestamp};
 use tokio::time::sleep;
 
@@ -12,7 +12,7 @@ use crate::{Error, now_millis};
 /// See the module's words.
 #[derive(Clone)]
 pub(crate) struct Renewals {
-    errand: Arc<dyn Errand>,
+    refresher: Arc<dyn Refresher>,
     /// Where logins have to wait for a first token.
     source: Option<Arc<TokenSource>>,
     started: std::time::Instant,
@@ -29,7 +29,7 @@ impl Renewals {
     /// `None` where a login needs neither.
     pub fn of(logins: &Logins) -> Option<Renewals> {
         Some(Renewals {
-            errand: logins.errand()?,
+            refresher: logins.refresher()?,
             source: logins.token_source().cloned(),
             started: std::time::Instant::now(),
         })
@@ -37,7 +37,7 @@ impl Renewals {
 
     fn look(&self) {
         let started = self.started;
-        milena_errands::look(&self.errand, move || now(started));
+        milena_errands::refresh::poll(&self.refresher, move || now(started));
     }
 
     /// Waits for a token that counts.
@@ -47,10 +47,10 @@ impl Renewals {
         };
         loop {
             self.look();
-            match source.outlook(now(self.started)) {
-                Outlook::Ready => return Ok(()),
-                Outlook::Later(pause) => sleep(pause).await,
-                Outlook::Never(why) => return Err(Error::Config(why)),
+            match source.status(now(self.started)) {
+                TokenStatus::Ready => return Ok(()),
+                TokenStatus::Pending(pause) => sleep(pause).await,
+                TokenStatus::Failed(error) => return Err(Error::Config(error.to_string())),
             }
         }
     }
@@ -58,7 +58,7 @@ impl Renewals {
     /// Renews for as long as it is polled: a connection that lives long logs in again, and others follow.
     pub async fn keep(self) {
         loop {
-            sleep(milena_errands::PAUSE).await;
+            sleep(milena_errands::refresh::POLL_INTERVAL).await;
             self.look();
         }
     }

@@ -7,10 +7,11 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_auth::Logins;
 use milena_auth::jaas::{JaasFile, refuse_disallowed};
+use milena_auth::{Logins, SaslConfigError};
 use milena_base::{Instant, Now, Timestamp};
 use milena_config::{SecurityProtocol, SystemProperties};
+pub use milena_errands::system_properties;
 use milena_net::Login;
 use milena_tls::ClientTls;
 use rustls::{AlertDescription, CertificateError};
@@ -50,9 +51,11 @@ impl fmt::Debug for Security {
     }
 }
 
-/// Java's system properties in `KAFKA_OPTS`.
-pub fn system_properties() -> SystemProperties {
-    SystemProperties::of_options(&std::env::var("KAFKA_OPTS").unwrap_or_default())
+/// Reads the `ssl.*` keys of a client. Without a trust store among them, `-Djavax.net.ssl.trustStore` applies.
+pub fn client_tls(properties: &BTreeMap<String, String>) -> Result<ClientTls, String> {
+    let system = system_properties();
+    let keys = |key: &str| system.tls_value(&|key| properties.get(key).cloned(), key);
+    ClientTls::new(&keys, &|path| std::fs::read(path)).map_err(|error| error.to_string())
 }
 
 impl Security {
@@ -71,7 +74,7 @@ impl Security {
         };
         let given = |key: &str| properties.get(key).cloned();
         if security.has_tls() {
-            let tls = ClientTls::new(&given, &|path| std::fs::read(path));
+            let tls = client_tls(properties);
             security.tls = Some(Arc::new(tls.map_err(Error::Config)?));
         }
         if security.has_login() {
@@ -81,19 +84,20 @@ impl Security {
                 None => jaas_of_file(&system).map_err(Error::Config)?,
             };
             refuse_disallowed(line.as_deref().unwrap_or_default(), &system)
-                .map_err(Error::Config)?;
+                .map_err(|error| Error::Config(error.to_string()))?;
             let keys = |key: &str| match key {
                 JAAS => line.clone(),
                 _ => given(key),
             };
-            let logins = random().and_then(|random| {
-                let mut logins = Logins::new(&keys, random, &milena_kerberos::system())?;
-                if let Some(logins) = &mut logins {
-                    logins.fetch_tokens(&keys, &system, random)?;
-                }
-                Ok(logins)
-            });
-            let logins = logins.map_err(Error::Config)?;
+            let random = random().map_err(Error::Config)?;
+            let invalid = |error: SaslConfigError| Error::Config(error.to_string());
+            let mut logins =
+                Logins::new(&keys, random, &milena_kerberos::system()).map_err(invalid)?;
+            if let Some(logins) = &mut logins {
+                logins
+                    .fetch_tokens(&keys, &system, random)
+                    .map_err(invalid)?;
+            }
             security.renewals = logins.as_ref().and_then(Renewals::of);
             security.logins = logins.map(Arc::new);
         }
@@ -212,7 +216,7 @@ fn jaas_of_file(system: &SystemProperties) -> Result<Option<String>, String> {
     };
     let wrong = |why: String| format!("{}: {why}", path.display());
     let text = std::fs::read_to_string(path).map_err(|error| wrong(error.to_string()))?;
-    let file = JaasFile::parse(&text).map_err(wrong)?;
+    let file = JaasFile::parse(&text).map_err(|error| wrong(error.to_string()))?;
     let section = file.section(JAAS_SECTION).map(str::to_owned);
     let missing = || wrong(format!("the file has no section {JAAS_SECTION}"));
     section.ok_or_else(missing).map(Some)

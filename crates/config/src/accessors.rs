@@ -74,10 +74,16 @@ impl NodeConfig {
 
     /// A key as one listener has it, as text: `listener.name.<name>.<key>` where that is set, else the key itself. `None` where
     /// it is null. Keys of a SASL mechanism have its name, in lower case, before them: `plain.sasl.jaas.config`.
+    /// A listener without a trust store gets the one of `-Djavax.net.ssl.trustStore`.
     ///
     /// # Panics
     /// If the table has no such broker key.
     pub fn at_listener(&self, listener: &str, key: &str) -> Option<String> {
+        let configured = |key: &str| self.configured_at_listener(listener, key);
+        self.system_properties.tls_value(&configured, key)
+    }
+
+    fn configured_at_listener(&self, listener: &str, key: &str) -> Option<String> {
         let own = format!("listener.name.{}.{key}", listener.to_lowercase());
         let base = listener_base(&own).expect("it has the prefix");
         let set = self.originals.get(&own).or(self.originals.get(base));

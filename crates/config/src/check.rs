@@ -137,7 +137,7 @@ impl Allowed {
             (Rule::OffsetReset, Value::String(text)) => check_offset_reset(name, text),
             (Rule::Voters, Value::List(items)) => match parse_voters(items) {
                 Ok(_) => Ok(()),
-                Err(why) => Err(Invalid(why)),
+                Err(error) => Err(Invalid(error.to_string())),
             },
             (Rule::Servers, Value::List(items)) => {
                 match items.iter().find(|item| !is_bootstrap_server(item)) {

@@ -106,12 +106,30 @@ impl fmt::Display for Voter {
     }
 }
 
+/// An error in a list of listeners or voters.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum EndpointError {
+    #[error("{0} is not of the form NAME://host:port")]
+    Malformed(String),
+    #[error("listener {0} has no security protocol in listener.security.protocol.map")]
+    NoProtocol(String),
+    #[error("each listener needs a name of its own, {0} is there twice")]
+    DuplicateName(String),
+    #[error(
+        "each listener needs a port of its own, {0} is there twice; only one IPv4 and one IPv6 address may share a port"
+    )]
+    DuplicatePort(u16),
+    /// The text is Kafka's.
+    #[error("Invalid value {item} for configuration controller.quorum.voters: {reason}")]
+    Voter { item: String, reason: &'static str },
+}
+
 /// Parses `NAME://host:port`. The host can be empty, or an IPv6 address in brackets.
 pub(crate) fn parse_endpoint(
     text: &str,
     protocols: &BTreeMap<String, SecurityProtocol>,
-) -> Result<Endpoint, String> {
-    let malformed = || format!("{text} is not of the form NAME://host:port");
+) -> Result<Endpoint, EndpointError> {
+    let malformed = || EndpointError::Malformed(text.to_owned());
     let (name, address) = text.rsplit_once("://").ok_or_else(malformed)?;
     let (host, port) = split_address(address).ok_or_else(malformed)?;
     let listener = name.to_uppercase();
@@ -119,9 +137,7 @@ pub(crate) fn parse_endpoint(
         .get(&listener)
         .copied()
         .or(SecurityProtocol::from_name(&listener).filter(|_| protocols.is_empty()));
-    let protocol = protocol.ok_or_else(|| {
-        format!("listener {listener} has no security protocol in listener.security.protocol.map")
-    })?;
+    let protocol = protocol.ok_or_else(|| EndpointError::NoProtocol(listener.clone()))?;
     Ok(Endpoint {
         listener,
         protocol,
@@ -145,13 +161,14 @@ pub(crate) fn split_address(text: &str) -> Option<(String, u16)> {
 }
 
 /// Parses `id@host:port` entries. The error texts are Kafka's.
-pub(crate) fn parse_voters(items: &[String]) -> Result<Vec<Voter>, String> {
+pub(crate) fn parse_voters(items: &[String]) -> Result<Vec<Voter>, EndpointError> {
     items.iter().map(|item| parse_voter(item)).collect()
 }
 
-fn parse_voter(item: &str) -> Result<Voter, String> {
-    let wrong = |why: &str| {
-        format!("Invalid value {item} for configuration controller.quorum.voters: {why}")
+fn parse_voter(item: &str) -> Result<Voter, EndpointError> {
+    let wrong = |reason| EndpointError::Voter {
+        item: item.to_owned(),
+        reason,
     };
     let (id, address) = item
         .split_once('@')
@@ -188,23 +205,16 @@ fn ip_version(host: &str) -> Option<u8> {
 
 /// Checks that all names are different. With `ports`, all ports have to be different, too, except for an IPv4 and an
 /// IPv6 address.
-pub(crate) fn check_distinct(endpoints: &[Endpoint], ports: bool) -> Result<(), String> {
+pub(crate) fn check_distinct(endpoints: &[Endpoint], ports: bool) -> Result<(), EndpointError> {
     for (at, one) in endpoints.iter().enumerate() {
         for other in &endpoints[at + 1..] {
             if one.listener == other.listener {
-                return Err(format!(
-                    "each listener needs a name of its own, {} is there twice",
-                    one.listener
-                ));
+                return Err(EndpointError::DuplicateName(one.listener.clone()));
             }
             let both = (ip_version(&one.host), ip_version(&other.host));
             let twins = matches!(both, (Some(4), Some(6)) | (Some(6), Some(4)));
             if ports && one.port != 0 && one.port == other.port && !twins {
-                return Err(format!(
-                    "each listener needs a port of its own, {} is there twice; \
-                     only one IPv4 and one IPv6 address may share a port",
-                    one.port
-                ));
+                return Err(EndpointError::DuplicatePort(one.port));
             }
         }
     }

@@ -1,7 +1,8 @@
 //! Parts of Java's text functions that change configuration values.
 
-/// `String.trim`: removes all characters up to U+0020 at both ends.
-pub(crate) fn trim(text: &str) -> &str {
+/// `String.trim`: removes all characters up to U+0020 at both ends. Kafka trims every configuration value like this,
+/// including passwords.
+pub fn trim(text: &str) -> &str {
     text.trim_matches(|c: char| c <= ' ')
 }
 

@@ -75,7 +75,7 @@ impl fmt::Display for Warning {
 /// The checked configuration of a node.
 #[derive(Clone)]
 pub struct NodeConfig {
-    /// The values from the properties file and the command line. `node.id` and `broker.id` replace each other.
+    /// The trimmed values from the properties file and the command line. `node.id` and `broker.id` replace each other.
     pub(crate) originals: BTreeMap<String, String>,
     /// A value for each row of the table, in the same order.
     pub(crate) values: Vec<Option<Value>>,
@@ -112,7 +112,7 @@ impl NodeConfig {
     pub fn from_properties(
         properties: &Properties,
     ) -> Result<(NodeConfig, Vec<Warning>), ConfigError> {
-        let originals = with_id_synonyms(properties.as_map());
+        let originals = normalize(properties.as_map());
         let mut problems = Vec::new();
         let values = parse_values(properties.as_map(), &originals, &mut problems);
         check_support(&originals, &values, &mut problems);
@@ -135,7 +135,7 @@ impl NodeConfig {
     /// Like [`NodeConfig::from_properties`], but with dynamic values. These may include keys that a properties file
     /// cannot set, and their support was checked when they were set.
     pub(crate) fn with_dynamic_values(properties: &Properties) -> Result<NodeConfig, ConfigError> {
-        let originals = with_id_synonyms(properties.as_map());
+        let originals = normalize(properties.as_map());
         let (mut problems, mut warnings) = (Vec::new(), Vec::new());
         let values = parse_values(properties.as_map(), &originals, &mut problems);
         if !problems.is_empty() {
@@ -194,7 +194,7 @@ impl NodeConfig {
         }
         self.inter_broker_listener = self.parse_inter_broker_listener()?;
         self.voters = parse_voters(self.list("controller.quorum.voters"))
-            .map_err(|why| self.problem("controller.quorum.voters", why))?;
+            .map_err(|error| self.problem("controller.quorum.voters", error.to_string()))?;
         let servers = self.list("controller.quorum.bootstrap.servers");
         self.bootstrap_servers = servers
             .iter()
@@ -257,9 +257,9 @@ impl NodeConfig {
 
     fn parse_endpoints(&self, key: &str, ports: bool) -> Result<Vec<Endpoint>, Problem> {
         let parse = |text: &String| parse_endpoint(text, &self.protocols);
-        let endpoints: Result<Vec<Endpoint>, String> = self.list(key).iter().map(parse).collect();
-        let endpoints = endpoints.map_err(|why| self.problem(key, why))?;
-        check_distinct(&endpoints, ports).map_err(|why| self.problem(key, why))?;
+        let endpoints: Result<Vec<Endpoint>, _> = self.list(key).iter().map(parse).collect();
+        let endpoints = endpoints.map_err(|error| self.problem(key, error.to_string()))?;
+        check_distinct(&endpoints, ports).map_err(|error| self.problem(key, error.to_string()))?;
         Ok(endpoints)
     }
 
@@ -441,12 +441,17 @@ impl NodeConfig {
     }
 }
 
-/// If only one of `node.id` and `broker.id` is set, the other one gets the same value.
-fn with_id_synonyms(given: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let mut all = given.clone();
-    match (given.get("broker.id"), given.get("node.id")) {
-        (None, Some(id)) => all.insert("broker.id".into(), id.clone()),
-        (Some(id), None) => all.insert("node.id".into(), id.clone()),
+/// Trims all values, as Kafka's `ConfigDef` does. Keys with a listener's prefix are read as text, so they would otherwise
+/// keep a trailing space or the newline of a password file. If only one of `node.id` and `broker.id` is set, the other
+/// one gets the same value.
+fn normalize(given: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let trimmed = given
+        .iter()
+        .map(|(key, value)| (key.clone(), crate::java::trim(value).to_owned()));
+    let mut all: BTreeMap<String, String> = trimmed.collect();
+    match (all.get("broker.id").cloned(), all.get("node.id").cloned()) {
+        (None, Some(id)) => all.insert("broker.id".into(), id),
+        (Some(id), None) => all.insert("node.id".into(), id),
         _ => None,
     };
     all

@@ -2,28 +2,20 @@
 //! addition, a file can begin with a mark that says that it is in UTF-8 or UTF-16.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
-use crate::text::marked_text;
+use crate::text::{EncodingError, marked_text};
 
-/// An error in a properties file, and its line.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PropertiesError {
-    /// The first line is 1. 0 stands for an override on the command line, or for the whole file.
-    pub line: usize,
-    pub message: String,
+/// An error in a properties file, or in an override on the command line.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PropertiesError {
+    #[error(transparent)]
+    Encoding(#[from] EncodingError),
+    /// The first line is 1.
+    #[error("line {line}: expected four hexadecimal digits after \\u")]
+    UnicodeEscape { line: usize },
+    #[error("--override {0}: expected key=value")]
+    Override(String),
 }
-
-impl fmt::Display for PropertiesError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.line {
-            0 => f.write_str(&self.message),
-            line => write!(f, "line {line}: {}", self.message),
-        }
-    }
-}
-
-impl std::error::Error for PropertiesError {}
 
 /// Keys and values of a properties file. If a key occurs twice, the later line counts.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -39,7 +31,7 @@ impl std::fmt::Debug for Properties {
 impl Properties {
     /// Parses the bytes of a file. A key without a separator has an empty value, as in Java.
     pub fn parse(bytes: &[u8]) -> Result<Properties, PropertiesError> {
-        let text = marked_text(bytes).map_err(|message| PropertiesError { line: 0, message })?;
+        let text = marked_text(bytes)?;
         let latin_1 = || bytes.iter().map(|&byte| char::from(byte)).collect();
         Properties::parse_text(&text.unwrap_or_else(latin_1))
     }
@@ -61,25 +53,11 @@ impl Properties {
                     None => break,
                 }
             }
-            properties
-                .line(&logical)
-                .map_err(|message| PropertiesError {
-                    line: at + 1,
-                    message,
-                })?;
+            let (key, value) =
+                split_line(&logical).ok_or(PropertiesError::UnicodeEscape { line: at + 1 })?;
+            properties.set(key, value);
         }
         Ok(properties)
-    }
-
-    fn line(&mut self, line: &str) -> Result<(), String> {
-        let end = key_end(line);
-        let (key, rest) = line.split_at(end);
-        let rest = rest.trim_start_matches(is_blank);
-        let value = rest
-            .strip_prefix(['=', ':'])
-            .map_or(rest, |v| v.trim_start_matches(is_blank));
-        self.0.insert(unescape(key)?, unescape(value)?);
-        Ok(())
     }
 
     /// Applies one `--override key=value`.
@@ -89,10 +67,7 @@ impl Properties {
                 self.0.insert(key.to_owned(), value.to_owned());
                 Ok(())
             }
-            None => Err(PropertiesError {
-                line: 0,
-                message: format!("--override {argument}: expected key=value"),
-            }),
+            None => Err(PropertiesError::Override(argument.to_owned())),
         }
     }
 
@@ -130,6 +105,16 @@ impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for Properties {
     }
 }
 
+/// The key and value of a logical line, or `None` if it has an invalid Unicode escape.
+fn split_line(line: &str) -> Option<(String, String)> {
+    let (key, rest) = line.split_at(key_end(line));
+    let rest = rest.trim_start_matches(is_blank);
+    let value = rest
+        .strip_prefix(['=', ':'])
+        .map_or(rest, |v| v.trim_start_matches(is_blank));
+    Some((unescape(key)?, unescape(value)?))
+}
+
 fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\u{c}')
 }
@@ -164,9 +149,9 @@ fn natural_lines(text: &str) -> Vec<&str> {
 }
 
 /// Replaces `\t`, `\n`, `\r`, `\f` and `\uXXXX`. Any other escaped character stands for itself.
-fn unescape(text: &str) -> Result<String, String> {
+fn unescape(text: &str) -> Option<String> {
     if !text.contains('\\') {
-        return Ok(text.to_owned());
+        return Some(text.to_owned());
     }
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut chars = text.chars();
@@ -188,17 +173,14 @@ fn unescape(text: &str) -> Result<String, String> {
         };
         units.extend_from_slice(plain.encode_utf16(&mut [0; 2]));
     }
-    Ok(String::from_utf16_lossy(&units))
+    Some(String::from_utf16_lossy(&units))
 }
 
-fn unicode_escape(chars: &mut std::str::Chars<'_>) -> Result<u16, String> {
+fn unicode_escape(chars: &mut std::str::Chars<'_>) -> Option<u16> {
     let digits: String = chars.take(4).collect();
-    let unit = if digits.len() == 4 {
-        u16::from_str_radix(&digits, 16).ok()
-    } else {
-        None
-    };
-    unit.ok_or_else(|| "expected four hexadecimal digits after \\u".into())
+    u16::from_str_radix(&digits, 16)
+        .ok()
+        .filter(|_| digits.len() == 4)
 }
 
 #[cfg(test)]
@@ -264,10 +246,7 @@ mod tests {
     #[test]
     fn errors_in_a_properties_file_name_the_line() {
         let error = Properties::parse(b"a=1\nb=\\u12x4\n").unwrap_err();
-        assert_eq!(
-            error.to_string(),
-            "line 2: expected four hexadecimal digits after \\u"
-        );
+        assert_eq!(error, PropertiesError::UnicodeEscape { line: 2 });
     }
 
     #[test]

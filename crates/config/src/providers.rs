@@ -12,7 +12,7 @@ use std::path::{Component, Path, PathBuf};
 use regex_lite::Regex;
 
 use crate::java::split_list;
-use crate::properties::{Properties, PropertiesError};
+use crate::properties::Properties;
 use crate::text::settings_text;
 
 const PROVIDERS: &str = "config.providers";
@@ -25,13 +25,59 @@ pub struct Sources<'a> {
     pub variable: &'a dyn Fn(&str) -> Option<String>,
 }
 
+/// Why the references to config providers cannot be resolved.
+#[derive(Debug, thiserror::Error)]
+pub enum ProviderError {
+    #[error("{PROVIDERS}.{0}.class is missing: {PROVIDERS} names {0}")]
+    MissingClass(String),
+    #[error(
+        "{key}={class}: Milena runs no Java classes. Let the values be written to files, as Kubernetes, Docker and \
+         Vault's agent do, and use {PACKAGE}DirectoryConfigProvider; there are also FileConfigProvider and \
+         EnvVarConfigProvider"
+    )]
+    UnsupportedClass { key: String, class: String },
+    #[error("{key}={value}: {reason}")]
+    InvalidParameter {
+        key: String,
+        value: String,
+        reason: String,
+    },
+    #[error("{key}: {reference}: {cause}")]
+    Lookup {
+        key: String,
+        reference: String,
+        cause: LookupError,
+    },
+}
+
+/// Why a provider has no value for a reference.
+#[derive(Debug, thiserror::Error)]
+pub enum LookupError {
+    #[error("it names no path: ${{provider:path:key}} is expected")]
+    MissingPath,
+    #[error("the name of a variable has no path before it")]
+    UnexpectedPath,
+    #[error("{0:?} is not the name of a file in a directory")]
+    NotAFileName(String),
+    #[error("the provider's allowed.paths do not include this path")]
+    PathNotAllowed,
+    #[error("the provider's allowlist.pattern does not match this name")]
+    VariableNotAllowed,
+    #[error("{}: {}", .0.display(), .1)]
+    Unreadable(PathBuf, io::Error),
+    #[error("{}: the file has no key {}", .0.display(), .1)]
+    MissingKey(PathBuf, String),
+    #[error("the environment has no variable {0}")]
+    MissingVariable(String),
+}
+
 impl Properties {
     /// Replaces every `${provider:path:key}` whose provider is in `config.providers`. Others stay as they are.
     ///
     /// # Errors
     /// A provider that is not one of Kafka's own, and a reference to a value that is not there. Apache Kafka leaves such
     /// a reference as text, which would then be a password that everybody can read in the file.
-    pub fn resolve(&mut self, sources: Sources<'_>) -> Result<(), PropertiesError> {
+    pub fn resolve(&mut self, sources: Sources<'_>) -> Result<(), ProviderError> {
         let given = self.clone();
         self.resolve_with(&given, sources)
     }
@@ -41,17 +87,14 @@ impl Properties {
         &mut self,
         file: &Properties,
         sources: Sources<'_>,
-    ) -> Result<(), PropertiesError> {
-        let wrong = |message| PropertiesError { line: 0, message };
-        let providers = Providers::of(file).map_err(wrong)?;
+    ) -> Result<(), ProviderError> {
+        let providers = Providers::of(file)?;
         if providers.0.is_empty() {
             return Ok(());
         }
         let mut resolved = Properties::default();
         for (key, value) in self.iter() {
-            let value = providers.replace(value, sources);
-            let value = value.map_err(|why| wrong(format!("{key}: {why}")))?;
-            resolved.set(key, value);
+            resolved.set(key, providers.replace(key, value, sources)?);
         }
         *self = resolved;
         Ok(())
@@ -71,7 +114,7 @@ enum Provider {
 }
 
 impl Providers {
-    fn of(properties: &Properties) -> Result<Providers, String> {
+    fn of(properties: &Properties) -> Result<Providers, ProviderError> {
         let names = split_list(properties.get(PROVIDERS).unwrap_or_default());
         let named = names.into_iter().filter(|name| !name.is_empty());
         let provider = |name: String| {
@@ -81,7 +124,12 @@ impl Providers {
         named.map(provider).collect::<Result<_, _>>().map(Providers)
     }
 
-    fn replace(&self, text: &str, sources: Sources<'_>) -> Result<String, String> {
+    fn replace(
+        &self,
+        key: &str,
+        text: &str,
+        sources: Sources<'_>,
+    ) -> Result<String, ProviderError> {
         let (mut replaced, mut rest) = (String::new(), text);
         while let Some(at) = rest.find("${") {
             let inner = &rest[at + 2..];
@@ -97,9 +145,13 @@ impl Providers {
             replaced.push_str(&rest[..at]);
             match self.0.get(name) {
                 Some(provider) => {
-                    let (path, key) = place.split_once(':').unwrap_or(("", place));
-                    let value = provider.value(path, key, sources);
-                    replaced += &value.map_err(|why| format!("{whole}: {why}"))?;
+                    let (path, name) = place.split_once(':').unwrap_or(("", place));
+                    let value = provider.value(path, name, sources);
+                    replaced += &value.map_err(|cause| ProviderError::Lookup {
+                        key: key.to_owned(),
+                        reference: whole.to_owned(),
+                        cause,
+                    })?;
                 }
                 None => replaced.push_str(whole),
             }
@@ -111,14 +163,17 @@ impl Providers {
 }
 
 impl Provider {
-    fn of(name: &str, properties: &Properties) -> Result<Provider, String> {
+    fn of(name: &str, properties: &Properties) -> Result<Provider, ProviderError> {
         let key = format!("{PROVIDERS}.{name}.class");
         let Some(class) = properties.get(&key).map(str::trim) else {
-            return Err(format!("{key} is missing: {PROVIDERS} names {name}"));
+            return Err(ProviderError::MissingClass(name.to_owned()));
         };
         let parameter = |parameter: &str| {
             let key = format!("{PROVIDERS}.{name}.param.{parameter}");
-            let value = properties.get(&key).filter(|value| !value.is_empty());
+            let value = properties
+                .get(&key)
+                .map(str::trim)
+                .filter(|value| !value.is_empty());
             value.map(|value| (key, value))
         };
         let paths = || AllowedPaths::of(parameter("allowed.paths"));
@@ -127,48 +182,53 @@ impl Provider {
             Some("DirectoryConfigProvider") => Ok(Provider::Directory(paths()?)),
             Some("EnvVarConfigProvider") => {
                 let pattern = parameter("allowlist.pattern").map(|(key, pattern)| {
-                    Regex::new(&format!("^(?:{pattern})$"))
-                        .map_err(|error| format!("{key}={pattern}: {error}"))
+                    Regex::new(&format!("^(?:{pattern})$")).map_err(|error| {
+                        ProviderError::InvalidParameter {
+                            key,
+                            value: pattern.to_owned(),
+                            reason: error.to_string(),
+                        }
+                    })
                 });
                 Ok(Provider::Environment(pattern.transpose()?))
             }
-            _ => Err(format!(
-                "{key}={class}: Milena runs no Java classes. Let the values be written to files, as Kubernetes, Docker and Vault's agent do, \
-                 and use {PACKAGE}DirectoryConfigProvider; there are also FileConfigProvider and EnvVarConfigProvider"
-            )),
+            _ => Err(ProviderError::UnsupportedClass {
+                key,
+                class: class.to_owned(),
+            }),
         }
     }
 
-    fn value(&self, path: &str, key: &str, sources: Sources<'_>) -> Result<String, String> {
+    fn value(&self, path: &str, key: &str, sources: Sources<'_>) -> Result<String, LookupError> {
         match self {
             Provider::File(allowed) => {
                 let path = allowed.check(path)?;
-                let wrong = |why: String| format!("{}: {why}", path.display());
-                let bytes = (sources.file)(&path).map_err(|error| wrong(error.to_string()))?;
-                let file = settings_text(&bytes).map_err(wrong)?;
-                let file = Properties::parse_text(&file).map_err(|e| wrong(e.to_string()))?;
+                let file = (sources.file)(&path).and_then(|bytes| {
+                    let text = settings_text(&bytes).map_err(io::Error::other)?;
+                    Properties::parse_text(&text).map_err(io::Error::other)
+                });
+                let file = file.map_err(|error| LookupError::Unreadable(path.clone(), error))?;
                 let value = file.get(key).map(str::to_owned);
-                value.ok_or_else(|| wrong(format!("the file has no key {key}")))
+                value.ok_or_else(|| LookupError::MissingKey(path, key.to_owned()))
             }
             Provider::Directory(allowed) => {
                 let mut parts = Path::new(key).components();
                 let (Some(Component::Normal(name)), None) = (parts.next(), parts.next()) else {
-                    return Err(format!("{key:?} is not the name of a file in a directory"));
+                    return Err(LookupError::NotAFileName(key.to_owned()));
                 };
                 let path = allowed.check(path)?.join(name);
-                let wrong = |why: String| format!("{}: {why}", path.display());
-                let bytes = (sources.file)(&path).map_err(|error| wrong(error.to_string()))?;
-                String::from_utf8(bytes).map_err(|_| wrong("it is not written in UTF-8".into()))
+                let text = (sources.file)(&path).and_then(|bytes| {
+                    String::from_utf8(bytes)
+                        .map_err(|_| io::Error::other("it is not written in UTF-8"))
+                });
+                text.map_err(|error| LookupError::Unreadable(path, error))
             }
-            Provider::Environment(_) if !path.is_empty() => {
-                Err("the name of a variable has no path before it".into())
-            }
+            Provider::Environment(_) if !path.is_empty() => Err(LookupError::UnexpectedPath),
             Provider::Environment(Some(pattern)) if !pattern.is_match(key) => {
-                Err("the provider's allowlist.pattern does not match this name".into())
+                Err(LookupError::VariableNotAllowed)
             }
             Provider::Environment(_) => {
-                let value = (sources.variable)(key);
-                value.ok_or_else(|| format!("the environment has no variable {key}"))
+                (sources.variable)(key).ok_or_else(|| LookupError::MissingVariable(key.to_owned()))
             }
         }
     }
@@ -178,30 +238,35 @@ impl Provider {
 struct AllowedPaths(Option<Vec<PathBuf>>);
 
 impl AllowedPaths {
-    fn of(parameter: Option<(String, &str)>) -> Result<AllowedPaths, String> {
+    fn of(parameter: Option<(String, &str)>) -> Result<AllowedPaths, ProviderError> {
         let Some((key, list)) = parameter else {
             return Ok(AllowedPaths(None));
         };
-        let absolute = |path: String| match Path::new(&path).is_absolute() {
-            true => Ok(normalized(Path::new(&path))),
-            false => Err(format!("{key}={list}: {path:?} is not an absolute path")),
-        };
-        let paths = split_list(list).into_iter().map(absolute);
-        Ok(AllowedPaths(Some(paths.collect::<Result<_, _>>()?)))
+        let paths = split_list(list);
+        if let Some(path) = paths.iter().find(|path| !Path::new(path).is_absolute()) {
+            return Err(ProviderError::InvalidParameter {
+                key,
+                value: list.to_owned(),
+                reason: format!("{path:?} is not an absolute path"),
+            });
+        }
+        let paths = paths.iter().map(|path| normalized(Path::new(path)));
+        Ok(AllowedPaths(Some(paths.collect())))
     }
 
     /// The path without `..`, so that it can't lead out of what is allowed.
-    fn check(&self, path: &str) -> Result<PathBuf, String> {
+    fn check(&self, path: &str) -> Result<PathBuf, LookupError> {
         if path.is_empty() {
-            return Err("it names no path: ${provider:path:key} is expected".into());
+            return Err(LookupError::MissingPath);
         }
         let Some(allowed) = &self.0 else {
             return Ok(path.into());
         };
         let path = normalized(Path::new(path));
-        match allowed.iter().any(|allowed| path.starts_with(allowed)) {
-            true => Ok(path),
-            false => Err("the provider's allowed.paths do not include this path".into()),
+        if allowed.iter().any(|allowed| path.starts_with(allowed)) {
+            Ok(path)
+        } else {
+            Err(LookupError::PathNotAllowed)
         }
     }
 }
@@ -227,7 +292,7 @@ mod tests {
         config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider\n\
         config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n";
 
-    fn resolve(text: &str) -> Result<Properties, String> {
+    fn resolve(text: &str) -> Result<Properties, ProviderError> {
         let file = |path: &Path| match path.to_str() {
             Some("/s/a.properties") => Ok(b"user=al\\u0069ce\npw=\xc3\xa9${env:HOME}".to_vec()),
             Some("/s/key") => Ok(b"whole\n".to_vec()),
@@ -236,12 +301,11 @@ mod tests {
         let variable = |name: &str| (name == "PORT").then(|| "9092".to_owned());
         let (file, variable) = (&file, &variable);
         let mut properties = Properties::parse(text.as_bytes()).expect("it can be parsed");
-        let resolved = properties.resolve(Sources { file, variable });
-        resolved.map_err(|error| error.to_string())?;
+        properties.resolve(Sources { file, variable })?;
         Ok(properties)
     }
 
-    fn value(more: &str, value: &str) -> Result<String, String> {
+    fn value(more: &str, value: &str) -> Result<String, ProviderError> {
         let resolved = resolve(&format!("{ALL}{more}\nx={value}"))?;
         Ok(resolved.get("x").expect("it was set").to_owned())
     }
@@ -262,43 +326,56 @@ mod tests {
         assert_eq!(without.get("x"), Some("${env:PORT}"));
     }
 
-    #[test]
-    fn a_value_that_is_not_there_is_no_text() {
-        for (text, why) in [
-            ("${file:/s/a.properties:pin}", "has no key pin"),
-            ("${file:/s/b.properties:pw}", "/s/b.properties"),
-            ("${file:pw}", "names no path"),
-            ("${dir:/s:../s/key}", "not the name of a file"),
-            ("${env:HOST}", "no variable HOST"),
-            ("${env:/s:PORT}", "has no path"),
-        ] {
-            let told = value("", text).expect_err(text);
-            assert!(told.starts_with("x: ") && told.contains(why), "{told}");
+    fn lookup_error(more: &str, text: &str) -> LookupError {
+        match value(more, text) {
+            Err(ProviderError::Lookup {
+                key,
+                reference,
+                cause,
+            }) if key == "x" && reference == text => cause,
+            other => panic!("{text}: {other:?}"),
         }
+    }
+
+    #[test]
+    fn a_missing_value_is_an_error() {
+        use LookupError::*;
+        let error = |text| lookup_error("", text);
+        assert!(matches!(error("${file:/s/a.properties:pin}"), MissingKey(_, key) if key == "pin"));
+        assert!(matches!(
+            error("${file:/s/b.properties:pw}"),
+            Unreadable(..)
+        ));
+        assert!(matches!(error("${file:pw}"), MissingPath));
+        assert!(matches!(error("${dir:/s:../s/key}"), NotAFileName(_)));
+        assert!(matches!(error("${env:HOST}"), MissingVariable(name) if name == "HOST"));
+        assert!(matches!(error("${env:/s:PORT}"), UnexpectedPath));
     }
 
     #[test]
     fn parameters_limit_what_a_provider_reads() {
         let limits = "config.providers.dir.param.allowed.paths=/s/open,/t\n\
             config.providers.env.param.allowlist.pattern=P.R\n";
-        let refused = value(limits, "${dir:/s/open/..:key}").expect_err("it leads out");
-        assert!(refused.contains("allowed.paths"), "{refused}");
-        let refused = value(limits, "${env:PORT}").expect_err("only a part matches");
-        assert!(refused.contains("allowlist.pattern"), "{refused}");
+        let error = |text| lookup_error(limits, text);
+        assert!(matches!(
+            error("${dir:/s/open/..:key}"),
+            LookupError::PathNotAllowed
+        ));
+        assert!(matches!(
+            error("${env:PORT}"),
+            LookupError::VariableNotAllowed
+        ));
         let limits = "config.providers.dir.param.allowed.paths=/s\n";
-        assert_eq!(
-            value(limits, "${dir:/s/../s:key}").as_deref(),
-            Ok("whole\n")
-        );
+        assert_eq!(value(limits, "${dir:/s/../s:key}").unwrap(), "whole\n");
     }
 
     #[test]
-    fn a_class_of_others_is_refused_with_what_to_use_instead() {
-        let told = resolve("config.providers=v\nconfig.providers.v.class=com.x.Vault");
-        let told = told.expect_err("it is no class of Kafka");
-        assert!(told.starts_with("config.providers.v.class=com.x.Vault: "));
-        assert!(told.contains("DirectoryConfigProvider"), "{told}");
-        let told = resolve("config.providers=v").expect_err("it has no class");
-        assert!(told.starts_with("config.providers.v.class is missing"));
+    fn a_provider_needs_one_of_kafkas_classes() {
+        let error = resolve("config.providers=v\nconfig.providers.v.class=com.x.Vault");
+        assert!(
+            matches!(error, Err(ProviderError::UnsupportedClass { class, .. }) if class == "com.x.Vault")
+        );
+        let error = resolve("config.providers=v");
+        assert!(matches!(error, Err(ProviderError::MissingClass(name)) if name == "v"));
     }
 }

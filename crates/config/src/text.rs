@@ -11,6 +11,17 @@ const MARKS: [(&[u8], Encoding); 5] = [
     (&[0xfe, 0xff], Encoding::Utf16(u16::from_be_bytes)),
 ];
 
+/// Why the bytes of a settings file cannot be decoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum EncodingError {
+    #[error("line {line} is not written in UTF-8; save the file as UTF-8")]
+    InvalidUtf8 { line: usize },
+    #[error("the file begins as UTF-16 but is not valid UTF-16; save it as UTF-8")]
+    InvalidUtf16,
+    #[error("the file is written in UTF-32; save it as UTF-8")]
+    Utf32,
+}
+
 #[derive(Clone, Copy)]
 enum Encoding {
     Utf8,
@@ -18,8 +29,8 @@ enum Encoding {
     Utf32,
 }
 
-/// The text of a file in UTF-8, or in the encoding of its byte-order mark. The error text says what is wrong.
-pub fn settings_text(bytes: &[u8]) -> Result<String, String> {
+/// The text of a file in UTF-8, or in the encoding of its byte-order mark.
+pub fn settings_text(bytes: &[u8]) -> Result<String, EncodingError> {
     match marked_text(bytes)? {
         Some(text) => Ok(text),
         None => utf8(bytes),
@@ -27,7 +38,7 @@ pub fn settings_text(bytes: &[u8]) -> Result<String, String> {
 }
 
 /// The text, if the file shows its encoding: by a byte-order mark, or by zero bytes, which settings do not have.
-pub(crate) fn marked_text(bytes: &[u8]) -> Result<Option<String>, String> {
+pub(crate) fn marked_text(bytes: &[u8]) -> Result<Option<String>, EncodingError> {
     let marked = MARKS.iter().find(|(mark, _)| bytes.starts_with(mark));
     let (encoding, rest) = match (marked, bytes) {
         (Some((mark, encoding)), _) => (*encoding, &bytes[mark.len()..]),
@@ -38,24 +49,24 @@ pub(crate) fn marked_text(bytes: &[u8]) -> Result<Option<String>, String> {
     match encoding {
         Encoding::Utf8 => utf8(rest).map(Some),
         Encoding::Utf16(unit) => utf16(rest, unit).map(Some),
-        Encoding::Utf32 => Err("the file is written in UTF-32; save it as UTF-8".into()),
+        Encoding::Utf32 => Err(EncodingError::Utf32),
     }
 }
 
-fn utf8(bytes: &[u8]) -> Result<String, String> {
+fn utf8(bytes: &[u8]) -> Result<String, EncodingError> {
     let text = std::str::from_utf8(bytes).map_err(|error| {
         let line = bytes[..error.valid_up_to()].split(|b| *b == b'\n').count();
-        format!("line {line} is not written in UTF-8; save the file as UTF-8")
+        EncodingError::InvalidUtf8 { line }
     });
     text.map(str::to_owned)
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
     let (pairs, rest) = bytes.as_chunks::<2>();
     let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
     match String::from_utf16(&units) {
         Ok(text) if rest.is_empty() => Ok(text),
-        _ => Err("the file begins as UTF-16 and does not go on so; save it as UTF-8".into()),
+        _ => Err(EncodingError::InvalidUtf16),
     }
 }
 
@@ -93,9 +104,12 @@ mod tests {
     #[test]
     fn a_settings_file_in_an_unknown_encoding_is_refused() {
         let refused = |bytes: &[u8]| settings_text(bytes).unwrap_err();
-        assert!(refused(b"a\nb\xe9").starts_with("line 2 is not written in UTF-8"));
-        assert!(refused(b"\xff\xfe\0\0a\0\0\0").contains("UTF-32"));
-        assert!(refused(b"\xff\xfea\0b").contains("UTF-16"));
-        assert!(refused(b"\xef\xbb\xbf\xe9").contains("line 1"));
+        assert_eq!(refused(b"a\nb\xe9"), EncodingError::InvalidUtf8 { line: 2 });
+        assert_eq!(refused(b"\xff\xfe\0\0a\0\0\0"), EncodingError::Utf32);
+        assert_eq!(refused(b"\xff\xfea\0b"), EncodingError::InvalidUtf16);
+        assert_eq!(
+            refused(b"\xef\xbb\xbf\xe9"),
+            EncodingError::InvalidUtf8 { line: 1 }
+        );
     }
 }

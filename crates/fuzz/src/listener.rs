@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_auth::{Context, Identity, Kerberos, ServerLogins, Session};
+use milena_auth::{Context, Identity, Kerberos, KerberosError, ServerLogins, Session};
 use milena_base::{Now, ScramMechanism};
 use milena_config::{NodeConfig, Properties, SystemProperties};
 use milena_image::Security;
@@ -89,31 +89,36 @@ struct Ends {
 }
 
 impl Kerberos for OpenRealm {
-    fn look(&self) -> Result<(), String> {
+    fn check_available(&self) -> Result<(), KerberosError> {
         Ok(())
     }
 
-    fn default_realm(&self) -> Result<String, String> {
+    fn default_realm(&self) -> Result<String, KerberosError> {
         Ok("EXAMPLE.COM".into())
     }
 
-    fn tickets(&self, _: &Identity, _: bool) -> Result<Duration, String> {
+    fn tickets(&self, _: &Identity, _: bool) -> Result<Duration, KerberosError> {
         Ok(Duration::MAX)
     }
 
-    fn accept(&self, _: &Identity) -> Result<Box<dyn Context>, String> {
+    fn accept(&self, _: &Identity) -> Result<Box<dyn Context>, KerberosError> {
         let (peer, awaits) = (String::new(), 1);
         Ok(Box::new(Ends { peer, awaits }))
     }
 
-    fn connect(&self, _: &Identity, _: &str, host: &str) -> Result<Box<dyn Context>, String> {
+    fn connect(
+        &self,
+        _: &Identity,
+        _: &str,
+        host: &str,
+    ) -> Result<Box<dyn Context>, KerberosError> {
         let (peer, awaits) = (host.to_owned(), 2);
         Ok(Box::new(Ends { peer, awaits }))
     }
 }
 
 impl Context for Ends {
-    fn step(&mut self, token: &[u8]) -> Result<Bytes, String> {
+    fn step(&mut self, token: &[u8]) -> Result<Bytes, KerberosError> {
         self.awaits = self.awaits.saturating_sub(1);
         let name = token.rsplit(|byte| *byte == b' ').next();
         self.peer = String::from_utf8_lossy(name.unwrap_or_default()).into_owned();
@@ -124,15 +129,15 @@ impl Context for Ends {
         self.awaits == 0
     }
 
-    fn peer(&self) -> Result<String, String> {
+    fn peer(&self) -> Result<String, KerberosError> {
         Ok(self.peer.clone())
     }
 
-    fn wrap(&mut self, message: &[u8]) -> Result<Bytes, String> {
+    fn wrap(&mut self, message: &[u8]) -> Result<Bytes, KerberosError> {
         Ok(Bytes::copy_from_slice(message))
     }
 
-    fn unwrap(&mut self, message: &[u8]) -> Result<Bytes, String> {
+    fn unwrap(&mut self, message: &[u8]) -> Result<Bytes, KerberosError> {
         Ok(Bytes::copy_from_slice(message))
     }
 }

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use milena_auth::oauth::{Answer, Errand, Exchange, Progress};
+use milena_auth::oauth::{HttpResponse, Refresher};
 use milena_auth::{ServerLogins, Session};
 use milena_base::Now;
 use milena_config::SystemProperties;
@@ -36,7 +36,7 @@ const HOUR_MS: u64 = 3_600_000;
 /// A listener that takes signed tokens, and the only one who signs them.
 struct Place {
     logins: Arc<ServerLogins>,
-    errand: Arc<dyn Errand>,
+    refresher: Arc<dyn Refresher>,
     issuer: KeyPair,
     asked: AtomicU64,
 }
@@ -48,15 +48,14 @@ impl Place {
             ..SystemProperties::default()
         };
         let logins = logins(CHECKS, system);
-        let errand = logins.errands().next();
+        let refresher = logins.refreshers().next();
         let place = Place {
-            errand: errand.expect("keys are to be asked for"),
+            refresher: refresher.expect("keys are to be asked for"),
             logins,
             issuer: KeyPair::generate_for(&PKCS_ED25519).expect("there is randomness"),
             asked: AtomicU64::new(0),
         };
-        let body = place.keys().into_bytes();
-        place.answer(|_| Some(Answer { status: 200, body }));
+        place.answer(place.keys().into_bytes());
         place
     }
 
@@ -72,14 +71,15 @@ impl Place {
     }
 
     /// The issuer is asked for its keys, and this is its answer.
-    fn answer(&self, answer: impl FnOnce(Exchange) -> Option<Answer>) {
+    fn answer(&self, body: Vec<u8>) {
         let hour = self.asked.fetch_add(1, Ordering::Relaxed);
         let now = Now::from_millis(2 * hour * HOUR_MS, 0);
         let no_file = |_: &std::path::Path| Err(std::io::ErrorKind::NotFound.into());
-        let exchange = self.errand.begin(now, &no_file);
-        let answer = answer(exchange.expect("it is time"));
-        let answer = answer.ok_or_else(|| "there is no answer".to_owned());
-        self.errand.end(answer, now);
+        self.refresher
+            .begin(now, &no_file)
+            .expect("a refresh is due");
+        self.refresher
+            .end(Ok(HttpResponse { status: 200, body }), now);
     }
 
     fn log_in(&self, token: &[u8]) {
@@ -134,21 +134,12 @@ pub fn take_token(input: &[u8]) {
     place.log_in(token.as_bytes());
 }
 
-/// Answers over HTTP behind a zero, and bare documents behind other numbers.
+/// Key sets, each after a byte that selects the header of the token that is checked against it.
 pub fn keys() -> Vec<Vec<u8>> {
     let keys = place().keys();
-    let length = keys.len();
-    let head = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n";
-    let moved = "HTTP/1.1 302 Found\r\nLocation: http://issuer/keys\r\n\r\n";
-    let answers = [
-        format!("\0{head}Content-Length: {length}\r\n\r\n{keys}"),
-        format!("\0{head}Transfer-Encoding: chunked\r\n\r\n{length:x}\r\n{keys}\r\n0\r\n\r\n"),
-        format!("\0{moved}{head}\r\n{keys}"),
-        format!("\x01{keys}"),
-        format!("\x02{keys}"),
-        format!("\x03{keys}"),
-    ];
-    answers.map(String::into_bytes).to_vec()
+    (0..3)
+        .map(|form| [&[form], keys.as_bytes()].concat())
+        .collect()
 }
 
 pub fn take_keys(input: &[u8]) {
@@ -157,26 +148,8 @@ pub fn take_keys(input: &[u8]) {
     let Some((form, rest)) = input.split_first() else {
         return;
     };
-    place.answer(|exchange| match form {
-        0 => receive(exchange, rest),
-        _ => Some(Answer {
-            status: 200,
-            body: rest.to_vec(),
-        }),
-    });
+    place.answer(rest.to_vec());
     let header = HEADERS[usize::from(*form) % HEADERS.len()];
     let parts = [header.as_bytes(), CLAIMS.as_bytes(), &[7; 64]].map(encode);
     place.log_in(parts.join(".").as_bytes());
-}
-
-/// In two pieces, as a network brings it.
-fn receive(mut exchange: Exchange, bytes: &[u8]) -> Option<Answer> {
-    let (first, second) = bytes.split_at(bytes.len() / 2);
-    for piece in [first, second, &[]] {
-        match exchange.receive(piece).ok()? {
-            Progress::Done(answer) => return Some(answer),
-            Progress::More | Progress::Moved => {}
-        }
-    }
-    None
 }

@@ -1,16 +1,18 @@
-//! The file, or whatever else it is, in which `kinit` keeps tickets.
+//! The credential cache in which `kinit` stores tickets.
 #![allow(unsafe_code)]
 
-use std::ffi::CString;
 use std::ptr::{null, null_mut};
+
+use milena_auth::KerberosError;
 
 use crate::library::{Handle, Ticket};
 use crate::realm::Settings;
+use crate::status::c_string;
 
 pub struct Cache {
     settings: Settings,
     cache: Handle,
-    /// Whose tickets there are.
+    /// The principal that owns the tickets.
     owner: Handle,
 }
 
@@ -19,7 +21,7 @@ impl Drop for Cache {
         let Settings {
             library, context, ..
         } = &self.settings;
-        // SAFETY: the library has made both, and nobody else has them.
+        // SAFETY: the library created both handles, and this value owns them.
         unsafe {
             if !self.owner.is_null() {
                 (library.krb5_free_principal)(*context, self.owner);
@@ -32,16 +34,16 @@ impl Drop for Cache {
 }
 
 impl Cache {
-    /// An empty path is this user's own.
-    pub fn open(path: &str) -> Result<Cache, String> {
+    /// An empty path means the user's default cache.
+    pub fn open(path: &str) -> Result<Cache, KerberosError> {
         let mut opened = Cache {
             settings: Settings::read()?,
             cache: null_mut(),
             owner: null_mut(),
         };
         let (library, context) = (opened.settings.library, opened.settings.context);
-        let name = CString::new(path).map_err(|_| "an option has a zero byte".to_owned())?;
-        // SAFETY: all pointers are to values that live as long as the call.
+        let name = c_string(path)?;
+        // SAFETY: all pointers are valid for the duration of the call.
         let code = unsafe {
             match path.is_empty() {
                 true => (library.krb5_cc_default)(context, &mut opened.cache),
@@ -56,8 +58,8 @@ impl Cache {
         Ok(opened)
     }
 
-    /// Asks the KDC for a ticket that counts longer, and keeps it in the place of all others, as `kinit -R` does.
-    pub fn renew(&self) -> Result<(), String> {
+    /// Renews the ticket at the KDC and replaces the contents of the cache with it, like `kinit -R`.
+    pub fn renew(&self) -> Result<(), KerberosError> {
         let Cache {
             settings,
             cache,
@@ -65,7 +67,7 @@ impl Cache {
         } = self;
         let (library, context) = (settings.library, settings.context);
         let mut ticket = Ticket::EMPTY;
-        // SAFETY: the library fills the ticket, which has the size of its own, and takes back what it has put there.
+        // SAFETY: `ticket` has the size of `krb5_creds`. The library fills it and then frees its contents.
         unsafe {
             let code =
                 (library.krb5_get_renewed_creds)(context, &mut ticket, *owner, *cache, null());

@@ -1,42 +1,42 @@
-//! One end of a login.
+//! One side of a GSS-API security context.
 #![allow(unsafe_code)]
 
 use std::ptr::null_mut;
 
 use bytes::Bytes;
-use milena_auth::Context;
+use milena_auth::{Context, KerberosError};
 
 use crate::credential::{Credential, Name};
 use crate::library::{
     CONTINUE_NEEDED, Functions, Handle, INTEGRITY, KERBEROS, MUTUAL, SEQUENCE, functions,
 };
-use crate::status::{Given, check, lent};
+use crate::status::{OwnedBuffer, borrow_buffer, check};
 
-pub struct Ends {
+pub struct SecurityContext {
     library: &'static Functions,
     own: Credential,
-    /// Whom this end connects to; `None` where it is the other that connects.
+    /// The service that this side connects to, or `None` on the accepting side.
     target: Option<Name>,
     context: Handle,
     peer: Option<String>,
     is_established: bool,
 }
 
-// SAFETY: the library may be used by several threads, and a context by any one of them.
-unsafe impl Send for Ends {}
+// SAFETY: the library is thread-safe, and a context may be used by any one thread at a time.
+unsafe impl Send for SecurityContext {}
 
-impl Drop for Ends {
+impl Drop for SecurityContext {
     fn drop(&mut self) {
         if !self.context.is_null() {
-            // SAFETY: the library has made it, and nobody else has it.
+            // SAFETY: the library created the context, and this value owns it.
             unsafe { (self.library.gss_delete_sec_context)(&mut 0, &mut self.context, null_mut()) };
         }
     }
 }
 
-impl Ends {
-    pub fn new(own: Credential, target: Option<Name>) -> Result<Ends, String> {
-        Ok(Ends {
+impl SecurityContext {
+    pub fn new(own: Credential, target: Option<Name>) -> Result<SecurityContext, KerberosError> {
+        Ok(SecurityContext {
             library: functions()?,
             own,
             target,
@@ -46,9 +46,9 @@ impl Ends {
         })
     }
 
-    fn connect(&mut self, target: Handle, token: &[u8]) -> ((u32, u32), Given) {
-        let (mut minor, mut answer) = (0, Given::none());
-        // SAFETY: all pointers are null, which is allowed there, or to values that live as long as the call.
+    fn connect(&mut self, target: Handle, token: &[u8]) -> ((u32, u32), OwnedBuffer) {
+        let (mut minor, mut answer) = (0, OwnedBuffer::none());
+        // SAFETY: each pointer is valid for the duration of the call, or is null where the API allows that.
         let major = unsafe {
             (self.library.gss_init_sec_context)(
                 &mut minor,
@@ -59,7 +59,7 @@ impl Ends {
                 MUTUAL | SEQUENCE | INTEGRITY,
                 0,
                 null_mut(),
-                &lent(token),
+                &borrow_buffer(token),
                 null_mut(),
                 &mut answer.0,
                 null_mut(),
@@ -69,8 +69,8 @@ impl Ends {
         ((major, minor), answer)
     }
 
-    fn accept(&mut self, token: &[u8]) -> ((u32, u32), Given) {
-        let (mut minor, mut answer) = (0, Given::none());
+    fn accept(&mut self, token: &[u8]) -> ((u32, u32), OwnedBuffer) {
+        let (mut minor, mut answer) = (0, OwnedBuffer::none());
         let mut peer = null_mut();
         // SAFETY: as in `connect`.
         let major = unsafe {
@@ -78,7 +78,7 @@ impl Ends {
                 &mut minor,
                 &mut self.context,
                 self.own.handle,
-                &lent(token),
+                &borrow_buffer(token),
                 null_mut(),
                 &mut peer,
                 null_mut(),
@@ -89,8 +89,8 @@ impl Ends {
             )
         };
         if !peer.is_null() {
-            let mut name = Given::none();
-            // SAFETY: the library has made the name, and takes it back.
+            let mut name = OwnedBuffer::none();
+            // SAFETY: the library created the name, and it is released only here.
             unsafe {
                 (self.library.gss_display_name)(&mut 0, peer, &mut name.0, null_mut());
                 (self.library.gss_release_name)(&mut 0, &mut peer);
@@ -101,8 +101,8 @@ impl Ends {
     }
 }
 
-impl Context for Ends {
-    fn step(&mut self, token: &[u8]) -> Result<Bytes, String> {
+impl Context for SecurityContext {
+    fn step(&mut self, token: &[u8]) -> Result<Bytes, KerberosError> {
         let target = self.target.as_ref().map(|name| name.handle);
         let (codes, answer) = match target {
             Some(target) => self.connect(target, token),
@@ -118,21 +118,21 @@ impl Context for Ends {
         self.is_established
     }
 
-    fn peer(&self) -> Result<String, String> {
+    fn peer(&self) -> Result<String, KerberosError> {
         let peer = self.peer.clone();
-        peer.ok_or_else(|| "the ticket names nobody".into())
+        peer.ok_or_else(|| KerberosError::Failed("the ticket has no client principal".into()))
     }
 
-    fn wrap(&mut self, message: &[u8]) -> Result<Bytes, String> {
-        let (mut minor, mut wrapped) = (0, Given::none());
-        // SAFETY: as in `connect`; a context that is not there is an error of the library's.
+    fn wrap(&mut self, message: &[u8]) -> Result<Bytes, KerberosError> {
+        let (mut minor, mut wrapped) = (0, OwnedBuffer::none());
+        // SAFETY: as in `connect`. The library returns an error for a null context.
         let major = unsafe {
             (self.library.gss_wrap)(
                 &mut minor,
                 self.context,
                 0,
                 0,
-                &lent(message),
+                &borrow_buffer(message),
                 null_mut(),
                 &mut wrapped.0,
             )
@@ -141,14 +141,14 @@ impl Context for Ends {
         check(self.library, (major, minor)).map(|()| wrapped)
     }
 
-    fn unwrap(&mut self, message: &[u8]) -> Result<Bytes, String> {
-        let (mut minor, mut bare) = (0, Given::none());
+    fn unwrap(&mut self, message: &[u8]) -> Result<Bytes, KerberosError> {
+        let (mut minor, mut bare) = (0, OwnedBuffer::none());
         // SAFETY: as in `wrap`.
         let major = unsafe {
             (self.library.gss_unwrap)(
                 &mut minor,
                 self.context,
-                &lent(message),
+                &borrow_buffer(message),
                 &mut bare.0,
                 null_mut(),
                 null_mut(),

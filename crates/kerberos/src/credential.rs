@@ -1,15 +1,14 @@
-//! The keys and tickets of an identity, and names.
+//! The credentials of an identity, and principal names.
 #![allow(unsafe_code)]
 
-use std::ffi::CString;
 use std::ptr::{null, null_mut};
 use std::time::Duration;
 
-use milena_auth::Identity;
+use milena_auth::{Identity, KerberosError};
 
 use crate::library::{Functions, Handle, KeyValue, KeyValues, ONLY_KERBEROS, PRINCIPAL, functions};
 use crate::realm::Settings;
-use crate::status::{check, lent};
+use crate::status::{borrow_buffer, c_string, check};
 
 /// A principal's name.
 pub struct Name {
@@ -19,20 +18,26 @@ pub struct Name {
 
 impl Drop for Name {
     fn drop(&mut self) {
-        // SAFETY: the library has made it, and nobody else has it.
+        // SAFETY: the library created the name, and this value owns it.
         unsafe { (self.library.gss_release_name)(&mut 0, &mut self.handle) };
     }
 }
 
 impl Name {
-    pub fn principal(text: &str) -> Result<Name, String> {
+    pub fn principal(text: &str) -> Result<Name, KerberosError> {
         let library = functions()?;
         let (mut minor, mut handle) = (0, null_mut());
-        // SAFETY: all pointers are to values that live as long as the call.
+        // SAFETY: all pointers are valid for the duration of the call.
         let major = unsafe {
-            (library.gss_import_name)(&mut minor, &lent(text.as_bytes()), &PRINCIPAL, &mut handle)
+            (library.gss_import_name)(
+                &mut minor,
+                &borrow_buffer(text.as_bytes()),
+                &PRINCIPAL,
+                &mut handle,
+            )
         };
-        check(library, (major, minor)).map_err(|why| format!("{text}: {why}"))?;
+        check(library, (major, minor))
+            .map_err(|why| KerberosError::Failed(format!("{text}: {why}")))?;
         Ok(Name { library, handle })
     }
 }
@@ -43,17 +48,17 @@ pub struct Credential {
     pub handle: Handle,
 }
 
-// SAFETY: the library may be used by several threads, and a credential by any one of them.
+// SAFETY: the library is thread-safe, and a credential may be used by any one thread at a time.
 unsafe impl Send for Credential {}
 
 impl Drop for Credential {
     fn drop(&mut self) {
-        // SAFETY: the library has made it, and nobody else has it.
+        // SAFETY: the library created the credential, and this value owns it.
         unsafe { (self.library.gss_release_cred)(&mut 0, &mut self.handle) };
     }
 }
 
-/// What a credential is for, in the library's numbers.
+/// The values of `gss_cred_usage_t`.
 #[derive(Clone, Copy)]
 enum Usage {
     Connect = 1,
@@ -61,71 +66,69 @@ enum Usage {
 }
 
 impl Credential {
-    /// The keys by which clients' tickets are read.
-    pub fn to_accept(own: &Identity) -> Result<Credential, String> {
+    /// The keys that decrypt clients' tickets.
+    pub fn to_accept(own: &Identity) -> Result<Credential, KerberosError> {
         let keytab = keytab(own.keytab.as_deref().unwrap_or_default())?;
-        // `auth` knows which proofs have come before. The library would keep them in a file that all of this user's programs share,
-        // and let nobody in where that can't be written.
+        // `auth` has its own replay cache. The library's is a file that all programs of this user share, and all logins
+        // would fail if it were not writable.
         let store = [("keytab", keytab.as_str()), ("rcache", "none:")];
         let credential = Credential::acquire(own, Usage::Accept, &store, None);
-        credential.map_err(|why| format!("the keytab {keytab}: {why}"))
+        credential.map_err(|why| KerberosError::Failed(format!("the keytab {keytab}: {why}")))
     }
 
-    /// How long the tickets of `kinit` still count.
-    pub fn kinit_lasts(own: &Identity) -> Result<Duration, String> {
+    /// The remaining lifetime of the tickets from `kinit`.
+    pub fn cached_lifetime(own: &Identity) -> Result<Duration, KerberosError> {
         let path = own.ticket_cache.as_deref().unwrap_or_default();
         let mut seconds = 0;
-        Credential::of_kinit(own, path, Some(&mut seconds))?;
+        Credential::from_cache(own, path, Some(&mut seconds))?;
         Ok(Duration::from_secs(seconds.into()))
     }
 
-    fn of_kinit(
+    fn from_cache(
         own: &Identity,
         path: &str,
         seconds: Option<&mut u32>,
-    ) -> Result<Credential, String> {
+    ) -> Result<Credential, KerberosError> {
         let store = [("ccache", path)];
-        // Without a path it is the user's own cache.
+        // Without a path, the user's default cache is used.
         let store = if path.is_empty() { &[][..] } else { &store[..] };
         Credential::acquire(own, Usage::Connect, store, seconds)
     }
 
-    /// The tickets by which this process logs in: those of `kinit`, or else new ones by the keytab's key.
-    pub fn to_connect(own: &Identity) -> Result<Credential, String> {
+    /// The tickets for this process's logins: those from `kinit`, or else new ones that are obtained with the keytab.
+    pub fn to_connect(own: &Identity) -> Result<Credential, KerberosError> {
         let cached = own.ticket_cache.as_deref();
-        let cached = cached.map(|path| Credential::of_kinit(own, path, None));
+        let cached = cached.map(|path| Credential::from_cache(own, path, None));
         let keytab = match (cached, &own.keytab) {
             (Some(Ok(credential)), _) => return Ok(credential),
             (Some(Err(why)), None) => return Err(why),
             (_, path) => keytab(path.as_deref().unwrap_or_default())?,
         };
-        // The tickets stay in memory, in a cache for each principal and keytab. The library gets new ones in the middle of their
-        // time.
+        // The tickets stay in memory, in one cache for each principal and keytab. The library replaces them after half
+        // of their lifetime.
         let principal = own.principal.as_deref().unwrap_or_default();
         let cache = format!("MEMORY:{principal} {keytab}");
         let store = [("client_keytab", keytab.as_str()), ("ccache", &cache)];
         Credential::acquire(own, Usage::Connect, &store, None).map_err(|why| {
-            // Where it has no such key, the library says that there are no tickets.
+            // If the keytab lacks the key, the library misleadingly reports that there are no tickets.
             let no_key = Credential::to_accept(own).err();
-            no_key.unwrap_or_else(|| format!("the keytab {keytab}: {why}"))
+            no_key.unwrap_or_else(|| KerberosError::Failed(format!("the keytab {keytab}: {why}")))
         })
     }
 
-    /// `seconds` becomes how long it counts.
+    /// `seconds` receives the lifetime of the credential.
     fn acquire(
         own: &Identity,
         usage: Usage,
         store: &[(&str, &str)],
         seconds: Option<&mut u32>,
-    ) -> Result<Credential, String> {
+    ) -> Result<Credential, KerberosError> {
         let library = functions()?;
         let name = own.principal.as_deref().map(Name::principal).transpose()?;
-        let text =
-            |text: &str| CString::new(text).map_err(|_| "an option has a zero byte".to_owned());
         let texts = store
             .iter()
-            .map(|(key, value)| Ok((text(key)?, text(value)?)));
-        let texts = texts.collect::<Result<Vec<_>, String>>()?;
+            .map(|(key, value)| Ok((c_string(key)?, c_string(value)?)));
+        let texts = texts.collect::<Result<Vec<_>, KerberosError>>()?;
         let elements = texts.iter().map(|(key, value)| KeyValue {
             key: key.as_ptr(),
             value: value.as_ptr(),
@@ -142,7 +145,7 @@ impl Credential {
         };
         let name = name.as_ref().map_or(null_mut(), |name| name.handle);
         let (mut minor, mut handle) = (0, null_mut());
-        // SAFETY: all pointers are null, which is allowed there, or to values that live as long as the call.
+        // SAFETY: each pointer is valid for the duration of the call, or is null where the API allows that.
         let major = unsafe {
             (library.gss_acquire_cred_from)(
                 &mut minor,
@@ -161,7 +164,7 @@ impl Credential {
     }
 }
 
-fn keytab(path: &str) -> Result<String, String> {
+fn keytab(path: &str) -> Result<String, KerberosError> {
     match path.is_empty() {
         true => Settings::read()?.default_keytab(),
         false => Ok(format!("FILE:{path}")),

@@ -1,9 +1,9 @@
-//! `kerberos` brings `auth` the system's Kerberos: MIT's library `libgssapi_krb5`, which is opened when a file first asks for it. So
-//! the binary needs neither the library to start nor its headers to be built. It decides nothing: who may log in, and what a
-//! principal is called, is `auth`'s.
+//! `kerberos` implements `auth`'s Kerberos interface with MIT's `libgssapi_krb5`. The library is loaded when a
+//! configuration first needs it, so the binary starts without it and builds without its headers. This crate makes no
+//! decisions: `auth` decides who may log in and under which name.
 //!
-//! The library keeps its settings in the process's environment, and one keytab for all. Here each login brings its own keys instead
-//! ([`Identity`](milena_auth::Identity)), so that listeners may have different principals.
+//! By default the library uses one keytab for the whole process. Here each login has its own keys
+//! ([`Identity`](milena_auth::Identity)), so that listeners can have different principals.
 
 #[cfg(feature = "gssapi")]
 mod cache;
@@ -25,7 +25,7 @@ use std::sync::Arc;
 use milena_auth::Kerberos;
 use milena_config::SystemProperties;
 
-/// The Kerberos of this machine. Where there is none it says so when it is asked.
+/// The Kerberos library of this machine. If there is none, its calls return an error.
 pub fn system() -> Arc<dyn Kerberos> {
     #[cfg(feature = "gssapi")]
     return Arc::new(system::System);
@@ -33,8 +33,8 @@ pub fn system() -> Arc<dyn Kerberos> {
     Arc::new(milena_auth::NoKerberos)
 }
 
-/// Lets the library read the krb5.conf that Java's options name. It is for the first lines of a program: where there are several
-/// threads already it does nothing.
+/// Points the library at the krb5.conf of `-Djava.security.krb5.conf`. Call it at the start of a program: it does
+/// nothing once there are several threads.
 pub fn configure(options: &SystemProperties) {
     #[cfg(feature = "gssapi")]
     if let Some(path) = &options.krb5_conf {

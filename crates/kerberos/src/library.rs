@@ -1,12 +1,13 @@
-//! The functions of `libgssapi_krb5` (RFC 2744, and MIT's extensions) and of `libkrb5` behind it, as C declares them.
+//! The C declarations of `libgssapi_krb5` (RFC 2744 and MIT's extensions) and of `libkrb5`, which it depends on.
 #![allow(unsafe_code)]
 
 use std::ffi::{c_char, c_int, c_void};
 use std::sync::OnceLock;
 
 use libloading::Library;
+use milena_auth::KerberosError;
 
-/// Its name since 1.2, of 2001.
+/// The library has had this name since version 1.2 (2001).
 const NAME: &str = "libgssapi_krb5.so.2";
 
 pub const ESTABLISHED: u32 = 0;
@@ -15,7 +16,7 @@ pub const MUTUAL: u32 = 2;
 pub const SEQUENCE: u32 = 8;
 pub const INTEGRITY: u32 = 32;
 
-/// Something of the library's own.
+/// An opaque pointer that belongs to the library.
 pub type Handle = *mut c_void;
 
 #[repr(C)]
@@ -30,7 +31,7 @@ pub struct Oid {
     elements: *const u8,
 }
 
-// It points to bytes that never change.
+// SAFETY: it points to immutable static bytes.
 unsafe impl Sync for Oid {}
 
 #[repr(C)]
@@ -39,7 +40,7 @@ pub struct OidSet {
     pub elements: *const Oid,
 }
 
-// As `Oid`.
+// SAFETY: as for `Oid`.
 unsafe impl Sync for OidSet {}
 
 #[repr(C)]
@@ -54,7 +55,7 @@ pub struct KeyValues {
     pub elements: *const KeyValue,
 }
 
-/// `krb5_creds`: nobody here looks into it.
+/// `krb5_creds`, treated as opaque.
 #[repr(C)]
 pub struct Ticket([u64; 15]);
 
@@ -69,16 +70,16 @@ const fn oid(bytes: &'static [u8]) -> Oid {
     }
 }
 
-/// 1.2.840.113554.1.2.2: the mechanism.
+/// 1.2.840.113554.1.2.2: the Kerberos mechanism.
 pub static KERBEROS: Oid = oid(b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02");
 pub static ONLY_KERBEROS: OidSet = OidSet {
     count: 1,
     elements: &raw const KERBEROS,
 };
-/// 1.2.840.113554.1.2.2.1: a name that is a whole principal.
+/// 1.2.840.113554.1.2.2.1: the name type of a complete principal.
 pub static PRINCIPAL: Oid = oid(b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\x01");
 
-/// Declares the table of functions, and how it is filled.
+/// Declares the table of functions and the code that loads it.
 macro_rules! functions {
     ($($name:ident: fn($($argument:ty),*) $(-> $result:ty)?;)*) => {
         pub struct Functions {
@@ -86,7 +87,7 @@ macro_rules! functions {
         }
 
         impl Functions {
-            /// The library has to be there as long as the table.
+            /// The library must stay loaded for as long as the table exists.
             unsafe fn of(library: &Library) -> Result<Functions, libloading::Error> {
                 Ok(Functions {
                     $($name: *unsafe { library.get(concat!(stringify!($name), "\0").as_bytes()) }?,)*
@@ -131,20 +132,23 @@ functions! {
     krb5_kt_default_name: fn(Handle, *mut c_char, c_int) -> i32;
 }
 
-/// The library, which stays open from the first use on.
-pub fn functions() -> Result<&'static Functions, String> {
-    static OPENED: OnceLock<Result<Functions, String>> = OnceLock::new();
+/// The library's functions. It is loaded at the first call and never unloaded.
+pub fn functions() -> Result<&'static Functions, KerberosError> {
+    static OPENED: OnceLock<Result<Functions, KerberosError>> = OnceLock::new();
     let open = || {
-        // SAFETY: what the library does when it is opened harms no process: every program that is linked with it does the same.
+        // SAFETY: the library's initializers are harmless. They also run in every program that links to it.
         let library = unsafe { Library::new(NAME) }.map_err(|_| {
-            format!(
+            KerberosError::Unavailable(format!(
                 "{NAME} is missing on this machine: install MIT Kerberos (libgssapi-krb5-2 on Debian, krb5-libs on Red Hat)"
-            )
+            ))
         })?;
         let library = Box::leak(Box::new(library));
-        // SAFETY: it is never closed, and the functions have had these types since 1.15, of 2016.
+        // SAFETY: the library is never unloaded, and the functions have had these types since version 1.15 (2016).
         let functions = unsafe { Functions::of(library) };
-        functions.map_err(|error| format!("{NAME} is too old: {error}"))
+        functions.map_err(|error| KerberosError::Unavailable(format!("{NAME} is too old: {error}")))
     };
-    OPENED.get_or_init(open).as_ref().map_err(String::clone)
+    OPENED
+        .get_or_init(open)
+        .as_ref()
+        .map_err(KerberosError::clone)
 }

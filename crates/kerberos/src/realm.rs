@@ -1,14 +1,16 @@
-//! What krb5.conf says of this machine and of others: the realm, and the names of hosts.
+//! The settings of krb5.conf: the default realm, and the principals of services on other hosts.
 #![allow(unsafe_code)]
 
 use std::ffi::{CStr, CString, c_char};
 use std::net::IpAddr;
 use std::ptr::null_mut;
 
-use crate::library::{Functions, Handle, functions};
-use crate::status::with_advice;
+use milena_auth::KerberosError;
 
-/// krb5.conf, as it stands now.
+use crate::library::{Functions, Handle, functions};
+use crate::status::{c_string, with_advice};
+
+/// A library context with the current contents of krb5.conf.
 pub struct Settings {
     pub library: &'static Functions,
     pub context: Handle,
@@ -16,13 +18,13 @@ pub struct Settings {
 
 impl Drop for Settings {
     fn drop(&mut self) {
-        // SAFETY: it was made by `read`, and nobody else has it.
+        // SAFETY: `read` created the context, and this value owns it.
         unsafe { (self.library.krb5_free_context)(self.context) }
     }
 }
 
 impl Settings {
-    pub fn read() -> Result<Settings, String> {
+    pub fn read() -> Result<Settings, KerberosError> {
         let library = functions()?;
         let mut context = null_mut();
         // SAFETY: `context` lives as long as the call.
@@ -30,15 +32,15 @@ impl Settings {
         let settings = Settings { library, context };
         settings
             .check(code)
-            .map_err(|why| format!("krb5.conf: {why}"))?;
+            .map_err(|why| KerberosError::Failed(format!("krb5.conf: {why}")))?;
         Ok(settings)
     }
 
-    pub fn check(&self, code: i32) -> Result<(), String> {
+    pub fn check(&self, code: i32) -> Result<(), KerberosError> {
         if code == 0 {
             return Ok(());
         }
-        // SAFETY: the library gives a text that ends with a zero, and takes it back.
+        // SAFETY: the library returns a NUL-terminated string, which is freed after it has been copied.
         let why = unsafe {
             let message = (self.library.krb5_get_error_message)(self.context, code);
             let text = copied(message);
@@ -48,7 +50,7 @@ impl Settings {
         Err(with_advice(why))
     }
 
-    pub fn default_realm(&self) -> Result<String, String> {
+    pub fn default_realm(&self) -> Result<String, KerberosError> {
         let mut realm = null_mut();
         // SAFETY: as in `check`.
         unsafe {
@@ -62,10 +64,10 @@ impl Settings {
         }
     }
 
-    /// The keytab of whoever names none.
-    pub fn default_keytab(&self) -> Result<String, String> {
+    /// The system's default keytab.
+    pub fn default_keytab(&self) -> Result<String, KerberosError> {
         let mut name: [c_char; 1024] = [0; 1024];
-        // SAFETY: the library writes no more than it is told, and a zero behind it.
+        // SAFETY: the library writes a NUL-terminated string of at most the given size.
         unsafe {
             let code = (self.library.krb5_kt_default_name)(self.context, name.as_mut_ptr(), 1024);
             self.check(code)?;
@@ -73,9 +75,10 @@ impl Settings {
         }
     }
 
-    /// The principal of a service on a host, as Java names it: a short name is made whole where the name service knows that, and an
-    /// address is replaced by its name. The realm is that of the section `domain_realm`, or else the default one.
-    pub fn service(&self, service: &str, host: &str) -> Result<String, String> {
+    /// The principal of a service on a host, formed as in Java: a short host name is expanded if the resolver knows the
+    /// full name, and an address is replaced by its name. The realm comes from the `domain_realm` section, or is the
+    /// default realm.
+    pub fn service(&self, service: &str, host: &str) -> Result<String, KerberosError> {
         let host = host.to_lowercase();
         let known = self.known_name(&host).unwrap_or_default().to_lowercase();
         let is_longer = known
@@ -94,7 +97,7 @@ impl Settings {
 
     fn known_name(&self, host: &str) -> Option<String> {
         let (host, mut name) = (CString::new(host).ok()?, null_mut());
-        // SAFETY: as in `check`; `host` ends with a zero.
+        // SAFETY: as in `check`, and `host` is NUL-terminated.
         unsafe {
             let code = (self.library.krb5_expand_hostname)(self.context, host.as_ptr(), &mut name);
             self.check(code).ok()?;
@@ -104,10 +107,10 @@ impl Settings {
         }
     }
 
-    fn realm_of(&self, host: &str) -> Result<String, String> {
-        let host = CString::new(host).map_err(|_| "a host's name has a zero byte")?;
+    fn realm_of(&self, host: &str) -> Result<String, KerberosError> {
+        let host = c_string(host)?;
         let mut realms = null_mut();
-        // SAFETY: as in `check`; the list has one realm at least, which may be empty.
+        // SAFETY: as in `check`. The list has at least one realm, which may be empty.
         unsafe {
             let code = (self.library.krb5_get_host_realm)(self.context, host.as_ptr(), &mut realms);
             self.check(code)?;
@@ -118,14 +121,15 @@ impl Settings {
     }
 }
 
-/// A text of C, if there is one.
+/// Copies a C string. A null pointer gives an empty string.
 ///
 /// # Safety
-/// It ends with a zero.
+///
+/// `text` must be null or NUL-terminated.
 unsafe fn copied(text: *const c_char) -> String {
     match text.is_null() {
         true => String::new(),
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         false => unsafe { CStr::from_ptr(text) }
             .to_string_lossy()
             .into_owned(),

@@ -1,33 +1,35 @@
-//! What the library says, in one line.
+//! The library's buffers and status codes.
 #![allow(unsafe_code)]
 
+use std::ffi::CString;
 use std::ptr::null_mut;
 
 use bytes::Bytes;
+use milena_auth::KerberosError;
 
 use crate::library::{Buffer, CONTINUE_NEEDED, ESTABLISHED, Functions, KERBEROS};
 
-/// Bytes that the library has made.
-pub struct Given(pub Buffer);
+/// A buffer that the library has allocated.
+pub struct OwnedBuffer(pub Buffer);
 
-impl Given {
-    pub fn none() -> Given {
-        Given(Buffer {
+impl OwnedBuffer {
+    pub fn none() -> OwnedBuffer {
+        OwnedBuffer(Buffer {
             length: 0,
             value: null_mut(),
         })
     }
 
-    /// Gives the bytes, and their memory back.
+    /// Copies the bytes and releases the buffer.
     pub fn take(mut self, library: &Functions) -> Bytes {
         let Buffer { length, value } = self.0;
         if value.is_null() {
             return Bytes::new();
         }
-        // SAFETY: the library has said where they are and how many.
+        // SAFETY: the library has set the pointer and the length.
         let bytes =
             Bytes::copy_from_slice(unsafe { std::slice::from_raw_parts(value.cast(), length) });
-        // SAFETY: it has made them, and nobody else has them.
+        // SAFETY: the library allocated the buffer, and this value owns it.
         unsafe { (library.gss_release_buffer)(&mut 0, &mut self.0) };
         bytes
     }
@@ -37,16 +39,16 @@ impl Given {
     }
 }
 
-/// Bytes for the library to read.
-pub fn lent(bytes: &[u8]) -> Buffer {
+/// Borrows bytes as an input buffer for the library.
+pub fn borrow_buffer(bytes: &[u8]) -> Buffer {
     Buffer {
         length: bytes.len(),
         value: bytes.as_ptr().cast_mut().cast(),
     }
 }
 
-/// Whether a call has done its work; otherwise why not.
-pub fn check(library: &Functions, (major, minor): (u32, u32)) -> Result<(), String> {
+/// Converts the status codes of a call to a result.
+pub fn check(library: &Functions, (major, minor): (u32, u32)) -> Result<(), KerberosError> {
     if major == ESTABLISHED || major == CONTINUE_NEEDED {
         return Ok(());
     }
@@ -60,8 +62,8 @@ pub fn check(library: &Functions, (major, minor): (u32, u32)) -> Result<(), Stri
 }
 
 fn text(library: &Functions, code: u32, kind: i32) -> Option<String> {
-    let (mut minor, mut more, mut said) = (0, 0, Given::none());
-    // SAFETY: all pointers are to values that live as long as the call.
+    let (mut minor, mut more, mut said) = (0, 0, OwnedBuffer::none());
+    // SAFETY: all pointers are valid for the duration of the call.
     let major = unsafe {
         (library.gss_display_status)(&mut minor, code, kind, &KERBEROS, &mut more, &mut said.0)
     };
@@ -69,8 +71,8 @@ fn text(library: &Functions, code: u32, kind: i32) -> Option<String> {
     (major == ESTABLISHED && !said.is_empty()).then_some(said)
 }
 
-/// The library names what is wrong; people then ask what to do.
-pub fn with_advice(why: String) -> String {
+/// Adds advice to the library's most common error messages.
+pub fn with_advice(why: String) -> KerberosError {
     let advice = [
         (
             "Clock skew too great",
@@ -78,22 +80,27 @@ pub fn with_advice(why: String) -> String {
         ),
         (
             "not found in Kerberos database",
-            "see sasl.kerberos.service.name, and whether the KDC knows this host by this name",
+            "check sasl.kerberos.service.name, and that the KDC has a principal for this host name",
         ),
         (
             "No Kerberos credentials available",
             "run kinit, or set useKeyTab=true",
         ),
         ("icket expired", "run kinit again"),
-        ("Cannot contact any KDC", "see its address in krb5.conf"),
-        ("Cannot find KDC", "name it in krb5.conf"),
+        ("Cannot contact any KDC", "check its address in krb5.conf"),
+        ("Cannot find KDC", "add it to krb5.conf"),
         (
             "does not specify default realm",
             "set default_realm in krb5.conf",
         ),
     ];
     match advice.iter().find(|(text, _)| why.contains(text)) {
-        Some((_, advice)) => format!("{why}: {advice}"),
-        None => why,
+        Some((_, advice)) => KerberosError::Failed(format!("{why}: {advice}")),
+        None => KerberosError::Failed(why),
     }
+}
+
+pub fn c_string(text: &str) -> Result<CString, KerberosError> {
+    CString::new(text)
+        .map_err(|_| KerberosError::Failed(format!("{text:?} contains a NUL character")))
 }

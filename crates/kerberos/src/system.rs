@@ -1,13 +1,13 @@
-//! The port itself.
+//! The implementation of the [`Kerberos`] trait.
 #![allow(unsafe_code)]
 
 use std::path::Path;
 use std::time::Duration;
 
-use milena_auth::{Context, Identity, Kerberos};
+use milena_auth::{Context, Identity, Kerberos, KerberosError};
 
 use crate::cache::Cache;
-use crate::context::Ends;
+use crate::context::SecurityContext;
 use crate::credential::{Credential, Name};
 use crate::library::functions;
 use crate::realm::Settings;
@@ -16,24 +16,27 @@ use crate::realm::Settings;
 pub struct System;
 
 impl Kerberos for System {
-    fn look(&self) -> Result<(), String> {
+    fn check_available(&self) -> Result<(), KerberosError> {
         functions().map(drop)
     }
 
-    fn default_realm(&self) -> Result<String, String> {
+    fn default_realm(&self) -> Result<String, KerberosError> {
         Settings::read()?.default_realm()
     }
 
-    fn tickets(&self, own: &Identity, renews: bool) -> Result<Duration, String> {
+    fn tickets(&self, own: &Identity, renews: bool) -> Result<Duration, KerberosError> {
         if renews {
             let path = own.ticket_cache.as_deref().unwrap_or_default();
             Cache::open(path)?.renew()?;
         }
-        Credential::kinit_lasts(own)
+        Credential::cached_lifetime(own)
     }
 
-    fn accept(&self, own: &Identity) -> Result<Box<dyn Context>, String> {
-        Ok(Box::new(Ends::new(Credential::to_accept(own)?, None)?))
+    fn accept(&self, own: &Identity) -> Result<Box<dyn Context>, KerberosError> {
+        Ok(Box::new(SecurityContext::new(
+            Credential::to_accept(own)?,
+            None,
+        )?))
     }
 
     fn connect(
@@ -41,19 +44,19 @@ impl Kerberos for System {
         own: &Identity,
         service: &str,
         host: &str,
-    ) -> Result<Box<dyn Context>, String> {
+    ) -> Result<Box<dyn Context>, KerberosError> {
         let target = Settings::read()?.service(service, host)?;
         let credential = Credential::to_connect(own)?;
-        let ends = Ends::new(credential, Some(Name::principal(&target)?))?;
+        let ends = SecurityContext::new(credential, Some(Name::principal(&target)?))?;
         Ok(Box::new(ends))
     }
 }
 
-/// The library looks for the path in the environment alone.
+/// The library reads this path only from the environment.
 pub fn set_config(path: &Path) {
     let threads = std::fs::read_dir("/proc/self/task").map_or(0, Iterator::count);
     if threads == 1 {
-        // SAFETY: there is no other thread that could read the environment meanwhile.
+        // SAFETY: there is no other thread that could read the environment at the same time.
         unsafe { std::env::set_var("KRB5_CONFIG", path) };
     }
 }

@@ -68,6 +68,9 @@ fn main() -> ExitCode {
 
 /// Runs one of Kafka's tools, and returns its exit status.
 fn run_tool(name: &str, args: Vec<OsString>) -> i32 {
+    for ignored in milena_client::system_properties().ignored {
+        err(format_args!("Warning: {ignored}\n"));
+    }
     milena_tools::run(name, args, milena_node::zookeeper::find_old_cluster)
 }
 

@@ -43,6 +43,9 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
     };
     let log = Log::begin();
     warn_of_jmx();
+    for ignored in settings::system_properties().ignored {
+        warn!("{ignored}");
+    }
     match run(wanted, log) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
@@ -174,7 +177,7 @@ fn start_console(config: &NodeConfig, ready: &Ready) -> Option<Console> {
 /// The JAAS file, where users and the node's own login may stand.
 fn read_logins(path: &Path) -> Result<JaasFile, String> {
     let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
-    let file = text.and_then(|text| JaasFile::parse(&text));
+    let file = text.and_then(|text| JaasFile::parse(&text).map_err(|error| error.to_string()));
     file.map_err(|why| format!("java.security.auth.login.config={}: {why}", path.display()))
 }
 

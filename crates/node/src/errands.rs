@@ -9,10 +9,10 @@ use crate::edge::Edge;
 pub async fn watch(edge: Arc<Edge>) {
     loop {
         // A changed configuration may bring others.
-        for errand in &edge.broker.view.errands() {
+        for refresher in &edge.broker.view.refreshers() {
             let clock = edge.clock;
-            milena_errands::look(errand, move || clock.now());
+            milena_errands::refresh::poll(refresher, move || clock.now());
         }
-        sleep(milena_errands::PAUSE).await;
+        sleep(milena_errands::refresh::POLL_INTERVAL).await;
     }
 }

@@ -64,7 +64,7 @@ impl SocketOptions {
 
     /// It has no time limit of its own: the link gives the attempt up.
     pub async fn connect(&self, host: &str, port: u16) -> io::Result<TcpStream> {
-        let stream = milena_errands::reach(host, port, Duration::MAX).await?;
+        let stream = milena_errands::connect_tcp(host, port, Duration::MAX).await?;
         self.apply(&stream)?;
         Ok(stream)
     }

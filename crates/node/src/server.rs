@@ -101,11 +101,10 @@ pub fn run_with(
     let disk = Arc::new(OsDisk);
     let parts = start(config.clone(), &bound, disk, seed, clock.now(), &mut out)
         .map_err(|error| ServerError(error.0))?;
-    let errands = parts.broker.view.errands();
-    let mut checked = errands
-        .iter()
-        .map(|errand| milena_errands::check(&**errand));
-    checked.try_for_each(|checked| checked.map_err(ServerError))?;
+    for refresher in parts.broker.view.refreshers() {
+        let checked = milena_errands::refresh::check(&*refresher);
+        checked.map_err(|error| ServerError(error.to_string()))?;
+    }
     if let Some(standing) = &standing {
         let controllers = standing.controllers.clone();
         parts.broker.view.set_controllers(controllers);

@@ -185,6 +185,15 @@ fn format_command(parsed: &Parsed) -> Result<i32, String> {
     for line in formatted.lines() {
         out(format_args!("{line}\n"));
     }
+    let parts = request
+        .scram
+        .iter()
+        .flat_map(|argument| argument.split(['[', ',', ']']));
+    let names = parts.filter_map(|part| part.strip_prefix("name="));
+    for warning in names.filter_map(|name| milena_auth::scram_name_warning(name.trim_matches('"')))
+    {
+        say::log("WARN", warning, "kafka-storage");
+    }
     Ok(0)
 }
 

@@ -1,5 +1,5 @@
-//! The audit log: who was refused what, and on demand who was allowed what. Its logger has Kafka's name, its lines have Kafka's
-//! form.
+//! The audit log: denied requests and, on demand, allowed ones. The logger's name and the format of its lines are
+//! Kafka's.
 
 use std::fmt::{self, Write as _};
 
@@ -9,17 +9,17 @@ use milena_protocol::AccessControlEntryRecord;
 
 use crate::rights::AccessRequest;
 
-/// The logger's name. `INFO` tells refusals, `DEBUG` what was allowed as well.
+/// The logger's name. Denials are logged at `INFO`, and allowed requests at `DEBUG`.
 macro_rules! logger {
     () => {
         "kafka.authorizer.logger"
     };
 }
 
-/// Different lines that are remembered. Beyond them one more is told each time.
+/// How many distinct lines are remembered. Further lines are logged every time.
 const REMEMBERED_MAX: usize = 1000;
 
-/// What was told lately.
+/// The lines that were logged recently.
 pub(super) struct Audit {
     told: LogLimit<String>,
 }
@@ -32,7 +32,7 @@ impl Default for Audit {
     }
 }
 
-/// Whatever holds an authorizer looks the same, whether somebody logs or not.
+/// The state of the log is left out, so that it does not change the `Debug` output of an authorizer.
 impl fmt::Debug for Audit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Audit")
@@ -57,7 +57,7 @@ impl Audit {
         }
     }
 
-    /// The line, if it is time for it, with how often it was left out.
+    /// Returns the line and the number of suppressed repetitions, if the line is due to be logged.
     fn bounded(&self, line: String, now: Instant) -> Option<String> {
         let left_out = self.told.count(line.clone(), now)? - 1;
         Some(match left_out {
@@ -66,7 +66,7 @@ impl Audit {
         })
     }
 
-    /// An ACL as the rule that decided.
+    /// Formats the ACL that decided a request.
     pub fn named(acl: &AccessControlEntryRecord) -> String {
         let name = |name: Option<&'static str>| name.unwrap_or("UNKNOWN");
         format!(
@@ -95,13 +95,13 @@ fn line(asked: &AccessRequest<'_>, verdict: &str, reason: &str) -> String {
     )
 }
 
-/// `TRANSACTIONAL_ID` as `TransactionalId`.
+/// Converts `TRANSACTIONAL_ID` to `TransactionalId`.
 fn pascal(name: &str) -> String {
     let word = |word: &str| word[..1].to_owned() + &word[1..].to_lowercase();
     name.split('_').map(word).collect()
 }
 
-/// A name from the wire without anything that would begin a line or colour a terminal.
+/// Escapes a name from the wire, so that it cannot start a new line or control a terminal.
 fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for letter in text.chars() {
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_equal_lines_is_told_once_a_minute() {
+    fn a_flood_of_equal_lines_is_logged_once_a_minute() {
         let audit = Audit::default();
         let tell = |line: &str, second| {
             audit.bounded(line.into(), Instant::ZERO + Duration::from_secs(second))
@@ -161,7 +161,7 @@ mod tests {
         for number in 0..2 * REMEMBERED_MAX {
             assert!(tell(&number.to_string(), 61).is_some());
         }
-        // Those that are remembered are not told a second time.
+        // Remembered lines are not logged a second time.
         let again = (0..2 * REMEMBERED_MAX).map(|number| tell(&number.to_string(), 62));
         let remembered = again.filter(Option::is_none).count();
         assert!(remembered <= REMEMBERED_MAX);

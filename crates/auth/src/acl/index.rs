@@ -1,5 +1,5 @@
-//! The ACLs of the metadata, arranged for questions: by principal, then by type of resource, then by name. An index is
-//! changed by what differs between two images and shares the rest with the one before.
+//! The ACLs of the metadata, indexed by principal, then by resource type, then by name. A new index applies the
+//! difference between two images and shares the rest with the previous index.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -13,13 +13,13 @@ use milena_protocol::AccessControlEntryRecord;
 use super::names::{ByName, Names};
 use crate::Operation;
 
-/// The ACLs as an image has them.
+/// The ACLs of a metadata image.
 pub type Acls = OrdMap<Uuid, Arc<AccessControlEntryRecord>>;
 
-/// In an ACL: every principal, of whatever type.
-const EVERYBODY: &str = "User:*";
+/// The principal that matches all principals of any type.
+const WILDCARD_PRINCIPAL: &str = "User:*";
 
-/// What one ACL says of its principal and its resources.
+/// What one ACL allows or denies.
 #[derive(Clone, Debug)]
 struct Grant {
     id: Uuid,
@@ -29,7 +29,7 @@ struct Grant {
 }
 
 impl Grant {
-    /// Whether it decides about this operation. To allow one may allow others; to deny one denies nothing else.
+    /// Whether the ACL applies to this operation. Allowing an operation may imply others, but denying one does not.
     fn is_about(&self, operation: Operation, host: IpAddr) -> bool {
         let named = self.operation == operation as i8 || self.operation == AclOperation::All.code();
         let implied = || self.allows && implies(self.operation, operation);
@@ -37,7 +37,7 @@ impl Grant {
     }
 }
 
-/// Whether who may do one thing may also do another.
+/// Whether allowing one operation implies another.
 fn implies(allowed: i8, wanted: Operation) -> bool {
     use AclOperation::{Alter, AlterConfigs, Delete, Read, Write};
     let one_of = |all: &[AclOperation]| all.iter().any(|one| one.code() == allowed);
@@ -48,31 +48,31 @@ fn implies(allowed: i8, wanted: Operation) -> bool {
     }
 }
 
-/// By the type of resource.
+/// Keyed by resource type.
 type ByType<T> = OrdMap<i8, Names<T>>;
 
-/// What decided.
+/// The reason for a decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rule {
     Denied(Uuid),
     Allowed(Uuid),
-    /// ACLs are about the resource, and none allows it.
+    /// Some ACLs match the resource, but none allows the request.
     NotAllowed,
-    /// No ACL of anybody is about the resource.
+    /// No ACL of any principal matches the resource.
     NoAcl,
 }
 
-/// See the module's words.
+/// An immutable index of all ACLs.
 #[derive(Clone, Debug, Default)]
 pub(super) struct AclIndex {
     acls: Acls,
     by_principal: ByName<ByType<Arc<Vec<Grant>>>>,
-    /// How many ACLs of anybody have a pattern.
+    /// The number of ACLs with each pattern, over all principals.
     patterns: ByType<usize>,
 }
 
 impl AclIndex {
-    /// The index of other ACLs.
+    /// Returns the index for a changed set of ACLs.
     pub fn changed_to(&self, acls: &Acls) -> AclIndex {
         let mut index = self.clone();
         for difference in self.acls.diff(acls) {
@@ -128,19 +128,23 @@ impl AclIndex {
         }
     }
 
-    /// What this principal's ACLs, and those of everybody, say of a type of resources.
+    /// The ACLs of this principal and of the wildcard principal for one resource type.
     fn names_of(
         &self,
         principal: &str,
         kind: ResourceType,
     ) -> impl Iterator<Item = &Names<Arc<Vec<Grant>>>> {
-        let principals = [principal, EVERYBODY];
-        let distinct = if principal == EVERYBODY { 1 } else { 2 };
+        let principals = [principal, WILDCARD_PRINCIPAL];
+        let distinct = if principal == WILDCARD_PRINCIPAL {
+            1
+        } else {
+            2
+        };
         let principals = principals.into_iter().take(distinct);
         principals.filter_map(move |one| self.by_principal.get(one)?.get(&kind.code()))
     }
 
-    /// Whether a principal may do something with one resource.
+    /// Decides whether a principal may perform an operation on one resource.
     pub fn decide(
         &self,
         principal: &str,
@@ -169,8 +173,8 @@ impl AclIndex {
         }
     }
 
-    /// Whether a principal may do something with any topic at all, whether there is such a topic or not: an ACL allows it, and
-    /// none denies all that this one is about.
+    /// Whether a principal may perform an operation on at least one topic, which need not exist: some ACL allows it,
+    /// and no ACL denies everything that this ACL matches.
     pub fn allows_some_topic(&self, principal: &str, host: IpAddr, operation: Operation) -> bool {
         let all: Vec<_> = self.names_of(principal, ResourceType::Topic).collect();
         let has = |grants: &Arc<Vec<Grant>>, allows: bool| {
@@ -187,7 +191,7 @@ impl AclIndex {
             let mut covering = all.iter().flat_map(|names| names.prefixes_of(prefix));
             covering.any(|grants| has(grants, false))
         };
-        // What is denied for the wildcard is denied for all.
+        // A denial for the wildcard applies to all topics.
         !all.iter()
             .any(|names| names.literal.get("*").is_some_and(|g| has(g, false)))
             && all.iter().any(|names| {
@@ -202,7 +206,7 @@ impl AclIndex {
     }
 }
 
-/// Changes the value of an ACL's pattern, and drops what is empty by that.
+/// Updates the value for an ACL's pattern, and removes entries that become empty.
 fn remove_from<T: Clone + Default>(
     all: &mut ByType<T>,
     acl: &AccessControlEntryRecord,

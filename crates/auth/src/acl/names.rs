@@ -1,4 +1,4 @@
-//! Patterns of names: literal ones, the wildcard among them, and prefixes.
+//! Resource patterns: literal names, which include the wildcard, and prefixes.
 
 use std::hash::{BuildHasherDefault, DefaultHasher};
 
@@ -7,8 +7,8 @@ use imbl::{GenericHashMap, OrdMap};
 use milena_base::acl::{PatternType, WILDCARD};
 use milena_protocol::Str;
 
-/// Every request looks names up. In an ordered map of 1,000 names that reads ten of them, which are seldom in the cache. The hash
-/// needs no seed: only a client that may alter the cluster chooses the keys.
+/// Every request looks up names. In an ordered map of 1,000 names, a lookup would read ten of them, which are rarely in
+/// the CPU cache. The hash needs no seed, because only a client that may alter the cluster chooses the keys.
 pub(super) type ByName<T> =
     GenericHashMap<Str, T, BuildHasherDefault<DefaultHasher>, DefaultSharedPtr>;
 
@@ -20,7 +20,8 @@ pub(super) struct Names<T: Clone> {
 }
 
 impl<T: Clone + Default> Names<T> {
-    /// The value of a pattern, which is made where there is none. `None` where the type is one of filters, or of a later Kafka.
+    /// Returns the value for a pattern, and creates it if necessary. Returns `None` for a pattern type that is only
+    /// valid in filters, or is unknown.
     pub fn entry(&mut self, pattern_type: i8, name: &Str) -> Option<&mut T> {
         match PatternType::from_code(pattern_type)? {
             PatternType::Literal => Some(self.literal.entry(name.clone()).or_default()),
@@ -41,7 +42,7 @@ impl<T: Clone + Default> Names<T> {
         self.literal.is_empty() && self.prefixed.is_empty()
     }
 
-    /// The values of all patterns that are about a name.
+    /// The values of all patterns that match a name.
     pub fn about<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a T> {
         let literal = [name, WILDCARD];
         let distinct = if name == WILDCARD { 1 } else { 2 };
@@ -50,8 +51,8 @@ impl<T: Clone + Default> Names<T> {
         literal.chain(self.prefixes_of(name))
     }
 
-    /// The values of all prefixes that a name begins with. The search goes from one to the next shorter one, and looks at no
-    /// more patterns than the name has turns.
+    /// The values of all prefixes of a name. The search moves from each candidate to the next shorter one, so the
+    /// length of the name bounds the number of patterns that it visits.
     pub fn prefixes_of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a T> {
         let mut rest = (!self.prefixed.is_empty()).then_some(name);
         std::iter::from_fn(move || {
@@ -71,7 +72,7 @@ impl<T: Clone + Default> Names<T> {
     }
 }
 
-/// What both texts begin with.
+/// The longest common prefix of two strings.
 fn shared<'a>(a: &'a str, b: &str) -> &'a str {
     let mut end = a.bytes().zip(b.bytes()).take_while(|(a, b)| a == b).count();
     while !a.is_char_boundary(end) {
@@ -80,7 +81,7 @@ fn shared<'a>(a: &'a str, b: &str) -> &'a str {
     &a[..end]
 }
 
-/// A text without its last letter.
+/// The string without its last character.
 fn shorter(text: &str) -> Option<&str> {
     let (last, _) = text.char_indices().next_back()?;
     Some(&text[..last])

@@ -1,4 +1,4 @@
-//! Kafka's `StandardAuthorizer`: super users, then the ACLs of the metadata.
+//! Kafka's `StandardAuthorizer`: it checks the super users first, and then the ACLs of the metadata.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -12,24 +12,24 @@ use super::index::{AclIndex, Acls, Rule};
 use crate::rights::AccessRequest;
 use crate::{Authorizer, Operation, Principal, Resource};
 
-/// The name that stands for any topic where Kafka asks for one that no ACL need know.
+/// The placeholder that Kafka uses to check access to an arbitrary topic.
 const SOME_TOPIC: &str = "hardcode";
 
-/// What the configuration says.
+/// The configuration of the authorizer.
 #[derive(Clone, Debug, Default)]
 pub struct AuthorizerOptions {
-    /// `super.users`: they may do everything.
+    /// `super.users`: the principals that may do everything.
     pub super_users: BTreeSet<String>,
     /// `allow.everyone.if.no.acl.found`.
     pub allow_if_no_acl: bool,
 }
 
-/// See the module's words. Readers never wait for a writer.
+/// Authorizes requests with the current ACLs. Readers never wait for the writer.
 #[derive(Debug)]
 pub struct StandardAuthorizer {
     options: AuthorizerOptions,
     index: ArcSwap<AclIndex>,
-    /// How often other ACLs were published. Before the first ones only super users get an answer.
+    /// How often the ACLs have changed. Until the first ones are published, only super users are authorized.
     revision: AtomicU64,
     audit: Audit,
 }
@@ -44,7 +44,7 @@ impl StandardAuthorizer {
         }
     }
 
-    /// Takes the ACLs of a newly published image. There is one writer.
+    /// Applies the ACLs of a newly published image. There is only one writer.
     pub fn publish(&self, acls: &Acls) {
         let index = self.index.load();
         if !self.is_ready() || !index.acls().ptr_eq(acls) {
@@ -72,7 +72,7 @@ impl StandardAuthorizer {
         }
     }
 
-    /// What decided, in Kafka's words.
+    /// The reason for a decision, in Kafka's words.
     pub fn reason(&self, asked: &AccessRequest<'_>) -> String {
         if self.is_super_user(asked.principal) {
             return "SuperUser".into();

@@ -9,12 +9,12 @@ use super::unsecured::Claims;
 use crate::bearer;
 use crate::oauth::TokenSource;
 
-/// Where the token comes from.
+/// The source of the token.
 #[derive(Clone)]
 pub enum Tokens {
-    /// This login makes it, and nobody signs it.
+    /// The login creates an unsigned token.
     Unsecured(Arc<Claims>),
-    /// They have to be fetched, and nobody has said from where.
+    /// Tokens must be fetched, but their source has not been configured.
     Unknown,
     Fetched(Arc<TokenSource>),
 }
@@ -22,7 +22,7 @@ pub enum Tokens {
 pub struct BearerLogin {
     pub tokens: Tokens,
     pub extensions: Arc<[(String, String)]>,
-    /// Both clocks when the login was made.
+    /// Both clocks at the time when the login was created.
     pub made: Now,
 }
 
@@ -38,15 +38,17 @@ impl Login for BearerLogin {
                 let wall = Timestamp(self.made.wall.0 + since);
                 let token = match &self.tokens {
                     Tokens::Unsecured(claims) => claims.token(wall.0),
-                    Tokens::Unknown => return Err("nobody fetches OAuth tokens".into()),
-                    Tokens::Fetched(source) => source.token(wall)?,
+                    Tokens::Unknown => return Err("no source of OAuth tokens is configured".into()),
+                    Tokens::Fetched(source) => {
+                        source.token(wall).map_err(|error| error.to_string())?
+                    }
                 };
                 Ok(LoginStep::Send(
                     bearer::encode(&token, &self.extensions).into(),
                 ))
             }
             Some([]) => Ok(LoginStep::Done),
-            // The server has refused the token, and says so with an error once it has this.
+            // The server has rejected the token, and returns the error after this acknowledgement.
             Some(_) => Ok(LoginStep::Send(bytes::Bytes::from_static(&[bearer::END]))),
         }
     }

@@ -1,4 +1,4 @@
-//! The client's side of GSSAPI (RFC 4752). The ticket for the server may have to be asked for; all that follows is known at once.
+//! The client's side of GSSAPI (RFC 4752). Getting the service ticket may block; the later steps do not.
 
 use std::sync::{Arc, Mutex};
 
@@ -6,9 +6,9 @@ use bytes::Bytes;
 use milena_base::Instant;
 use milena_net::{Login, LoginStep, LoginWork};
 
-use crate::kerberos::{Context, Identity, Kerberos, LAYERS, has_no_layer};
+use crate::kerberos::{Context, Identity, Kerberos, KerberosError, LAYERS, has_no_layer};
 
-/// Who logs in, and to which service.
+/// The client's identity and the service that it logs in to.
 pub struct Ticket {
     pub kerberos: Arc<dyn Kerberos>,
     pub own: Identity,
@@ -19,9 +19,9 @@ pub struct Ticket {
 pub struct KerberosLogin {
     ticket: Arc<Ticket>,
     host: String,
-    /// A thread that may wait makes it.
+    /// Created on a thread that may block.
     context: Arc<Mutex<Option<Box<dyn Context>>>>,
-    /// The choice of a layer was sent: it is the last message.
+    /// Whether the choice of a security layer, which is the last message, has been sent.
     has_chosen: bool,
 }
 
@@ -45,21 +45,23 @@ impl KerberosLogin {
                 own,
                 service,
             } = &*ticket;
-            let mut context = kerberos.connect(own, service, &host)?;
-            let token = context.step(&[])?;
+            let mut context = kerberos
+                .connect(own, service, &host)
+                .map_err(|error| error.to_string())?;
+            let token = context.step(&[]).map_err(|error| error.to_string())?;
             *place.lock().expect("no panic while held") = Some(context);
             Ok(LoginStep::Send(token))
         }))
     }
 
-    fn answer(&mut self, challenge: &[u8]) -> Result<Bytes, String> {
+    fn respond(&mut self, challenge: &[u8]) -> Result<Bytes, KerberosError> {
         let mut context = self.context.lock().expect("no panic while held");
-        let context = context.as_mut().ok_or("it answered before it was asked")?;
+        let context = context.as_mut().ok_or(KerberosError::UnexpectedMessage)?;
         if !context.is_established() {
             return context.step(challenge);
         }
         if !has_no_layer(&context.unwrap(challenge)?) {
-            return Err("it wants to sign or encrypt by SASL, which Kafka leaves to TLS".into());
+            return Err(KerberosError::SecurityLayer);
         }
         self.has_chosen = true;
         context.wrap(&LAYERS)
@@ -75,7 +77,10 @@ impl Login for KerberosLogin {
         match challenge {
             None => Ok(self.begin()),
             Some(_) if self.has_chosen => Ok(LoginStep::Done),
-            Some(challenge) => self.answer(challenge).map(LoginStep::Send),
+            Some(challenge) => self
+                .respond(challenge)
+                .map(LoginStep::Send)
+                .map_err(|error| error.to_string()),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! How this process logs in to a server: a client to a broker, or a node to another.
+//! How this process logs in to a server: a client to a broker, or one node to another.
 
 mod bearer;
 mod kerberos;
@@ -10,33 +10,32 @@ mod zookeeper;
 use std::sync::Arc;
 
 use milena_base::{Now, ScramMechanism};
-use milena_config::SystemProperties;
-use milena_config::is_default_login_class;
+use milena_config::{SystemProperties, is_default_login_class, trim};
 use milena_net::Login;
 
-use crate::jaas::{Entry, parse_line};
-use crate::kerberos::{self as krb, Identity, KeptTickets, Kerberos};
+use crate::jaas::{self, Entry, JaasError, parse_line};
+use crate::kerberos::{self as krb, Identity, Kerberos, TicketRenewer};
 use crate::nonces::Nonces;
-use crate::oauth::{Errand, TokenSource};
+use crate::oauth::{Refresher, TokenSource};
 use crate::scram::TOKEN_AUTH;
-use crate::{GSSAPI, MECHANISMS, OAUTHBEARER, PLAIN, Secret};
+use crate::{GSSAPI, MECHANISMS, OAUTHBEARER, PLAIN, SaslConfigError, Secret};
 use bearer::{BearerLogin, Tokens};
 use kerberos::{KerberosLogin, Ticket};
 use plain::PlainLogin;
 use scram::ScramLogin;
 use unsecured::Claims;
-pub use zookeeper::ZooKeeperLogins;
+pub use zookeeper::{ZooKeeperLoginError, ZooKeeperLogins};
 
-/// Kafka's own handler that fetches tokens, under its names in 4.x and 3.x.
-const FETCHES_TOKENS: [&str; 2] = [
+/// Kafka's callback handler that fetches tokens, under its 4.x and 3.x names.
+pub(crate) const FETCHES_TOKENS: [&str; 2] = [
     "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler",
     "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerLoginCallbackHandler",
 ];
 
-/// Makes a login for each connection, as Kafka's client keys ask for it.
+/// Creates the login of each connection from Kafka's client configuration.
 pub struct Logins {
     kind: Kind,
-    tickets: Option<Arc<KeptTickets>>,
+    tickets: Option<Arc<TicketRenewer>>,
     nonces: Arc<Nonces>,
 }
 
@@ -53,39 +52,47 @@ enum Kind {
 }
 
 impl Logins {
-    /// Reads `security.protocol`, `sasl.mechanism`, `sasl.jaas.config` and what belongs to them. `None` where nobody logs in.
-    /// `random` are bytes of the operating system that nobody else has.
+    /// Reads `security.protocol`, `sasl.mechanism`, `sasl.jaas.config` and the related keys. Returns `None` if the
+    /// protocol does not use SASL. `random` must be secret random bytes from the operating system.
     pub fn new(
         keys: &dyn Fn(&str) -> Option<String>,
         random: [u8; 32],
         kerberos: &Arc<dyn Kerberos>,
-    ) -> Result<Option<Logins>, String> {
+    ) -> Result<Option<Logins>, SaslConfigError> {
+        let keys = &|key: &str| keys(key).map(|value| trim(&value).to_owned());
         let protocol = keys("security.protocol").unwrap_or_default();
         match protocol.to_ascii_uppercase().as_str() {
             "" | "PLAINTEXT" | "SSL" => return Ok(None),
             "SASL_PLAINTEXT" | "SASL_SSL" => {}
             _ => {
-                return Err(format!(
-                    "security.protocol={protocol} is not one of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL"
+                return Err(SaslConfigError::invalid(
+                    "security.protocol",
+                    &protocol,
+                    "is not one of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL",
                 ));
             }
         }
         refuse_classes(keys)?;
         let mechanism = keys("sasl.mechanism").unwrap_or_else(|| GSSAPI.into());
         if !MECHANISMS.contains(&mechanism.as_str()) {
-            return Err(format!(
-                "sasl.mechanism={mechanism} is not one of {}",
-                MECHANISMS.join(", ")
+            let problem = format!("is not one of {}", MECHANISMS.join(", "));
+            return Err(SaslConfigError::invalid(
+                "sasl.mechanism",
+                &mechanism,
+                problem,
             ));
         }
-        let line = keys("sasl.jaas.config").ok_or_else(|| {
+        let line = keys(jaas::KEY).ok_or_else(|| {
             let what = match mechanism.as_str() {
                 GSSAPI => "Krb5LoginModule (GSSAPI is Kerberos, the default)",
-                _ => "the name and password",
+                _ => "a login module with the credentials",
             };
-            format!("sasl.mechanism={mechanism} needs sasl.jaas.config with {what}")
+            SaslConfigError::missing(
+                jaas::KEY,
+                format!("sasl.mechanism={mechanism} needs {what}"),
+            )
         })?;
-        let within = |why: String| format!("sasl.jaas.config: {why}");
+        let within = |cause| SaslConfigError::jaas(jaas::KEY, cause);
         let entries = parse_line(&line).map_err(within)?;
         let entry = module_for(&mechanism, &entries).map_err(within)?;
         let fetches = keys("sasl.login.callback.handler.class");
@@ -93,7 +100,7 @@ impl Logins {
         let (kind, tickets) = match mechanism.as_str() {
             GSSAPI => {
                 let ticket = ticket(keys, entry, kerberos)?;
-                let tickets = KeptTickets::of(keys, &ticket.own, kerberos)?;
+                let tickets = TicketRenewer::of(keys, &ticket.own, kerberos)?;
                 (Kind::Kerberos(Arc::new(ticket)), tickets.map(Arc::new))
             }
             _ => (kind(&mechanism, entry, fetches).map_err(within)?, None),
@@ -105,25 +112,25 @@ impl Logins {
         }))
     }
 
-    /// Where tokens have to be fetched: reads from the same keys where they come from. The errand is to be carried out from now on:
-    /// until the first token is here nobody can log in.
+    /// If tokens must be fetched, reads their source from the same keys. The caller must then poll [`Logins::refresher`],
+    /// because logins fail until the first token has arrived.
     pub fn fetch_tokens(
         &mut self,
         keys: &dyn Fn(&str) -> Option<String>,
         system: &SystemProperties,
         random: [u8; 32],
-    ) -> Result<(), String> {
+    ) -> Result<(), SaslConfigError> {
         if let Kind::Bearer(tokens @ Tokens::Unknown, _) = &mut self.kind {
             *tokens = Tokens::Fetched(Arc::new(TokenSource::new(keys, system, random)?));
         }
         Ok(())
     }
 
-    /// What has to be done from time to time, so that logins go on.
-    pub fn errand(&self) -> Option<Arc<dyn Errand>> {
+    /// The refresher that keeps this client's token or tickets valid, if one is needed.
+    pub fn refresher(&self) -> Option<Arc<dyn Refresher>> {
         let tickets = self.tickets.clone();
-        let tickets = tickets.map(|tickets| tickets as Arc<dyn Errand>);
-        let source = || Some(self.token_source()?.clone() as Arc<dyn Errand>);
+        let tickets = tickets.map(|tickets| tickets as Arc<dyn Refresher>);
+        let source = || Some(self.token_source()?.clone() as Arc<dyn Refresher>);
         tickets.or_else(source)
     }
 
@@ -134,7 +141,7 @@ impl Logins {
         }
     }
 
-    /// The login of one connection to this host. It lasts as long as the connection.
+    /// Creates the login of one connection to `host`. It is also used for re-authentication.
     pub fn begin(&self, host: &str, now: Now) -> Box<dyn Login> {
         match &self.kind {
             Kind::Plain(user, password) => Box::new(PlainLogin {
@@ -163,8 +170,8 @@ impl Logins {
     }
 }
 
-/// Refuses Java classes, since they can't be loaded.
-fn refuse_classes(keys: &dyn Fn(&str) -> Option<String>) -> Result<(), String> {
+/// Rejects custom Java classes, because they cannot be loaded.
+fn refuse_classes(keys: &dyn Fn(&str) -> Option<String>) -> Result<(), SaslConfigError> {
     for key in [
         "sasl.client.callback.handler.class",
         "sasl.login.class",
@@ -173,31 +180,31 @@ fn refuse_classes(keys: &dyn Fn(&str) -> Option<String>) -> Result<(), String> {
         if let Some(class) = keys(key).filter(|class| !is_default_login_class(class))
             && !(key.contains("login.callback") && FETCHES_TOKENS.contains(&class.as_str()))
         {
-            return Err(format!(
-                "{key}={class} is a Java class, which can't be loaded here: give name and password in sasl.jaas.config, \
-                 or let {} fetch tokens",
+            let hint = format!(
+                "put the user name and password in sasl.jaas.config, or use {} to fetch tokens",
                 FETCHES_TOKENS[0]
-            ));
+            );
+            return Err(SaslConfigError::class(key, &class, hint));
         }
     }
     Ok(())
 }
 
-/// Kafka's modules, and those for Kerberos of two makers of Java.
+/// The packages of Kafka's modules, and of Oracle's and IBM's Kerberos modules.
 const PACKAGES: [&str; 3] = [
     "org.apache.kafka.common.security.",
     "com.sun.security.auth.module.",
     "com.ibm.security.auth.module.",
 ];
-const MODULES: [&str; 4] = [
+pub(crate) const MODULES: [&str; 4] = [
     "PlainLoginModule",
     "ScramLoginModule",
     "OAuthBearerLoginModule",
     krb::MODULE,
 ];
 
-/// Refuses a login module that we don't know, by its name: it could do anything.
-pub(crate) fn refuse_unknown(entries: &[Entry]) -> Result<(), String> {
+/// Rejects unknown login modules, because their behavior cannot be reproduced.
+pub(crate) fn refuse_unknown(entries: &[Entry]) -> Result<(), JaasError> {
     let is_known = |entry: &&Entry| {
         let is_kafkas = PACKAGES
             .iter()
@@ -206,19 +213,15 @@ pub(crate) fn refuse_unknown(entries: &[Entry]) -> Result<(), String> {
     };
     match entries.iter().find(|entry| !is_known(entry)) {
         None => Ok(()),
-        Some(other) => Err(format!(
-            "{} is not one of Kafka's login modules: {}",
-            other.module,
-            MODULES.join(", ")
-        )),
+        Some(other) => Err(JaasError::UnknownModule(other.module.clone())),
     }
 }
 
-/// The module that belongs to a mechanism.
-fn module_for<'a>(mechanism: &str, entries: &'a [Entry]) -> Result<&'a Entry, String> {
+/// Finds the login module for a mechanism.
+fn module_for<'a>(mechanism: &str, entries: &'a [Entry]) -> Result<&'a Entry, JaasError> {
     refuse_unknown(entries)?;
-    // Either of the first two carries name and password.
-    let fitting: &[&str] = match mechanism {
+    // Both of the first two modules hold a user name and a password.
+    let fitting: &[&'static str] = match mechanism {
         OAUTHBEARER => &MODULES[2..3],
         GSSAPI => &[krb::MODULE],
         PLAIN => &MODULES[..2],
@@ -227,33 +230,39 @@ fn module_for<'a>(mechanism: &str, entries: &'a [Entry]) -> Result<&'a Entry, St
     let found = fitting
         .iter()
         .find_map(|module| entries.iter().find(|e| e.short_module() == *module));
-    found.ok_or_else(|| format!("{mechanism} needs {}", fitting[0]))
+    found.ok_or_else(|| JaasError::MissingModule {
+        mechanism: mechanism.to_owned(),
+        module: fitting[0],
+    })
 }
 
 fn ticket(
     keys: &dyn Fn(&str) -> Option<String>,
     entry: &Entry,
     kerberos: &Arc<dyn Kerberos>,
-) -> Result<Ticket, String> {
+) -> Result<Ticket, SaslConfigError> {
     const SERVICE: &str = "sasl.kerberos.service.name";
-    // Without one it says so now, and not with the first connection.
-    kerberos.look()?;
+    // A missing library is reported now, not at the first connection.
+    kerberos.check_available()?;
     let in_line = entry.option("serviceName");
     let in_line = in_line.map(|name| name.reveal().to_owned());
     let in_key = keys(SERVICE).filter(|name| !name.is_empty());
     let service = match (in_line, in_key) {
         (Some(one), Some(other)) if one != other => {
-            return Err(format!(
-                "sasl.jaas.config has serviceName={one}, and {SERVICE} is {other}: set one of them"
+            return Err(SaslConfigError::invalid(
+                SERVICE,
+                &other,
+                format!("conflicts with serviceName={one} in sasl.jaas.config"),
             ));
         }
         (one, other) => one.or(other).ok_or_else(|| {
-            format!(
-                "GSSAPI needs {SERVICE}: the first part of the brokers' principal, such as kafka"
+            SaslConfigError::missing(
+                SERVICE,
+                "GSSAPI needs the first part of the brokers' principal, such as kafka",
             )
         })?,
     };
-    let own = Identity::of(entry).map_err(|why| format!("sasl.jaas.config: {why}"))?;
+    let own = Identity::of(entry).map_err(|cause| SaslConfigError::jaas(jaas::KEY, cause))?;
     Ok(Ticket {
         kerberos: kerberos.clone(),
         own,
@@ -261,7 +270,7 @@ fn ticket(
     })
 }
 
-fn kind(mechanism: &str, entry: &Entry, fetches: bool) -> Result<Kind, String> {
+fn kind(mechanism: &str, entry: &Entry, fetches: bool) -> Result<Kind, JaasError> {
     if mechanism == OAUTHBEARER {
         return bearer(entry, fetches);
     }
@@ -281,7 +290,7 @@ fn kind(mechanism: &str, entry: &Entry, fetches: bool) -> Result<Kind, String> {
     })
 }
 
-fn bearer(entry: &Entry, fetches: bool) -> Result<Kind, String> {
+fn bearer(entry: &Entry, fetches: bool) -> Result<Kind, JaasError> {
     let prefix = match fetches {
         true => "extension_",
         false => "unsecuredLoginExtension_",
@@ -300,19 +309,17 @@ fn bearer(entry: &Entry, fetches: bool) -> Result<Kind, String> {
         .iter()
         .find(|(name, value)| !is_letters(name) || name == "auth" || !is_text(value))
     {
-        return Err(format!(
-            "option {prefix}{name}: extensions have names of letters, not auth, and values in ASCII"
-        ));
+        return Err(JaasError::InvalidOption {
+            option: format!("{prefix}{name}"),
+            expected: "an ASCII value with a name of letters other than auth",
+        });
     }
-    let tokens = match fetches {
-        true => Tokens::Unknown,
-        false => Tokens::Unsecured(Arc::new(Claims::of(entry)?.ok_or_else(|| {
-            format!(
-                "OAuthBearerLoginModule has no token: set sasl.login.callback.handler.class={} to fetch one, \
-                 or for a trial the option unsecuredLoginStringClaim_sub",
-                FETCHES_TOKENS[0]
-            )
-        })?)),
+    let tokens = if fetches {
+        Tokens::Unknown
+    } else {
+        Tokens::Unsecured(Arc::new(
+            Claims::of(entry)?.ok_or(JaasError::NoTokenSource)?,
+        ))
     };
     Ok(Kind::Bearer(tokens, extensions))
 }

@@ -1,4 +1,4 @@
-//! The client's side of PLAIN (RFC 4616): name and password in one message.
+//! The client's side of PLAIN (RFC 4616): the user name and password in one message.
 
 use milena_base::Instant;
 use milena_net::{Login, LoginStep};

@@ -1,4 +1,4 @@
-//! The client's side of SCRAM: each end proves that it knows the password, and neither sends it.
+//! The client's side of SCRAM: each side proves that it knows the password without sending it.
 
 use std::sync::Arc;
 
@@ -9,8 +9,8 @@ use crate::nonces::Nonces;
 use crate::scram::{self, NO_BINDING, TOKEN_AUTH};
 use crate::secret::{Secret, same};
 
-/// Each iteration costs time; who asks for more wants to keep us busy.
-const ITERATIONS_TAKEN_MAX: i32 = 1_000_000;
+/// Limits the CPU time that a server can make the client spend.
+const ITERATIONS_ACCEPTED_MAX: i32 = 1_000_000;
 
 pub struct ScramLogin {
     mechanism: ScramMechanism,
@@ -21,7 +21,7 @@ pub struct ScramLogin {
     state: State,
 }
 
-/// What was sent last.
+/// The last message that was sent.
 enum State {
     Nothing,
     First { bare: String, nonce: String },
@@ -57,21 +57,21 @@ impl ScramLogin {
         message
     }
 
-    /// Answers the server's first message with the proof.
+    /// Responds to the server's first message with the client's proof.
     fn prove(&mut self, bare: &str, nonce: &str, message: &str) -> Result<String, String> {
-        let unreadable = || "its first message of SCRAM can't be read".to_owned();
+        let unreadable = || "the server's first SCRAM message is malformed".to_owned();
         let attributes = scram::attributes(message).ok_or_else(unreadable)?;
         let value = |place, name| scram::value(&attributes, place, name).ok_or_else(unreadable);
         let server_nonce = value(0, "r")?;
         if !server_nonce.starts_with(nonce) || server_nonce.len() == nonce.len() {
-            return Err("its nonce does not go on from ours".into());
+            return Err("the server's nonce does not extend the client's".into());
         }
         let salt = scram::decode(value(1, "s")?).ok_or_else(unreadable)?;
         let iterations = value(2, "i")?.parse().map_err(|_| unreadable())?;
-        if !(ScramMechanism::ITERATIONS_MIN..=ITERATIONS_TAKEN_MAX).contains(&iterations) {
+        if !(ScramMechanism::ITERATIONS_MIN..=ITERATIONS_ACCEPTED_MAX).contains(&iterations) {
             let min = ScramMechanism::ITERATIONS_MIN;
             return Err(format!(
-                "it asks for {iterations} iterations; {min} to {ITERATIONS_TAKEN_MAX} are taken"
+                "the server requests {iterations} iterations, but only {min} to {ITERATIONS_ACCEPTED_MAX} are accepted"
             ));
         }
         let mechanism = self.mechanism;
@@ -91,17 +91,18 @@ impl ScramLogin {
     }
 }
 
-/// Whether the server knows the password, too.
+/// Verifies that the server also knows the password.
 fn check(message: &str, server_signature: &[u8]) -> Result<(), String> {
     if let Some(why) = message.strip_prefix("e=") {
-        return Err(format!("it refused the login: {}", why.escape_debug()));
+        return Err(format!(
+            "the server rejected the login: {}",
+            why.escape_debug()
+        ));
     }
     let value = message.strip_prefix("v=").and_then(scram::decode);
     match value.is_some_and(|value| same(&value, server_signature)) {
         true => Ok(()),
-        false => {
-            Err("it does not know the password, so it is not the server that it has to be".into())
-        }
+        false => Err("the server failed to prove that it knows the password".into()),
     }
 }
 
@@ -115,7 +116,8 @@ impl Login for ScramLogin {
             return Ok(LoginStep::Send(self.begin().into()));
         };
         let message = str::from_utf8(challenge);
-        let message = message.map_err(|_| "its message of SCRAM is no text".to_owned())?;
+        let message =
+            message.map_err(|_| "the server's SCRAM message is not valid UTF-8".to_owned())?;
         match std::mem::replace(&mut self.state, State::Nothing) {
             State::First { bare, nonce } => {
                 let proof = self.prove(&bare, &nonce, message)?;

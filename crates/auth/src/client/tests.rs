@@ -6,7 +6,7 @@ use super::*;
 
 const MODULES: &str = "org.apache.kafka.common.security";
 
-fn logins(mechanism: &str, line: &str) -> Result<Option<Logins>, String> {
+fn logins(mechanism: &str, line: &str) -> Result<Option<Logins>, SaslConfigError> {
     logins_with(&[
         ("security.protocol", "SASL_PLAINTEXT"),
         ("sasl.mechanism", mechanism),
@@ -14,7 +14,7 @@ fn logins(mechanism: &str, line: &str) -> Result<Option<Logins>, String> {
     ])
 }
 
-fn logins_with(keys: &[(&str, &str)]) -> Result<Option<Logins>, String> {
+fn logins_with(keys: &[(&str, &str)]) -> Result<Option<Logins>, SaslConfigError> {
     let get = |key: &str| {
         keys.iter()
             .find(|(k, _)| *k == key)
@@ -71,54 +71,46 @@ fn a_client_without_sasl_has_no_logins() {
 }
 
 #[test]
-fn what_can_not_log_in_is_said_by_its_key() {
+fn values_are_trimmed() {
+    let line = "PlainLoginModule required username=a password=\" b \";\n";
+    let keys = [
+        ("security.protocol", "SASL_SSL\t"),
+        ("sasl.mechanism", "PLAIN "),
+        ("sasl.jaas.config", line),
+    ];
+    let logins = logins_with(&keys).unwrap().unwrap();
+    assert_eq!(first(&logins, Now::default()), "\0a\0 b ");
+}
+
+#[test]
+fn an_unusable_configuration_is_reported_with_its_cause() {
+    use SaslConfigError::{InvalidValue, Jaas, Missing, UnsupportedClass};
     let sasl = ("security.protocol", "SASL_SSL");
     let plain = ("sasl.mechanism", "PLAIN");
-    for (keys, why) in [
-        (
-            &[("security.protocol", "TLS")][..],
-            "security.protocol=TLS is not one of",
-        ),
-        (
-            &[sasl],
-            "sasl.mechanism=GSSAPI needs sasl.jaas.config with Krb5LoginModule",
-        ),
-        (
-            &[sasl, plain],
-            "sasl.mechanism=PLAIN needs sasl.jaas.config",
-        ),
-        (
-            &[
-                sasl,
-                plain,
-                ("sasl.jaas.config", "com.sun.JndiLoginModule required;"),
-            ],
-            "sasl.jaas.config: com.sun.JndiLoginModule is not one of Kafka's login modules",
-        ),
-        (
-            &[
-                sasl,
-                plain,
-                ("sasl.jaas.config", "PlainLoginModule required username=a;"),
-            ],
-            "sasl.jaas.config: PlainLoginModule has no option password",
-        ),
-        (
-            &[
-                sasl,
-                (
-                    "sasl.jaas.config",
-                    "Krb5LoginModule required useTicketCache=true;",
-                ),
-            ],
-            "this build has no Kerberos (GSSAPI)",
-        ),
-        (
-            &[sasl, plain, ("sasl.login.class", "a.B")],
-            "sasl.login.class=a.B is a Java class",
-        ),
-    ] {
-        let said = logins_with(keys).err().unwrap_or_default();
-        assert!(said.starts_with(why), "{said}");
+    let error = |keys: &[(&str, &str)]| logins_with(keys).err().unwrap();
+    assert!(
+        matches!(error(&[("security.protocol", "TLS")]), InvalidValue { key, .. } if key == "security.protocol")
+    );
+    for keys in [&[sasl][..], &[sasl, plain]] {
+        assert!(matches!(error(keys), Missing { key, .. } if key == jaas::KEY));
     }
+    assert!(
+        matches!(error(&[sasl, plain, ("sasl.login.class", "a.B")]), UnsupportedClass { class, .. } if class == "a.B")
+    );
+    let error = |mechanism, line| logins(mechanism, line).err().unwrap();
+    assert!(matches!(
+        error("PLAIN", "com.example.Module required;"),
+        Jaas {
+            cause: JaasError::UnknownModule(_),
+            ..
+        }
+    ));
+    assert!(matches!(
+        error("PLAIN", "PlainLoginModule required username=a;"),
+        Jaas { cause: JaasError::MissingOption { option, .. }, .. } if option == "password"
+    ));
+    assert_eq!(
+        error("GSSAPI", "Krb5LoginModule required useTicketCache=true;"),
+        crate::KerberosError::NotBuilt.into()
+    );
 }

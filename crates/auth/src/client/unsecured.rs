@@ -1,22 +1,22 @@
-//! Tokens that nobody signs, for trying out: their claims stand in the login module's options, as Kafka has them.
+//! Unsigned tokens, for testing. As in Kafka, their claims come from the options of the login module.
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use serde_json::{Map, Value, json};
 
-use crate::jaas::Entry;
+use crate::jaas::{Entry, JaasError};
 
 const LIFETIME_SECONDS: i64 = 3600;
 
-/// What such a token says beside its times.
+/// The claims of an unsigned token, apart from its times.
 pub struct Claims {
     claims: Map<String, Value>,
     lifetime_seconds: i64,
 }
 
 impl Claims {
-    /// Of the options `unsecuredLogin…`. `None` where there is no claim among them.
-    pub fn of(entry: &Entry) -> Result<Option<Claims>, String> {
+    /// Reads the `unsecuredLogin…` options. Returns `None` if they contain no claim.
+    pub fn of(entry: &Entry) -> Result<Option<Claims>, JaasError> {
         let option = |name| entry.option(name).map(|value| value.reveal());
         let mut claims = Map::new();
         for (name, value) in entry.options_of("unsecuredLoginStringClaim_") {
@@ -26,7 +26,10 @@ impl Claims {
             let number: f64 = value
                 .reveal()
                 .parse()
-                .map_err(|_| format!("option unsecuredLoginNumberClaim_{name} is no number"))?;
+                .map_err(|_| JaasError::InvalidOption {
+                    option: format!("unsecuredLoginNumberClaim_{name}"),
+                    expected: "a number",
+                })?;
             claims.insert(name.into(), json!(number));
         }
         for (name, value) in entry.options_of("unsecuredLoginListClaim_") {
@@ -37,20 +40,23 @@ impl Claims {
         }
         let principal = option("unsecuredLoginPrincipalClaimName").unwrap_or("sub");
         if !claims.contains_key(principal) {
-            return Err(format!(
-                "an unsecured token needs the option unsecuredLoginStringClaim_{principal}"
-            ));
+            return Err(JaasError::MissingOption {
+                module: entry.short_module().to_owned(),
+                option: format!("unsecuredLoginStringClaim_{principal}"),
+            });
         }
         let lifetime = option("unsecuredLoginLifetimeSeconds");
         let lifetime_seconds = lifetime.map_or(Ok(LIFETIME_SECONDS), str::parse);
         Ok(Some(Claims {
             claims,
-            lifetime_seconds: lifetime_seconds
-                .map_err(|_| "option unsecuredLoginLifetimeSeconds is no whole number")?,
+            lifetime_seconds: lifetime_seconds.map_err(|_| JaasError::InvalidOption {
+                option: "unsecuredLoginLifetimeSeconds".into(),
+                expected: "an integer",
+            })?,
         }))
     }
 
-    /// A token that is valid from now on.
+    /// Creates a token that is valid from now on.
     pub fn token(&self, now_ms: i64) -> String {
         let seconds = now_ms / 1000;
         let mut claims = self.claims.clone();
@@ -62,7 +68,7 @@ impl Claims {
     }
 }
 
-/// The first letter parts the others: `|a|b`.
+/// The first character is the delimiter: `|a|b`.
 fn list(text: &str) -> Value {
     let mut letters = text.chars();
     let Some(between) = letters.next() else {

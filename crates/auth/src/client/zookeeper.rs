@@ -1,4 +1,4 @@
-//! How a node logs in to a ZooKeeper: by the section `Client` of its JAAS file.
+//! How a node logs in to ZooKeeper: with the `Client` section of its JAAS file.
 
 use std::sync::Arc;
 
@@ -8,14 +8,25 @@ use milena_zookeeper::digest::prove;
 
 use super::kerberos::{KerberosLogin, Ticket};
 use crate::Secret;
-use crate::jaas::parse_line;
-use crate::kerberos::{Identity, Kerberos, MODULE};
+use crate::jaas::{JaasError, parse_line};
+use crate::kerberos::{Identity, Kerberos, KerberosError, MODULE};
 use crate::nonces::Nonces;
 
-/// ZooKeeper's own module, for names and passwords.
+/// ZooKeeper's login module for user names and passwords.
 const DIGEST_MODULE: &str = "DigestLoginModule";
 
-/// Makes a login for each connection to a ZooKeeper.
+/// Why a JAAS section cannot be used to log in to ZooKeeper.
+#[derive(Debug, thiserror::Error)]
+pub enum ZooKeeperLoginError {
+    #[error("{0} is neither {DIGEST_MODULE} nor {MODULE}")]
+    UnsupportedModule(String),
+    #[error(transparent)]
+    Jaas(#[from] JaasError),
+    #[error(transparent)]
+    Kerberos(#[from] KerberosError),
+}
+
+/// Creates the login of each connection to ZooKeeper.
 pub struct ZooKeeperLogins(Kind);
 
 enum Kind {
@@ -28,14 +39,14 @@ enum Kind {
 }
 
 impl ZooKeeperLogins {
-    /// Of a section, in the form of a line. `service` is the first part of ZooKeeper's principal, for Kerberos alone; `random` are
-    /// bytes of the operating system that nobody else has.
+    /// Reads the contents of a JAAS section. `service` is the first part of ZooKeeper's Kerberos principal. `random`
+    /// must be secret random bytes from the operating system.
     pub fn new(
         section: &str,
         service: &str,
         random: [u8; 32],
         kerberos: &Arc<dyn Kerberos>,
-    ) -> Result<ZooKeeperLogins, String> {
+    ) -> Result<ZooKeeperLogins, ZooKeeperLoginError> {
         let entries = parse_line(section)?;
         let named = |module: &str| entries.iter().find(|entry| entry.short_module() == module);
         if let Some(entry) = named(DIGEST_MODULE) {
@@ -46,14 +57,9 @@ impl ZooKeeperLogins {
                 nonces: Arc::new(Nonces::new(random)),
             }));
         }
-        let missing = || {
-            format!(
-                "{} is neither {DIGEST_MODULE} nor {MODULE}",
-                entries[0].module
-            )
-        };
+        let missing = || ZooKeeperLoginError::UnsupportedModule(entries[0].module.clone());
         let entry = named(MODULE).ok_or_else(missing)?;
-        kerberos.look()?;
+        kerberos.check_available()?;
         Ok(ZooKeeperLogins(Kind::Kerberos(Arc::new(Ticket {
             kerberos: kerberos.clone(),
             own: Identity::of(entry)?,
@@ -82,7 +88,7 @@ struct DigestLogin {
     user: String,
     password: Secret,
     nonce: String,
-    /// What the server says where it knows the password, too.
+    /// The response that proves that the server also knows the password.
     awaited: Option<String>,
 }
 
@@ -93,21 +99,19 @@ impl Login for DigestLogin {
 
     fn step(&mut self, challenge: Option<&[u8]>, _: Instant) -> Result<LoginStep, String> {
         let Some(challenge) = challenge else {
-            // The server begins.
+            // The server sends the first challenge.
             return Ok(LoginStep::Send(bytes::Bytes::new()));
         };
         match self.awaited.take() {
             None => {
                 let password = self.password.reveal();
                 let proof = prove(challenge, &self.user, password, &self.nonce);
-                let proof = proof.ok_or("its challenge can't be read")?;
+                let proof = proof.ok_or("the server's challenge is malformed")?;
                 self.awaited = Some(proof.awaited);
                 Ok(LoginStep::Send(proof.message.into()))
             }
             Some(awaited) if awaited.as_bytes() == challenge => Ok(LoginStep::Done),
-            Some(_) => Err(
-                "it does not know the password, so it is not the server that it has to be".into(),
-            ),
+            Some(_) => Err("the server failed to prove that it knows the password".into()),
         }
     }
 }

@@ -1,26 +1,27 @@
-//! Whom a node or a tool is by Kerberos: the options of `Krb5LoginModule`.
+//! The Kerberos identity of a node or tool, from the options of `Krb5LoginModule`.
 
-use crate::jaas::Entry;
+use crate::jaas::{Entry, JaasError};
 
-/// Where a principal's keys or tickets are. Nothing of it is secret.
+/// The location of a principal's keys or tickets. It contains no secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// `kafka/host@EXAMPLE.COM`; `None`: whoever the tickets are for.
+    /// For example `kafka/host@EXAMPLE.COM`. `None` means the owner of the tickets or keys.
     pub principal: Option<String>,
-    /// The path of a keytab; an empty one is the system's own.
+    /// The path of a keytab. An empty path means the system's default keytab.
     pub keytab: Option<String>,
-    /// The path of a cache of tickets that `kinit` has filled; an empty one is this user's own.
+    /// The path of a ticket cache that `kinit` has filled. An empty path means the user's default cache.
     pub ticket_cache: Option<String>,
 }
 
 impl Identity {
-    /// `storeKey`, `doNotPrompt`, `isInitiator` and their like tell Java's module how to work; here there is one way.
-    pub(crate) fn of(entry: &Entry) -> Result<Identity, String> {
+    /// Options such as `storeKey`, `doNotPrompt` and `isInitiator` only control internals of Java's module, and are
+    /// ignored.
+    pub(crate) fn of(entry: &Entry) -> Result<Identity, JaasError> {
         let is_on = |name: &str| {
             let value = entry.text(name);
             value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
         };
-        // Where it has a scheme, it is a path: there are keytabs of no other kind in Java.
+        // Java supports only file keytabs, so a scheme can only be `FILE:`.
         let path = |name: &str| {
             let path = entry.text(name).unwrap_or_default();
             let bare = path.strip_prefix("FILE:").or(path.strip_prefix("file:"));
@@ -28,26 +29,23 @@ impl Identity {
         };
         let principal = entry.text("principal").map(str::to_owned);
         let identity = Identity {
-            // Java takes every key of the keytab for a star.
+            // In Java, `*` means any principal in the keytab.
             principal: principal.filter(|principal| principal != "*"),
             keytab: is_on("useKeyTab").then(|| path("keyTab")),
             ticket_cache: is_on("useTicketCache").then(|| path("ticketCache")),
         };
-        match identity.keytab.is_none() && identity.ticket_cache.is_none() {
-            true => Err(
-                "Krb5LoginModule needs useKeyTab=true with keyTab and principal, or useTicketCache=true"
-                    .into(),
-            ),
-            false => Ok(identity),
+        if identity.keytab.is_none() && identity.ticket_cache.is_none() {
+            return Err(JaasError::NoKerberosCredentials);
         }
+        Ok(identity)
     }
 
-    /// As [`Identity::of`], for whoever takes logins: tickets do not help there.
-    pub(crate) fn of_server(entry: &Entry) -> Result<Identity, String> {
+    /// Like [`Identity::of`], but for a listener, which needs a keytab.
+    pub(crate) fn of_server(entry: &Entry) -> Result<Identity, JaasError> {
         let identity = Identity::of(entry)?;
         match identity.keytab {
             Some(_) => Ok(identity),
-            None => Err("Krb5LoginModule needs useKeyTab=true with keyTab and principal, since clients log in here".into()),
+            None => Err(JaasError::NoKeytab),
         }
     }
 }
@@ -57,13 +55,13 @@ mod tests {
     use super::*;
     use crate::jaas::parse_line;
 
-    fn read(options: &str) -> Result<Identity, String> {
+    fn read(options: &str) -> Result<Identity, JaasError> {
         let line = format!("com.sun.security.auth.module.Krb5LoginModule required {options};");
         Identity::of(&parse_line(&line).expect("a line")[0])
     }
 
     #[test]
-    fn options_are_taken_as_people_have_them() {
+    fn common_options_are_parsed() {
         let keytab = "useKeyTab=true storeKey=true keyTab=\"FILE:/etc/kafka.keytab\" principal=\"kafka/k1@EXAMPLE.COM\"";
         let identity = read(keytab).expect("whole");
         assert_eq!(identity.keytab.as_deref(), Some("/etc/kafka.keytab"));

@@ -1,5 +1,5 @@
-//! Tickets of `kinit` for a process that outlives them: they are renewed before they end, as long as the KDC does that. Those that a
-//! keytab brings need nobody.
+//! Renews the tickets from `kinit` before they expire, for as long as the KDC allows it. Tickets from a keytab need no
+//! renewal.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -7,18 +7,19 @@ use std::time::Duration;
 use milena_base::{Instant, Now};
 use tracing::warn;
 
-use super::{Identity, Kerberos};
+use super::{Identity, Kerberos, KerberosError};
+use crate::SaslConfigError;
 use crate::oauth::settings::{Keys, millis, number};
-use crate::oauth::{Answer, Errand, Exchange, Read, Work};
+use crate::oauth::{HttpRequest, HttpResponse, OAuthError, Read, Refresher, Work};
 
-/// Somebody else may have called `kinit` meanwhile: then the tickets last longer than they did, by more than clocks differ.
-const NEWS_MIN: Duration = Duration::from_secs(60);
+/// If the tickets last this much longer than expected, another process has run `kinit` in the meantime.
+const REPLACED_MARGIN: Duration = Duration::from_secs(60);
 
-/// See the module's words.
-pub struct KeptTickets {
+/// Renews the tickets in one ticket cache.
+pub struct TicketRenewer {
     kerberos: Arc<dyn Kerberos>,
     own: Identity,
-    /// `sasl.kerberos.ticket.renew.window.factor`: at this part of their time they are renewed.
+    /// `sasl.kerberos.ticket.renew.window.factor`: the fraction of their lifetime after which tickets are renewed.
     factor: f64,
     /// `sasl.kerberos.min.time.before.relogin`.
     pause: Duration,
@@ -27,25 +28,25 @@ pub struct KeptTickets {
 
 #[derive(Default)]
 struct State {
-    is_under_way: bool,
+    is_in_flight: bool,
     due: Instant,
-    /// When the tickets end, as far as is known.
+    /// The last known expiry time of the tickets.
     ends: Instant,
     has_failed: bool,
 }
 
-impl KeptTickets {
-    /// `None` where a keytab can bring new tickets.
+impl TicketRenewer {
+    /// Returns `None` if new tickets can be obtained with a keytab.
     pub fn of(
         keys: Keys<'_>,
         own: &Identity,
         kerberos: &Arc<dyn Kerberos>,
-    ) -> Result<Option<KeptTickets>, String> {
+    ) -> Result<Option<TicketRenewer>, SaslConfigError> {
         if own.ticket_cache.is_none() || own.keytab.is_some() {
             return Ok(None);
         }
         let factor: f64 = number(keys, "sasl.kerberos.ticket.renew.window.factor", 0.8)?;
-        Ok(Some(KeptTickets {
+        Ok(Some(TicketRenewer {
             kerberos: kerberos.clone(),
             own: own.clone(),
             factor: factor.clamp(0.1, 0.95),
@@ -58,32 +59,38 @@ impl KeptTickets {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Looks how long the tickets count, and renews them where it is time.
+    /// Reads the remaining lifetime of the tickets, and renews them if that is due.
     fn keep(&self, now: Instant) {
         let known = self.state().ends.since(now);
         let mut lasts = self.kerberos.tickets(&self.own, false);
         let is_time = known > Duration::ZERO;
-        if is_time && lasts.as_ref().is_ok_and(|lasts| *lasts < known + NEWS_MIN) {
+        if is_time
+            && lasts
+                .as_ref()
+                .is_ok_and(|lasts| *lasts < known + REPLACED_MARGIN)
+        {
             let renewed = self.kerberos.tickets(&self.own, true);
             lasts = renewed.and_then(|lasts| match lasts > known {
                 true => Ok(lasts),
-                false => Err("their last renewal is over: run kinit again".into()),
+                false => Err(KerberosError::NotRenewable),
             });
         }
         let mut state = self.state();
-        state.is_under_way = false;
+        state.is_in_flight = false;
         match lasts {
             Ok(lasts) => {
                 state.ends = now + lasts;
                 state.due = now + lasts.mul_f64(self.factor).max(Duration::from_secs(1));
                 state.has_failed = false;
             }
-            Err(why) => {
-                // Where there were none at all, the login says so.
+            Err(error) => {
+                // If there never were any tickets, the login reports the error.
                 if !state.has_failed && is_time {
                     let seconds = known.as_secs();
-                    let why = why.escape_debug();
-                    warn!("the tickets of kinit can't be renewed, and end in {seconds} s: {why}");
+                    let error = error.to_string().replace(char::is_control, " ");
+                    warn!(
+                        "cannot renew the cached Kerberos tickets, which expire in {seconds} s: {error}"
+                    );
                 }
                 state.has_failed = true;
                 state.due = now + self.pause.max(Duration::from_secs(1));
@@ -92,24 +99,24 @@ impl KeptTickets {
     }
 }
 
-impl Errand for KeptTickets {
-    fn check(&self, _: Read<'_>) -> Result<(), String> {
+impl Refresher for TicketRenewer {
+    fn check(&self, _: Read<'_>) -> Result<(), SaslConfigError> {
         Ok(())
     }
 
     fn work(self: Arc<Self>, now: Now) -> Option<Work> {
         let mut state = self.state();
-        if state.is_under_way || now.mono < state.due {
+        if state.is_in_flight || now.mono < state.due {
             return None;
         }
-        state.is_under_way = true;
+        state.is_in_flight = true;
         drop(state);
         Some(Box::new(move || self.keep(now.mono)))
     }
 
-    fn begin(&self, _: Now, _: Read<'_>) -> Option<Exchange> {
+    fn begin(&self, _: Now, _: Read<'_>) -> Option<HttpRequest> {
         None
     }
 
-    fn end(&self, _: Result<Answer, String>, _: Now) {}
+    fn end(&self, _: Result<HttpResponse, OAuthError>, _: Now) {}
 }

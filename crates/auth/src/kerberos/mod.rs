@@ -1,5 +1,5 @@
-//! Kerberos, which SASL calls GSSAPI: whom people's files name, and what their names become. Keys, tickets and whoever gives them are
-//! behind a port, [`Kerberos`].
+//! Kerberos, which SASL calls GSSAPI: the configured identities and the mapping of principals to user names. Keys,
+//! tickets and the KDC are behind the [`Kerberos`] trait.
 
 mod identity;
 mod kept;
@@ -12,90 +12,105 @@ use std::time::Duration;
 use bytes::Bytes;
 
 pub use identity::Identity;
-pub(crate) use kept::KeptTickets;
+pub(crate) use kept::TicketRenewer;
 pub(crate) use names::ShortNames;
 pub(crate) use replays::Replays;
 
-/// The login module of Java that Kafka's files name.
+/// Java's login module for Kerberos.
 pub(crate) const MODULE: &str = "Krb5LoginModule";
-/// Of RFC 4752: nothing behind the login is signed or encrypted. That is TLS's part.
+/// The value in RFC 4752 for "no security layer". Kafka leaves signing and encryption to TLS.
 const NO_LAYER: u8 = 1;
 
-/// The system's Kerberos. Its answers may take long, also where this process takes logins: keys lie in files.
+/// Why a Kerberos operation failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum KerberosError {
+    #[error("this build has no Kerberos (GSSAPI): it needs the cargo feature gssapi")]
+    NotBuilt,
+    /// The system's library is missing or too old.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The library's own message.
+    #[error("{0}")]
+    Failed(String),
+    #[error("the tickets have reached their maximum renewable lifetime: run kinit again")]
+    NotRenewable,
+    #[error("the peer sent a message before the login began")]
+    UnexpectedMessage,
+    #[error("the peer requires a SASL security layer, which Kafka does not support; use TLS")]
+    SecurityLayer,
+}
+
+/// The system's Kerberos library. Its calls may block, even on a listener, because keys are read from files.
 pub trait Kerberos: fmt::Debug + Send + Sync {
-    /// Why there is none, if so.
-    fn look(&self) -> Result<(), String>;
+    /// Fails if Kerberos is not available.
+    fn check_available(&self) -> Result<(), KerberosError>;
 
-    /// The realm in which this machine is.
-    fn default_realm(&self) -> Result<String, String>;
+    /// The default realm of this machine.
+    fn default_realm(&self) -> Result<String, KerberosError>;
 
-    /// How long the tickets of `kinit` still count; with `renews` they are renewed before.
-    fn tickets(&self, own: &Identity, renews: bool) -> Result<Duration, String>;
+    /// Returns the remaining lifetime of the cached tickets. With `renews`, they are renewed first.
+    fn tickets(&self, own: &Identity, renews: bool) -> Result<Duration, KerberosError>;
 
-    /// The end of whoever takes a login, with the keys of this identity.
-    fn accept(&self, own: &Identity) -> Result<Box<dyn Context>, String>;
+    /// Creates the acceptor's context, with the keys of this identity.
+    fn accept(&self, own: &Identity) -> Result<Box<dyn Context>, KerberosError>;
 
-    /// The end of whoever logs in to a service on a host, such as `kafka`.
+    /// Creates the initiator's context for a service, such as `kafka`, on a host.
     fn connect(
         &self,
         own: &Identity,
         service: &str,
         host: &str,
-    ) -> Result<Box<dyn Context>, String>;
+    ) -> Result<Box<dyn Context>, KerberosError>;
 }
 
-/// One end of a security context of GSS-API (RFC 2743).
+/// One side of a GSS-API security context (RFC 2743).
 pub trait Context: Send {
-    /// Takes the other end's token, an empty one at the beginning, and gives the next; an empty one where there is none.
-    fn step(&mut self, token: &[u8]) -> Result<Bytes, String>;
+    /// Processes the peer's token, which is empty in the first step, and returns the next token, which may be empty.
+    fn step(&mut self, token: &[u8]) -> Result<Bytes, KerberosError>;
 
-    /// Whether both ends know what they need: no further token is awaited.
+    /// Whether the context is established, so that no further token is expected.
     fn is_established(&self) -> bool;
 
-    /// The principal at the other end: `alice@EXAMPLE.COM`.
-    fn peer(&self) -> Result<String, String>;
+    /// The peer's principal, for example `alice@EXAMPLE.COM`.
+    fn peer(&self) -> Result<String, KerberosError>;
 
     /// Signs a message.
-    fn wrap(&mut self, message: &[u8]) -> Result<Bytes, String>;
+    fn wrap(&mut self, message: &[u8]) -> Result<Bytes, KerberosError>;
 
-    /// Checks a signed message.
-    fn unwrap(&mut self, message: &[u8]) -> Result<Bytes, String>;
+    /// Verifies a signed message and returns its contents.
+    fn unwrap(&mut self, message: &[u8]) -> Result<Bytes, KerberosError>;
 }
 
-/// In the place of a Kerberos that is not there.
+/// The implementation for builds without Kerberos. Every call fails.
 #[derive(Debug)]
 pub struct NoKerberos;
 
-impl NoKerberos {
-    const WHY: &str = "this build has no Kerberos (GSSAPI): it needs the cargo feature gssapi";
-}
-
 impl Kerberos for NoKerberos {
-    fn look(&self) -> Result<(), String> {
-        Err(NoKerberos::WHY.into())
+    fn check_available(&self) -> Result<(), KerberosError> {
+        Err(KerberosError::NotBuilt)
     }
 
-    fn default_realm(&self) -> Result<String, String> {
-        Err(NoKerberos::WHY.into())
+    fn default_realm(&self) -> Result<String, KerberosError> {
+        Err(KerberosError::NotBuilt)
     }
 
-    fn tickets(&self, _: &Identity, _: bool) -> Result<Duration, String> {
-        Err(NoKerberos::WHY.into())
+    fn tickets(&self, _: &Identity, _: bool) -> Result<Duration, KerberosError> {
+        Err(KerberosError::NotBuilt)
     }
 
-    fn accept(&self, _: &Identity) -> Result<Box<dyn Context>, String> {
-        Err(NoKerberos::WHY.into())
+    fn accept(&self, _: &Identity) -> Result<Box<dyn Context>, KerberosError> {
+        Err(KerberosError::NotBuilt)
     }
 
-    fn connect(&self, _: &Identity, _: &str, _: &str) -> Result<Box<dyn Context>, String> {
-        Err(NoKerberos::WHY.into())
+    fn connect(&self, _: &Identity, _: &str, _: &str) -> Result<Box<dyn Context>, KerberosError> {
+        Err(KerberosError::NotBuilt)
     }
 }
 
-/// The server's offer and the client's choice (RFC 4752, 3.1 and 3.2): no layer, and so no length either.
+/// The server's offer and the client's choice (RFC 4752, 3.1 and 3.2): no security layer, and so no buffer size.
 pub(crate) const LAYERS: [u8; 4] = [NO_LAYER, 0, 0, 0];
 
-/// Whether an offer or choice has what Kafka has: no layer.
+/// Whether an offer or a choice includes "no security layer", the only option that Kafka supports.
 pub(crate) fn has_no_layer(message: &[u8]) -> bool {
     message.len() >= LAYERS.len() && message[0] & NO_LAYER != 0
 }

@@ -1,15 +1,33 @@
-//! `sasl.kerberos.principal.to.local.rules`: the name under which a Kerberos principal is known to Kafka.
+//! `sasl.kerberos.principal.to.local.rules`: maps a Kerberos principal to a Kafka user name.
 
 use milena_base::java;
 use regex_lite::{Captures, Regex};
+
+use super::KerberosError;
+use crate::SaslConfigError;
 
 pub const KEY: &str = "sasl.kerberos.principal.to.local.rules";
 const RULE: &str =
     r"^(?:(DEFAULT)|RULE:\[(\d+):([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g)?)?)/?([LU])?$";
 
-/// `service/host@REALM`, `user@REALM`, or a name alone.
+/// Why a Kerberos principal has no short name.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum NameError {
+    #[error("the principal {0:?} is not of the form user@REALM or service/host@REALM")]
+    Malformed(String),
+    #[error("{KEY}: {rule} maps {principal} to {name:?}, which is not a short name")]
+    NotShort {
+        rule: String,
+        principal: String,
+        name: String,
+    },
+    #[error("no rule of {KEY} matches the principal {0}")]
+    NoRule(String),
+}
+
+/// `service/host@REALM` or `user@REALM`.
 struct Name<'a> {
-    /// The realm, then the parts before it: a rule calls them `$0`, `$1` and `$2`.
+    /// The realm, followed by the components before it. Rules refer to them as `$0`, `$1` and `$2`.
     parts: Vec<&'a str>,
 }
 
@@ -26,15 +44,15 @@ impl<'a> Name<'a> {
 struct Rule {
     kind: Kind,
     case: Case,
-    /// For messages.
+    /// The rule as it was written, for error messages.
     text: String,
 }
 
 enum Kind {
-    /// The first part, for a principal of this realm.
+    /// Maps a principal of this realm to its first component.
     Default(String),
     Rewrite {
-        /// How many parts the principal has before its realm.
+        /// The number of components before the realm.
         parts: usize,
         format: String,
         fits: Option<Regex>,
@@ -55,15 +73,15 @@ enum Case {
     Upper,
 }
 
-/// All rules; the first that fits counts.
+/// The mapping rules. The first one that matches applies.
 pub struct ShortNames(Vec<Rule>);
 
 impl ShortNames {
-    /// Without a `default_realm` the rule `DEFAULT` fits nobody.
+    /// Without a `default_realm`, the rule `DEFAULT` matches no principal.
     pub fn parse(
         rules: &[String],
-        default_realm: Result<String, String>,
-    ) -> Result<ShortNames, String> {
+        default_realm: Result<String, KerberosError>,
+    ) -> Result<ShortNames, SaslConfigError> {
         let is_default = |rule: &String| rule.starts_with("DEFAULT");
         let default_realm = match rules.iter().all(is_default) {
             true => default_realm?,
@@ -73,15 +91,11 @@ impl ShortNames {
         rules.collect::<Result<_, _>>().map(ShortNames)
     }
 
-    pub fn of(&self, principal: &str) -> Result<String, String> {
+    pub fn of(&self, principal: &str) -> Result<String, NameError> {
         let Some(name) = Name::parse(principal) else {
-            // A name without realm is short already.
+            // A name without a realm is already short.
             let is_short = !principal.contains(['/', '@']);
-            let malformed = || {
-                format!(
-                    "the principal {principal:?} has not the form user@REALM or service/host@REALM"
-                )
-            };
+            let malformed = || NameError::Malformed(principal.to_owned());
             return is_short.then(|| principal.to_owned()).ok_or_else(malformed);
         };
         for rule in &self.0 {
@@ -89,10 +103,11 @@ impl ShortNames {
                 continue;
             };
             if short.is_empty() || short.contains(['/', '@']) {
-                let text = &rule.text;
-                return Err(format!(
-                    "{KEY}: {text} makes {short:?} of {principal}, which is no short name"
-                ));
+                return Err(NameError::NotShort {
+                    rule: rule.text.clone(),
+                    principal: principal.to_owned(),
+                    name: short,
+                });
             }
             return Ok(match rule.case {
                 Case::Kept => short,
@@ -100,21 +115,31 @@ impl ShortNames {
                 Case::Upper => short.to_uppercase(),
             });
         }
-        Err(format!("no rule of {KEY} fits the principal {principal}"))
+        Err(NameError::NoRule(principal.to_owned()))
     }
 }
 
 impl Rule {
-    fn parse(text: &str, default_realm: &str) -> Result<Rule, String> {
+    fn parse(text: &str, default_realm: &str) -> Result<Rule, SaslConfigError> {
         let text = text.trim();
         let syntax = Regex::new(RULE).expect("it is one");
         let malformed = || {
-            format!("{KEY}: {text:?} is neither DEFAULT nor RULE:[n:format](pattern)s/from/to/g")
+            SaslConfigError::invalid(
+                KEY,
+                text,
+                "is neither DEFAULT nor RULE:[n:format](pattern)s/from/to/g",
+            )
         };
         let found = syntax.captures(text).ok_or_else(malformed)?;
         let part = |group: usize| found.get(group).map(|part| part.as_str());
         let regex = |pattern: &str| {
-            let why = |error| format!("{KEY}: {pattern:?} is no pattern that works here: {error}");
+            let why = |error| {
+                SaslConfigError::invalid(
+                    KEY,
+                    text,
+                    format!("has an unsupported pattern {pattern:?}: {error}"),
+                )
+            };
             Regex::new(pattern).map_err(why)
         };
         let kind = match part(1) {
@@ -175,7 +200,7 @@ impl Rule {
     }
 }
 
-/// Puts a principal's parts in the places of `$0`, `$1` and `$2`.
+/// Replaces `$0`, `$1` and `$2` with the components of a principal.
 fn fill(format: &str, parts: &[&str]) -> String {
     let mut pieces = format.split('$');
     let mut text = pieces.next().unwrap_or_default().to_owned();
@@ -195,7 +220,7 @@ fn fill(format: &str, parts: &[&str]) -> String {
 mod tests {
     use super::*;
 
-    fn names(rules: &str) -> Result<ShortNames, String> {
+    fn names(rules: &str) -> Result<ShortNames, SaslConfigError> {
         let rules: Vec<String> = rules.split(',').map(str::to_owned).collect();
         ShortNames::parse(&rules, Ok("EXAMPLE.COM".into()))
     }
@@ -224,8 +249,8 @@ mod tests {
     #[test]
     fn a_rule_has_to_make_a_short_name() {
         let names = names("RULE:[2:$1/$2]").expect("good");
-        let said = names.of("kafka/k1@EXAMPLE.COM").expect_err("not short");
-        assert!(said.contains("\"kafka/k1\""), "{said}");
+        let error = names.of("kafka/k1@EXAMPLE.COM");
+        assert!(matches!(error, Err(NameError::NotShort { name, .. }) if name == "kafka/k1"));
         for rule in [
             "default",
             "RULE:[a:$1]",

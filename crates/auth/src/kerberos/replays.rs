@@ -1,5 +1,5 @@
-//! What an eavesdropper sends once more is refused: Kafka's Java clients prove nothing but that somebody had the ticket and its key
-//! some minutes ago. As in Java the proofs are kept in memory, for each node by itself.
+//! Rejects replayed authenticators. A Java client proves only that it held the ticket and its key some minutes ago, so
+//! an eavesdropper could send the same message again. As in Java, each node keeps its own replay cache in memory.
 
 use std::collections::BTreeSet;
 use std::mem::take;
@@ -8,27 +8,27 @@ use std::time::Duration;
 
 use milena_base::Instant;
 
-/// Kerberos takes a proof that is five minutes old, or as much too new.
+/// Kerberos accepts an authenticator that is up to five minutes old, or five minutes in the future.
 const TAKEN: Duration = Duration::from_secs(10 * 60);
-/// The last bytes of a proof: they depend on all others.
+/// An authenticator is identified by its last bytes, which depend on all others.
 const MARK_BYTES: usize = 16;
 
 type Mark = [u8; MARK_BYTES];
 
-/// The proofs of the last minutes.
+/// The authenticators of the last minutes.
 #[derive(Default)]
 pub struct Replays(Mutex<Seen>);
 
 #[derive(Default)]
 struct Seen {
-    /// Those since `turned`, and those of as long before.
+    /// The authenticators since `turned`, and those of the period before.
     recent: BTreeSet<Mark>,
     older: BTreeSet<Mark>,
     turned: Instant,
 }
 
 impl Replays {
-    /// Notes the proof of a client's first token, which the library has found good. False where it was there before.
+    /// Records the authenticator of a client's first token, which the library has verified. Returns false for a replay.
     pub fn is_new(&self, token: &[u8], now: Instant) -> bool {
         let Some(mark) = proof(token).and_then(|proof| proof.last_chunk().copied()) else {
             return false;
@@ -44,7 +44,8 @@ impl Replays {
     }
 }
 
-/// The authenticator of an AP-REQ (RFC 4120, 5.5.1) in a token (RFC 4121, 4.1): what the client has encrypted by the ticket's key.
+/// The authenticator of the AP-REQ (RFC 4120, 5.5.1) in a token (RFC 4121, 4.1), which the client has encrypted with
+/// the ticket's session key.
 fn proof(token: &[u8]) -> Option<&[u8]> {
     const SEQUENCE: u8 = 0x30;
     let (_, framed) = element(token, 0x60)?;
@@ -55,7 +56,7 @@ fn proof(token: &[u8]) -> Option<&[u8]> {
     Some(element(field(encrypted, 2)?, 0x04)?.1)
 }
 
-/// The field of a sequence that has this number.
+/// The field of a sequence with this tag number.
 fn field(mut fields: &[u8], number: u8) -> Option<&[u8]> {
     loop {
         let tag = *fields.first()?;
@@ -67,7 +68,7 @@ fn field(mut fields: &[u8], number: u8) -> Option<&[u8]> {
     }
 }
 
-/// What stands behind an element of DER, and what is in it.
+/// Returns the bytes after a DER element, and the element's contents.
 fn element(bytes: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
     let (&[first, length], mut rest) = bytes.split_first_chunk()?;
     let mut length = usize::from(length);
@@ -118,7 +119,7 @@ mod tests {
         let (one, other) = ([1; 40], [2; 40]);
         assert!(replays.is_new(&token(&one, b"t"), minutes(1)));
         assert!(replays.is_new(&token(&other, b"t"), minutes(1)));
-        // What stands around the proof can be changed by anybody.
+        // An attacker can change everything around the authenticator.
         assert!(!replays.is_new(&token(&one, &[7; 90]), minutes(9)));
         assert!(!replays.is_new(&token(&one, b"t"), minutes(11)));
         assert!(!replays.is_new(b"no token", minutes(11)));

@@ -1,36 +1,38 @@
-//! A token by which a client proves to an OAuth server who it is (RFC 7523): made and signed here, or taken from a file.
+//! The assertion with which a client authenticates to an OAuth server (RFC 7523). It is signed here or read from a
+//! file.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use milena_base::Now;
 use serde_json::{Map, Value, json};
 
-use super::Read;
-use super::jwt;
+use super::location::read_text;
 use super::settings::{Keys, flag, number, text};
-use crate::Secret;
+use super::{OAuthError, Read, jwt};
 use crate::nonces::Nonces;
+use crate::{SaslConfigError, Secret};
 
 pub const FILE: &str = "sasl.oauthbearer.assertion.file";
 pub const ISSUER: &str = "sasl.oauthbearer.assertion.claim.iss";
 const KEY: &str = "sasl.oauthbearer.assertion.private.key.file";
 const TEMPLATE: &str = "sasl.oauthbearer.assertion.template.file";
+const ALLOWED_FILES: &str = "org.apache.kafka.sasl.oauthbearer.allowed.files";
 const ALGORITHM: &str = "sasl.oauthbearer.assertion.algorithm";
 
 pub enum Assertion {
     File(PathBuf),
-    Made(Box<Recipe>),
+    Made(Box<AssertionSettings>),
 }
 
-/// How an assertion is made.
-pub struct Recipe {
+/// The settings for creating an assertion.
+pub struct AssertionSettings {
     algorithm: String,
     key: PathBuf,
     passphrase: Option<Secret>,
-    /// More of its header and claims, as JSON.
+    /// A JSON file with additional headers and claims.
     template: Option<PathBuf>,
     claims: Map<String, Value>,
-    /// How long it counts, and since when it has.
+    /// How long the assertion is valid after and before its creation.
     seconds: i64,
     seconds_before: i64,
     has_id: bool,
@@ -38,19 +40,24 @@ pub struct Recipe {
 }
 
 impl Assertion {
-    /// Files have to be among `org.apache.kafka.sasl.oauthbearer.allowed.files`.
-    pub fn of(keys: Keys<'_>, allowed: &[PathBuf], random: [u8; 32]) -> Result<Assertion, String> {
+    /// All files must be listed in `org.apache.kafka.sasl.oauthbearer.allowed.files`.
+    pub fn of(
+        keys: Keys<'_>,
+        allowed: &[PathBuf],
+        random: [u8; 32],
+    ) -> Result<Assertion, SaslConfigError> {
         let file = |key: &str| {
             let Some(path) = text(keys, key).map(PathBuf::from) else {
                 return Ok(None);
             };
-            match allowed.contains(&path) {
-                true => Ok(Some(path)),
-                false => Err(format!(
-                    "{key}={} is not allowed: add it to -Dorg.apache.kafka.sasl.oauthbearer.allowed.files in KAFKA_OPTS",
-                    path.display()
-                )),
+            if !allowed.contains(&path) {
+                return Err(SaslConfigError::NotAllowed {
+                    key: key.to_owned(),
+                    value: path.display().to_string(),
+                    property: ALLOWED_FILES,
+                });
             }
+            Ok(Some(path))
         };
         if let Some(path) = file(FILE)? {
             return Ok(Assertion::File(path));
@@ -58,8 +65,10 @@ impl Assertion {
         let algorithm = text(keys, ALGORITHM).unwrap_or_else(|| "RS256".into());
         let algorithm = algorithm.to_ascii_uppercase();
         if !["RS256", "ES256"].contains(&&*algorithm) {
-            return Err(format!(
-                "{ALGORITHM}={algorithm} is neither RS256 nor ES256"
+            return Err(SaslConfigError::invalid(
+                ALGORITHM,
+                &algorithm,
+                "is neither RS256 nor ES256",
             ));
         }
         let mut claims = Map::new();
@@ -68,10 +77,12 @@ impl Assertion {
                 claims.insert(claim.into(), value.into());
             }
         }
-        Ok(Assertion::Made(Box::new(Recipe {
+        Ok(Assertion::Made(Box::new(AssertionSettings {
             algorithm,
-            key: file(KEY)?.ok_or_else(|| format!("{KEY} is not set: it signs the assertion"))?,
-            passphrase: keys("sasl.oauthbearer.assertion.private.key.passphrase").map(Secret::from),
+            key: file(KEY)?
+                .ok_or_else(|| SaslConfigError::missing(KEY, "this key signs the assertion"))?,
+            passphrase: text(keys, "sasl.oauthbearer.assertion.private.key.passphrase")
+                .map(Secret::from),
             template: file(TEMPLATE)?,
             claims,
             seconds: number(keys, "sasl.oauthbearer.assertion.claim.exp.seconds", 300)?,
@@ -81,28 +92,22 @@ impl Assertion {
         })))
     }
 
-    /// One that counts now.
-    pub fn token(&self, now: Now, read: Read<'_>) -> Result<String, String> {
+    /// Returns an assertion that is valid now.
+    pub fn token(&self, now: Now, read: Read<'_>) -> Result<String, OAuthError> {
         match self {
             Assertion::File(path) => Ok(read_text(path, read)?.trim().to_owned()),
-            Assertion::Made(recipe) => recipe.token(now, read),
+            Assertion::Made(settings) => settings.token(now, read),
         }
     }
 }
 
-pub fn read_text(path: &Path, read: Read<'_>) -> Result<String, String> {
-    let wrong = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
-    let bytes = read(path).map_err(|error| wrong(&error))?;
-    String::from_utf8(bytes).map_err(|error| wrong(&error))
-}
-
-impl Recipe {
-    fn token(&self, now: Now, read: Read<'_>) -> Result<String, String> {
+impl AssertionSettings {
+    fn token(&self, now: Now, read: Read<'_>) -> Result<String, OAuthError> {
         let mut header = Map::new();
         let mut claims = self.claims.clone();
         if let Some(path) = &self.template {
             let template: Value = serde_json::from_str(&read_text(path, read)?)
-                .map_err(|error| format!("{}: {error}", path.display()))?;
+                .map_err(|error| OAuthError::file(path, error))?;
             for (name, into) in [("header", &mut header), ("payload", &mut claims)] {
                 let more = template.get(name).and_then(Value::as_object);
                 into.extend(more.cloned().unwrap_or_default());
@@ -121,7 +126,7 @@ impl Recipe {
         let pem = read_text(&self.key, read)?;
         let passphrase = self.passphrase.as_ref().map(Secret::reveal);
         let signature = milena_tls::sign(&self.algorithm, &pem, passphrase, signed.as_bytes())
-            .map_err(|why| format!("{}: {why}", self.key.display()))?;
+            .map_err(|error| OAuthError::file(&self.key, error))?;
         Ok(format!("{signed}.{}", jwt::encode(&signature)))
     }
 }

@@ -1,126 +1,121 @@
-//! The keys of an issuer as they are now. They are asked for beside the logins and never within one: a login takes those that
-//! are here.
+//! The current signing keys of an issuer. They are fetched in the background; a login uses the cached keys and never
+//! waits for new ones.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use milena_base::{Instant, Now};
 use tracing::{info, warn};
 
-use super::exchange::TlsOptions;
 use super::jwt::Jwt;
-use super::key_set::{KeySet, Unsigned};
-use super::url::check;
-use super::{Answer, Errand, Exchange, Place, Read};
+use super::key_set::{KeySet, SignatureError};
+use super::location::read_file;
+use super::{HttpRequest, HttpResponse, Location, OAuthError, Read, Refresher, Transport};
+use crate::SaslConfigError;
 
-/// Somebody who makes up names of keys makes nobody ask more often.
-const UNKNOWN_AGAIN_AFTER: Duration = Duration::from_secs(60);
-/// How long a changed file may go unseen.
-const FILE_AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// Tokens with unknown key ids trigger at most one fetch in this time, so that clients cannot flood the issuer.
+const UNKNOWN_KEY_INTERVAL: Duration = Duration::from_secs(60);
+/// How often a key file is checked for changes.
+const FILE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// When the issuer is asked.
-pub struct Looks {
+/// When the keys are fetched.
+pub struct RefreshSchedule {
     /// `sasl.oauthbearer.jwks.endpoint.refresh.ms`.
     pub refresh: Duration,
-    /// `sasl.oauthbearer.jwks.endpoint.retry.backoff.ms`, doubled with each failure up to the next.
+    /// `sasl.oauthbearer.jwks.endpoint.retry.backoff.ms`. It doubles with each failure, up to `backoff_max`.
     pub backoff: Duration,
     pub backoff_max: Duration,
 }
 
-/// See the module's words.
+/// The cached keys of one listener's issuer.
 pub struct IssuerKeys {
     listener: String,
-    place: Place,
-    tls: TlsOptions,
-    /// Where the issuer may send us.
-    allowed: std::sync::Arc<[String]>,
-    looks: Looks,
-    /// `None` until the first answer: nobody is let in.
-    now: ArcSwapOption<KeySet>,
+    location: Location,
+    transport: Transport,
+    allowed_redirects: Arc<[String]>,
+    schedule: RefreshSchedule,
+    /// `None` until the first fetch succeeds. Until then, all tokens are rejected.
+    keys: ArcSwapOption<KeySet>,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    is_under_way: bool,
+    is_in_flight: bool,
     due: Instant,
-    /// A token named a key that is not here, and the issuer has to be asked for it.
-    is_wanted: bool,
-    /// When a token may do that again.
-    wanted_again: Instant,
+    /// A token named an unknown key, so the keys are fetched early.
+    is_key_missing: bool,
+    /// When an unknown key may trigger the next early fetch.
+    next_early_fetch: Instant,
     failures: u32,
-    /// What the file had.
+    /// The last contents of the key file.
     file: Vec<u8>,
 }
 
 impl IssuerKeys {
     pub fn new(
         listener: &str,
-        place: Place,
-        tls: TlsOptions,
-        allowed: &[String],
-        looks: Looks,
+        location: Location,
+        transport: Transport,
+        allowed_redirects: &[String],
+        schedule: RefreshSchedule,
     ) -> IssuerKeys {
         IssuerKeys {
             listener: listener.to_owned(),
-            place,
-            tls,
-            allowed: allowed.into(),
-            looks,
-            now: ArcSwapOption::empty(),
+            location,
+            transport,
+            allowed_redirects: allowed_redirects.into(),
+            schedule,
+            keys: ArcSwapOption::empty(),
             state: Mutex::default(),
         }
     }
 
-    pub fn check(&self, token: &Jwt<'_>, now: Instant) -> Result<(), String> {
-        let keys = self.now.load();
-        let keys = keys.as_ref().ok_or("its issuer's keys are not here yet")?;
-        keys.check(token).map_err(|why| match why {
-            Unsigned::Algorithm => {
-                "it is not signed by a public-key algorithm that is known here".into()
+    /// Verifies the signature of a token.
+    pub fn verify(&self, token: &Jwt<'_>, now: Instant) -> Result<(), SignatureError> {
+        let keys = self.keys.load();
+        let result = keys.as_ref().ok_or(SignatureError::NoKeys)?.check(token);
+        if result == Err(SignatureError::UnknownKey) {
+            let mut state = self.state();
+            if now >= state.next_early_fetch {
+                state.is_key_missing = true;
+                state.next_early_fetch = now + UNKNOWN_KEY_INTERVAL;
             }
-            Unsigned::Signature => "its signature is wrong".into(),
-            Unsigned::UnknownKey => {
-                self.want(now);
-                "its issuer has no such key".to_owned()
-            }
-        })
-    }
-
-    fn want(&self, now: Instant) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if now >= state.wanted_again {
-            state.is_wanted = true;
-            state.wanted_again = now + UNKNOWN_AGAIN_AFTER;
         }
+        result
     }
 
-    fn take(&self, document: Result<Vec<u8>, String>) -> bool {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Replaces the keys with those of `document`, and returns whether that succeeded.
+    fn update(&self, document: Result<Vec<u8>, OAuthError>) -> bool {
         let keys = document.and_then(|document| KeySet::parse(&document));
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state();
         let listener = &self.listener;
         match keys {
             Ok(keys) => {
                 if state.failures > 0 {
-                    info!(listener, "the keys of OAuth's issuer are here");
+                    info!(listener, "loaded the OAuth issuer's signing keys");
                 }
                 state.failures = 0;
-                self.now.store(Some(keys.into()));
+                self.keys.store(Some(keys.into()));
                 true
             }
-            Err(why) => {
-                let why = format!("{}: {}", self.place, why.escape_debug());
-                match self.now.load().is_some() {
-                    _ if state.failures > 0 => {}
-                    true => warn!(
+            Err(error) => {
+                if state.failures == 0 {
+                    let effect = if self.keys.load().is_some() {
+                        "the previous keys stay in use"
+                    } else {
+                        "all OAUTHBEARER logins fail"
+                    };
+                    let cause = format!("{}: {}", self.location, printable(&error));
+                    warn!(
                         listener,
-                        "the earlier keys of OAuth's issuer stay, since new ones can't be had: {why}"
-                    ),
-                    false => warn!(
-                        listener,
-                        "nobody can log in by OAUTHBEARER, since its issuer's keys can't be had: {why}"
-                    ),
+                        "cannot load the OAuth issuer's signing keys, so {effect}: {cause}"
+                    );
                 }
                 state.failures = state.failures.saturating_add(1);
                 false
@@ -129,58 +124,68 @@ impl IssuerKeys {
     }
 }
 
-impl Errand for IssuerKeys {
-    fn check(&self, read: Read<'_>) -> Result<(), String> {
-        let checked = match &self.place {
-            Place::Web(_) => check(&self.place, &self.tls, read),
-            // Without a key in the file nobody could ever log in.
-            Place::File(path) => read(path)
-                .map_err(|error| error.to_string())
-                .and_then(|file| KeySet::parse(&file).map(drop))
-                .map_err(|why| format!("{}: {why}", path.display())),
+/// An error may quote a server's response, which must not be able to forge log lines.
+pub(super) fn printable(error: &OAuthError) -> String {
+    error.to_string().replace(char::is_control, " ")
+}
+
+impl Refresher for IssuerKeys {
+    fn check(&self, read: Read<'_>) -> Result<(), SaslConfigError> {
+        let checked = match &self.location {
+            Location::Server(_) => self.location.check(&self.transport, read),
+            // Without a key in the file, no client could ever log in.
+            Location::File(path) => {
+                read_file(path, read).and_then(|file| KeySet::parse(&file).map(drop))
+            }
         };
-        checked.map_err(|why| format!("listener {}: {why}", self.listener))
+        checked.map_err(|cause| self.location.unusable(cause).at_listener(&self.listener))
     }
 
-    fn begin(&self, now: Now, read: Read<'_>) -> Option<Exchange> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if state.is_under_way || !(state.is_wanted || now.mono >= state.due) {
+    fn begin(&self, now: Now, read: Read<'_>) -> Option<HttpRequest> {
+        let mut state = self.state();
+        if state.is_in_flight || !(state.is_key_missing || now.mono >= state.due) {
             return None;
         }
-        state.is_wanted = false;
-        let path = match &self.place {
-            Place::Web(url) => {
-                state.is_under_way = true;
-                return Some(Exchange::get(url, &self.tls, &self.allowed));
+        state.is_key_missing = false;
+        let path = match &self.location {
+            Location::Server(url) => {
+                state.is_in_flight = true;
+                return Some(HttpRequest {
+                    allowed_redirects: self.allowed_redirects.clone(),
+                    ..HttpRequest::new(url, &self.transport)
+                });
             }
-            Place::File(path) => path,
+            Location::File(path) => path,
         };
-        state.due = now.mono + FILE_AGAIN_AFTER;
-        let file = read(path).map_err(|error| error.to_string());
+        state.due = now.mono + FILE_INTERVAL;
+        let file = read_file(path, read);
         if file.as_ref().is_ok_and(|file| *file == state.file) {
             return None;
         }
         state.file = file.clone().unwrap_or_default();
         drop(state);
-        self.take(file);
+        self.update(file);
         None
     }
 
-    fn end(&self, answer: Result<Answer, String>, now: Now) {
-        let document = answer.and_then(|answer| match answer.status {
-            200 => Ok(answer.body),
-            status => Err(format!("it answered with status {status}")),
+    fn end(&self, response: Result<HttpResponse, OAuthError>, now: Now) {
+        let document = response.and_then(|response| match response.status {
+            200 => Ok(response.body),
+            status => Err(OAuthError::Status {
+                status,
+                detail: String::new(),
+            }),
         });
-        let is_new = self.take(document);
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        state.is_under_way = false;
-        // What an unknown key has failed to bring is not asked for again before its time.
-        if is_new {
-            state.due = now.mono + self.looks.refresh;
+        let is_updated = self.update(document);
+        let mut state = self.state();
+        state.is_in_flight = false;
+        // A failed early fetch is not retried before the regular one is due.
+        if is_updated {
+            state.due = now.mono + self.schedule.refresh;
         } else if now.mono >= state.due {
             let doublings = state.failures.saturating_sub(1).min(16);
-            let pause = self.looks.backoff.saturating_mul(1 << doublings);
-            state.due = now.mono + pause.min(self.looks.backoff_max);
+            let pause = self.schedule.backoff.saturating_mul(1 << doublings);
+            state.due = now.mono + pause.min(self.schedule.backoff_max);
         }
     }
 }

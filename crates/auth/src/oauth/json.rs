@@ -1,5 +1,5 @@
-//! JSON of strangers. Of an object only the members that somebody asks for are kept, and of these no more than texts, numbers and
-//! short lists of them. So what is read takes no more memory than its text, whatever that says.
+//! Parses untrusted JSON. Only the requested members of an object are kept, and only if they are scalars or short lists
+//! of scalars. The result therefore needs no more memory than the input.
 
 use std::fmt;
 
@@ -8,21 +8,21 @@ use serde_core::de::{
 };
 use serde_json::{Map, Value};
 
-/// Nobody has so many audiences or scopes.
+/// Far more than any real list of audiences or scopes.
 const ITEMS_MAX: usize = 500;
 
-/// Reads an object. Of its members those with these names are kept.
+/// Parses an object and keeps the members with these names.
 pub fn object(text: &[u8], names: &[&str]) -> serde_json::Result<Map<String, Value>> {
     read(text, Members(names))
 }
 
-/// Reads an object in which one member is a list of objects, and hands over each of them with the members of these names. An error
-/// ends it. False where there is no such list.
+/// Parses an object whose member `list` is a list of objects, and passes the named members of each one to `take`. Stops
+/// at the first error. Returns false if there is no such list.
 pub fn each_in_list(
     text: &[u8],
     list: &str,
     names: &[&str],
-    take: &mut dyn FnMut(Map<String, Value>) -> Result<(), String>,
+    take: &mut dyn FnMut(Map<String, Value>) -> serde_json::Result<()>,
 ) -> serde_json::Result<bool> {
     read(text, WithList { list, names, take })
 }
@@ -65,7 +65,7 @@ impl<'de> Visitor<'de> for Members<'_> {
     }
 }
 
-/// A text, a number or a list of them. What lies deeper counts as null.
+/// A scalar or a list of scalars. Anything nested more deeply becomes null.
 struct Flat {
     takes_list: bool,
 }
@@ -134,7 +134,7 @@ impl<'de> Visitor<'de> for Flat {
 struct WithList<'a> {
     list: &'a str,
     names: &'a [&'a str],
-    take: &'a mut dyn FnMut(Map<String, Value>) -> Result<(), String>,
+    take: &'a mut dyn FnMut(Map<String, Value>) -> serde_json::Result<()>,
 }
 
 impl<'de> DeserializeSeed<'de> for WithList<'_> {
@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_asked_for_is_kept() {
+    fn only_the_requested_members_are_kept() {
         let text = br#"{"a": [1, "x", [2], {"b": 3}], "b": {"a": 1}, "c": {"d": [[]]}, "e": 1.5}"#;
         let kept = object(text, &["a", "b", "e", "f"]).unwrap();
         let expected = json!({"a": [1, "x", null, null], "b": null, "e": 1.5});

@@ -1,4 +1,4 @@
-//! JSON Web Tokens (RFC 7519) in their compact form: three parts in base64 with dots between them.
+//! JSON Web Tokens (RFC 7519) in their compact form: three base64 parts, separated by dots.
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -6,14 +6,14 @@ use serde_json::{Map, Value};
 
 use super::json;
 
-/// What is looked at in a header.
+/// The header parameters that are used.
 const HEADER: [&str; 3] = ["alg", "kid", "crit"];
 
-/// A token whose signature nobody has looked at yet. So its claims are not read yet either.
+/// A token whose signature has not been verified yet. Its claims are parsed only on demand.
 pub struct Jwt<'a> {
     pub header: Map<String, Value>,
     claims: &'a str,
-    /// What the signature is of.
+    /// The part that the signature covers.
     pub signed: &'a str,
     pub signature: Vec<u8>,
 }
@@ -30,7 +30,7 @@ impl Jwt<'_> {
         })
     }
 
-    /// The claims of these names.
+    /// Parses the claims with these names.
     pub fn claims(&self, names: &[&str]) -> Option<Map<String, Value>> {
         object(self.claims, names)
     }
@@ -49,7 +49,7 @@ pub fn encode(part: &[u8]) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(part)
 }
 
-/// The members of these names, in a part that is a JSON object.
+/// Parses the members with these names from a base64 part that holds a JSON object.
 pub fn object(part: &str, names: &[&str]) -> Option<Map<String, Value>> {
     json::object(&decode(part)?, names).ok()
 }

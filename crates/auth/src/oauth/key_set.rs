@@ -1,4 +1,4 @@
-//! The public keys of an issuer (RFC 7517), and signatures by them.
+//! The public keys of an issuer (RFC 7517), and the verification of signatures.
 
 use ring::signature::{
     ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256,
@@ -8,21 +8,23 @@ use ring::signature::{
 };
 use serde_json::{Map, Value};
 
-use super::json;
 use super::jwt::{Jwt, decode};
+use super::{OAuthError, json};
 
-/// Issuers have a handful. Each costs time where a token does not say which one signed it.
+/// Issuers have only a few keys. A token without a key id is checked against each of them, which costs time.
 const KEYS_MAX: usize = 100;
 const POINT_UNCOMPRESSED: u8 = 4;
-/// What is looked at in a key.
-const MEMBERS: [&str; 9] = ["kty", "use", "kid", "alg", "crv", "n", "e", "x", "y"];
+/// The members of a key that are used.
+const MEMBERS: [&str; 10] = [
+    "kty", "use", "key_ops", "kid", "alg", "crv", "n", "e", "x", "y",
+];
 
 #[derive(Default)]
 pub struct KeySet(Vec<Key>);
 
 struct Key {
     id: Option<String>,
-    /// The only one that the key is for, where it says so.
+    /// If set, the only algorithm that the key may be used with.
     algorithm: Option<String>,
     public: Public,
 }
@@ -32,12 +34,12 @@ enum Public {
         modulus: Vec<u8>,
         exponent: Vec<u8>,
     },
-    /// Of this curve.
+    /// The name of a curve, and a point on it.
     Point(&'static str, Vec<u8>),
 }
 
-/// What makes a signature: there are public-key algorithms only. With a shared secret, or without any, anybody who knows the
-/// public key could sign.
+/// A signature algorithm. Only public-key algorithms are supported: with `none` or HMAC, knowing the public key would
+/// be enough to forge a token.
 enum Algorithm {
     Rsa(&'static RsaParameters),
     Curve(&'static str, &'static dyn VerificationAlgorithm),
@@ -60,37 +62,44 @@ impl Algorithm {
     }
 }
 
-/// Why a signature does not count.
-#[derive(Debug, PartialEq)]
-pub enum Unsigned {
+/// Why a token's signature is rejected.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum SignatureError {
+    #[error("the issuer's signing keys have not been loaded yet")]
+    NoKeys,
+    #[error("the token is not signed with a supported public-key algorithm")]
     Algorithm,
-    /// There is no key of its name and kind.
+    /// No key has the token's key id and fits its algorithm.
+    #[error("the issuer has no matching signing key")]
     UnknownKey,
+    #[error("the token's signature is invalid")]
     Signature,
 }
 
 impl KeySet {
-    /// Of a document with `keys`. Those of other kinds, or for encryption, are left out.
-    pub fn parse(document: &[u8]) -> Result<KeySet, String> {
+    /// Parses a JSON Web Key Set. Keys of unsupported types, and keys that are not meant for verifying, are skipped.
+    pub fn parse(document: &[u8]) -> Result<KeySet, OAuthError> {
         let mut keys = Vec::new();
-        let mut take = |key: Map<String, Value>| {
+        let mut add = |key: Map<String, Value>| {
             keys.extend(Key::parse(&key));
-            match keys.len() {
-                0..=KEYS_MAX => Ok(()),
-                _ => Err(format!("there are more than {KEYS_MAX} keys")),
+            if keys.len() > KEYS_MAX {
+                return Err(serde_core::de::Error::custom(format!(
+                    "there are more than {KEYS_MAX} keys"
+                )));
             }
+            Ok(())
         };
-        match json::each_in_list(document, "keys", &MEMBERS, &mut take) {
-            Err(error) => Err(format!("it is no set of keys: {error}")),
-            Ok(false) => Err("it has no list of keys".into()),
-            Ok(true) if keys.is_empty() => Err("it has no public key that signs tokens".into()),
+        match json::each_in_list(document, "keys", &MEMBERS, &mut add) {
+            Err(error) => Err(OAuthError::InvalidKeySet(error.to_string())),
+            Ok(false) => Err(OAuthError::InvalidKeySet("it has no list of keys".into())),
+            Ok(true) if keys.is_empty() => Err(OAuthError::NoSigningKey),
             Ok(true) => Ok(KeySet(keys)),
         }
     }
 
-    pub fn check(&self, token: &Jwt<'_>) -> Result<(), Unsigned> {
+    pub fn check(&self, token: &Jwt<'_>) -> Result<(), SignatureError> {
         let name = token.header("alg").unwrap_or_default();
-        let algorithm = Algorithm::of(name).ok_or(Unsigned::Algorithm)?;
+        let algorithm = Algorithm::of(name).ok_or(SignatureError::Algorithm)?;
         let id = token.header("kid");
         let fits = |key: &&Key| {
             (id.is_none() || key.id.as_deref() == id)
@@ -99,12 +108,12 @@ impl KeySet {
         };
         let mut fitting = self.0.iter().filter(fits).peekable();
         if fitting.peek().is_none() {
-            return Err(Unsigned::UnknownKey);
+            return Err(SignatureError::UnknownKey);
         }
         let (signed, signature) = (token.signed.as_bytes(), &token.signature);
         match fitting.any(|key| key.public.has_signed(&algorithm, signed, signature)) {
             true => Ok(()),
-            false => Err(Unsigned::Signature),
+            false => Err(SignatureError::Signature),
         }
     }
 }
@@ -113,6 +122,16 @@ impl Key {
     fn parse(key: &Map<String, Value>) -> Option<Key> {
         let text = |name: &str| key.get(name).and_then(Value::as_str);
         if text("use").is_some_and(|purpose| purpose != "sig") {
+            return None;
+        }
+        let may_verify = match key.get("key_ops") {
+            None | Some(Value::Null) => true,
+            Some(Value::Array(operations)) => {
+                operations.iter().any(|operation| operation == "verify")
+            }
+            Some(_) => false,
+        };
+        if !may_verify {
             return None;
         }
         let bytes = |name: &str| text(name).and_then(decode);
@@ -185,7 +204,7 @@ mod tests {
 
     #[test]
     fn an_rsa_signature_of_openssl_is_right() {
-        // By `openssl dgst -sha256 -sign`.
+        // Created with `openssl dgst -sha256 -sign`.
         let modulus = "mAgExsuTvsbf_fJabrfbLWVuo-BSPdJl23tqCX5PSHWZ5Qnwlf-AL1KiqrkPL01BGSAwpCBx4v25_aA1mxA0zQDPSyEB0ocza4itSBdeV5kDZH0iZloA6eTggVN_NbbYfCtOoLaFwweTWbEwJ5VqVZzJcaj8GuPuQ2EZdDkMkTQFh_vPIVEZkzgysUdnwTbktFRhizaGnrKK2gtAt0xVPbbRezNHV_PkszaY3umrJY3EjEVpu4MCXy42noQAML9aunKYht18N9_nI5_cwniPJ_YPrt67T4-JC8AhGn17UPzWoK5LhveptZ8lA199kJR16cDNgmQ1WkSw8_bU7zNBBQ";
         let token = "eyJhbGciOiJSUzI1NiJ9.eyJzdWIiOiJqb2UifQ.SGwBruyYWfzs77XSZdiQQ-TJKhFGofOBwf11QXDVJA7nOX7ZINYx1gcPZHbome0DAKBO7SAjwl0lkcLVerLxKwwA95AubhwWrtQtizvViF9GlpuyPriL0MUhWOF_PW1DvuBNSFE-SniGiZwerB7uWRkOQkQqHH6jQXvjJMnIzRCvcLYra39As69GL65GkZ2SvZSX6fpEKmfDUd1Fr7ZAHJeVaQphvOdDqwer7QnJPKLq9WMKk1HVXQ9awKB2c-A1GtNPGs8xvVOpGkRWvdWg22eM3VDndnwiFztQ21nffWHZFWnZl3xFJulkSYp4S2vQzgAV3lwtlV5fZ7n1-2Bj1g";
         let keys = json!({"keys": [{"kty": "RSA", "n": modulus, "e": "AQAB"}]});
@@ -193,6 +212,27 @@ mod tests {
         let check = |token| keys.check(&Jwt::parse(token).unwrap());
         assert_eq!(check(token), Ok(()));
         let other = token.replace("eyJzdWIiOiJqb2UifQ", "eyJzdWIiOiJqb24ifQ");
-        assert_eq!(check(&other), Err(Unsigned::Signature));
+        assert_eq!(check(&other), Err(SignatureError::Signature));
+    }
+
+    #[test]
+    fn a_key_must_be_meant_for_verifying_signatures() {
+        for (member, value, is_used) in [
+            ("key_ops", json!(["encrypt"]), false),
+            ("key_ops", json!(["sign"]), false),
+            ("key_ops", json!([]), false),
+            ("key_ops", json!("verify"), false),
+            ("key_ops", json!(["sign", "verify"]), true),
+            ("use", json!("enc"), false),
+            ("use", json!("sig"), true),
+        ] {
+            let keys = json!({"keys": [{"kty": "RSA", "n": "AQAB", "e": "AQAB", member: value}]});
+            let error = KeySet::parse(keys.to_string().as_bytes()).err();
+            assert_eq!(
+                error,
+                (!is_used).then_some(OAuthError::NoSigningKey),
+                "{keys}"
+            );
+        }
     }
 }

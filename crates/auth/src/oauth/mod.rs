@@ -1,41 +1,43 @@
-//! What OAuth needs from outside: the keys by which an issuer signs, and the tokens that it gives. What is asked, and what an answer
-//! means, is decided here; whoever has sockets and files carries it out.
+//! The external inputs of OAuth: an issuer's signing keys, and this process's own tokens. This module decides which
+//! requests are sent and what their responses mean. The caller, which has sockets and files, sends them.
 
 mod assertion;
-mod exchange;
+mod error;
+mod http;
 mod issuer_keys;
 pub(crate) mod json;
 pub(crate) mod jwt;
 mod key_set;
-mod question;
+mod location;
 pub(crate) mod settings;
+mod token_request;
 mod token_source;
-mod url;
 
 use std::sync::Arc;
 
 use milena_base::Now;
 
-pub use exchange::{Answer, Exchange, Progress, TlsOptions};
-pub(crate) use issuer_keys::{IssuerKeys, Looks};
+use crate::SaslConfigError;
+pub use error::{NoToken, OAuthError};
+pub use http::{HttpRequest, HttpResponse, Transport};
+pub(crate) use issuer_keys::{IssuerKeys, RefreshSchedule};
+pub(crate) use location::Location;
 pub use milena_tls::Read;
-pub use token_source::{Outlook, TokenSource};
-pub(crate) use url::Place;
-pub use url::Url;
+pub use token_source::{TokenSource, TokenStatus};
 
-/// Takes long.
+/// A job that may block for a long time.
 pub type Work = Box<dyn FnOnce() + Send>;
 
-/// Something that has to be done outside from time to time. It is looked at again and again, and says when there is something to do.
-pub trait Errand: Send + Sync {
-    /// Whether it can be carried out, as far as this machine shows that.
-    fn check(&self, read: Read<'_>) -> Result<(), String>;
-    /// What a thread that may wait has to do now.
+/// Keeps keys, a token or tickets up to date. It is polled regularly, and returns the I/O that is due.
+pub trait Refresher: Send + Sync {
+    /// Checks the local files that it needs, so that a node can refuse to start.
+    fn check(&self, read: Read<'_>) -> Result<(), SaslConfigError>;
+    /// Returns the blocking job that is due, if any.
     fn work(self: Arc<Self>, _now: Now) -> Option<Work> {
         None
     }
-    /// What is to be asked now. Until its answer comes there is nothing else.
-    fn begin(&self, now: Now, read: Read<'_>) -> Option<Exchange>;
-    /// The answer, or why there is none.
-    fn end(&self, answer: Result<Answer, String>, now: Now);
+    /// Returns the request that is due, if any. There is no further request until [`Refresher::end`] is called.
+    fn begin(&self, now: Now, read: Read<'_>) -> Option<HttpRequest>;
+    /// Handles the result of that request.
+    fn end(&self, response: Result<HttpResponse, OAuthError>, now: Now);
 }

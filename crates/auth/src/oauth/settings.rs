@@ -1,30 +1,34 @@
-//! Kafka's `sasl.*` keys as text, read one by one: a client's, or those of one mechanism on a listener.
+//! Typed access to Kafka's `sasl.*` keys, for a client or for one mechanism of a listener.
 
 use std::str::FromStr;
 use std::time::Duration;
 
 pub use milena_tls::{Keys, list, text};
 
-pub fn number<T: FromStr>(keys: Keys<'_>, key: &str, default: T) -> Result<T, String> {
-    match text(keys, key) {
-        None => Ok(default),
-        Some(value) => value
-            .parse()
-            .map_err(|_| format!("{key}={value} is no number that fits")),
-    }
+use crate::SaslConfigError;
+
+pub fn number<T: FromStr>(keys: Keys<'_>, key: &str, default: T) -> Result<T, SaslConfigError> {
+    let Some(value) = text(keys, key) else {
+        return Ok(default);
+    };
+    value
+        .parse()
+        .map_err(|_| SaslConfigError::invalid(key, &value, "is not a number in the valid range"))
 }
 
-pub fn millis(keys: Keys<'_>, key: &str, default: u64) -> Result<Duration, String> {
+pub fn millis(keys: Keys<'_>, key: &str, default: u64) -> Result<Duration, SaslConfigError> {
     number(keys, key, default).map(Duration::from_millis)
 }
 
-pub fn flag(keys: Keys<'_>, key: &str) -> Result<bool, String> {
-    match text(keys, key)
-        .map(|value| value.to_ascii_lowercase())
-        .as_deref()
-    {
+pub fn flag(keys: Keys<'_>, key: &str) -> Result<bool, SaslConfigError> {
+    let value = text(keys, key).map(|value| value.to_ascii_lowercase());
+    match value.as_deref() {
         None | Some("false") => Ok(false),
         Some("true") => Ok(true),
-        Some(other) => Err(format!("{key}={other} is neither true nor false")),
+        Some(other) => Err(SaslConfigError::invalid(
+            key,
+            other,
+            "is neither true nor false",
+        )),
     }
 }

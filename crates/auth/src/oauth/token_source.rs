@@ -1,6 +1,6 @@
-//! This process's own OAuth token: where it comes from, and when the next one is asked for, so that logins always find one that
-//! counts.
+//! This process's own OAuth token: where it comes from, and when it is refreshed so that logins always find a valid one.
 
+use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -8,34 +8,37 @@ use milena_base::{Instant, Now, Timestamp};
 use milena_config::SystemProperties;
 use tracing::{info, warn};
 
-use super::assertion::read_text;
-use super::exchange::TlsOptions;
+use super::issuer_keys::printable;
 use super::jwt::{self, Jwt};
-use super::question::{Failed, Question, token_in};
+use super::location::read_text;
 use super::settings::{Keys, millis, number, text};
-use super::url::check;
-use super::{Answer, Errand, Exchange, Place, Read};
-use crate::Secret;
-use crate::jaas::parse_line;
+use super::token_request::{TokenRequest, token_in};
+use super::{HttpRequest, HttpResponse, Location, NoToken, OAuthError, Read, Refresher, Transport};
+use crate::jaas::{self, parse_line};
+use crate::{SaslConfigError, Secret};
 
 const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 const CLASS: &str = "sasl.oauthbearer.jwt.retriever.class";
 const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer.";
-/// Pause after an answer that would be the same again.
-const HOPELESS_AGAIN_AFTER: Duration = Duration::from_secs(10);
+/// The backoff after an error that is not retriable.
+const PERMANENT_ERROR_BACKOFF: Duration = Duration::from_secs(10);
 
-/// See the module's words.
+/// Holds the current token and decides when to get the next one.
 pub struct TokenSource {
-    place: Place,
-    tls: TlsOptions,
-    /// `None`: the token stands in a file.
-    question: Option<Question>,
-    pace: Pace,
+    location: Location,
+    transport: Transport,
+    retriever: Retriever,
+    schedule: Schedule,
     state: Mutex<State>,
 }
 
+enum Retriever {
+    File(PathBuf),
+    Server(Box<TokenRequest>),
+}
+
 /// `sasl.login.refresh.*` and `sasl.login.retry.*`.
-struct Pace {
+struct Schedule {
     factor: f64,
     seconds_min: i64,
     buffer_seconds: i64,
@@ -46,78 +49,93 @@ struct Pace {
 #[derive(Default)]
 struct State {
     token: Option<(Secret, Timestamp)>,
-    is_under_way: bool,
+    is_in_flight: bool,
     due: Instant,
     failure: Option<Failure>,
 }
 
+/// A series of failed attempts.
 struct Failure {
-    last: Failed,
+    last: OAuthError,
     since: Instant,
     count: u32,
 }
 
-/// What somebody who waits for a token has to expect.
+/// What a caller that waits for a token should do.
 #[derive(Debug, PartialEq)]
-pub enum Outlook {
+pub enum TokenStatus {
     Ready,
-    Later(Duration),
-    Never(String),
+    /// Check again after this time.
+    Pending(Duration),
+    /// Give up: the error is not retriable, or has lasted too long.
+    Failed(NoToken),
 }
 
 impl TokenSource {
-    /// By a client's keys, or by those of a listener for the node itself.
+    /// Reads the keys of a client, or those of a listener for the node's own login.
     pub fn new(
         keys: Keys<'_>,
         system: &SystemProperties,
         random: [u8; 32],
-    ) -> Result<TokenSource, String> {
-        let line = text(keys, "sasl.jaas.config").unwrap_or_default();
-        let entries = parse_line(&line).map_err(|why| format!("sasl.jaas.config: {why}"))?;
-        let entry = entries.first().ok_or("sasl.jaas.config is not set")?;
+    ) -> Result<TokenSource, SaslConfigError> {
+        let line = text(keys, jaas::KEY).unwrap_or_default();
+        let entries = parse_line(&line).map_err(|cause| SaslConfigError::jaas(jaas::KEY, cause))?;
+        let entry = &entries[0];
         let url = text(keys, URL)
-            .ok_or_else(|| format!("{URL} is not set: it says where OAuth tokens come from"))?;
-        let place = Place::of(URL, &url, &system.oauth_urls)?;
+            .ok_or_else(|| SaslConfigError::missing(URL, "it is the source of OAuth tokens"))?;
+        let location = Location::parse(URL, &url, &system.oauth_urls)?;
         let class = text(keys, CLASS).unwrap_or_else(|| format!("{PACKAGE}DefaultJwtRetriever"));
-        let question = match (class.strip_prefix(PACKAGE).unwrap_or_default(), &place) {
-            ("DefaultJwtRetriever" | "FileJwtRetriever", Place::File(_)) => None,
-            ("DefaultJwtRetriever" | "ClientCredentialsJwtRetriever", Place::Web(url)) => {
-                Some(Question::of(url, false, keys, entry, system, random)?)
+        let server = |url, is_jwt_bearer| {
+            let request = TokenRequest::of(url, is_jwt_bearer, keys, entry, system, random);
+            request.map(|request| Retriever::Server(Box::new(request)))
+        };
+        let retriever = match (class.strip_prefix(PACKAGE).unwrap_or_default(), &location) {
+            ("DefaultJwtRetriever" | "FileJwtRetriever", Location::File(path)) => {
+                Retriever::File(path.clone())
             }
-            ("JwtBearerJwtRetriever", Place::Web(url)) => {
-                Some(Question::of(url, true, keys, entry, system, random)?)
+            ("DefaultJwtRetriever" | "ClientCredentialsJwtRetriever", Location::Server(url)) => {
+                server(url, false)?
             }
-            _ => return Err(format!("{CLASS}={class} gets no token from {URL}={url}")),
+            ("JwtBearerJwtRetriever", Location::Server(url)) => server(url, true)?,
+            _ => {
+                return Err(SaslConfigError::invalid(
+                    CLASS,
+                    &class,
+                    format!("cannot get a token from {URL}={url}"),
+                ));
+            }
         };
         Ok(TokenSource {
-            place,
-            tls: entry.tls_options(),
-            question,
-            pace: Pace::of(keys, f64::from(random[0]) / 255.0)?,
+            location,
+            transport: Transport::new(entry, system),
+            retriever,
+            schedule: Schedule::of(keys, f64::from(random[0]) / 255.0)?,
             state: Mutex::default(),
         })
     }
 
-    /// The token that counts now, or why there is none.
-    pub fn token(&self, now: Timestamp) -> Result<String, String> {
+    /// Returns the current token, if it is valid at `now`.
+    pub fn token(&self, now: Timestamp) -> Result<String, NoToken> {
         let state = self.state();
         match &state.token {
-            Some((token, until)) if *until > now => Ok(token.reveal().to_owned()),
-            _ => Err(state.why_none()),
+            Some((token, expiry)) if *expiry > now => Ok(token.reveal().to_owned()),
+            _ => Err(self.no_token(&state)),
         }
     }
 
-    pub fn outlook(&self, now: Now) -> Outlook {
+    pub fn status(&self, now: Now) -> TokenStatus {
         let state = self.state();
-        if matches!(&state.token, Some((_, until)) if *until > now.wall) {
-            return Outlook::Ready;
+        if matches!(&state.token, Some((_, expiry)) if *expiry > now.wall) {
+            return TokenStatus::Ready;
         }
-        let is_over = |failure: &Failure| {
-            failure.last.is_hopeless || now.mono.since(failure.since) >= self.pace.backoff_max
+        let is_final = |failure: &Failure| {
+            !failure.last.is_retriable()
+                || now.mono.since(failure.since) >= self.schedule.backoff_max
         };
-        match state.failure.as_ref().is_some_and(is_over) {
-            true => Outlook::Never(state.why_none()),
-            false => Outlook::Later(state.due.since(now.mono).max(Duration::from_millis(10))),
+        if state.failure.as_ref().is_some_and(is_final) {
+            TokenStatus::Failed(self.no_token(&state))
+        } else {
+            TokenStatus::Pending(state.due.since(now.mono).max(Duration::from_millis(10)))
         }
     }
 
@@ -125,65 +143,75 @@ impl TokenSource {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Keeps a new token, or notes why there is none.
-    fn take(&self, token: Result<String, Failed>, now: Now) {
-        let taken = token.and_then(|token| Life::of(&token, now).map(|life| (token, life)));
+    fn no_token(&self, state: &State) -> NoToken {
+        match &state.failure {
+            Some(failure) => NoToken::Failed {
+                location: self.location.to_string(),
+                cause: failure.last.clone(),
+            },
+            None => NoToken::Pending,
+        }
+    }
+
+    /// Stores a new token, or records the failure, and schedules the next attempt.
+    fn update(&self, token: Result<String, OAuthError>, now: Now) {
+        let token =
+            token.and_then(|token| Lifetime::of(&token, now).map(|lifetime| (token, lifetime)));
         let mut state = self.state();
-        state.is_under_way = false;
-        match taken {
-            Ok((token, life)) => {
+        state.is_in_flight = false;
+        match token {
+            Ok((token, lifetime)) => {
                 if state.failure.take().is_some() {
-                    info!("a new OAuth token is here");
+                    info!("received a new OAuth token");
                 }
-                state.due = now.mono + self.pace.next(now.wall.0, &life);
-                state.token = Some((token.into(), Timestamp(life.until_ms)));
+                state.due = now.mono + self.schedule.next(now.wall.0, &lifetime);
+                state.token = Some((token.into(), Timestamp(lifetime.until_ms)));
             }
-            Err(failed) => self.pace.fail(&mut state, failed, now.mono),
+            Err(error) => {
+                if state.failure.is_none() {
+                    warn!(
+                        "cannot get an OAuth token: {}: {}",
+                        self.location,
+                        printable(&error)
+                    );
+                }
+                self.schedule.back_off(&mut state, error, now.mono);
+            }
         }
     }
 }
 
-impl State {
-    fn why_none(&self) -> String {
-        match &self.failure {
-            Some(failure) => format!("there is no OAuth token: {}", failure.last.why),
-            None => "there is no OAuth token yet".into(),
-        }
-    }
-}
-
-/// When a token counts.
-struct Life {
+/// The time during which a token is valid.
+struct Lifetime {
     since_ms: i64,
     until_ms: i64,
 }
 
-impl Life {
-    fn of(token: &str, now: Now) -> Result<Life, Failed> {
+impl Lifetime {
+    fn of(token: &str, now: Now) -> Result<Lifetime, OAuthError> {
         let claims = Jwt::parse(token).and_then(|token| token.claims(&["exp", "iat"]));
         let claims = claims.unwrap_or_default();
         let time = |name| jwt::seconds(&claims, name).map(|seconds| seconds.saturating_mul(1000));
-        let until_ms = time("exp")
-            .ok_or_else(|| Failed::hopeless("what came is no JSON Web Token with a claim exp"))?;
-        match until_ms > now.wall.0 {
-            true => Ok(Life {
-                since_ms: time("iat").unwrap_or(now.wall.0),
-                until_ms,
-            }),
-            false => Err(Failed::hopeless("the token that came has ended already")),
+        let until_ms = time("exp").ok_or(OAuthError::NoExpiry)?;
+        if until_ms <= now.wall.0 {
+            return Err(OAuthError::Expired);
         }
+        Ok(Lifetime {
+            since_ms: time("iat").unwrap_or(now.wall.0),
+            until_ms,
+        })
     }
 }
 
-impl Pace {
-    /// `luck` is between 0 and 1: not all clients of a server are to come at once.
-    fn of(keys: Keys<'_>, luck: f64) -> Result<Pace, String> {
+impl Schedule {
+    /// `random`, between 0 and 1, scales the jitter that keeps clients from refreshing all at once.
+    fn of(keys: Keys<'_>, random: f64) -> Result<Schedule, SaslConfigError> {
         let factor: f64 = number(keys, "sasl.login.refresh.window.factor", 0.8)?;
         let jitter: f64 = number(keys, "sasl.login.refresh.window.jitter", 0.05)?;
         let seconds =
             |key, default| number(keys, key, default).map(|seconds: u16| i64::from(seconds));
-        Ok(Pace {
-            factor: (factor + jitter * luck).clamp(0.1, 1.0),
+        Ok(Schedule {
+            factor: (factor + jitter * random).clamp(0.1, 1.0),
             seconds_min: seconds("sasl.login.refresh.min.period.seconds", 60)?,
             buffer_seconds: seconds("sasl.login.refresh.buffer.seconds", 300)?,
             backoff: millis(keys, "sasl.login.retry.backoff.ms", 100)?,
@@ -191,76 +219,64 @@ impl Pace {
         })
     }
 
-    /// How long until the next token is asked for. Kafka's rule: at a part of its life, but neither too soon nor too late.
-    fn next(&self, now_ms: i64, life: &Life) -> Duration {
+    /// The time until the next refresh. As in Kafka, it is a fraction of the token's lifetime, but not before the
+    /// minimum period and not within the buffer before expiry.
+    fn next(&self, now_ms: i64, lifetime: &Lifetime) -> Duration {
         let part = |span_ms: i64| (span_ms as f64 * self.factor) as i64;
         let first_ms = now_ms.saturating_add(self.seconds_min * 1000);
-        let last_ms = life.until_ms.saturating_sub(self.buffer_seconds * 1000);
-        let at_ms = match first_ms > last_ms {
-            true => now_ms.saturating_add(part(life.until_ms.saturating_sub(now_ms))),
-            false => {
-                let span_ms = life.until_ms.saturating_sub(life.since_ms);
-                let at_ms = life.since_ms.saturating_add(part(span_ms));
-                at_ms.clamp(first_ms, last_ms)
-            }
+        let last_ms = lifetime.until_ms.saturating_sub(self.buffer_seconds * 1000);
+        let at_ms = if first_ms > last_ms {
+            now_ms.saturating_add(part(lifetime.until_ms.saturating_sub(now_ms)))
+        } else {
+            let span_ms = lifetime.until_ms.saturating_sub(lifetime.since_ms);
+            let at_ms = lifetime.since_ms.saturating_add(part(span_ms));
+            at_ms.clamp(first_ms, last_ms)
         };
         Duration::from_millis(at_ms.saturating_sub(now_ms).max(0) as u64)
     }
 
-    fn fail(&self, state: &mut State, last: Failed, now: Instant) {
+    fn back_off(&self, state: &mut State, last: OAuthError, now: Instant) {
         let (since, count) = match &state.failure {
             Some(failure) => (failure.since, failure.count.saturating_add(1)),
-            None => {
-                warn!("no new OAuth token: {}", last.why.escape_debug());
-                (now, 1)
-            }
+            None => (now, 1),
         };
-        let pause = self.backoff.saturating_mul(1 << (count - 1).min(16));
-        let pause = match last.is_hopeless {
-            true => HOPELESS_AGAIN_AFTER,
-            false => pause.min(self.backoff_max),
+        let pause = if last.is_retriable() {
+            self.backoff
+                .saturating_mul(1 << (count - 1).min(16))
+                .min(self.backoff_max)
+        } else {
+            PERMANENT_ERROR_BACKOFF
         };
         state.due = now + pause;
         state.failure = Some(Failure { last, since, count });
     }
 }
 
-impl Errand for TokenSource {
-    fn check(&self, read: Read<'_>) -> Result<(), String> {
-        check(&self.place, &self.tls, read)
+impl Refresher for TokenSource {
+    fn check(&self, read: Read<'_>) -> Result<(), SaslConfigError> {
+        let checked = self.location.check(&self.transport, read);
+        checked.map_err(|cause| self.location.unusable(cause))
     }
 
-    fn begin(&self, now: Now, read: Read<'_>) -> Option<Exchange> {
+    fn begin(&self, now: Now, read: Read<'_>) -> Option<HttpRequest> {
         let mut state = self.state();
-        if state.is_under_way || now.mono < state.due {
+        if state.is_in_flight || now.mono < state.due {
             return None;
         }
-        state.is_under_way = true;
+        state.is_in_flight = true;
         drop(state);
-        let failed = match (&self.question, &self.place) {
-            (Some(question), _) => match question.ask(now, read) {
-                Ok(exchange) => return Some(exchange),
-                Err(why) => Err(Failed::hopeless(why)),
+        let token = match &self.retriever {
+            Retriever::Server(request) => match request.build(&self.transport, now, read) {
+                Ok(request) => return Some(request),
+                Err(error) => Err(error),
             },
-            (None, Place::File(path)) => read_text(path, read)
-                .map(|text| text.trim().to_owned())
-                .map_err(Failed::hopeless),
-            (None, Place::Web(url)) => Err(Failed::hopeless(url.text.clone())),
+            Retriever::File(path) => read_text(path, read).map(|text| text.trim().to_owned()),
         };
-        self.take(failed, now);
+        self.update(token, now);
         None
     }
 
-    fn end(&self, answer: Result<Answer, String>, now: Now) {
-        let token = answer.map_err(|why| Failed {
-            why,
-            is_hopeless: false,
-        });
-        let token = token.and_then(|answer| token_in(&answer));
-        let token = token.map_err(|failed| Failed {
-            why: format!("{}: {}", self.place, failed.why),
-            ..failed
-        });
-        self.take(token, now);
+    fn end(&self, response: Result<HttpResponse, OAuthError>, now: Now) {
+        self.update(response.and_then(|response| token_in(&response)), now);
     }
 }

@@ -1,5 +1,5 @@
-//! The server's side of OAUTHBEARER. A token that is refused takes two messages (RFC 7628): the reason as JSON, and once the
-//! client has answered that, the failure.
+//! The server's side of OAUTHBEARER. Rejecting a token takes two messages (RFC 7628): the reason as JSON, and the
+//! failure once the client has acknowledged it.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::{Principal, bearer};
 
 pub struct BearerExchange {
     pub validator: Arc<dyn Validator>,
-    /// What the client was told, and what is logged.
+    /// The error that was sent to the client, and the reason for the log.
     pub refused: Option<(String, String)>,
 }
 
@@ -25,7 +25,7 @@ impl Exchange for BearerExchange {
                 reason,
             });
         }
-        let unreadable = || Failure::quiet("its message can't be read");
+        let unreadable = || Failure::quiet("the client's message is malformed");
         let message = bearer::Message::parse(message).ok_or_else(unreadable)?;
         let token = match self.validator.check(message.token, known.now) {
             Ok(token) => token,

@@ -1,4 +1,4 @@
-//! One login, message by message, whatever its mechanism.
+//! The message exchange of one login, independent of the mechanism.
 
 use bytes::Bytes;
 use milena_base::{Now, Timestamp};
@@ -7,7 +7,7 @@ use milena_image::Security;
 use super::ServerLogins;
 use crate::Principal;
 
-/// What a mechanism decides with.
+/// The inputs of a mechanism's decision.
 pub struct Known<'a> {
     pub logins: &'a ServerLogins,
     /// SCRAM users and delegation tokens.
@@ -17,37 +17,37 @@ pub struct Known<'a> {
 
 /// The server's side of a SASL mechanism.
 pub trait Exchange: Send {
-    /// Takes the client's next message.
+    /// Processes the client's next message.
     fn step(&mut self, message: &[u8], known: &Known<'_>) -> Result<Step, Failure>;
 }
 
-/// What follows a message.
+/// The result of processing a message.
 pub enum Step {
     Send(Bytes),
-    /// The same, and the login will fail for this reason. The client may leave before it does.
+    /// Sends a message, after which the login will fail for this reason. The client may disconnect before that.
     Refusing(Bytes, String),
-    /// The client is in; this is sent to it.
+    /// The client is authenticated. These bytes are the last message.
     Done(Bytes, Proven),
 }
 
-/// Who a client has proven to be.
+/// The identity that a client has proven.
 pub struct Proven {
     pub principal: Principal,
-    /// When the proof runs out.
+    /// When the credential expires.
     pub until: Option<Timestamp>,
 }
 
-/// Why a client is not let in.
+/// Why a login failed.
 #[derive(Debug)]
 pub struct Failure {
-    /// What the client is told, in Kafka's words. `None`: that its credentials are not valid.
+    /// The message for the client, in Kafka's words. `None` means the generic message about invalid credentials.
     pub told: Option<String>,
-    /// What is logged.
+    /// The reason for the log.
     pub reason: String,
 }
 
 impl Failure {
-    /// The client is told no more than that its credentials are not valid: not whether the user is there.
+    /// The client learns only that its credentials are invalid, not whether the user exists.
     pub fn quiet(reason: impl Into<String>) -> Failure {
         Failure {
             told: None,
@@ -64,7 +64,7 @@ impl Failure {
     }
 }
 
-/// Kafka lets nobody act under another name.
+/// Kafka does not allow a client to act as another user.
 pub fn check_authorization_id(asked: &str, name: &str) -> Result<(), Failure> {
     match asked.is_empty() || asked == name {
         true => Ok(()),

@@ -1,14 +1,14 @@
-//! Says failed logins in the log, but not the same peer's over and over: somebody may try a thousand times a second.
+//! Logs failed logins, at a limited rate for each peer, because a client may try a thousand times a second.
 
 use std::net::IpAddr;
 
 use milena_base::{Digest, Instant, LogLimit, NoRoom};
 use tracing::warn;
 
-/// Peers that share a place share its line, too. So there is room for all of them, and each failure is counted.
+/// Peers are hashed into this many buckets, each with its own limit. This bounds memory and still counts every failure.
 const PLACES: usize = 256;
 
-/// Of a longer text from the wire only the beginning is logged.
+/// Longer text from the wire is truncated in the log.
 const CHARACTERS_MAX: usize = 400;
 
 pub struct Failures(LogLimit<usize>);
@@ -21,7 +21,7 @@ impl Default for Failures {
 
 impl Failures {
     pub fn say(&self, peer: IpAddr, listener: &str, mechanism: &str, reason: &str, now: Instant) {
-        let Some(unsaid) = self.count(peer, now) else {
+        let Some(suppressed) = self.count(peer, now) else {
             return;
         };
         let mechanism = match mechanism {
@@ -29,15 +29,15 @@ impl Failures {
             name => for_the_log(name),
         };
         let reason = for_the_log(reason);
-        match unsaid {
+        match suppressed {
             0 => warn!(%peer, listener, mechanism, "login refused: {reason}"),
             _ => {
-                warn!(%peer, listener, mechanism, "login refused: {reason}; {unsaid} more were not logged")
+                warn!(%peer, listener, mechanism, "login refused: {reason}; {suppressed} more were not logged")
             }
         }
     }
 
-    /// How many were not said before this one; `None` where it is not to be said either.
+    /// Returns the number of failures that were suppressed before this one, or `None` if this one is suppressed too.
     fn count(&self, peer: IpAddr, now: Instant) -> Option<u64> {
         let mut digest = Digest::default();
         match peer {
@@ -50,7 +50,7 @@ impl Failures {
     }
 }
 
-/// One short line, whatever a client has sent.
+/// Escapes and truncates a client's input to one short line.
 fn for_the_log(text: &str) -> String {
     let mut line = String::new();
     let mut rest = text.chars();

@@ -1,4 +1,4 @@
-//! The server's side of GSSAPI (RFC 4752): tickets first, then both ends agree that nothing else is signed or encrypted.
+//! The server's side of GSSAPI (RFC 4752): the ticket is verified, and then both sides agree to use no security layer.
 
 use std::sync::Arc;
 
@@ -6,9 +6,11 @@ use bytes::Bytes;
 
 use super::exchange::{Exchange, Failure, Known, Proven, Step};
 use crate::Principal;
-use crate::kerberos::{Context, Identity, Kerberos, LAYERS, Replays, ShortNames, has_no_layer};
+use crate::kerberos::{
+    Context, Identity, Kerberos, KerberosError, LAYERS, Replays, ShortNames, has_no_layer,
+};
 
-/// What all logins of a listener share.
+/// The state that all Kerberos logins of a listener share.
 pub struct Tickets {
     pub kerberos: Arc<dyn Kerberos>,
     pub own: Identity,
@@ -23,7 +25,7 @@ pub struct KerberosExchange {
 
 enum State {
     Begun,
-    /// The client has got the server's proof.
+    /// The server's proof has been sent to the client.
     Tickets(Box<dyn Context>),
     Offered(Box<dyn Context>),
 }
@@ -36,7 +38,8 @@ impl KerberosExchange {
         }
     }
 
-    /// Takes the client's ticket. A client that wants a proof of the server, too, gets it, and says an empty word to that.
+    /// Verifies the client's ticket. With mutual authentication, the client receives the server's proof and responds
+    /// with an empty message.
     fn take_ticket(&mut self, token: &[u8], known: &Known<'_>) -> Result<Step, Failure> {
         let Tickets {
             kerberos,
@@ -44,15 +47,15 @@ impl KerberosExchange {
             replays,
             ..
         } = &*self.tickets;
-        let mut context = kerberos.accept(own).map_err(Failure::quiet)?;
-        let answer = context.step(token).map_err(Failure::quiet)?;
+        let mut context = kerberos.accept(own).map_err(failure)?;
+        let answer = context.step(token).map_err(failure)?;
         if !context.is_established() {
             return Err(Failure::quiet(
-                "its first message is not all that there is to say",
+                "the client's first message did not establish the security context",
             ));
         }
         if !replays.is_new(token, known.now.mono) {
-            return Err(Failure::quiet("its first message was sent before"));
+            return Err(Failure::quiet("the client's first message is a replay"));
         }
         if answer.is_empty() {
             return self.offer(context);
@@ -62,21 +65,19 @@ impl KerberosExchange {
     }
 
     fn offer(&mut self, mut context: Box<dyn Context>) -> Result<Step, Failure> {
-        let offer = context.wrap(&LAYERS).map_err(Failure::quiet)?;
+        let offer = context.wrap(&LAYERS).map_err(failure)?;
         self.state = State::Offered(context);
         Ok(Step::Send(offer))
     }
 
-    /// Takes the client's choice. Kafka lets it name anybody behind that, and goes by the ticket.
+    /// Processes the client's choice of a security layer. As in Kafka, the authorization id after it is ignored.
     fn let_in(&self, mut context: Box<dyn Context>, message: &[u8]) -> Result<Step, Failure> {
-        let choice = context.unwrap(message).map_err(Failure::quiet)?;
+        let choice = context.unwrap(message).map_err(failure)?;
         if !has_no_layer(&choice) {
-            return Err(Failure::quiet(
-                "it wants to sign or encrypt by SASL, which Kafka leaves to TLS",
-            ));
+            return Err(failure(KerberosError::SecurityLayer));
         }
-        let principal = context.peer().map_err(Failure::quiet)?;
-        let name = self.tickets.names.of(&principal).map_err(Failure::quiet)?;
+        let principal = context.peer().map_err(failure)?;
+        let name = self.tickets.names.of(&principal).map_err(failure)?;
         let proven = Proven {
             principal: Principal::user(&name),
             until: None,
@@ -93,4 +94,8 @@ impl Exchange for KerberosExchange {
             State::Offered(context) => self.let_in(context, message),
         }
     }
+}
+
+fn failure(error: impl std::error::Error) -> Failure {
+    Failure::quiet(error.to_string())
 }

@@ -1,4 +1,4 @@
-//! What a listener asks of those who connect: which mechanisms it takes, and who is let in by each.
+//! The SASL configuration of a listener: the enabled mechanisms, and the credentials that each one accepts.
 
 mod bearer;
 mod exchange;
@@ -17,12 +17,12 @@ use std::time::Duration;
 use milena_base::{ScramMechanism, TokenSecret};
 use milena_config::{NodeConfig, is_default_login_class};
 
-use crate::jaas::{Entry, parse_line, refuse_disallowed};
+use crate::jaas::{Entry, JaasError, parse_line, refuse_disallowed};
 use crate::kerberos::{self as krb, Identity, Kerberos, Replays, ShortNames};
 use crate::nonces::Nonces;
-use crate::oauth::Errand;
+use crate::oauth::Refresher;
 use crate::oauth::settings::{Keys, list};
-use crate::{GSSAPI, OAUTHBEARER, PLAIN};
+use crate::{GSSAPI, OAUTHBEARER, PLAIN, SaslConfigError};
 use bearer::BearerExchange;
 pub(crate) use exchange::{Exchange, Failure, Known, Proven, Step};
 use failures::Failures;
@@ -33,13 +33,13 @@ use signed::Signed;
 use tokens::{Unsecured, Validator};
 
 const HANDLER: &str = "sasl.server.callback.handler.class";
-/// Kafka's own handler that checks signatures of tokens, under its names in 4.x and 3.x.
+/// Kafka's callback handler that verifies token signatures, under its 4.x and 3.x names.
 const CHECKS_SIGNATURES: [&str; 2] = [
     "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
     "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
 ];
 
-/// See the module's words. Sessions of the listener share it.
+/// The SASL mechanisms of one listener. All of its sessions share them.
 pub struct ServerLogins {
     pub(crate) listener: String,
     mechanisms: Vec<Mechanism>,
@@ -56,7 +56,7 @@ pub struct ServerLogins {
 struct Mechanism {
     name: String,
     kind: Kind,
-    /// `connections.max.reauth.ms`, where it is set.
+    /// `connections.max.reauth.ms`, if it is set.
     session_max: Option<Duration>,
 }
 
@@ -75,25 +75,26 @@ impl fmt::Debug for ServerLogins {
 }
 
 impl ServerLogins {
-    /// Of a listener with SASL. Whatever would leave it open to everybody, or closed to all, is an error.
+    /// Reads the configuration of a SASL listener. A mistake that would accept all clients, or none, is an error.
     ///
-    /// `random` are bytes of the operating system that nobody else has.
+    /// `random` must be secret random bytes from the operating system.
     pub fn new(
         config: &NodeConfig,
         listener: &str,
         random: [u8; 32],
         kerberos: &Arc<dyn Kerberos>,
-    ) -> Result<ServerLogins, String> {
-        let names = enabled(config, listener)?;
+    ) -> Result<ServerLogins, SaslConfigError> {
+        let at_listener = |error: SaslConfigError| error.at_listener(listener);
+        let names = enabled(config, listener).map_err(at_listener)?;
         let mechanisms = names.iter();
         let mechanisms = mechanisms.map(|name| mechanism(config, listener, name, kerberos));
         let mechanisms = mechanisms.collect::<Result<Vec<_>, _>>();
-        let mechanisms = mechanisms.map_err(|why| format!("listener {listener}: {why}"))?;
+        let mechanisms = mechanisms.map_err(at_listener)?;
         let delay = config.long("connection.failed.authentication.delay.ms");
         Ok(ServerLogins {
             listener: listener.to_owned(),
             mechanisms,
-            message_bytes_max: message_bytes_max(config, listener)?,
+            message_bytes_max: message_bytes_max(config, listener).map_err(at_listener)?,
             delay: Duration::from_millis(delay.max(0) as u64),
             token_secret: config.token_secret(),
             nonces: Arc::new(Nonces::new(random)),
@@ -105,14 +106,14 @@ impl ServerLogins {
         &self.listener
     }
 
-    /// The mechanisms that are taken, in the order of `sasl.enabled.mechanisms`.
+    /// The enabled mechanisms, in the order of `sasl.enabled.mechanisms`.
     pub fn mechanisms(&self) -> impl Iterator<Item = &str> {
         self.mechanisms
             .iter()
             .map(|mechanism| mechanism.name.as_str())
     }
 
-    /// A login by this mechanism; `None` where it is not taken.
+    /// Starts a login with this mechanism. Returns `None` if it is not enabled.
     pub(crate) fn begin(&self, name: &str) -> Option<Box<dyn Exchange>> {
         Some(match &self.mechanism(name)?.kind {
             Kind::Plain(users) => Box::new(PlainExchange(users.clone())),
@@ -125,17 +126,17 @@ impl ServerLogins {
         })
     }
 
-    /// What has to be asked outside for these logins.
-    pub fn errands(&self) -> impl Iterator<Item = Arc<dyn Errand>> {
+    /// The refreshers that fetch the signing keys for this listener.
+    pub fn refreshers(&self) -> impl Iterator<Item = Arc<dyn Refresher>> {
         self.mechanisms
             .iter()
             .filter_map(|mechanism| match &mechanism.kind {
-                Kind::Bearer(validator) => validator.errand(),
+                Kind::Bearer(validator) => validator.refresher(),
                 _ => None,
             })
     }
 
-    /// How long a session may last at most.
+    /// The maximum lifetime of a session.
     pub(crate) fn session_max(&self, name: &str) -> Option<Duration> {
         self.mechanism(name)?.session_max
     }
@@ -147,25 +148,26 @@ impl ServerLogins {
     }
 }
 
-fn message_bytes_max(config: &NodeConfig, listener: &str) -> Result<usize, String> {
+fn message_bytes_max(config: &NodeConfig, listener: &str) -> Result<usize, SaslConfigError> {
     const KEY: &str = "sasl.server.max.receive.size";
     let text = config.at_listener(listener, KEY).unwrap_or_default();
     let bytes = text.trim().parse().map(|bytes: i32| bytes.max(0) as usize);
-    bytes.map_err(|_| format!("listener {listener}: {KEY}={text} is no whole number"))
+    bytes.map_err(|_| SaslConfigError::invalid(KEY, &text, "is not an integer"))
 }
 
 /// `sasl.enabled.mechanisms` of a listener.
-fn enabled(config: &NodeConfig, listener: &str) -> Result<Vec<String>, String> {
+fn enabled(config: &NodeConfig, listener: &str) -> Result<Vec<String>, SaslConfigError> {
     let keys: Keys<'_> = &|key| config.at_listener(listener, key);
     match list(keys, "sasl.enabled.mechanisms") {
-        none if none.is_empty() => Err(format!(
-            "listener {listener}: sasl.enabled.mechanisms is empty, so nobody could log in"
+        none if none.is_empty() => Err(SaslConfigError::missing(
+            "sasl.enabled.mechanisms",
+            "no client could log in",
         )),
         names => Ok(names),
     }
 }
 
-/// The key of one mechanism on one listener.
+/// The full name of a key for one mechanism on one listener.
 pub fn listener_key(listener: &str, mechanism: &str, key: &str) -> String {
     let (listener, mechanism) = (listener.to_lowercase(), mechanism.to_lowercase());
     format!("listener.name.{listener}.{mechanism}.{key}")
@@ -176,7 +178,7 @@ fn mechanism(
     listener: &str,
     name: &str,
     kerberos: &Arc<dyn Kerberos>,
-) -> Result<Mechanism, String> {
+) -> Result<Mechanism, SaslConfigError> {
     let kind = match ScramMechanism::from_name(name) {
         Some(scram) => {
             refuse_handler(config, listener, name)?;
@@ -193,9 +195,10 @@ fn mechanism(
             Kind::Kerberos(Arc::new(tickets(config, listener, kerberos)?))
         }
         None => {
-            return Err(format!(
-                "sasl.enabled.mechanisms has {name}, which is not one of {}",
-                crate::MECHANISMS.join(", ")
+            return Err(SaslConfigError::invalid(
+                "sasl.enabled.mechanisms",
+                name,
+                format!("is not one of {}", crate::MECHANISMS.join(", ")),
             ));
         }
     };
@@ -206,7 +209,8 @@ fn mechanism(
     })
 }
 
-/// A key of one mechanism on one listener: with the mechanism before it, without, or that of all listeners.
+/// Looks up a key with the listener's and the mechanism's prefix, then with the listener's prefix, then without a
+/// prefix.
 fn at_mechanism(config: &NodeConfig, listener: &str, name: &str, key: &str) -> Option<String> {
     let own = listener_key(listener, name, key);
     let own = config.originals().get(&own).cloned();
@@ -217,29 +221,29 @@ fn session_max(
     config: &NodeConfig,
     listener: &str,
     name: &str,
-) -> Result<Option<Duration>, String> {
+) -> Result<Option<Duration>, SaslConfigError> {
     const KEY: &str = "connections.max.reauth.ms";
     let text = at_mechanism(config, listener, name, KEY).unwrap_or_default();
     let millis: i64 = text.trim().parse().map_err(|_| {
         let key = listener_key(listener, name, KEY);
-        format!("{key}={text} is no whole number")
+        SaslConfigError::invalid(&key, &text, "is not an integer")
     })?;
     let millis = u64::try_from(millis).ok().filter(|millis| *millis > 0);
     Ok(millis.map(Duration::from_millis))
 }
 
-/// The module of a listener's JAAS line for this mechanism, and the line's key.
+/// Returns the module from the listener's JAAS line for this mechanism, and the key of that line.
 fn module(
     config: &NodeConfig,
     listener: &str,
     mechanism: &str,
     module: &str,
-) -> Result<(Option<Entry>, String), String> {
+) -> Result<(Option<Entry>, String), SaslConfigError> {
     let key = listener_key(listener, mechanism, "sasl.jaas.config");
     let Some(line) = config.originals().get(&key) else {
         return Ok((None, key));
     };
-    let within = |why: String| format!("{key}: {why}");
+    let within = |cause| SaslConfigError::jaas(&key, cause);
     let entries = parse_line(line).map_err(within)?;
     crate::client::refuse_unknown(&entries).map_err(within)?;
     refuse_disallowed(line, config.system_properties()).map_err(within)?;
@@ -249,45 +253,41 @@ fn module(
     Ok((found, key))
 }
 
-fn users(config: &NodeConfig, listener: &str) -> Result<Users, String> {
+fn users(config: &NodeConfig, listener: &str) -> Result<Users, SaslConfigError> {
     let (entry, key) = module(config, listener, PLAIN, "PlainLoginModule")?;
     let users = entry.map(|entry| Users::of(&entry));
-    users.filter(|users| !users.is_empty()).ok_or_else(|| {
-        format!(
-            "PLAIN has no user: set {key}=org.apache.kafka.common.security.plain.PlainLoginModule required \
-             user_NAME=\"password\";"
-        )
-    })
+    users
+        .filter(|users| !users.is_empty())
+        .ok_or(SaslConfigError::NoPlainUsers { key })
 }
 
-/// Looks whether there are keys, so that a missing one is said at the start.
+/// Also opens the keytab, so that a missing key is reported at startup.
 fn tickets(
     config: &NodeConfig,
     listener: &str,
     kerberos: &Arc<dyn Kerberos>,
-) -> Result<Tickets, String> {
+) -> Result<Tickets, SaslConfigError> {
     let (entry, key) = module(config, listener, GSSAPI, krb::MODULE)?;
     let missing = || {
-        format!(
-            "sasl.enabled.mechanisms has GSSAPI (Kerberos, the default): set {key}=com.sun.security.auth.module.Krb5LoginModule \
-             required useKeyTab=true storeKey=true keyTab=\"…\" principal=\"kafka/HOST@REALM\"; or another mechanism"
-        )
+        let hint = "sasl.enabled.mechanisms has GSSAPI (Kerberos, the default). Enable another mechanism, or set this key to \
+                    com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true keyTab=\"…\" \
+                    principal=\"kafka/HOST@REALM\";";
+        SaslConfigError::missing(&key, hint)
     };
     let own = Identity::of_server(&entry.ok_or_else(missing)?);
-    let own = own.map_err(|why| format!("{key}: {why}"))?;
-    let wrong = |why| format!("GSSAPI (Kerberos): {why}");
-    kerberos.accept(&own).map_err(wrong)?;
+    let own = own.map_err(|cause| SaslConfigError::jaas(&key, cause))?;
+    kerberos.accept(&own)?;
     let keys: Keys<'_> = &|key| config.at_listener(listener, key);
     let rules = &list(keys, "sasl.kerberos.principal.to.local.rules");
     Ok(Tickets {
-        names: ShortNames::parse(rules, kerberos.default_realm()).map_err(wrong)?,
+        names: ShortNames::parse(rules, kerberos.default_realm())?,
         replays: Replays::default(),
         kerberos: kerberos.clone(),
         own,
     })
 }
 
-fn validator(config: &NodeConfig, listener: &str) -> Result<Arc<dyn Validator>, String> {
+fn validator(config: &NodeConfig, listener: &str) -> Result<Arc<dyn Validator>, SaslConfigError> {
     let handler = listener_key(listener, OAUTHBEARER, HANDLER);
     let handler = config.originals().get(&handler);
     let checks = handler.is_some_and(|class| CHECKS_SIGNATURES.contains(&class.as_str()));
@@ -295,33 +295,42 @@ fn validator(config: &NodeConfig, listener: &str) -> Result<Arc<dyn Validator>, 
         refuse_handler(config, listener, OAUTHBEARER)?;
     }
     let (entry, key) = module(config, listener, OAUTHBEARER, "OAuthBearerLoginModule")?;
-    let entry =
-        entry.ok_or_else(|| format!("OAUTHBEARER needs OAuthBearerLoginModule in {key}"))?;
-    // Who names keys does not want tokens without a signature.
+    let entry = entry.ok_or_else(|| {
+        SaslConfigError::jaas(
+            &key,
+            JaasError::MissingModule {
+                mechanism: OAUTHBEARER.into(),
+                module: "OAuthBearerLoginModule",
+            },
+        )
+    })?;
+    // If signing keys are configured, unsigned tokens must not be accepted, even without the callback handler.
     if checks || signed::is_wanted(config, listener) {
         return Ok(Arc::new(Signed::of(config, listener, &entry)?));
     }
-    let unsecured = Unsecured::of(&entry).map_err(|why| format!("{key}: {why}"))?;
+    let unsecured = Unsecured::of(&entry).map_err(|cause| SaslConfigError::jaas(&key, cause))?;
     tracing::warn!(
         listener,
-        "OAUTHBEARER takes tokens that nobody has signed: whoever reaches this listener can be anybody"
+        "OAUTHBEARER accepts unsigned tokens: any client that reaches this listener can log in as any user"
     );
     Ok(Arc::new(unsecured))
 }
 
-/// Refuses a Java class that would check the logins, since it can't be loaded.
-fn refuse_handler(config: &NodeConfig, listener: &str, mechanism: &str) -> Result<(), String> {
+/// Rejects a custom callback handler, because Java classes cannot be loaded.
+fn refuse_handler(
+    config: &NodeConfig,
+    listener: &str,
+    mechanism: &str,
+) -> Result<(), SaslConfigError> {
     let key = listener_key(listener, mechanism, HANDLER);
     let class = config.originals().get(&key);
     let Some(class) = class.filter(|class| !is_default_login_class(class)) else {
         return Ok(());
     };
     let instead = match mechanism {
-        PLAIN => "name the users in the listener's sasl.jaas.config, or let them log in by SCRAM",
-        OAUTHBEARER => "Kafka's OAuthBearerValidatorCallbackHandler checks signatures",
-        _ => "keep the users in the cluster, by kafka-configs",
+        PLAIN => "list the users in the listener's sasl.jaas.config, or use SCRAM",
+        OAUTHBEARER => "use Kafka's OAuthBearerValidatorCallbackHandler, which verifies signatures",
+        _ => "store the users in the cluster with kafka-configs",
     };
-    Err(format!(
-        "{key}={class} is a Java class, which can't be loaded here: {instead}"
-    ))
+    Err(SaslConfigError::class(&key, class, instead))
 }

@@ -1,4 +1,4 @@
-//! The server's side of PLAIN: the users stand in the listener's JAAS line, each as an option `user_NAME="password"`.
+//! The server's side of PLAIN. Each user is an option `user_NAME="password"` in the listener's JAAS line.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::exchange::{Exchange, Failure, Known, Proven, Step, check_authorizatio
 use crate::jaas::Entry;
 use crate::{Principal, Secret};
 
-/// Names and passwords.
+/// The passwords, by user name.
 pub struct Users(BTreeMap<String, Secret>);
 
 impl Users {
@@ -30,7 +30,8 @@ pub struct PlainExchange(pub std::sync::Arc<Users>);
 
 impl Exchange for PlainExchange {
     fn step(&mut self, message: &[u8], _: &Known<'_>) -> Result<Step, Failure> {
-        let text = str::from_utf8(message).map_err(|_| Failure::quiet("the message is no text"))?;
+        let text = str::from_utf8(message)
+            .map_err(|_| Failure::quiet("the message is not valid UTF-8"))?;
         let parts: Vec<&str> = text.split('\0').collect();
         let [asked, name, password] = parts[..] else {
             let count = parts.len();

@@ -1,23 +1,24 @@
-//! Changes of a listener's logins while the node runs: users of PLAIN, and which mechanisms are taken. Sessions that have begun go on.
+//! Dynamic changes to a listener's PLAIN users and enabled mechanisms. Existing sessions are not affected.
 
 use milena_base::ScramMechanism;
 use milena_config::NodeConfig;
 
 use super::{Kind, Mechanism, ServerLogins, enabled, refuse_handler, session_max, users};
-use crate::PLAIN;
+use crate::{PLAIN, SaslConfigError};
 
 impl ServerLogins {
-    /// The listener's logins by a changed configuration. What checks tokens and tickets goes on as it is: its keys change with a
-    /// restart.
-    pub fn renewed(&self, config: &NodeConfig) -> Result<ServerLogins, String> {
+    /// Returns the listener's logins for a changed configuration. The settings of OAUTHBEARER and GSSAPI stay as they
+    /// are until a restart.
+    pub fn renewed(&self, config: &NodeConfig) -> Result<ServerLogins, SaslConfigError> {
         let listener = &self.listener;
+        let at_listener = |error: SaslConfigError| error.at_listener(listener);
         let mechanism = |name: String| {
             let kind = match ScramMechanism::from_name(&name) {
                 Some(scram) => Kind::Scram(scram),
                 None if name == PLAIN => Kind::Plain(users(config, listener)?.into()),
                 None => match self.mechanism(&name) {
                     Some(earlier) => earlier.kind.clone(),
-                    None => return Err(format!("{name} can be added with a restart alone")),
+                    None => return Err(SaslConfigError::RestartRequired { mechanism: name }),
                 },
             };
             if !matches!(kind, Kind::Bearer(_)) {
@@ -29,11 +30,14 @@ impl ServerLogins {
                 kind,
             })
         };
-        let mechanisms = enabled(config, listener)?.into_iter().map(mechanism);
+        let mechanisms = enabled(config, listener)
+            .map_err(at_listener)?
+            .into_iter()
+            .map(mechanism);
         let mechanisms = mechanisms.collect::<Result<_, _>>();
         Ok(ServerLogins {
             listener: listener.clone(),
-            mechanisms: mechanisms.map_err(|why| format!("listener {listener}: {why}"))?,
+            mechanisms: mechanisms.map_err(at_listener)?,
             message_bytes_max: self.message_bytes_max,
             delay: self.delay,
             token_secret: self.token_secret.clone(),
@@ -42,7 +46,7 @@ impl ServerLogins {
         })
     }
 
-    /// Whether two configurations say the same of the logins at a listener.
+    /// Whether two configurations have the same SASL settings for a listener.
     pub fn is_same_at(listener: &str, one: &NodeConfig, other: &NodeConfig) -> bool {
         let own = format!("listener.name.{}.", listener.to_lowercase());
         let counts = |key: &str| {

@@ -1,4 +1,4 @@
-//! The server's side of SCRAM. The users stand in the metadata; so do delegation tokens, which log in the same way.
+//! The server's side of SCRAM. The users are stored in the metadata, as are delegation tokens, which also use SCRAM.
 
 use milena_base::{ScramMechanism, Timestamp};
 use milena_protocol::Str;
@@ -13,7 +13,7 @@ pub struct ScramExchange {
     sent: Option<First>,
 }
 
-/// The server's first message, and what is needed to check the answer to it.
+/// The server's first message, and the state that is needed to verify the response.
 struct First {
     client_bare: String,
     message: String,
@@ -21,7 +21,7 @@ struct First {
     credential: Credential,
 }
 
-/// What the server knows of a user instead of its password.
+/// What the server stores for a user instead of the password.
 struct Credential {
     salt: Vec<u8>,
     stored_key: Vec<u8>,
@@ -41,7 +41,7 @@ struct ClientFirst<'a> {
 }
 
 impl<'a> ClientFirst<'a> {
-    /// `None` where it does not have its form; that is ASCII only.
+    /// Returns `None` if the message is malformed.
     fn parse(message: &'a str) -> Option<ClientFirst<'a>> {
         let (authorization_id, bare) = message.strip_prefix("n,")?.split_once(',')?;
         let authorization_id = match authorization_id {
@@ -49,7 +49,7 @@ impl<'a> ClientFirst<'a> {
             id => id.strip_prefix("a=")?,
         };
         let attributes = scram::attributes(bare)?;
-        // An extension may stand before the name; nobody has one.
+        // The RFC reserves an extension before the name, but no client uses it.
         let name = scram::value(&attributes, 0, "n").filter(|name| !name.is_empty())?;
         let nonce = scram::value(&attributes, 1, "r")?;
         let is_nonce = !nonce.is_empty() && nonce.bytes().all(|b| b.is_ascii_graphic());
@@ -77,7 +77,8 @@ impl ScramExchange {
 
     fn challenge(&self, message: &str, known: &Known<'_>) -> Result<First, Failure> {
         let first = ClientFirst::parse(message);
-        let first = first.ok_or_else(|| Failure::quiet("its first message can't be read"))?;
+        let first =
+            first.ok_or_else(|| Failure::quiet("the client's first message is malformed"))?;
         let credential = match first.by_token {
             true => self.of_token(&first.name, known)?,
             false => self.of_user(&first.name, known)?,
@@ -107,8 +108,8 @@ impl ScramExchange {
         })
     }
 
-    /// A token's password is made of its id and the secret that all nodes share. One that has expired and is not yet swept up
-    /// lets nobody in any more.
+    /// A token's password is derived from its id and the secret that all nodes share. An expired token is rejected even
+    /// if it has not been removed yet.
     fn of_token(&self, id: &str, known: &Known<'_>) -> Result<Credential, Failure> {
         let missing = || Failure::quiet(format!("there is no delegation token {id:?}"));
         let secret = known.logins.token_secret.as_ref().ok_or_else(missing)?;
@@ -135,16 +136,16 @@ impl ScramExchange {
         })
     }
 
-    /// Checks the client's proof, and gives the server's.
+    /// Verifies the client's proof and returns the server's.
     fn prove(&self, first: First, message: &str) -> Result<Step, Failure> {
-        let unreadable = || Failure::quiet("its final message can't be read");
+        let unreadable = || Failure::quiet("the client's final message is malformed");
         let (without_proof, proof) = message.rsplit_once(",p=").ok_or_else(unreadable)?;
         let attributes = scram::attributes(without_proof).ok_or_else(unreadable)?;
         let proof = scram::decode(proof).ok_or_else(unreadable)?;
         scram::value(&attributes, 0, "c").ok_or_else(unreadable)?;
         if scram::value(&attributes, 1, "r") != Some(&first.nonce) {
             return Err(Failure::quiet(
-                "its final message does not repeat the server's nonce",
+                "the client's final message does not repeat the server's nonce",
             ));
         }
         let credential = first.credential;
@@ -172,7 +173,7 @@ impl Exchange for ScramExchange {
         let ascii = message.is_ascii().then(|| str::from_utf8(message).ok());
         let message = ascii
             .flatten()
-            .ok_or_else(|| Failure::quiet("its message is not ASCII"))?;
+            .ok_or_else(|| Failure::quiet("the client's message is not ASCII"))?;
         if let Some(first) = self.sent.take() {
             return self.prove(first, message);
         }

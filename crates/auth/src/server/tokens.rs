@@ -1,26 +1,26 @@
-//! Whether an OAuth token is good, and whose it is.
+//! The validation of OAuth tokens.
 
 use std::sync::Arc;
 
 use milena_base::Now;
 use serde_json::{Map, Value};
 
-use crate::jaas::Entry;
-use crate::oauth::{Errand, jwt};
+use crate::jaas::{Entry, JaasError};
+use crate::oauth::{Refresher, jwt};
 
-/// What counts of a good token.
+/// The relevant claims of a valid token.
 #[derive(Debug, PartialEq)]
 pub struct Token {
-    /// Whom it names.
+    /// The user name.
     pub subject: String,
-    /// Its end, in milliseconds since 1970.
+    /// The expiry time, in milliseconds since 1970.
     pub until_ms: i64,
 }
 
-/// Why a token is not taken.
+/// Why a token is rejected.
 #[derive(Debug, PartialEq)]
 pub struct Refused {
-    /// The scope that it lacks.
+    /// The required scope that the token lacks.
     pub scope: Option<String>,
     pub reason: String,
 }
@@ -37,17 +37,17 @@ impl Refused {
 pub trait Validator: Send + Sync {
     fn check(&self, token: &str, now: Now) -> Result<Token, Refused>;
 
-    /// What has to be asked outside, so that tokens can be checked.
-    fn errand(&self) -> Option<Arc<dyn Errand>> {
+    /// The refresher that fetches the keys for validating tokens.
+    fn refresher(&self) -> Option<Arc<dyn Refresher>> {
         None
     }
 }
 
-/// What a token has to say, beside being signed.
+/// The requirements on a token's claims.
 pub struct ClaimRules {
     pub subject: String,
     pub scope: String,
-    /// Every one of these scopes is needed.
+    /// All of these scopes are required.
     pub scopes_needed: Vec<String>,
     pub skew_ms: i64,
     pub needs_issued_at: bool,
@@ -58,25 +58,28 @@ impl ClaimRules {
         let name = &self.subject;
         let subject = claims.get(name).and_then(Value::as_str);
         let subject = subject.filter(|subject| !subject.trim().is_empty());
-        let subject =
-            subject.ok_or_else(|| Refused::new(format!("its claim {name} is no text")))?;
-        let until_ms = time(claims, "exp")?.ok_or_else(|| Refused::new("it has no claim exp"))?;
+        let subject = subject
+            .ok_or_else(|| Refused::new(format!("the token's {name} claim is missing or empty")))?;
+        let until_ms =
+            time(claims, "exp")?.ok_or_else(|| Refused::new("the token has no exp claim"))?;
         if until_ms <= now.wall.0.saturating_sub(self.skew_ms) {
-            return Err(Refused::new("it has expired"));
+            return Err(Refused::new("the token has expired"));
         }
         let issued_ms = time(claims, "iat")?;
         if issued_ms.is_none() && self.needs_issued_at {
-            return Err(Refused::new("it has no claim iat"));
+            return Err(Refused::new("the token has no iat claim"));
         }
         for (claim, start_ms) in [("iat", issued_ms), ("nbf", time(claims, "nbf")?)] {
             let Some(start_ms) = start_ms else { continue };
             if start_ms > now.wall.0.saturating_add(self.skew_ms) {
                 return Err(Refused::new(format!(
-                    "its claim {claim} lies in the future"
+                    "the token's {claim} claim is in the future"
                 )));
             }
             if start_ms >= until_ms {
-                return Err(Refused::new(format!("its claim {claim} is not before exp")));
+                return Err(Refused::new(format!(
+                    "the token's {claim} claim is not before its exp claim"
+                )));
             }
         }
         let scopes = scopes(claims.get(&self.scope));
@@ -87,7 +90,7 @@ impl ClaimRules {
         {
             Some(scope) => Err(Refused {
                 scope: Some(scope.clone()),
-                reason: format!("it lacks the scope {scope:?}"),
+                reason: format!("the token lacks the scope {scope:?}"),
             }),
             None => Ok(Token {
                 subject: subject.trim().to_owned(),
@@ -97,17 +100,18 @@ impl ClaimRules {
     }
 }
 
-/// A claim that is a number of seconds since 1970, in milliseconds.
+/// Converts a claim in seconds since 1970 to milliseconds.
 fn time(claims: &Map<String, Value>, name: &str) -> Result<Option<i64>, Refused> {
     let Some(value) = claims.get(name) else {
         return Ok(None);
     };
     let seconds = value.as_f64().filter(|seconds| *seconds >= 0.0);
-    let seconds = seconds.ok_or_else(|| Refused::new(format!("its claim {name} is no time")))?;
+    let seconds = seconds
+        .ok_or_else(|| Refused::new(format!("the token's {name} claim is not a valid time")))?;
     Ok(Some((seconds * 1000.0) as i64))
 }
 
-/// A list, or one text with blanks between them.
+/// The claim is either a list or one space-separated string.
 fn scopes(claim: Option<&Value>) -> Vec<&str> {
     match claim {
         Some(Value::String(text)) => text.split_whitespace().collect(),
@@ -116,12 +120,12 @@ fn scopes(claim: Option<&Value>) -> Vec<&str> {
     }
 }
 
-/// Takes tokens that nobody has signed: anybody can make one. Kafka's default where no validator is set.
+/// Accepts unsigned tokens, which any client can create. This is Kafka's default if no validator is configured.
 pub struct Unsecured(ClaimRules);
 
 impl Unsecured {
-    /// With the options `unsecuredValidator…` of the login module.
-    pub fn of(entry: &Entry) -> Result<Unsecured, String> {
+    /// Reads the `unsecuredValidator…` options of the login module.
+    pub fn of(entry: &Entry) -> Result<Unsecured, JaasError> {
         let option = |name: &str| entry.text(&format!("unsecuredValidator{name}"));
         let skew = option("AllowableClockSkewMs").map_or(Ok(0), |text| text.parse());
         let skew_ms = skew.ok().filter(|skew| *skew >= 0);
@@ -130,7 +134,10 @@ impl Unsecured {
             subject: option("PrincipalClaimName").unwrap_or("sub").to_owned(),
             scope: option("ScopeClaimName").unwrap_or("scope").to_owned(),
             scopes_needed: needed.split_whitespace().map(str::to_owned).collect(),
-            skew_ms: skew_ms.ok_or("option unsecuredValidatorAllowableClockSkewMs is no time")?,
+            skew_ms: skew_ms.ok_or_else(|| JaasError::InvalidOption {
+                option: "unsecuredValidatorAllowableClockSkewMs".into(),
+                expected: "a number of milliseconds",
+            })?,
             needs_issued_at: false,
         }))
     }
@@ -141,12 +148,12 @@ impl Validator for Unsecured {
         let parts: Vec<&str> = token.split('.').collect();
         let [header, claims, ""] = parts[..] else {
             return Err(Refused::new(
-                "it is not an unsecured one, and only these are taken here",
+                "the token is not an unsecured JWT, and this listener has no signing keys",
             ));
         };
         let algorithm = object(header, &["alg"])?.remove("alg");
         if algorithm.as_ref().and_then(Value::as_str) != Some("none") {
-            return Err(Refused::new("its algorithm is not none"));
+            return Err(Refused::new("the token's algorithm is not none"));
         }
         let rules = &self.0;
         let names = ["exp", "iat", "nbf", &rules.subject, &rules.scope];
@@ -155,5 +162,5 @@ impl Validator for Unsecured {
 }
 
 fn object(part: &str, names: &[&str]) -> Result<Map<String, Value>, Refused> {
-    jwt::object(part, names).ok_or_else(|| Refused::new("it is no JSON Web Token"))
+    jwt::object(part, names).ok_or_else(|| Refused::new("the token is not a JSON Web Token"))
 }

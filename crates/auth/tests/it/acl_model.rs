@@ -1,4 +1,4 @@
-//! The authorizer decides as a plain reading of all ACLs does, whatever they are and however they changed.
+//! The authorizer decides in the same way as a naive scan of all ACLs, for any ACLs and any sequence of changes.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -50,7 +50,7 @@ fn acl(prng: &mut Prng) -> AccessControlEntryRecord {
     }
 }
 
-/// One question to the model.
+/// One request to the model.
 struct Question<'a> {
     principal: &'a str,
     host: &'a str,
@@ -99,8 +99,8 @@ impl Question<'_> {
         }
     }
 
-    /// Whether some topic may be written: one that an ACL names, or one that begins as a prefix does and has a name that no
-    /// other ACL could know.
+    /// Whether some topic may be written: one that an ACL names, or one that extends a prefix with a name that no other
+    /// ACL matches.
     fn answer_for_some(&self, acls: &Acls, default: bool) -> bool {
         let topics = acls.values().filter(|acl| acl.resource_type == 2);
         let mine: Vec<_> = topics
@@ -145,7 +145,7 @@ fn every_decision_is_that_of_a_plain_reading() {
     }
 }
 
-/// Some ACLs come, some go, and one gets another meaning under its id.
+/// Adds and removes some ACLs, and replaces one while keeping its id.
 fn change(
     prng: &mut Prng,
     acls: &mut Acls,

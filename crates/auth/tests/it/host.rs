@@ -1,12 +1,12 @@
-//! A listener that takes every mechanism, its users, and a client that logs in as Milena's tools do.
+//! A listener with all mechanisms, its users, and a client that logs in like Milena's tools.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_auth::{Answer, Handshake, Logins, ServerLogins, Session};
+use milena_auth::{Answer, Handshake, Logins, SaslConfigError, ServerLogins, Session};
 use milena_base::{Now, Prng, ScramMechanism, Timestamp};
-use milena_config::{NodeConfig, Properties};
+use milena_config::{ConfigError, NodeConfig, Properties};
 use milena_image::Security;
 use milena_net::LoginStep;
 use milena_protocol::{DelegationTokenRecord, UserScramCredentialRecord};
@@ -26,7 +26,7 @@ controller.quorum.voters=1@n1:9093
 security.inter.broker.protocol=SASL_PLAINTEXT
 sasl.mechanism.inter.broker.protocol=PLAIN
 ";
-/// Every mechanism, and sessions that end with one of them.
+/// Enables all mechanisms, and limits the session lifetime for one of them.
 pub const ALL: &str = "
 sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER,GSSAPI
 listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"alice pw\" user_bob=\"bob-pw\";
@@ -36,13 +36,18 @@ listener.name.sasl_plaintext.scram-sha-256.connections.max.reauth.ms=60000
 ";
 
 /// The logins of the listener, with more lines in the node's properties.
-pub fn logins(more: &str) -> Result<ServerLogins, String> {
-    ServerLogins::new(&config(more)?, "SASL_PLAINTEXT", [1; 32], &realm())
+pub fn logins(more: &str) -> Result<ServerLogins, SaslConfigError> {
+    ServerLogins::new(&config(more).unwrap(), "SASL_PLAINTEXT", [1; 32], &realm())
 }
 
-pub fn config(more: &str) -> Result<NodeConfig, String> {
+/// The error of such a listener, without the listener's name.
+pub fn error(more: &str) -> SaslConfigError {
+    logins(more).expect_err(more).root().clone()
+}
+
+pub fn config(more: &str) -> Result<NodeConfig, ConfigError> {
     let properties = Properties::parse(format!("{SERVER}{more}").as_bytes()).unwrap();
-    let config = NodeConfig::from_properties(&properties).map_err(|error| error.to_string())?;
+    let config = NodeConfig::from_properties(&properties)?;
     Ok(config.0)
 }
 
@@ -72,7 +77,7 @@ fn security() -> Security {
     security
 }
 
-/// A connection to the listener. Its time passes when a test says so.
+/// A connection to the listener. The test controls its clock.
 pub struct Host {
     logins: Arc<ServerLogins>,
     pub security: Security,
@@ -116,7 +121,7 @@ impl Host {
         self.session.authenticate(message, &self.security, self.now)
     }
 
-    /// Logs in with this line for the client's `sasl.jaas.config`. Gives what the client shows where it fails.
+    /// Logs in with this value of `sasl.jaas.config`. On failure, returns the error that the client displays.
     pub fn log_in(&mut self, mechanism: &str, line: &str) -> Result<String, String> {
         let keys = |key: &str| match key {
             "security.protocol" => Some("SASL_PLAINTEXT".to_owned()),
@@ -126,7 +131,7 @@ impl Host {
         };
         let mut random = [0; 32];
         self.random.fill(&mut random);
-        let client = Logins::new(&keys, random, &realm())?.unwrap();
+        let client = Logins::new(&keys, random, &realm()).unwrap().unwrap();
         let mut client = client.begin("n1", self.now);
         match self.handshake(mechanism, 1) {
             Handshake::Begun => {}

@@ -1,4 +1,4 @@
-//! Logins by GSSAPI, with a Kerberos that every test can make: a ticket is its owner's name, and a signature a letter before the text.
+//! GSSAPI logins with a fake Kerberos: a ticket is its owner's name, and a signature is one letter before the message.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -6,33 +6,38 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_auth::{Answer, Context, Identity, Kerberos, Logins};
+use milena_auth::jaas::JaasError;
+use milena_auth::{Answer, Context, Identity, Kerberos, KerberosError, Logins, SaslConfigError};
 use milena_base::Now;
 
-use crate::host::{ALL, Host, logins};
+use crate::host::{ALL, Host, error, logins};
 
 #[derive(Debug)]
 pub struct Realm;
 
-/// How many seconds tickets count when they are new, and how often they were renewed.
+/// The lifetime of new tickets in seconds, and how often they were renewed.
 #[derive(Debug)]
 struct Kinit {
     seconds: u64,
-    /// What is left of them now.
+    /// Their remaining lifetime.
     left: AtomicU64,
     renewed: AtomicU64,
 }
 
+fn failed(message: &str) -> KerberosError {
+    KerberosError::Failed(message.to_owned())
+}
+
 impl Kerberos for Kinit {
-    fn look(&self) -> Result<(), String> {
+    fn check_available(&self) -> Result<(), KerberosError> {
         Ok(())
     }
 
-    fn default_realm(&self) -> Result<String, String> {
+    fn default_realm(&self) -> Result<String, KerberosError> {
         Realm.default_realm()
     }
 
-    fn tickets(&self, _: &Identity, renews: bool) -> Result<Duration, String> {
+    fn tickets(&self, _: &Identity, renews: bool) -> Result<Duration, KerberosError> {
         if renews {
             self.renewed.fetch_add(1, Relaxed);
             self.left.store(self.seconds, Relaxed);
@@ -40,44 +45,44 @@ impl Kerberos for Kinit {
         Ok(Duration::from_secs(self.left.load(Relaxed)))
     }
 
-    fn accept(&self, own: &Identity) -> Result<Box<dyn Context>, String> {
+    fn accept(&self, own: &Identity) -> Result<Box<dyn Context>, KerberosError> {
         Realm.accept(own)
     }
 
-    fn connect(&self, _: &Identity, _: &str, _: &str) -> Result<Box<dyn Context>, String> {
-        Err("nobody logs in".into())
+    fn connect(&self, _: &Identity, _: &str, _: &str) -> Result<Box<dyn Context>, KerberosError> {
+        Err(failed("no logins"))
     }
 }
 
-struct Ends {
-    /// Whom this end is, or whose ticket it has got.
+struct SecurityContext {
+    /// This side's principal, or the principal of the ticket that it has received.
     name: String,
-    /// Answers that are still to come from the other end.
+    /// The number of messages that are still expected from the peer.
     awaits: usize,
     accepts: bool,
 }
 
 impl Kerberos for Realm {
-    fn look(&self) -> Result<(), String> {
+    fn check_available(&self) -> Result<(), KerberosError> {
         Ok(())
     }
 
-    fn default_realm(&self) -> Result<String, String> {
+    fn default_realm(&self) -> Result<String, KerberosError> {
         Ok("EXAMPLE.COM".into())
     }
 
-    fn tickets(&self, _: &Identity, _: bool) -> Result<Duration, String> {
-        Err("nobody has called kinit".into())
+    fn tickets(&self, _: &Identity, _: bool) -> Result<Duration, KerberosError> {
+        Err(failed("no ticket cache"))
     }
 
-    fn accept(&self, own: &Identity) -> Result<Box<dyn Context>, String> {
+    fn accept(&self, own: &Identity) -> Result<Box<dyn Context>, KerberosError> {
         match own.keytab.as_deref() {
-            Some("/etc/kafka.keytab") => Ok(Box::new(Ends {
+            Some("/etc/kafka.keytab") => Ok(Box::new(SecurityContext {
                 name: String::new(),
                 awaits: 1,
                 accepts: true,
             })),
-            other => Err(format!("no key in {other:?}")),
+            _ => Err(failed("no key")),
         }
     }
 
@@ -86,17 +91,17 @@ impl Kerberos for Realm {
         own: &Identity,
         service: &str,
         host: &str,
-    ) -> Result<Box<dyn Context>, String> {
+    ) -> Result<Box<dyn Context>, KerberosError> {
         assert_eq!((service, host), ("kafka", "n1"));
-        Ok(Box::new(Ends {
-            name: own.principal.clone().ok_or("whose ticket?")?,
+        Ok(Box::new(SecurityContext {
+            name: own.principal.clone().ok_or(failed("no principal"))?,
             awaits: 2,
             accepts: false,
         }))
     }
 }
 
-/// An AP-REQ with nothing but its authenticator, in the frame of GSS-API.
+/// An AP-REQ that contains only its authenticator, in GSS-API framing.
 fn token(name: &str) -> Vec<u8> {
     let der = |tag: u8, content: &[u8]| [&[tag, content.len() as u8], content].concat();
     let authenticator = format!("{name}, who had a ticket");
@@ -105,8 +110,8 @@ fn token(name: &str) -> Vec<u8> {
     der(0x60, &[&der(6, &[42]), &[1, 0][..], &request].concat())
 }
 
-impl Context for Ends {
-    fn step(&mut self, message: &[u8]) -> Result<Bytes, String> {
+impl Context for SecurityContext {
+    fn step(&mut self, message: &[u8]) -> Result<Bytes, KerberosError> {
         self.awaits -= 1;
         if !self.accepts {
             return Ok(if message.is_empty() {
@@ -132,16 +137,16 @@ impl Context for Ends {
         self.awaits == 0
     }
 
-    fn peer(&self) -> Result<String, String> {
+    fn peer(&self) -> Result<String, KerberosError> {
         Ok(self.name.clone())
     }
 
-    fn wrap(&mut self, message: &[u8]) -> Result<Bytes, String> {
+    fn wrap(&mut self, message: &[u8]) -> Result<Bytes, KerberosError> {
         Ok([b"S", message].concat().into())
     }
 
-    fn unwrap(&mut self, message: &[u8]) -> Result<Bytes, String> {
-        let bare = message.strip_prefix(b"S").ok_or("it is not signed")?;
+    fn unwrap(&mut self, message: &[u8]) -> Result<Bytes, KerberosError> {
+        let bare = message.strip_prefix(b"S").ok_or(failed("not signed"))?;
         Ok(Bytes::copy_from_slice(bare))
     }
 }
@@ -194,33 +199,28 @@ fn a_ticket_that_came_before_and_a_layer_that_nobody_has_are_refused() {
 fn without_a_key_for_tickets_nobody_starts() {
     let key = "listener.name.sasl_plaintext.gssapi.sasl.jaas.config";
     let only = "sasl.enabled.mechanisms=GSSAPI\nsasl.mechanism.inter.broker.protocol=GSSAPI\n";
-    for (line, why) in [
-        (
-            "",
-            "set listener.name.sasl_plaintext.gssapi.sasl.jaas.config=com.sun",
-        ),
-        (
-            "Krb5LoginModule required useTicketCache=true;",
-            "needs useKeyTab=true",
-        ),
-        (
-            "Krb5LoginModule required useKeyTab=true keyTab=\"/x\";",
-            "no key in Some(\"/x\")",
-        ),
-    ] {
-        let line = if line.is_empty() {
-            String::new()
-        } else {
-            format!("{key}={line}\n")
-        };
-        let said = logins(&format!("{only}{line}")).err().unwrap_or_default();
-        assert!(said.contains(why), "{said}");
-    }
+    assert!(matches!(error(only), SaslConfigError::Missing { key: missing, .. } if missing == key));
+    let with = |options: &str| {
+        error(&format!(
+            "{only}{key}=Krb5LoginModule required {options};\n"
+        ))
+    };
+    assert!(matches!(
+        with("useTicketCache=true"),
+        SaslConfigError::Jaas {
+            cause: JaasError::NoKeytab,
+            ..
+        }
+    ));
+    assert_eq!(
+        with("useKeyTab=true keyTab=\"/x\""),
+        SaslConfigError::Kerberos(failed("no key"))
+    );
     assert!(logins(ALL).is_ok());
 }
 
 #[test]
-fn tickets_of_kinit_are_renewed_before_they_end() {
+fn tickets_of_kinit_are_renewed_before_they_expire() {
     let kinit = Arc::new(Kinit {
         seconds: 1000,
         left: 500.into(),
@@ -238,13 +238,13 @@ fn tickets_of_kinit_are_renewed_before_they_end() {
         };
         let kerberos: Arc<dyn Kerberos> = kinit.clone();
         let logins = Logins::new(&keys, [0; 32], &kerberos).expect("whole");
-        logins.expect("somebody logs in").errand()
+        logins.expect("somebody logs in").refresher()
     };
     assert!(logins("useKeyTab=true").is_none(), "a keytab has its own");
-    let errand = logins("").expect("there is something to keep");
+    let refresher = logins("").expect("there is something to keep");
     let look = |second: u64, left: u64| {
         kinit.left.store(left, Relaxed);
-        let work = errand.clone().work(Now::from_millis(1000 * second, 0));
+        let work = refresher.clone().work(Now::from_millis(1000 * second, 0));
         let had_work = work.is_some();
         work.into_iter().for_each(|work| work());
         (had_work, kinit.renewed.load(Relaxed))
@@ -272,9 +272,11 @@ fn keys_say_when_tickets_are_renewed_and_when_that_is_tried_again() {
     };
     let looks = |kerberos: Arc<dyn Kerberos>| {
         let logins = Logins::new(&keys, [0; 32], &kerberos).expect("whole");
-        let errand = logins.and_then(|logins| logins.errand()).expect("tickets");
+        let refresher = logins
+            .and_then(|logins| logins.refresher())
+            .expect("tickets");
         let works = |second: &u64| {
-            let work = errand.clone().work(Now::from_millis(1000 * second, 0));
+            let work = refresher.clone().work(Now::from_millis(1000 * second, 0));
             work.map(|work| work()).is_some()
         };
         (0..1000).filter(works).take(2).collect::<Vec<u64>>()

@@ -1,4 +1,4 @@
-//! Logins, both ends of them, and ACLs against a model.
+//! Both sides of logins, and ACLs against a model.
 
 mod acl_model;
 mod host;

@@ -1,4 +1,4 @@
-//! The tokens that this process logs in by: how they are asked for, and when.
+//! How and when this process requests its own tokens.
 
 use std::io;
 use std::path::Path;
@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use milena_auth::oauth::{Answer, Errand, Outlook, TokenSource};
+use milena_auth::SaslConfigError::{self, InvalidValue, Missing, NotAllowed};
+use milena_auth::oauth::{HttpResponse, NoToken, OAuthError, Refresher, TokenSource, TokenStatus};
 use milena_base::{Now, Timestamp};
 use milena_config::SystemProperties;
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
@@ -14,12 +15,12 @@ use serde_json::{Value, json};
 
 const MODULE: &str = "OAuthBearerLoginModule required";
 
-fn source(keys: &[(&str, &str)]) -> Result<TokenSource, String> {
+fn source(keys: &[(&str, &str)]) -> Result<TokenSource, SaslConfigError> {
     lucky_source(keys, 0)
 }
 
-/// `luck`: how much of the jitter it gets.
-fn lucky_source(keys: &[(&str, &str)], luck: u8) -> Result<TokenSource, String> {
+/// `luck` scales the jitter.
+fn lucky_source(keys: &[(&str, &str)], luck: u8) -> Result<TokenSource, SaslConfigError> {
     let more = [
         ("sasl.jaas.config", "OAuthBearerLoginModule required;"),
         (
@@ -48,42 +49,40 @@ fn token(issued: i64, until: i64) -> String {
     )
 }
 
-fn answer(body: Value) -> Result<Answer, String> {
+fn answer(body: Value) -> Result<HttpResponse, OAuthError> {
     let body = body.to_string().into_bytes();
-    Ok(Answer { status: 200, body })
+    Ok(HttpResponse { status: 200, body })
 }
 
 fn no_file(_: &Path) -> io::Result<Vec<u8>> {
     Err(io::ErrorKind::NotFound.into())
 }
 
-/// The request's own lines, and its body.
+/// The `Authorization` header and the body of the request.
 fn request(source: &TokenSource, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>) -> (String, String) {
-    let exchange = source.begin(Now::from_millis(0, 1_000_000), read).unwrap();
-    let text = String::from_utf8(exchange.request()).unwrap();
-    assert!(
-        text.starts_with("POST /token HTTP/1.1\r\nHost: issuer:81\r\n"),
-        "{text}"
-    );
-    let (head, body) = text.split_once("\r\n\r\n").unwrap();
-    assert!(head.ends_with(&format!("Content-Length: {}", body.len())));
-    let own = head.lines().find(|line| line.starts_with("Authorization"));
-    (own.unwrap_or_default().to_owned(), body.to_owned())
+    let request = source.begin(Now::from_millis(0, 1_000_000), read).unwrap();
+    assert_eq!(request.url.as_str(), "http://issuer:81/token");
+    assert!(request.allowed_redirects.is_empty());
+    let authorization = request.authorization.map(|value| value.reveal().to_owned());
+    (
+        authorization.unwrap_or_default(),
+        request.form.unwrap().reveal().to_owned(),
+    )
 }
 
 #[test]
-fn a_token_is_asked_for_by_a_secret_or_an_assertion() {
+fn a_token_is_requested_with_a_secret_or_an_assertion() {
     let line = format!("{MODULE} clientId=bob clientSecret=\"a b\" scope=\"x y\";");
     let by_options = source(&[("sasl.jaas.config", &line)]).unwrap();
     let (head, body) = request(&by_options, &no_file);
-    assert_eq!(head, "Authorization: Basic Ym9iOmEgYg==");
+    assert_eq!(head, "Basic Ym9iOmEgYg==");
     assert_eq!(body, "grant_type=client_credentials&scope=x y");
     let secret = ("sasl.oauthbearer.client.credentials.client.secret", "a+b");
     let id = ("sasl.oauthbearer.client.credentials.client.id", "carol");
     let encoded = ("sasl.oauthbearer.header.urlencode", "true");
     let by_keys = source(&[("sasl.jaas.config", &line), secret, id, encoded]).unwrap();
     let (head, body) = request(&by_keys, &no_file);
-    assert_eq!(head, "Authorization: Basic Y2Fyb2w6YSUyQmI=");
+    assert_eq!(head, "Basic Y2Fyb2w6YSUyQmI=");
     assert_eq!(body, "grant_type=client_credentials&scope=x+y");
 
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
@@ -114,7 +113,7 @@ fn a_token_is_asked_for_by_a_secret_or_an_assertion() {
 }
 
 #[test]
-fn a_token_is_renewed_before_it_ends() {
+fn a_token_is_refreshed_before_it_expires() {
     let line = format!("{MODULE} clientId=bob clientSecret=b;");
     let source = source(&[("sasl.jaas.config", &line)]).unwrap();
     let mut now = Now::from_millis(0, 1_000_000);
@@ -126,11 +125,11 @@ fn a_token_is_renewed_before_it_ends() {
     assert!(source.begin(pass(0), &no_file).is_some());
     source.token(pass(0).wall).expect_err("there is none yet");
     source.end(answer(json!({"access_token": token(1000, 4600)})), pass(0));
-    assert_eq!(source.outlook(pass(0)), Outlook::Ready);
+    assert_eq!(source.status(pass(0)), TokenStatus::Ready);
     // 80 % of an hour.
     assert!(source.begin(pass(2879), &no_file).is_none());
     assert!(source.begin(pass(1), &no_file).is_some());
-    source.end(Err("no connection".into()), pass(0));
+    source.end(Err(OAuthError::Transport("no connection".into())), pass(0));
     assert_eq!(
         source.token(pass(0).wall).unwrap(),
         token(1000, 4600),
@@ -147,15 +146,21 @@ fn a_token_is_renewed_before_it_ends() {
     assert!(source.begin(pass(1), &no_file).is_some());
     let refused = json!({"error": "invalid_client"}).to_string().into_bytes();
     source.end(
-        Ok(Answer {
+        Ok(HttpResponse {
             status: 401,
             body: refused,
         }),
         pass(0),
     );
-    assert_eq!(source.outlook(pass(0)), Outlook::Ready);
-    let told = "there is no OAuth token: http://issuer:81/token: it answered with status 401 (invalid_client)";
-    assert_eq!(source.outlook(pass(12)), Outlook::Never(told.into()));
+    assert_eq!(source.status(pass(0)), TokenStatus::Ready);
+    let failed = NoToken::Failed {
+        location: "http://issuer:81/token".into(),
+        cause: OAuthError::Status {
+            status: 401,
+            detail: " (invalid_client)".into(),
+        },
+    };
+    assert_eq!(source.status(pass(12)), TokenStatus::Failed(failed));
 }
 
 const SECRET: (&str, &str) = (
@@ -163,8 +168,8 @@ const SECRET: (&str, &str) = (
     "OAuthBearerLoginModule required clientId=bob clientSecret=b;",
 );
 
-/// How many milliseconds after `since` the next token is asked for.
-fn next_question(source: &TokenSource, since: u64, step: usize) -> u64 {
+/// How many milliseconds after `since` the next token is requested.
+fn next_request(source: &TokenSource, since: u64, step: usize) -> u64 {
     let mut times = (since..since + 4_000_000).step_by(step);
     let at = |ms: u64| Now::from_millis(ms, 1_000_000 + ms as i64);
     let asked = times.find(|ms| source.begin(at(*ms), &no_file).is_some());
@@ -172,7 +177,7 @@ fn next_question(source: &TokenSource, since: u64, step: usize) -> u64 {
 }
 
 #[test]
-fn keys_say_when_a_token_of_an_hour_is_renewed() {
+fn the_refresh_time_is_configurable() {
     for (key, value, seconds) in [
         ("sasl.login.refresh.window.factor", "0.5", 1980),
         ("sasl.login.refresh.window.jitter", "0.1", 3240),
@@ -181,15 +186,15 @@ fn keys_say_when_a_token_of_an_hour_is_renewed() {
         ("sasl.login.refresh.min.period.seconds", "3100", 3100),
     ] {
         let source = lucky_source(&[SECRET, (key, value)], u8::MAX).unwrap();
-        assert_eq!(next_question(&source, 0, 1000), 0);
+        assert_eq!(next_request(&source, 0, 1000), 0);
         let token = answer(json!({"access_token": token(1000, 4600)}));
         source.end(token, Now::from_millis(0, 1_000_000));
-        assert_eq!(next_question(&source, 0, 1000), seconds * 1000, "{key}");
+        assert_eq!(next_request(&source, 0, 1000), seconds * 1000, "{key}");
     }
 }
 
 #[test]
-fn keys_say_how_long_a_token_server_is_waited_for() {
+fn the_timeout_and_backoff_are_configurable() {
     let source = source(&[
         SECRET,
         ("sasl.login.connect.timeout.ms", "700"),
@@ -198,25 +203,28 @@ fn keys_say_how_long_a_token_server_is_waited_for() {
         ("sasl.login.retry.backoff.max.ms", "100"),
     ]);
     let source = source.unwrap();
-    let exchange = source.begin(Now::default(), &no_file).unwrap();
-    assert_eq!(exchange.patience(), Duration::from_millis(750));
+    let request = source.begin(Now::default(), &no_file).unwrap();
+    assert_eq!(request.timeout, Duration::from_millis(750));
     let mut now = 0;
     for pause in [30, 60, 100, 100] {
-        source.end(Err("no connection".into()), Now::from_millis(now, 0));
-        assert_eq!(next_question(&source, now, 1), pause);
+        source.end(
+            Err(OAuthError::Transport("no connection".into())),
+            Now::from_millis(now, 0),
+        );
+        assert_eq!(next_request(&source, now, 1), pause);
         now += pause;
     }
 }
 
 #[test]
-fn keys_say_what_an_assertion_claims_and_open_its_private_key() {
+fn an_assertion_uses_the_configured_claims_and_passphrase() {
     let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tls/tests/stores");
     let read = |_: &Path| std::fs::read(stores.join("server-encrypted-new.pem"));
     let class = "org.apache.kafka.common.security.oauthbearer.JwtBearerJwtRetriever";
     let keys = [
         (
             "sasl.oauthbearer.assertion.private.key.passphrase",
-            "secret",
+            "secret\n",
         ),
         ("sasl.oauthbearer.jwt.retriever.class", class),
         ("sasl.oauthbearer.assertion.private.key.file", "/key"),
@@ -238,7 +246,7 @@ fn keys_say_what_an_assertion_claims_and_open_its_private_key() {
 }
 
 #[test]
-fn a_token_may_stand_in_a_file() {
+fn a_token_can_be_read_from_a_file() {
     let address = ("sasl.oauthbearer.token.endpoint.url", "file:///token");
     let source = source(&[address]).unwrap();
     let read = |_: &Path| Ok(format!("{}\n", token(900, 2000)).into_bytes());
@@ -248,23 +256,20 @@ fn a_token_may_stand_in_a_file() {
 }
 
 #[test]
-fn what_is_missing_or_not_allowed_is_said_by_its_key() {
+fn errors_name_the_missing_or_disallowed_key() {
     let url = "sasl.oauthbearer.token.endpoint.url";
     let class = "sasl.oauthbearer.jwt.retriever.class";
     let file = "sasl.oauthbearer.assertion.file";
-    for (key, value, why) in [
-        (url, " ", "token.endpoint.url is not set"),
-        (url, "http://other/token", "is not allowed"),
-        (url, "file:///etc/passwd", "is not allowed"),
-        (class, "a.B", "retriever.class=a.B gets no token"),
-        (file, "/etc/passwd", "is not allowed"),
-        (
-            "sasl.oauthbearer.scope",
-            "x",
-            "need sasl.oauthbearer.client.credentials.client.id",
-        ),
+    let error = |key, value| source(&[(key, value)]).err().expect(value);
+    assert!(matches!(error(url, " "), Missing { key, .. } if key == url));
+    for (key, value) in [
+        (url, "http://other/token"),
+        (url, "file:///other"),
+        (file, "/other"),
     ] {
-        let said = source(&[(key, value)]).err().unwrap_or_default();
-        assert!(said.contains(why), "{key}={value}: {said}");
+        assert!(matches!(error(key, value), NotAllowed { key: named, .. } if named == key));
     }
+    assert!(matches!(error(class, "a.B"), InvalidValue { key, .. } if key == class));
+    let id = "sasl.oauthbearer.client.credentials.client.id";
+    assert!(matches!(error("sasl.oauthbearer.scope", "x"), Missing { key, .. } if key == id));
 }

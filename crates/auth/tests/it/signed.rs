@@ -1,4 +1,4 @@
-//! Tokens that an issuer has signed: which let somebody in, and when the issuer is asked for its keys.
+//! Signed tokens: which ones are accepted, and when the issuer's keys are fetched.
 
 use std::io;
 use std::path::Path;
@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use milena_auth::oauth::{Answer as Web, Errand, Exchange, Progress};
-use milena_auth::{Answer, ServerLogins, Session};
+use milena_auth::oauth::{HttpRequest, HttpResponse, OAuthError, Refresher};
+use milena_auth::{Answer, SaslConfigError, ServerLogins, Session};
 use milena_base::Now;
 use milena_config::{NodeConfig, Properties, SystemProperties};
 use milena_image::Security;
@@ -31,9 +31,9 @@ sasl.oauthbearer.expected.issuer=https://issuer
 sasl.oauthbearer.expected.audience=kafka,other
 ";
 
-fn logins(more: &str) -> Result<ServerLogins, String> {
+fn logins(more: &str) -> Result<ServerLogins, SaslConfigError> {
     let properties = Properties::parse(format!("{SERVER}{CHECKS}{more}").as_bytes()).unwrap();
-    let (config, _) = NodeConfig::from_properties(&properties).map_err(|e| e.to_string())?;
+    let (config, _) = NodeConfig::from_properties(&properties).unwrap();
     let system = SystemProperties {
         oauth_urls: vec![URL.into(), "file:///keys".into()],
         ..SystemProperties::default()
@@ -46,7 +46,7 @@ fn logins(more: &str) -> Result<ServerLogins, String> {
     )
 }
 
-/// Somebody who signs tokens.
+/// Signs tokens.
 struct Issuer(KeyPair);
 
 impl Issuer {
@@ -87,16 +87,16 @@ fn no_file(_: &Path) -> io::Result<Vec<u8>> {
     Err(io::ErrorKind::NotFound.into())
 }
 
-fn begin(errand: &dyn Errand, now: Now) -> Option<Exchange> {
-    errand.begin(now, &no_file)
+fn begin(refresher: &dyn Refresher, now: Now) -> Option<HttpRequest> {
+    refresher.begin(now, &no_file)
 }
 
-fn answer(errand: &dyn Errand, body: Vec<u8>, now: Now) {
-    errand.end(Ok(Web { status: 200, body }), now);
+fn answer(refresher: &dyn Refresher, body: Vec<u8>, now: Now) {
+    refresher.end(Ok(HttpResponse { status: 200, body }), now);
 }
 
 #[test]
-fn only_the_issuers_own_tokens_for_this_cluster_let_somebody_in() {
+fn only_the_issuers_tokens_for_this_cluster_are_accepted() {
     let (issuer, stranger) = (Issuer::new(), Issuer::new());
     let logins = Arc::new(logins(KNOWN).unwrap());
     let now = Now::from_millis(0, 1_000_000);
@@ -104,9 +104,9 @@ fn only_the_issuers_own_tokens_for_this_cluster_let_somebody_in() {
     let good = json!({"sub": "alice", "iss": "https://issuer", "aud": ["x", "kafka"], "iat": 900, "exp": 1060});
     let token = issuer.sign(&header, &good);
     log_in(&logins, &token, now).expect_err("there are no keys yet");
-    let errand = logins.errands().next().unwrap();
-    begin(&*errand, now).expect("the keys are asked for at once");
-    answer(&*errand, issuer.keys("k1"), now);
+    let refresher = logins.refreshers().next().unwrap();
+    begin(&*refresher, now).expect("the keys are asked for at once");
+    answer(&*refresher, issuer.keys("k1"), now);
     assert_eq!(
         log_in(&logins, &token, now).unwrap(),
         "User:alice, 60000 ms"
@@ -158,48 +158,52 @@ fn only_the_issuers_own_tokens_for_this_cluster_let_somebody_in() {
 }
 
 #[test]
-fn strangers_make_nobody_ask_more_than_once_a_minute() {
+fn unknown_keys_trigger_at_most_one_fetch_a_minute() {
     let issuer = Issuer::new();
     let logins = Arc::new(logins(KNOWN).unwrap());
     let mut now = Now::from_millis(0, 1_000_000);
-    let errand = logins.errands().next().unwrap();
+    let refresher = logins.refreshers().next().unwrap();
     let claims =
         json!({"sub": "a", "iss": "https://issuer", "aud": "kafka", "iat": 900, "exp": 9999});
     let token = |id: &str| issuer.sign(&json!({"alg": "ES256", "kid": id}), &claims);
-    assert!(begin(&*errand, now).is_some());
-    assert!(begin(&*errand, now).is_none(), "it is asked once");
-    errand.end(Err("no connection".into()), now);
-    assert!(begin(&*errand, now).is_none(), "there is a pause");
+    assert!(begin(&*refresher, now).is_some());
+    assert!(begin(&*refresher, now).is_none(), "it is asked once");
+    refresher.end(Err(OAuthError::Transport("no connection".into())), now);
+    assert!(begin(&*refresher, now).is_none(), "there is a pause");
     now.mono += Duration::from_millis(100);
-    assert!(begin(&*errand, now).is_some());
-    answer(&*errand, issuer.keys("k1"), now);
+    assert!(begin(&*refresher, now).is_some());
+    answer(&*refresher, issuer.keys("k1"), now);
     let mut asked = 0;
     for second in 0..600 {
         log_in(&logins, &token(&format!("unknown{second}")), now).unwrap_err();
-        if begin(&*errand, now).is_some() {
+        if begin(&*refresher, now).is_some() {
             asked += 1;
-            errand.end(Err("no connection".into()), now);
+            refresher.end(Err(OAuthError::Transport("no connection".into())), now);
         }
         log_in(&logins, &token("k1"), now).expect("the earlier keys stay");
         now.mono += Duration::from_secs(1);
     }
     assert_eq!(asked, 10);
     log_in(&logins, &token("k2"), now).unwrap_err();
-    assert!(begin(&*errand, now).is_some());
-    answer(&*errand, issuer.keys("k2"), now);
+    assert!(begin(&*refresher, now).is_some());
+    answer(&*refresher, issuer.keys("k2"), now);
     log_in(&logins, &token("k2"), now).expect("a new key has come");
     log_in(&logins, &token("k1"), now).expect_err("the old one is gone");
 }
 
 #[test]
-fn keys_name_the_claims_and_say_how_far_clocks_may_differ() {
+fn claim_names_and_clock_skew_are_configurable() {
     let issuer = Issuer::new();
     let more = "sasl.oauthbearer.clock.skew.seconds=5\n\
                 sasl.oauthbearer.sub.claim.name=email\n\
                 sasl.oauthbearer.scope.claim.name=roles\n";
     let logins = Arc::new(logins(&format!("{KNOWN}{more}")).unwrap());
     let now = Now::from_millis(0, 1_000_000);
-    answer(&*logins.errands().next().unwrap(), issuer.keys("k1"), now);
+    answer(
+        &*logins.refreshers().next().unwrap(),
+        issuer.keys("k1"),
+        now,
+    );
     let log_in = |exp: i64, roles: Value| {
         let claims = json!({"sub": "1", "email": "a@b", "iss": "https://issuer", "aud": "kafka", "iat": 900,
             "exp": exp, "roles": roles});
@@ -216,20 +220,23 @@ fn keys_name_the_claims_and_say_how_far_clocks_may_differ() {
 }
 
 #[test]
-fn keys_say_how_often_the_issuer_is_asked() {
+fn the_refresh_interval_and_backoff_are_configurable() {
     let more = "sasl.oauthbearer.jwks.endpoint.refresh.ms=2000\n\
                 sasl.oauthbearer.jwks.endpoint.retry.backoff.ms=30\n\
                 sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms=100\n";
     let logins = logins(&format!("{KNOWN}{more}")).unwrap();
-    let (errand, keys) = (logins.errands().next().unwrap(), Issuer::new().keys("k1"));
+    let (refresher, keys) = (
+        logins.refreshers().next().unwrap(),
+        Issuer::new().keys("k1"),
+    );
     let mut asked = Vec::new();
     for ms in 0..3000 {
         let now = Now::from_millis(ms, 0);
-        if begin(&*errand, now).is_some() {
+        if begin(&*refresher, now).is_some() {
             asked.push(ms);
             match asked.len() {
-                ..4 => errand.end(Err("no connection".into()), now),
-                _ => answer(&*errand, keys.clone(), now),
+                ..4 => refresher.end(Err(OAuthError::Transport("no connection".into())), now),
+                _ => answer(&*refresher, keys.clone(), now),
             }
         }
     }
@@ -239,14 +246,14 @@ fn keys_say_how_often_the_issuer_is_asked() {
 #[test]
 fn a_file_without_keys_refuses_the_start() {
     let logins = logins(&KNOWN.replace(URL, "file:///keys")).unwrap();
-    let errand = logins.errands().next().unwrap();
-    let check = |file: &[u8]| errand.check(&|_| Ok(file.to_vec()));
+    let refresher = logins.refreshers().next().unwrap();
+    let check = |file: &[u8]| refresher.check(&|_| Ok(file.to_vec()));
     assert_eq!(check(&Issuer::new().keys("k1")), Ok(()));
     for file in ["", "{}", r#"{"keys": []}"#] {
-        let said = check(file.as_bytes()).expect_err(file);
+        let error = check(file.as_bytes()).expect_err(file);
         assert!(
-            said.starts_with("listener SASL_PLAINTEXT: /keys: "),
-            "{said}"
+            matches!(error.root(), SaslConfigError::OAuth { location, .. } if location == "/keys"),
+            "{error}"
         );
     }
 }
@@ -257,7 +264,7 @@ fn keys_of_a_file_follow_the_file() {
     let more = KNOWN.replace(URL, "file:///keys");
     let logins = Arc::new(logins(&more).unwrap());
     let mut now = Now::from_millis(0, 1_000_000);
-    let errand = logins.errands().next().unwrap();
+    let refresher = logins.refreshers().next().unwrap();
     let claims =
         json!({"sub": "a", "iss": "https://issuer", "aud": "kafka", "iat": 900, "exp": 9999});
     let token = issuer.sign(&json!({"alg": "ES256"}), &claims);
@@ -266,74 +273,49 @@ fn keys_of_a_file_follow_the_file() {
             assert_eq!(path, Path::new("/keys"));
             Ok(file.to_vec())
         };
-        assert!(errand.begin(now, &read).is_none());
+        assert!(refresher.begin(now, &read).is_none());
         assert_eq!(log_in(&logins, &token, now).is_ok(), is_in);
         now.mono += Duration::from_secs(1);
     }
 }
 
 #[test]
-fn a_listener_takes_foreign_tokens_only_where_a_key_says_so() {
-    for (remove, more, why) in [
-        (
-            "sasl.oauthbearer.jwks.endpoint.url",
-            "",
-            "jwks.endpoint.url is not set",
-        ),
-        (
-            "sasl.oauthbearer.expected.issuer",
-            "",
-            "expected.issuer is not set",
-        ),
-        (
-            "sasl.oauthbearer.expected.audience",
-            "",
-            "expected.audience is not set",
-        ),
-        (
-            "",
-            "sasl.oauthbearer.jwks.endpoint.url=https://issuer/other",
-            "is not allowed",
-        ),
-        (
-            "",
-            "sasl.oauthbearer.jwt.validator.class=a.B",
-            "can't be used here",
-        ),
-    ] {
-        let kept = KNOWN
+fn accepting_any_issuer_or_audience_must_be_explicit() {
+    for key in ["jwks.endpoint.url", "expected.issuer", "expected.audience"] {
+        let key = format!("sasl.oauthbearer.{key}");
+        let kept: Vec<&str> = KNOWN
             .lines()
-            .filter(|line| remove.is_empty() || !line.starts_with(remove));
-        let kept = kept.collect::<Vec<_>>().join("\n");
-        let said = logins(&format!("{kept}\n{more}\n"))
-            .err()
-            .unwrap_or_default();
-        assert!(said.contains(why), "{more}: {said}");
+            .filter(|line| !line.starts_with(&key))
+            .collect();
+        let error = logins(&kept.join("\n")).unwrap_err();
+        assert!(
+            matches!(error.root(), SaslConfigError::Missing { key: missing, .. } if *missing == key),
+            "{error}"
+        );
     }
+    let error = logins(&KNOWN.replace(URL, "https://issuer/other")).unwrap_err();
+    assert!(matches!(error.root(), SaslConfigError::NotAllowed { .. }));
     let any = "sasl.oauthbearer.allow.unverified.issuer=true\n\
                sasl.oauthbearer.allow.unverified.audience=true\n";
     logins(&format!("sasl.oauthbearer.jwks.endpoint.url={URL}\n{any}")).unwrap();
 }
 
 #[test]
-fn what_the_server_is_asked_has_the_form_of_http() {
+fn the_request_for_keys_may_be_redirected_only_to_allowed_urls() {
     let logins = logins(KNOWN).unwrap();
-    let errand = logins.errands().next().unwrap();
-    let mut exchange = begin(&*errand, Now::default()).unwrap();
-    let request = String::from_utf8(exchange.request()).unwrap();
-    assert!(
-        request.starts_with("GET /keys HTTP/1.1\r\nHost: issuer\r\n"),
-        "{request}"
-    );
-    assert!(request.ends_with("\r\n\r\n"));
-    assert_eq!((exchange.host(), exchange.port()), ("issuer", 443));
-    assert!(
-        exchange.tls(&no_file).is_err(),
-        "nobody is trusted without a file"
-    );
-    let progress = exchange
-        .receive(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
-        .unwrap();
-    let body = b"{}".to_vec();
-    assert_eq!(progress, Progress::Done(Web { status: 200, body }));
+    let refresher = logins.refreshers().next().unwrap();
+    let request = begin(&*refresher, Now::default()).unwrap();
+    assert_eq!(request.url.as_str(), URL);
+    assert!(request.form.is_none() && request.authorization.is_none());
+    assert_eq!(*request.allowed_redirects, [URL, "file:///keys"]);
+    let error = refresher
+        .check(&no_file)
+        .expect_err("there are no root certificates");
+    assert!(matches!(
+        error.root(),
+        SaslConfigError::OAuth {
+            cause: OAuthError::TlsConfig(_),
+            ..
+        }
+    ));
 }

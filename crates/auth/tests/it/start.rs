@@ -1,64 +1,67 @@
-//! A listener that would be open to everybody, or closed to all, keeps the node from starting.
+//! A misconfigured listener that would accept all clients, or none, prevents the node from starting.
 
 use std::sync::Arc;
 
+use milena_auth::SaslConfigError::{
+    Jaas, Missing, NoPlainUsers, RestartRequired, UnsupportedClass,
+};
+use milena_auth::jaas::JaasError;
 use milena_auth::{Answer, ServerLogins, Session};
 use milena_base::{Instant, Now};
 use milena_config::SystemProperties;
 use milena_image::Security;
 
-use crate::host::{ALL, PEER, config, logins};
+use crate::host::{ALL, PEER, config, error, logins};
 use crate::kerberos::realm;
 
 #[test]
 fn a_listener_without_users_does_not_start() {
     let key = "listener.name.sasl_plaintext.";
     let plain = "sasl.enabled.mechanisms=PLAIN\n";
-    for (more, why) in [
-        (plain.to_owned(), "PLAIN has no user"),
-        (
-            format!("{plain}{key}plain.sasl.jaas.config=PlainLoginModule required;"),
-            "PLAIN has no user",
-        ),
-        (
-            format!("{plain}{key}plain.sasl.jaas.config=com.example.Ldap required user_a=b;"),
-            "com.example.Ldap is not one of Kafka's login modules",
-        ),
-        (
-            format!("{plain}{key}plain.sasl.server.callback.handler.class=com.example.Ldap"),
-            "com.example.Ldap is a Java class",
-        ),
-        (
-            "sasl.enabled.mechanisms=PLAIN,OAUTHBEARER\n".to_owned()
-                + &format!("{key}plain.sasl.jaas.config=PlainLoginModule required user_a=b;"),
-            "OAUTHBEARER needs OAuthBearerLoginModule",
-        ),
-        (
-            format!("{ALL}sasl.oauthbearer.jwks.endpoint.url=https://example.com/keys"),
-            "sasl.oauthbearer.expected.issuer is not set",
-        ),
-        (
-            format!(
-                "{plain}{key}plain.sasl.jaas.config=com.example.PlainLoginModule required user_a=b;"
-            ),
-            "com.example.PlainLoginModule is not one of Kafka's login modules",
-        ),
-        (
-            format!("{ALL}{key}scram-sha-256.sasl.jaas.config=com.example.Ldap required;"),
-            "com.example.Ldap is not one of Kafka's login modules",
-        ),
-        (
-            format!("{ALL}sasl.oauthbearer.jwt.validator.class=com.example.Tokens"),
-            "com.example.Tokens can't be used here",
-        ),
-        (
-            "sasl.mechanism.inter.broker.protocol=GSSAPI".to_owned(),
-            "sasl.enabled.mechanisms has GSSAPI (Kerberos, the default): set listener.name.",
-        ),
+    let with_line = |line: &str| error(&format!("{plain}{key}plain.sasl.jaas.config={line}"));
+    assert!(matches!(error(plain), NoPlainUsers { .. }));
+    assert!(matches!(
+        with_line("PlainLoginModule required;"),
+        NoPlainUsers { .. }
+    ));
+    for error in [
+        with_line("com.example.Ldap required user_a=b;"),
+        with_line("com.example.PlainLoginModule required user_a=b;"),
+        error(&format!(
+            "{ALL}{key}scram-sha-256.sasl.jaas.config=com.example.Ldap required;"
+        )),
     ] {
-        let said = logins(&more).err().unwrap_or_default();
-        assert!(said.contains(why), "{more}: {said}");
+        assert!(
+            matches!(
+                error,
+                Jaas {
+                    cause: JaasError::UnknownModule(_),
+                    ..
+                }
+            ),
+            "{error}"
+        );
     }
+    for more in [
+        format!("{plain}{key}plain.sasl.server.callback.handler.class=a.B"),
+        format!("{ALL}sasl.oauthbearer.jwt.validator.class=a.B"),
+    ] {
+        assert!(matches!(error(&more), UnsupportedClass { class, .. } if class == "a.B"));
+    }
+    let more = format!(
+        "sasl.enabled.mechanisms=PLAIN,OAUTHBEARER\n{key}plain.sasl.jaas.config=PlainLoginModule required user_a=b;"
+    );
+    assert!(matches!(
+        error(&more),
+        Jaas {
+            cause: JaasError::MissingModule { .. },
+            ..
+        }
+    ));
+    let more = format!("{ALL}sasl.oauthbearer.jwks.endpoint.url=https://example.com/keys");
+    assert!(
+        matches!(error(&more), Missing { key, .. } if key == "sasl.oauthbearer.expected.issuer")
+    );
     assert!(logins(ALL).is_ok());
     let kafkas = "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler";
     assert!(
@@ -106,21 +109,15 @@ fn users_and_mechanisms_change_while_the_node_runs() {
         "sasl.enabled.mechanisms=PLAIN\n{key}plain.sasl.jaas.config=PlainLoginModule required;"
     ))
     .unwrap();
-    assert!(
-        second
-            .renewed(&nobody)
-            .err()
-            .unwrap()
-            .contains("PLAIN has no user")
-    );
+    assert!(matches!(
+        second.renewed(&nobody).unwrap_err().root(),
+        NoPlainUsers { .. }
+    ));
     let tokens = with("PLAIN,OAUTHBEARER", "ann");
-    assert!(
-        second
-            .renewed(&tokens)
-            .err()
-            .unwrap()
-            .contains("with a restart alone")
-    );
+    assert!(matches!(
+        second.renewed(&tokens).unwrap_err().root(),
+        RestartRequired { .. }
+    ));
 }
 
 #[test]
@@ -139,8 +136,15 @@ fn kafka_opts_allow_and_disallow_login_modules() {
         let system = SystemProperties::of_options(&options);
         let config = config(&more).unwrap().with_system_properties(system);
         let made = ServerLogins::new(&config, "SASL_PLAINTEXT", [1; 32], &realm());
-        let refusal = format!("does not allow the login module {PLAIN}");
-        let is_refused = made.err().map(|said| said.contains(&refusal));
+        let is_refused = made.err().map(|error| {
+            matches!(
+                error.root(),
+                Jaas {
+                    cause: JaasError::DisallowedModule(_),
+                    ..
+                }
+            )
+        });
         assert_eq!(is_refused, (!starts).then_some(true), "{options}");
     }
 }

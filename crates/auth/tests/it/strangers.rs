@@ -1,4 +1,4 @@
-//! Bytes of strangers: whatever comes before a login costs little and breaks nothing.
+//! Arbitrary input before a login uses little memory and causes no panic.
 
 use milena_auth::jaas::{JaasFile, parse_line};
 use milena_auth::{Answer, Handshake};
@@ -7,7 +7,7 @@ use milena_testkit::{Arbitrary, for_each_seed, peak_memory};
 
 use crate::host::Host;
 
-/// Pieces of real messages, so that random ones get past the first look.
+/// Fragments of real messages, so that random ones pass the first checks.
 const PIECES: [&str; 20] = [
     "n,",
     ",",

@@ -24,7 +24,7 @@ pub(super) fn of_listeners(
         let logins = ServerLogins::new(config, name, derived(&bound.random, name), &bound.kerberos);
         logins
             .map(|logins| Some(Arc::new(logins)))
-            .map_err(StartError)
+            .map_err(|error| StartError(error.to_string()))
     });
     logins.collect()
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_auth::oauth::Errand;
+use milena_auth::oauth::Refresher;
 use milena_base::Now;
 use milena_controller::ControllerRequest;
 use milena_net::Login;
@@ -48,7 +48,7 @@ impl View {
     }
 
     /// What the logins of this node, and those to it, need from outside.
-    pub fn errands(&self) -> Vec<Arc<dyn Errand>> {
+    pub fn refreshers(&self) -> Vec<Arc<dyn Refresher>> {
         let Settings {
             listeners,
             peer_logins,
@@ -61,9 +61,9 @@ impl View {
         let own = own
             .into_iter()
             .flatten()
-            .filter_map(|logins| logins.errand());
+            .filter_map(|logins| logins.refresher());
         taken
-            .flat_map(|logins| logins.errands())
+            .flat_map(|logins| logins.refreshers())
             .chain(own)
             .collect()
     }

@@ -34,7 +34,15 @@ impl CurrentLogins {
         let changed = self.0.iter().flatten();
         let changed = changed
             .filter(|logins| !ServerLogins::is_same_at(logins.load().listener(), before, now));
-        changed.map(|logins| (logins, logins.load().renewed(now)))
+        changed.map(|logins| {
+            (
+                logins,
+                logins
+                    .load()
+                    .renewed(now)
+                    .map_err(|error| error.to_string()),
+            )
+        })
     }
 
     /// Takes a change over. One that would leave nobody in is passed over.

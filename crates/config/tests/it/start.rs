@@ -1,4 +1,4 @@
-use milena_config::{NodeConfig, Properties};
+use milena_config::{NodeConfig, Properties, SystemProperties};
 
 use milena_testkit::check;
 
@@ -41,4 +41,31 @@ fn outcome(input: &str) -> String {
 #[test]
 fn transcripts_of_node_configurations_hold() {
     check("start.txt", outcome);
+}
+
+fn node(more: &str) -> NodeConfig {
+    let text = format!(
+        "process.roles=broker\nnode.id=1\ncontroller.listener.names=C\ncontroller.quorum.voters=2@c:9093\n{more}"
+    );
+    let properties = Properties::parse(text.as_bytes()).unwrap();
+    NodeConfig::from_properties(&properties).unwrap().0
+}
+
+#[test]
+fn the_values_of_a_listener_are_trimmed() {
+    let config =
+        node("ssl.keystore.password=one\\n\nlistener.name.a.ssl.keystore.password=t wo \n");
+    let password = |listener| config.at_listener(listener, "ssl.keystore.password");
+    assert_eq!(password("A").as_deref(), Some("t wo"));
+    assert_eq!(password("B").as_deref(), Some("one"));
+}
+
+#[test]
+fn a_listener_without_a_trust_store_uses_that_of_java() {
+    let system = SystemProperties::of_options("-Djavax.net.ssl.trustStore=/java");
+    let config =
+        node("listener.name.a.ssl.truststore.location=/own").with_system_properties(system);
+    let location = |listener| config.at_listener(listener, "ssl.truststore.location");
+    assert_eq!(location("A").as_deref(), Some("/own"));
+    assert_eq!(location("B").as_deref(), Some("/java"));
 }

@@ -1,44 +1,24 @@
-//! The port under which Docker publishes this container's, by its socket, where a compose file mounts it: one question.
+//! Finds the host port that Docker publishes for this container, if a compose file mounts Docker's socket.
 
-use std::io::{Read, Write};
-use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use milena_errands::blocking::Client;
+use milena_errands::{Options, Request, Url};
 use serde_json::Value;
 
 pub const SOCKET: &str = "/var/run/docker.sock";
-const PATIENCE: Duration = Duration::from_secs(1);
-const ANSWER_BYTES_MAX: u64 = 1 << 20;
+const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// `None` where nothing is published, or nobody answers in time.
+/// Returns `None` if the port is not published, or if Docker does not respond in time.
 pub fn port(socket: &Path, container: &str, port: &str) -> Option<String> {
-    let deadline = Instant::now() + PATIENCE;
-    let mut stream = UnixStream::connect(socket).ok()?;
-    stream.set_write_timeout(Some(PATIENCE)).ok()?;
-    let request = format!("GET /containers/{container}/json HTTP/1.0\r\nHost: docker\r\n\r\n");
-    stream.write_all(request.as_bytes()).ok()?;
-    let mut answer = Vec::new();
-    let mut piece = [0; 16 * 1024];
-    loop {
-        let left = deadline.checked_duration_since(Instant::now())?;
-        stream
-            .set_read_timeout(Some(left.max(Duration::from_millis(1))))
-            .ok()?;
-        match stream.read(&mut piece).ok()? {
-            0 => break,
-            count => answer.extend_from_slice(&piece[..count]),
-        }
-        if answer.len() as u64 > ANSWER_BYTES_MAX {
-            return None;
-        }
-    }
-    published(&answer, port)
-}
-
-fn published(answer: &[u8], port: &str) -> Option<String> {
-    let end = answer.windows(4).position(|bytes| bytes == b"\r\n\r\n")?;
-    let body: Value = serde_json::from_slice(&answer[end + 4..]).ok()?;
+    let client = Client::new(Options {
+        unix_socket: Some(socket.to_owned()),
+        ..Options::default()
+    });
+    let url = Url::parse(&format!("http://docker/containers/{container}/json")).ok()?;
+    let response = client.ok()?.send(Request::get(url).timeout(TIMEOUT)).ok()?;
+    let body: Value = serde_json::from_slice(&response.bytes().ok()?).ok()?;
     let ports = &body["NetworkSettings"]["Ports"][format!("{port}/tcp")];
     let published = ports[0]["HostPort"].as_str()?;
     (!published.is_empty()).then(|| published.to_owned())
@@ -46,6 +26,7 @@ fn published(answer: &[u8], port: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{Read, Write};
     use std::os::unix::net::UnixListener;
     use std::thread;
 
@@ -59,7 +40,7 @@ mod tests {
         let listener = UnixListener::bind(&path).expect("a socket");
         let server = thread::spawn(move || {
             let (mut stream, _) = listener.accept().expect("a question");
-            let mut asked = [0; 64];
+            let mut asked = [0; 1024];
             let count = stream.read(&mut asked).expect("a question");
             let body =
                 r#"{"NetworkSettings":{"Ports":{"9092/tcp":[{"HostIp":"","HostPort":"32768"}]}}}"#;

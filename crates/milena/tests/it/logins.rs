@@ -182,3 +182,30 @@ fn only_owner_and_group_may_read_the_metadata_log() {
         "{modes:?}"
     );
 }
+
+#[test]
+fn settings_that_cannot_work_get_a_warning() {
+    let home = Home::new()
+        .with(
+            "authorizer.class.name",
+            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        )
+        .with("super.users", "User:ANONYMOUS")
+        .with_variable("KAFKA_OPTS", "-DsocksProxyHost=localhost");
+    let node = home.start();
+    home.wait_for_log("-DsocksProxyHost in KAFKA_OPTS is ignored");
+    let user = "--alter --add-config SCRAM-SHA-256=[password=word] --user";
+    let acl =
+        "--add --allow-principal User:ann --operation All --resource-pattern-type prefixed --topic";
+    for (name, flags, bad) in [("kafka-configs", user, "Zoë"), ("kafka-acls", acl, "*")] {
+        for value in ["good", bad] {
+            let args: Vec<&str> = flags.split(' ').chain([value]).collect();
+            let (status, _, errors) = crate::tools::tool(&node, name, &args);
+            assert_eq!(
+                (status, errors.contains("WARN")),
+                (0, value == bad),
+                "{name} {value}: {errors}"
+            );
+        }
+    }
+}

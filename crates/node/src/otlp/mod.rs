@@ -8,9 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_auth::oauth::Exchange;
 use milena_base::{LogLimit, NoRoom, Timestamp};
-use milena_errands::carry_out;
+use milena_errands::{Client, Method, Options, Request};
 use milena_telemetry::Export;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -31,7 +30,11 @@ pub async fn watch(edge: Arc<Edge>) {
         Ok(None) => return,
         Err(why) => return warn!("no metrics are sent: {why}"),
     };
-    info!("metrics are sent to {}", settings.url.authority);
+    info!("metrics are sent to {}", settings.url.authority());
+    let client = Client::new(Options {
+        tls: settings.tls.clone(),
+        ..Options::default()
+    });
     let started = edge.clock.now().wall;
     let failures = LogLimit::new(1, NoRoom::Log);
     let mut due = Instant::now();
@@ -43,9 +46,9 @@ pub async fn watch(edge: Arc<Edge>) {
         // One that panics is logged already, and the next one may do better.
         let mut push = push.unwrap_or_default();
         let next = due + settings.interval;
-        while let Err(why) = send(&mut push, &settings).await {
+        while let Err(why) = send(&client, &mut push, &settings).await {
             if let Some(count) = failures.count((), edge.clock.now().mono) {
-                let to = &settings.url.authority;
+                let to = settings.url.authority();
                 warn!(count, "metrics can't be sent to {to}: {why}");
             }
             // The next push has all that this one has.
@@ -74,20 +77,26 @@ fn collect(edge: &Edge, settings: &Settings, started: Timestamp) -> Requests {
 }
 
 /// Sends what is left of a push. What the collector has, or will not take at any time, is left no more.
-async fn send(push: &mut Requests, settings: &Settings) -> Result<(), String> {
-    while let Some(request) = push.front() {
-        let exchange = Exchange::push(
-            &settings.url,
-            &settings.tls,
-            settings.headers.clone(),
-            CONTENT_TYPE,
-            request.clone(),
-        );
-        let answer = carry_out(exchange.within(Some(settings.patience))).await?;
-        match answer.status {
+async fn send(client: &Client, push: &mut Requests, settings: &Settings) -> Result<(), String> {
+    while let Some(body) = push.front() {
+        let mut request = Request::new(Method::POST, settings.url.clone())
+            .header("Content-Type", CONTENT_TYPE)
+            .body(body.clone())
+            .timeout(settings.patience);
+        for (name, value) in &settings.headers {
+            request = request.secret_header(name, value.reveal());
+        }
+        let response = client
+            .send(request)
+            .await
+            .map_err(|error| error.to_string())?;
+        let status = response.status().as_u16();
+        // Only the status matters. Reading the body lets the next request reuse the connection.
+        let _ = response.bytes().await;
+        match status {
             200..300 => drop(push.pop_front()),
-            status @ (429 | 502..=504) => return Err(format!("it answers with status {status}")),
-            status => {
+            429 | 502..=504 => return Err(format!("it answers with status {status}")),
+            _ => {
                 push.clear();
                 return Err(format!("it refuses them with status {status}"));
             }

@@ -1,10 +1,9 @@
 //! OpenTelemetry's variables. They are read once, at the start, and nobody can change them over the wire.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use milena_auth::Secret;
-use milena_auth::oauth::{TlsOptions, Url};
+use milena_errands::{Tls, Url};
 use milena_telemetry::Resource;
 
 const INTERVAL_MS: u64 = 60_000;
@@ -16,9 +15,8 @@ const PATH: &str = "v1/metrics";
 /// Where metrics go, and how.
 pub struct Settings {
     pub url: Url,
-    pub tls: TlsOptions,
-    /// Lines of a request's head.
-    pub headers: Secret,
+    pub tls: Tls,
+    pub headers: Vec<(String, Secret)>,
     pub interval: Duration,
     /// For a request and its answer.
     pub patience: Duration,
@@ -70,7 +68,7 @@ impl Settings {
         Ok(Some(Settings {
             url,
             tls: tls(of_metrics("CERTIFICATE")),
-            headers: head_lines(&headers)?,
+            headers: parse_headers(&headers)?,
             interval: Duration::from_millis(interval.max(INTERVAL_MS_MIN)),
             patience: Duration::from_millis(patience.max(1)),
             resource: resource(&variable, node)?,
@@ -82,15 +80,16 @@ fn below(base: &str) -> String {
     format!("{}/{PATH}", base.trim().trim_end_matches('/'))
 }
 
-fn tls(certificate: Option<String>) -> TlsOptions {
-    let Some(file) = certificate else {
-        return Arc::from([]);
-    };
-    let options = [
-        ("ssl.truststore.type", "PEM".to_owned()),
-        ("ssl.truststore.location", file),
-    ];
-    Arc::from(options.map(|(key, value)| (key.to_owned(), Secret::from(value))))
+fn tls(certificate: Option<String>) -> Tls {
+    let system = milena_errands::system_properties();
+    Tls::from_keys(move |key| {
+        let configured = |key: &str| {
+            certificate
+                .clone()
+                .filter(|_| key == "ssl.truststore.location")
+        };
+        system.tls_value(&configured, key)
+    })
 }
 
 /// `name=value` with commas between, each value percent-encoded. What is wrong is not repeated: it may be a secret.
@@ -121,9 +120,9 @@ fn decode(text: &str) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-fn head_lines(headers: &str) -> Result<Secret, String> {
+fn parse_headers(headers: &str) -> Result<Vec<(String, Secret)>, String> {
     const NAME: &str = "OTEL_EXPORTER_OTLP_HEADERS";
-    let mut lines = String::new();
+    let mut parsed = Vec::new();
     for (name, value) in pairs(NAME, headers)? {
         let is_name = !name.is_empty()
             && name
@@ -134,9 +133,9 @@ fn head_lines(headers: &str) -> Result<Secret, String> {
                 "{NAME} has a name or value that no header can have"
             ));
         }
-        lines += &format!("{name}: {value}\r\n");
+        parsed.push((name, value.into()));
     }
-    Ok(lines.into())
+    Ok(parsed)
 }
 
 fn resource(variable: Variable<'_>, node: &str) -> Result<Resource, String> {
@@ -183,10 +182,10 @@ mod tests {
         );
         let base = ("OTEL_EXPORTER_OTLP_ENDPOINT", "http://a:4318/x/");
         let of_all = read(&[base]).unwrap().unwrap();
-        assert_eq!(of_all.url.text, "http://a:4318/x/v1/metrics");
+        assert_eq!(of_all.url.as_str(), "http://a:4318/x/v1/metrics");
         let own = ("OTEL_EXPORTER_OTLP_METRICS_ENDPOINT", "https://b/in");
         assert_eq!(
-            read(&[base, own]).unwrap().unwrap().url.text,
+            read(&[base, own]).unwrap().unwrap().url.as_str(),
             "https://b/in"
         );
         assert!(
@@ -203,10 +202,12 @@ mod tests {
         let good = headers("Authorization=Bearer%20x=, api-key = k")
             .unwrap()
             .unwrap();
-        assert_eq!(
-            good.headers.reveal(),
-            "Authorization: Bearer x=\r\napi-key: k\r\n"
-        );
+        let good: Vec<_> = good
+            .headers
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.reveal()))
+            .collect();
+        assert_eq!(good, [("Authorization", "Bearer x="), ("api-key", "k")]);
         for bad in ["hidden", "a=hidden%0d%0aX: y", "a b=hidden", "a=hidden%"] {
             let why = headers(bad).err().expect(bad);
             assert!(!why.contains("hidden"), "{why}");

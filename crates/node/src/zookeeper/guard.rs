@@ -34,11 +34,10 @@ pub struct Guard {
 
 impl Guard {
     pub fn read(start: &ZooKeeperStart) -> std::result::Result<Guard, String> {
-        let options = std::env::var(OPTIONS).unwrap_or_default();
-        let options = SystemProperties::of_options(&options);
+        let options = milena_errands::system_properties();
         let keys = start.guard.clone().or(&options.zookeeper);
         let guard = Guard {
-            tls: tls(&keys)?,
+            tls: tls(&keys, &options)?,
             logins: logins(&keys, &options)?,
             sets_rights: keys.sets_rights(),
             login: None,
@@ -98,11 +97,14 @@ impl Guard {
     }
 }
 
-fn tls(keys: &ZooKeeperGuard) -> std::result::Result<Option<ClientTls>, String> {
+fn tls(
+    keys: &ZooKeeperGuard,
+    options: &SystemProperties,
+) -> std::result::Result<Option<ClientTls>, String> {
     if !keys.has_tls() {
         return Ok(None);
     }
-    let given = |key: &str| keys.get(key).map(str::to_owned);
+    let given = |key: &str| options.tls_value(&|key| keys.get(key).map(str::to_owned), key);
     let tls = ClientTls::new(&given, &|path| std::fs::read(path));
     tls.map(Some).map_err(|why| format!("zookeeper.{why}"))
 }
@@ -119,7 +121,7 @@ fn logins(
     };
     let within = |why: String| format!("{}: {why}", path.display());
     let text = std::fs::read_to_string(path).map_err(|error| within(error.to_string()))?;
-    let file = JaasFile::parse(&text).map_err(within)?;
+    let file = JaasFile::parse(&text).map_err(|error| within(error.to_string()))?;
     let section = keys.get("sasl.clientconfig").unwrap_or(SECTION);
     let Some(line) = file.section(section) else {
         return Ok(None);

@@ -106,6 +106,9 @@ async fn add(mut client: Client, acls: Acls) -> Result<(), Error> {
             "Adding ACLs for resource `{pattern}`: \n {}\n\n",
             lines(&entries)
         ));
+        if let Some(warning) = milena_auth::pattern_warning(pattern.pattern_type, &pattern.name) {
+            say::log("WARN", warning, "kafka-acls");
+        }
         let creation = |entry: &Entry| AclCreation {
             resource_type: pattern.resource_type.code(),
             resource_name: Str::copy(&pattern.name),

@@ -176,6 +176,11 @@ async fn alter_client(
         .filter_map(|key| ScramMechanism::from_name(key));
     let delete: Vec<ScramMechanism> = delete.collect();
     users::alter_credentials(client, &entities.names[0], &set, &delete).await?;
+    if let Some(warning) =
+        milena_auth::scram_name_warning(&entities.names[0]).filter(|_| !set.is_empty())
+    {
+        crate::say::log("WARN", warning, "kafka-configs");
+    }
     Ok(())
 }
 

@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use milena_client::{Address, PageAccess, read_page};
-use milena_tls::ClientTls;
 
 use super::broker::Configs;
 use super::cluster::Seen;
@@ -56,9 +55,8 @@ impl Metrics {
         if is_loopback(&at.host) && !is_loopback(&address.host) {
             return Err("its metrics.listener is for its own machine alone".into());
         }
-        let keys = |key: &str| client.get(key).cloned();
         let tls = match has_tls {
-            true => Some(ClientTls::new(&keys, &|path| std::fs::read(path))?),
+            true => Some(milena_client::client_tls(client)?),
             false => None,
         };
         let names = WANTED.map(|name| format!("name[]={name}")).join("&");

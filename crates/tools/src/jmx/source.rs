@@ -1,14 +1,12 @@
 //! Where the numbers come from: the page `/metrics` of a node, in the form that names MBeans.
 
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use milena_auth::Secret;
-use milena_auth::oauth::{Exchange, TlsOptions, Url};
-use milena_client::ask_web;
+use milena_errands::{self as http, Client, Request, Tls, Url};
 use serde_json::Value;
 
 use super::Look;
@@ -17,15 +15,16 @@ use crate::settings;
 
 pub const DEFAULT: &str = "localhost:9404";
 /// A node with 40,000 partitions answers with this much, if all is asked for.
-const PAGE_BYTES_MAX: usize = 512 << 20;
-const PATIENCE: Duration = Duration::from_secs(30);
+const PAGE_BYTES_MAX: u64 = 512 << 20;
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Source {
     /// As the command line has it.
     pub name: String,
     url: Url,
-    tls: TlsOptions,
-    login: Secret,
+    client: Client,
+    /// The value of the `Authorization` header.
+    login: Option<Secret>,
 }
 
 /// Why there are no numbers.
@@ -54,28 +53,37 @@ impl Source {
         let login = options.value("jmx-auth-prop")?.map(|login| {
             let (user, password) = login.split_once('=').unwrap_or((login, ""));
             let login = BASE64_STANDARD.encode(format!("{user}:{password}"));
-            format!("Authorization: Basic {login}\r\n")
+            format!("Basic {login}").into()
         });
         Ok(Source {
             name: name.to_owned(),
             url,
-            tls: tls(options.value("command-config")?)?,
-            login: login.unwrap_or_default().into(),
+            client: Client::new(http::Options {
+                tls: tls(options.value("command-config")?)?,
+                ..http::Options::default()
+            }),
+            login,
         })
     }
 
     pub async fn ask(&self) -> Result<Look, Failure> {
-        let page = Exchange::page(&self.url, &self.tls, self.login.clone(), PAGE_BYTES_MAX);
-        let answer = ask_web(page.within(Some(PATIENCE))).await;
-        let answer = answer.map_err(|why| Failure {
-            why,
+        let mut request = Request::get(self.url.clone())
+            .header("Accept", "application/json")
+            .timeout(TIMEOUT)
+            .response_bytes_max(PAGE_BYTES_MAX);
+        if let Some(login) = &self.login {
+            request = request.secret_header("Authorization", login.reveal());
+        }
+        let retriable = |error: http::Error| Failure {
+            why: error.to_string(),
             is_final: false,
-        })?;
+        };
+        let response = self.client.send(request).await.map_err(retriable)?;
         let failed = |why: &str| Failure {
             why: format!("{} {why}", self.name),
             is_final: true,
         };
-        match answer.status {
+        match response.status().as_u16() {
             200 => {}
             401 | 403 => return Err(failed("wants a login: --jmx-auth-prop username=password")),
             503 => {
@@ -87,7 +95,8 @@ impl Source {
             }
             status => return Err(failed(&format!("answers with status {status}"))),
         }
-        let page = String::from_utf8_lossy(&answer.body);
+        let body = response.bytes().await.map_err(retriable)?;
+        let page = String::from_utf8_lossy(&body);
         let look: Option<Look> = page.lines().map(read).collect();
         look.ok_or_else(|| {
             failed("is no metrics.listener of a Milena node. Kafka's own tool reads the JMX port of Apache Kafka")
@@ -115,14 +124,15 @@ fn address(name: &str) -> Option<String> {
     Some(format!("{host}:{port}"))
 }
 
-fn tls(file: Option<&str>) -> Result<TlsOptions, String> {
-    let Some(file) = file else {
-        return Ok(Arc::from([]));
-    };
-    let properties = settings::load(Path::new(file))?;
-    let keys = properties.iter().filter(|(key, _)| key.starts_with("ssl."));
-    let keys = keys.map(|(key, value)| (key.to_owned(), Secret::from(value.to_owned())));
-    Ok(keys.collect())
+fn tls(file: Option<&str>) -> Result<Tls, String> {
+    let properties = file
+        .map(|file| settings::load(Path::new(file)))
+        .transpose()?
+        .unwrap_or_default();
+    let system = settings::system_properties();
+    Ok(Tls::from_keys(move |key| {
+        system.tls_value(&|key| properties.get(key).map(str::to_owned), key)
+    }))
 }
 
 fn percent_encode(text: &str) -> String {

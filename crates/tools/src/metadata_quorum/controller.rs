@@ -70,10 +70,17 @@ fn node_id(properties: &Properties) -> Result<i32, String> {
 }
 
 fn directory_id(properties: &Properties) -> Result<Uuid, String> {
-    let first = |list: &String| list.trim().split(',').next().unwrap_or_default().to_owned();
+    let first = |list: &String| {
+        list.trim()
+            .split(',')
+            .next()
+            .unwrap_or_default()
+            .trim()
+            .to_owned()
+    };
     let directory = properties
         .get("metadata.log.dir")
-        .cloned()
+        .map(|directory| directory.trim().to_owned())
         .or_else(|| properties.get("log.dirs").map(first))
         .ok_or_else(|| format!("Neither metadata.log.dir nor log.dirs were found. {VALID}"))?;
     let meta = storage::read(&Path::new(&directory).join(meta_properties::FILE))?;

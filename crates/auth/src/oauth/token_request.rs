@@ -1,21 +1,19 @@
-//! How an OAuth server is asked for a token: by a client's secret, or by an assertion. The forms are those of Kafka's clients.
+//! Requests a token from an OAuth server, with a client secret or an assertion. The forms are those of Kafka's clients.
 
 use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use milena_base::Now;
-use milena_config::SystemProperties;
+use milena_config::{SystemProperties, Url};
 use serde_json::Value;
 
 use super::assertion::{self, Assertion};
-use super::exchange::TlsOptions;
 use super::json;
 use super::settings::{Keys, flag, millis, text};
-use super::url::form_encode;
-use super::{Answer, Exchange, Read, Url};
-use crate::Secret;
+use super::{HttpRequest, HttpResponse, OAuthError, Read, Transport};
 use crate::jaas::Entry;
+use crate::{SaslConfigError, Secret};
 
 const ID: &str = "sasl.oauthbearer.client.credentials.client.id";
 const SECRET: &str = "sasl.oauthbearer.client.credentials.client.secret";
@@ -23,17 +21,16 @@ const CLIENT_ASSERTION: &str = "client_assertion_type=urn%3Aietf%3Aparams%3Aoaut
 const JWT_BEARER: &str =
     "grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer&assertion=";
 
-/// See the module's words.
-pub struct Question {
+/// The settings from which each token request is built.
+pub struct TokenRequest {
     url: Url,
-    tls: TlsOptions,
     proof: Proof,
     scope: Option<String>,
-    /// `sasl.login.connect.timeout.ms` and `sasl.login.read.timeout.ms`.
-    patience: Option<Duration>,
+    /// The sum of `sasl.login.connect.timeout.ms` and `sasl.login.read.timeout.ms`.
+    timeout: Option<Duration>,
 }
 
-/// How the server knows us.
+/// How the client authenticates to the server.
 enum Proof {
     Secret(Credentials),
     Assertion(Assertion, Option<String>),
@@ -48,33 +45,17 @@ struct Credentials {
     encodes: bool,
 }
 
-/// Why there is no token.
-pub struct Failed {
-    pub why: String,
-    /// The same would come again.
-    pub is_hopeless: bool,
-}
-
-impl Failed {
-    pub fn hopeless(why: impl Into<String>) -> Failed {
-        Failed {
-            why: why.into(),
-            is_hopeless: true,
-        }
-    }
-}
-
-impl Question {
-    /// `exchanges` is whether an assertion itself is exchanged for the token.
+impl TokenRequest {
+    /// With `is_jwt_bearer`, an assertion itself is exchanged for the token (RFC 7523, section 2.1).
     pub fn of(
         url: &Url,
-        exchanges: bool,
+        is_jwt_bearer: bool,
         keys: Keys<'_>,
         entry: &Entry,
         system: &SystemProperties,
         random: [u8; 32],
-    ) -> Result<Question, String> {
-        // What stands in JAAS options is of older files.
+    ) -> Result<TokenRequest, SaslConfigError> {
+        // Older configurations have these values in JAAS options.
         let value = |key: &str, option: &str| {
             text(keys, key).or_else(|| entry.text(option).map(str::to_owned))
         };
@@ -83,46 +64,56 @@ impl Question {
         let asserts = asserts.iter().any(|key| text(keys, key).is_some());
         let assertion = || Assertion::of(keys, &system.oauth_files, random);
         let proof = match (id, secret) {
-            _ if exchanges => Proof::Grant(assertion()?),
+            _ if is_jwt_bearer => Proof::Grant(assertion()?),
             (id, _) if asserts => Proof::Assertion(assertion()?, id),
             (Some(id), Some(secret)) => Proof::Secret(Credentials {
                 id,
                 secret: secret.into(),
                 encodes: flag(keys, "sasl.oauthbearer.header.urlencode")?,
             }),
-            _ => {
-                return Err(format!(
-                    "OAuth tokens need {ID} and {SECRET}, or {}",
+            (id, _) => {
+                let hint = format!(
+                    "a token request needs a client id and secret, or {}",
                     assertion::FILE
+                );
+                return Err(SaslConfigError::missing(
+                    if id.is_none() { ID } else { SECRET },
+                    hint,
                 ));
             }
         };
         let connecting = millis(keys, "sasl.login.connect.timeout.ms", 0)?;
-        let patience = connecting + millis(keys, "sasl.login.read.timeout.ms", 0)?;
-        Ok(Question {
+        let timeout = connecting + millis(keys, "sasl.login.read.timeout.ms", 0)?;
+        Ok(TokenRequest {
             url: url.clone(),
-            tls: entry.tls_options(),
             proof,
             scope: value("sasl.oauthbearer.scope", "scope"),
-            patience: (!patience.is_zero()).then_some(patience),
+            timeout: (!timeout.is_zero()).then_some(timeout),
         })
     }
 
-    pub fn ask(&self, now: Now, read: Read<'_>) -> Result<Exchange, String> {
+    pub fn build(
+        &self,
+        transport: &Transport,
+        now: Now,
+        read: Read<'_>,
+    ) -> Result<HttpRequest, OAuthError> {
         let scope = |encodes: bool| match &self.scope {
             Some(scope) if encodes => format!("&scope={}", form_encode(scope)),
             Some(scope) => format!("&scope={scope}"),
             None => String::new(),
         };
-        let mut headers = String::new();
-        let body = match &self.proof {
+        let mut request = HttpRequest::new(&self.url, transport);
+        let form = match &self.proof {
             Proof::Secret(own) => {
                 let (id, secret) = (&own.id, own.secret.reveal());
-                let both = match own.encodes {
-                    true => format!("{}:{}", form_encode(id), form_encode(secret)),
-                    false => format!("{id}:{secret}"),
+                let both = if own.encodes {
+                    format!("{}:{}", form_encode(id), form_encode(secret))
+                } else {
+                    format!("{id}:{secret}")
                 };
-                headers = format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(both));
+                request.authorization =
+                    Some(format!("Basic {}", BASE64_STANDARD.encode(both)).into());
                 format!("grant_type=client_credentials{}", scope(own.encodes))
             }
             Proof::Assertion(assertion, id) => {
@@ -138,26 +129,36 @@ impl Question {
                 format!("{JWT_BEARER}{token}{}", scope(true))
             }
         };
-        let exchange = Exchange::post(&self.url, &self.tls, headers.into(), body.into());
-        Ok(exchange.within(self.patience))
+        request.form = Some(form.into());
+        request.timeout = self.timeout.unwrap_or(request.timeout);
+        Ok(request)
     }
 }
 
-/// The token in a server's answer.
-pub fn token_in(answer: &Answer) -> Result<String, Failed> {
+/// Encodes a form value. The result is the same as that of Java's `URLEncoder`.
+fn form_encode(text: &str) -> String {
+    form_urlencoded::byte_serialize(text.as_bytes()).collect()
+}
+
+/// Extracts the token from a server's response.
+pub fn token_in(response: &HttpResponse) -> Result<String, OAuthError> {
     let names = ["access_token", "id_token", "error", "error_description"];
-    let body = json::object(&answer.body, &names).unwrap_or_default();
+    let body = json::object(&response.body, &names).unwrap_or_default();
     let text = |name: &str| body.get(name).and_then(Value::as_str).map(str::trim);
-    let status = answer.status;
+    let status = response.status;
     if !matches!(status, 200 | 201) {
-        let said = ["error", "error_description"].into_iter().filter_map(text);
-        let said = said.collect::<Vec<_>>().join(", ");
-        return Err(Failed {
-            why: format!("it answered with status {status} ({said})"),
-            is_hopeless: matches!(status, 400..=407 | 409..=415 | 501 | 505),
-        });
+        let parts: Vec<&str> = ["error", "error_description"]
+            .into_iter()
+            .filter_map(text)
+            .collect();
+        let detail = if parts.is_empty() {
+            String::new()
+        } else {
+            format!(" ({})", parts.join(", "))
+        };
+        return Err(OAuthError::Status { status, detail });
     }
     let mut tokens = ["access_token", "id_token"].into_iter().filter_map(text);
     let token = tokens.find(|token| !token.is_empty()).map(str::to_owned);
-    token.ok_or_else(|| Failed::hopeless("its answer has no access_token"))
+    token.ok_or(OAuthError::NoAccessToken)
 }

@@ -1,5 +1,5 @@
-//! Opens a connection to a host. Its name may have several addresses, and some may not answer. So the next address is tried as soon as one
-//! has failed, or has not answered for a moment (RFC 8305, "Happy Eyeballs").
+//! Opens a TCP connection. A host may have several addresses, and some may be unreachable, so the next address is tried
+//! as soon as one has failed or has been silent for a moment (RFC 8305, "Happy Eyeballs").
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,40 +9,41 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// After this time without an answer, the next address is tried as well.
+/// After this time without a response, the next address is tried as well.
 const NEXT_AFTER: Duration = Duration::from_millis(250);
 
-/// Connects to the first address that answers. `within` limits the lookup of the name, and each connection. The error is the last one.
-pub async fn reach(host: &str, port: u16, within: Duration) -> io::Result<TcpStream> {
+/// Connects to the first address that accepts. `within` limits the name lookup and each attempt. If all attempts fail,
+/// the last error is returned.
+pub async fn connect_tcp(host: &str, port: u16, within: Duration) -> io::Result<TcpStream> {
     let addresses = timeout(within, lookup_host((host, port))).await;
-    let addresses = addresses.map_err(|_| late("no name server tells its address"))??;
+    let addresses = addresses.map_err(|_| timed_out("the name lookup timed out"))??;
     first_of(addresses.collect(), within).await
 }
 
 async fn first_of(addresses: Vec<SocketAddr>, within: Duration) -> io::Result<TcpStream> {
     let mut addresses = addresses.into_iter();
     let mut trying = JoinSet::new();
-    let mut failure = io::Error::other("its name has no address");
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
     loop {
         let next = addresses.next();
         let is_last = next.is_none();
         if let Some(address) = next {
             trying.spawn(async move { timeout(within, TcpStream::connect(address)).await });
         }
-        // There is no further address, so only the time limits of the connections count.
-        let patience = if is_last { Duration::MAX } else { NEXT_AFTER };
-        match timeout(patience, trying.join_next()).await {
+        // After the last address, only the timeouts of the attempts apply.
+        let delay = if is_last { Duration::MAX } else { NEXT_AFTER };
+        match timeout(delay, trying.join_next()).await {
             Ok(Some(Ok(Ok(Ok(stream))))) => return Ok(stream),
             Ok(Some(Ok(Ok(Err(error))))) => failure = error,
-            Ok(Some(_)) => failure = late("no answer to the connection attempt"),
+            Ok(Some(_)) => failure = timed_out("the connection attempt timed out"),
             Ok(None) if is_last => return Err(failure),
             Ok(None) | Err(_) => {}
         }
     }
 }
 
-fn late(why: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, why)
+fn timed_out(message: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, message)
 }
 
 #[cfg(test)]
@@ -55,7 +56,7 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(3600);
 
-    /// An address that takes no connection and refuses none: its queue is full.
+    /// An address that neither accepts nor refuses connections, because its queue is full.
     fn silent() -> (SocketAddr, TcpListener, Vec<std::net::TcpStream>) {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         listen(&listener, 0).expect("it listens already");
@@ -66,12 +67,12 @@ mod tests {
         (address, listener, taken)
     }
 
-    fn connect(addresses: Vec<SocketAddr>, within: Duration) -> Result<SocketAddr, String> {
+    fn connect(addresses: Vec<SocketAddr>, within: Duration) -> Result<SocketAddr, io::ErrorKind> {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().build().expect("a runtime");
         let stream = runtime.block_on(first_of(addresses, within));
         let peer = stream.and_then(|stream| stream.peer_addr());
-        peer.map_err(|error| error.to_string())
+        peer.map_err(|error| error.kind())
     }
 
     fn refusing() -> SocketAddr {
@@ -89,13 +90,12 @@ mod tests {
     }
 
     #[test]
-    fn where_no_address_answers_the_last_failure_is_told() {
+    fn the_last_error_is_returned_if_all_addresses_fail() {
         let (silent, _listener, _taken) = silent();
         let moment = Duration::from_millis(10);
-        let told = |addresses| connect(addresses, moment).expect_err("none answers");
-        assert!(told(vec![refusing()]).starts_with("Connection refused"));
-        let late = told(vec![refusing(), silent]);
-        assert_eq!(late, "no answer to the connection attempt");
-        assert_eq!(told(vec![]), "its name has no address");
+        let error = |addresses| connect(addresses, moment).unwrap_err();
+        assert_eq!(error(vec![refusing()]), io::ErrorKind::ConnectionRefused);
+        assert_eq!(error(vec![refusing(), silent]), io::ErrorKind::TimedOut);
+        assert_eq!(error(vec![]), io::ErrorKind::NotFound);
     }
 }
