@@ -72,7 +72,7 @@ impl Security {
         let given = |key: &str| properties.get(key).cloned();
         if security.has_tls() {
             let tls = ClientTls::new(&given, &|path| std::fs::read(path));
-            security.tls = Some(Arc::new(tls.map_err(Error::Config)?));
+            security.tls = Some(Arc::new(tls.map_err(|error| Error::Config(error.into()))?));
         }
         if security.has_login() {
             let system = system_properties();
@@ -163,7 +163,8 @@ impl Security {
             let (reading, writing) = stream.into_split();
             return Ok((Box::new(reading), Box::new(writing)));
         };
-        let name = ClientTls::server_name(host).map_err(Unsecured::Refused)?;
+        let name =
+            ClientTls::server_name(host).map_err(|error| Unsecured::Refused(error.into()))?;
         let shaking = TlsConnector::from(tls.config()).connect(name, stream);
         match timeout(within, shaking).await {
             Ok(Ok(stream)) => {
@@ -264,6 +265,7 @@ fn certificate_cause(why: &CertificateError) -> String {
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             "its certificate does not count yet: compare the clocks of both machines".into()
         }
+        CertificateError::Other(cause) => format!("its certificate is rejected: {cause}"),
         other => format!("its certificate is not accepted: {other}"),
     }
 }

@@ -43,7 +43,10 @@ pub async fn certificates(address: &Address, within: Duration) -> Result<Vec<Cer
         .unwrap_or_else(PoisonError::into_inner);
     match (shown.is_empty(), ended) {
         (true, why) => Err(format!("no TLS handshake: {}", why.unwrap_or_default())),
-        (false, _) => shown.iter().map(Certificate::read).collect(),
+        (false, _) => shown
+            .iter()
+            .map(|der| Ok(Certificate::read(der)?))
+            .collect(),
     }
 }
 

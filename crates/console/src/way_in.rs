@@ -152,7 +152,7 @@ impl WayIn {
             .collect();
         let make = move || {
             let key = |name: &str| keys.get(name).cloned().flatten();
-            ServerTls::new(&key, &|path| std::fs::read(path))
+            ServerTls::new(&key, &|path| std::fs::read(path)).map_err(String::from)
         };
         milena_web::renewed(make)
     }

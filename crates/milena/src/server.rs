@@ -113,6 +113,7 @@ fn run(wanted: ServerArguments, log: Log) -> Result<(), String> {
             .set_override(text)
             .map_err(|error| error.to_string())?;
     }
+    let unresolved = properties.clone();
     settings::resolve(&mut properties)?;
     if let Some(path) = settings::system_properties().login_config {
         read_logins(&path)?.complete(&mut properties);
@@ -127,7 +128,7 @@ fn run(wanted: ServerArguments, log: Log) -> Result<(), String> {
             settings::look_beside(path, &mut start);
         }
         let (config, standing) = milena_node::zookeeper::enter(start)?;
-        return serve(config, Some(standing), log);
+        return serve(config, unresolved, Some(standing), log);
     }
     let (config, warnings) =
         NodeConfig::from_properties(&properties).map_err(|error| error.to_string())?;
@@ -137,10 +138,15 @@ fn run(wanted: ServerArguments, log: Log) -> Result<(), String> {
     if wanted.file.is_none() {
         format_if_new(&config)?;
     }
-    serve(config, None, log)
+    serve(config, unresolved, None, log)
 }
 
-fn serve(config: NodeConfig, standing: Option<Standing>, log: Log) -> Result<(), String> {
+fn serve(
+    config: NodeConfig,
+    unresolved: Properties,
+    standing: Option<Standing>,
+    log: Log,
+) -> Result<(), String> {
     let config = config.with_system_properties(settings::system_properties());
     let data = config.log_dirs()[0].display().to_string();
     let announce = log.announcer();
@@ -153,7 +159,7 @@ fn serve(config: NodeConfig, standing: Option<Standing>, log: Log) -> Result<(),
         // The other end lives until the node has stopped.
         let _ = keep.send(console);
     };
-    let served = milena_node::run_with(config, standing, ready, None, log.loggers);
+    let served = milena_node::run_with(config, unresolved, standing, ready, None, log.loggers);
     drop(kept);
     served.map_err(|error| error.to_string())
 }

@@ -1,149 +1,82 @@
-//! The TLS configuration of this node's listeners and connections. It is read at the start, and again when configuration keys or
-//! certificate files change. Open connections keep the configuration that they began with.
+//! The TLS configurations of this node's listeners and outgoing connections. They are loaded at startup, and reloaded
+//! when settings or files change. An open connection keeps the configuration that it started with.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::io;
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use milena_broker::{Lane, ShownCertificate};
-use milena_config::{NodeConfig, SecurityProtocol, TLS_STORES};
-use milena_tls::{Certificate, ClientTls, ServerTls, Stores};
+use milena_config::{NodeConfig, Properties, SecurityProtocol};
+use milena_tls::{Certificate, ClientTls, Error, Keys, ServerTls, Stores};
 use tokio_rustls::rustls::pki_types::UnixTime;
 use tracing::{info, warn};
 
 use crate::edge::Edge;
+use crate::tls_settings::{Listener, References, Snapshot, read};
 
-/// How often keys and files are checked for changes.
-const PAUSE: Duration = Duration::from_secs(1);
-/// A new key and its certificate may be written one after the other. So a new configuration is tried this often before the log says
-/// that it can't be used.
-const TRIES: u32 = 5;
+/// How often settings and files are checked for changes.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A key and its certificate may be written one after the other, so a failure is logged only after this many polls.
+const QUIET_POLLS: u64 = 5;
+/// After that, the reload is retried once in this many polls, because a read can fail for reasons outside the file.
+const RETRY_POLLS: u64 = 10;
 const DAY_SECONDS: i64 = 24 * 60 * 60;
-/// The log warns this many days before a certificate expires.
+/// A warning is logged this many days before a certificate expires.
 const WARNINGS: [i64; 4] = [0, 1, 7, 30];
 
-const FILES: [&str; 2] = ["ssl.keystore.location", "ssl.truststore.location"];
-/// Keys that change the TLS configuration, beside those of the stores.
-const KEYS: [&str; 6] = [
-    "ssl.client.auth",
-    "ssl.enabled.protocols",
-    "ssl.cipher.suites",
-    "ssl.endpoint.identification.algorithm",
-    "ssl.engine.factory.class",
-    "ssl.principal.mapping.rules",
-];
-
-/// A listener's keys, as the configuration has them now.
-struct Listener<'a> {
-    config: &'a NodeConfig,
-    name: &'a str,
-}
-
-impl Listener<'_> {
-    fn key(&self, key: &str) -> Option<String> {
-        let own = format!("listener.name.{}.{key}", self.name.to_lowercase());
-        let logs_in =
-            self.config.security_protocols().get(self.name) == Some(&SecurityProtocol::SaslSsl);
-        if key == "ssl.client.auth" && logs_in {
-            // As in Kafka, a listener with SASL asks for certificates only where it has a key of its own that says so.
-            return self.config.originals().get(&own).cloned();
-        }
-        self.config.at_listener(self.name, key)
-    }
-
-    fn is_between_nodes(&self) -> bool {
-        let mut controllers = self.config.controller_listener_names().iter();
-        self.name == self.config.inter_broker_listener()
-            || controllers.any(|name| name == self.name)
-    }
-
-    fn make<T: TlsConfig>(&self) -> Result<(T, Stores), String> {
-        Ok((T::make(self)?, Stores::new(&|key| self.key(key), &read)?))
-    }
-
-    /// Warns where clients need a certificate, and any public authority may have signed it.
-    fn warn_of_public_trust(&self) {
-        let asks = self
-            .key("ssl.client.auth")
-            .is_some_and(|auth| auth != "none");
-        let trust = ["ssl.truststore.location", "ssl.truststore.certificates"];
-        if asks && trust.iter().all(|key| self.key(key).is_none()) {
-            warn!(
-                listener = self.name,
-                "no ssl.truststore.location is set: every client with a certificate of a public authority is accepted"
-            );
-        }
-    }
-
-    /// All keys and files that the configuration is made of. It has passwords, so it must not be logged.
-    fn source(&self) -> Source {
-        let stamp = |key: &&str| {
-            let file = fs::metadata(self.key(key)?).ok()?;
-            Some((file.ino(), file.len(), file.mtime(), file.mtime_nsec()))
-        };
-        Source {
-            keys: TLS_STORES
-                .iter()
-                .chain(&KEYS)
-                .map(|key| self.key(key))
-                .collect(),
-            files: FILES.iter().map(stamp).collect(),
-        }
+/// Warns if a listener requests client certificates and trusts every public CA.
+fn warn_of_public_trust(config: &NodeConfig, references: &References, name: &str) {
+    let listener = Listener {
+        config,
+        references,
+        name,
+    };
+    let requests = listener
+        .key("ssl.client.auth")
+        .is_some_and(|auth| auth != "none");
+    let trust = ["ssl.truststore.location", "ssl.truststore.certificates"];
+    if requests && trust.iter().all(|key| listener.key(key).is_none()) {
+        warn!(
+            listener = name,
+            "ssl.truststore.location is not set: every client with a certificate from a public CA is accepted"
+        );
     }
 }
 
-#[derive(PartialEq)]
-struct Source {
-    keys: Vec<Option<String>>,
-    files: Vec<Option<(u64, u64, i64, i64)>>,
-}
-
-/// The TLS configuration for accepted connections, or for those to other nodes.
+/// The TLS configuration of either accepted or outgoing connections.
 trait TlsConfig: Sized {
-    fn make(listener: &Listener<'_>) -> Result<Self, String>;
+    /// Whether peers identify this end by the names in its certificate, so that those must not change.
+    const KEEPS_NAMES: bool;
+
+    fn build(keys: Keys<'_>, stores: &Stores) -> Result<Self, Error>;
     fn certificates(&self) -> &[Certificate];
-    fn unusable_authorities(&self) -> &[String] {
+    fn unsupported_authorities(&self) -> &[String] {
         &[]
     }
-    fn check_successor_of(&self, _earlier: &Self, _listener: &Listener<'_>) -> Result<(), String> {
-        Ok(())
-    }
-}
-
-fn read(path: &Path) -> io::Result<Vec<u8>> {
-    fs::read(path)
 }
 
 impl TlsConfig for ServerTls {
-    fn make(listener: &Listener<'_>) -> Result<ServerTls, String> {
-        ServerTls::new(&|key| listener.key(key), &read)
-    }
+    const KEEPS_NAMES: bool = true;
 
-    fn unusable_authorities(&self) -> &[String] {
-        self.unusable_authorities()
+    fn build(keys: Keys<'_>, stores: &Stores) -> Result<ServerTls, Error> {
+        ServerTls::with_stores(keys, stores, &read)
     }
 
     fn certificates(&self) -> &[Certificate] {
         self.certificates()
     }
 
-    fn check_successor_of(
-        &self,
-        earlier: &ServerTls,
-        listener: &Listener<'_>,
-    ) -> Result<(), String> {
-        self.check_successor_of(earlier, &|key| listener.key(key))
+    fn unsupported_authorities(&self) -> &[String] {
+        self.unsupported_authorities()
     }
 }
 
 impl TlsConfig for ClientTls {
-    fn make(listener: &Listener<'_>) -> Result<ClientTls, String> {
-        ClientTls::new(&|key| listener.key(key), &read)
+    const KEEPS_NAMES: bool = false;
+
+    fn build(keys: Keys<'_>, stores: &Stores) -> Result<ClientTls, Error> {
+        ClientTls::with_stores(keys, stores, &read)
     }
 
     fn certificates(&self) -> &[Certificate] {
@@ -155,128 +88,247 @@ impl TlsConfig for ClientTls {
 struct Current<T> {
     /// In upper case.
     listener: String,
+    references: Arc<References>,
     now: ArcSwap<T>,
     state: Mutex<State>,
 }
 
 struct State {
-    made_of: Source,
-    /// A newer configuration that can't be used, and how often it was tried.
-    tried: Option<(Source, u32)>,
+    /// What the current configuration was built from.
+    applied: Snapshot,
     stores: Stores,
-    /// The [`WARNINGS`] that were logged, each with the subject and end of its certificate.
+    /// A newer snapshot that could not be applied completely, and the number of polls that have seen it.
+    failed: Option<(Snapshot, u64)>,
+    /// The [`WARNINGS`] that were logged, each with the subject and expiry time of its certificate.
     warned: BTreeSet<(i64, String, i64)>,
 }
 
+/// A configuration that can replace the current one.
+struct Update<T> {
+    tls: T,
+    stores: Stores,
+    snapshot: Snapshot,
+}
+
+/// Why a snapshot cannot be applied completely.
+struct Failure<T> {
+    reason: String,
+    /// A configuration with one new store and one current store, if that is usable.
+    partial: Option<Box<Update<T>>>,
+}
+
+impl State {
+    /// Builds the configuration for `snapshot`, reading only what has changed. Until the node serves clients, the rules
+    /// for replacing stores do not apply: the properties file may name stores that were replaced long ago.
+    fn prepare<T: TlsConfig>(
+        &self,
+        listener: &Listener<'_>,
+        snapshot: &Snapshot,
+        serves: bool,
+    ) -> Result<Update<T>, Failure<T>> {
+        let (applied, current) = (&self.applied, &self.stores);
+        let has_new_key = snapshot.key_store != applied.key_store;
+        // A change of `ssl.client.auth` may put a trust store to use that was unreadable when it was last loaded.
+        let has_new_trust =
+            snapshot.trust_store != applied.trust_store || snapshot.other != applied.other;
+        let key = if has_new_key {
+            snapshot.load_key_store(current)
+        } else {
+            Ok(current.clone())
+        };
+        let trust = if has_new_trust {
+            snapshot.load_trust_store(current)
+        } else {
+            Ok(current.clone())
+        };
+        let update =
+            |stores: Result<Stores, String>, snapshot: Snapshot| -> Result<Update<T>, String> {
+                let stores = stores?;
+                let tls = T::build(&|key| listener.key(key), &stores)?;
+                if serves {
+                    self.check_replacement(listener, &stores, T::KEEPS_NAMES)?;
+                }
+                Ok(Update {
+                    tls,
+                    stores,
+                    snapshot,
+                })
+            };
+        let both = key
+            .clone()
+            .and_then(|key| Ok(key.with_trust_store_of(trust.as_ref()?)));
+        update(both, snapshot.clone()).map_err(|reason| {
+            // One bad store must not hold back the other: removing a compromised CA cannot wait for a key store.
+            let (mut old_key, mut old_trust) = (snapshot.clone(), snapshot.clone());
+            old_key.key_store = applied.key_store.clone();
+            old_trust.trust_store = applied.trust_store.clone();
+            let halves =
+                (has_new_key && has_new_trust).then_some([(trust, old_key), (key, old_trust)]);
+            let mut halves = halves.into_iter().flatten();
+            let partial = halves.find_map(|(stores, snapshot)| update(stores, snapshot).ok());
+            Failure {
+                reason,
+                partial: partial.map(Box::new),
+            }
+        })
+    }
+
+    fn check_replacement(
+        &self,
+        listener: &Listener<'_>,
+        new: &Stores,
+        keeps_names: bool,
+    ) -> Result<(), Error> {
+        if keeps_names {
+            new.check_names(&self.stores, &|key| listener.key(key))?;
+        }
+        new.check_dates(&self.stores, UnixTime::now())?;
+        if listener.is_between_nodes() {
+            new.check_between_nodes(&self.stores, UnixTime::now())?;
+        }
+        Ok(())
+    }
+}
+
 impl<T: TlsConfig> Current<T> {
-    fn new(config: &NodeConfig, name: &str) -> Result<Current<T>, String> {
-        let listener = Listener { config, name };
-        let made_of = listener.source();
-        let (made, stores) = listener
-            .make::<T>()
-            .map_err(|why| format!("listener {name}: {why}"))?;
-        if let [_, ..] = made.unusable_authorities() {
-            let all = made
-                .unusable_authorities()
-                .join(", ")
-                .escape_debug()
-                .to_string();
+    fn new(
+        config: &NodeConfig,
+        references: &Arc<References>,
+        name: &str,
+    ) -> Result<Current<T>, String> {
+        let listener = Listener {
+            config,
+            references,
+            name,
+        };
+        let applied = listener.snapshot();
+        let load = || -> Result<(T, Stores), String> {
+            let stores = applied.load_trust_store(&applied.load_key_store(&Stores::default())?)?;
+            Ok((T::build(&|key| listener.key(key), &stores)?, stores))
+        };
+        let (tls, stores) = load().map_err(|reason| format!("listener {name}: {reason}"))?;
+        if !tls.unsupported_authorities().is_empty() {
+            let all = tls.unsupported_authorities().join(", ");
             warn!(
                 listener = name,
-                "clients are refused whose certificates these authorities of the trust store have signed, since their keys \
-                 can't be used here: {all}"
+                "certificates issued by these CAs in the trust store are rejected, because their key types are \
+                 unsupported: {}",
+                all.escape_debug()
             );
         }
         Ok(Current {
             listener: name.to_owned(),
-            now: ArcSwap::from_pointee(made),
+            references: references.clone(),
+            now: ArcSwap::from_pointee(tls),
             state: Mutex::new(State {
-                made_of,
-                tried: None,
+                applied,
                 stores,
+                failed: None,
                 warned: BTreeSet::new(),
             }),
         })
     }
 
-    /// Makes the configuration that the listener's keys ask for, if it may follow the current one.
-    fn successor(&self, listener: &Listener<'_>, earlier: &Stores) -> Result<(T, Stores), String> {
-        let (made, stores) = listener.make::<T>()?;
-        made.check_successor_of(&self.now.load(), listener)?;
-        stores.check_dates(earlier, UnixTime::now())?;
-        if listener.is_between_nodes() {
-            stores.check_between_nodes(earlier, UnixTime::now())?;
-        }
-        Ok((made, stores))
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn check(&self, config: &NodeConfig) -> Result<(), String> {
-        let name = &self.listener;
-        let listener = Listener { config, name };
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        match listener.source() == state.made_of {
-            true => Ok(()),
-            false => self.successor(&listener, &state.stores).map(drop),
-        }
-    }
-
-    /// Makes the configuration anew where keys or files have changed. Where the new one can't be used, the earlier one stays. Until the
-    /// node serves any configuration may follow: the properties file may name stores that were replaced long ago.
-    fn reload(&self, config: &NodeConfig, logs: bool, serves: bool) {
-        let listener = Listener {
+    fn settings<'a>(&'a self, config: &'a NodeConfig) -> Listener<'a> {
+        Listener {
             config,
+            references: &self.references,
             name: &self.listener,
-        };
-        let source = listener.source();
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if source == state.made_of {
-            state.tried = None;
-            return;
-        }
-        let tries = match &state.tried {
-            Some((tried, tries)) if *tried == source => *tries,
-            _ => 0,
-        };
-        if tries >= TRIES {
-            return;
-        }
-        let made = match serves {
-            true => self.successor(&listener, &state.stores),
-            false => listener.make(),
-        };
-        let name = &self.listener;
-        match made {
-            Ok((made, stores)) => {
-                if let Some(own) = made.certificates().first().filter(|_| logs) {
-                    let (subject, end) = (own.subject.escape_debug(), &own.end_date);
-                    info!(
-                        listener = name,
-                        "new certificate of {subject}, valid until {end}"
-                    );
-                }
-                self.now.store(Arc::new(made));
-                (state.made_of, state.tried, state.stores) = (source, None, stores);
-            }
-            Err(why) => {
-                if tries + 1 == TRIES && logs {
-                    let why = why.escape_debug();
-                    warn!(
-                        listener = name,
-                        "the earlier certificate stays, and so does the trust store, since the new stores can't be used: {why}"
-                    );
-                }
-                state.tried = Some((source, tries + 1));
-            }
         }
     }
 
-    /// Warns where a certificate expires soon. Trust stores often keep authorities that expired long ago: those are passed over.
+    fn is_affected_by(&self, config: &NodeConfig) -> bool {
+        !self
+            .settings(config)
+            .snapshot()
+            .has_settings_of(&self.state().applied)
+    }
+
+    /// Checks a dynamic configuration change before it is stored.
+    fn check(&self, config: &NodeConfig) -> Result<(), String> {
+        let listener = self.settings(config);
+        let snapshot = listener.snapshot();
+        let mut state = self.state();
+        if snapshot == state.applied {
+            return Ok(());
+        }
+        let Err(Failure { reason, partial }) = state.prepare::<T>(&listener, &snapshot, true)
+        else {
+            // Setting a location to its current value requests a reload, so the next poll must not be skipped.
+            state.failed = None;
+            return Ok(());
+        };
+        // A bad file is no reason to reject a change that concerns only the other store.
+        let covers_change =
+            partial.is_some_and(|partial| partial.snapshot.has_settings_of(&snapshot));
+        if covers_change && !snapshot.has_settings_of(&state.applied) {
+            Ok(())
+        } else {
+            Err(reason)
+        }
+    }
+
+    /// Applies changed settings and files. A store that cannot be used is retried until it works or changes again.
+    fn reload(&self, config: &NodeConfig, logs: bool, serves: bool) {
+        let listener = self.settings(config);
+        let snapshot = listener.snapshot();
+        let mut state = self.state();
+        let failed = state
+            .failed
+            .take()
+            .filter(|(failed, _)| *failed == snapshot);
+        if snapshot == state.applied {
+            return;
+        }
+        let polls = failed.map_or(0, |(_, polls)| polls) + 1;
+        if polls <= QUIET_POLLS || polls.is_multiple_of(RETRY_POLLS) {
+            match state.prepare(&listener, &snapshot, serves) {
+                Ok(update) => return self.apply(update, &mut state, logs),
+                Err(Failure { reason, partial }) => {
+                    if let Some(update) = partial {
+                        self.apply(*update, &mut state, logs);
+                    }
+                    if polls == QUIET_POLLS && logs {
+                        warn!(
+                            listener = self.listener,
+                            "the previous store stays in use, because the new one cannot be used: {}",
+                            reason.escape_debug()
+                        );
+                    }
+                }
+            }
+        }
+        state.failed = Some((snapshot, polls));
+    }
+
+    fn apply(&self, update: Update<T>, state: &mut State, logs: bool) {
+        let listener = &self.listener;
+        let has_new_key = update.snapshot.key_store != state.applied.key_store;
+        let has_new_trust = update.stores.authorities() != state.stores.authorities();
+        let leaf = update.tls.certificates().first().cloned();
+        self.now.store(Arc::new(update.tls));
+        (state.applied, state.stores) = (update.snapshot, update.stores);
+        if let Some(leaf) = leaf.filter(|_| logs && has_new_key) {
+            let (subject, end) = (leaf.subject.escape_debug(), &leaf.end_date);
+            info!(listener, "new certificate of {subject}, valid until {end}");
+        }
+        if logs && has_new_trust {
+            let count = state.stores.authorities().len();
+            info!(listener, "new trust store with {count} certificates");
+        }
+    }
+
+    /// Warns about certificates that expire soon. Expired CAs are ignored, because trust stores often keep them.
     fn warn(&self, now_seconds: i64) {
-        let made = self.now.load();
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let tls = self.now.load();
+        let mut state = self.state();
         let State { stores, warned, .. } = &mut *state;
         let authorities = stores.authorities().iter().filter(|c| c.ends > now_seconds);
-        for certificate in made.certificates().iter().chain(authorities) {
+        for certificate in tls.certificates().iter().chain(authorities) {
             let Certificate {
                 subject,
                 ends,
@@ -301,7 +353,7 @@ impl<T: TlsConfig> Current<T> {
     }
 }
 
-/// The warning that is due for a certificate that expires in so many seconds.
+/// The warning that is due for a certificate that expires in this many seconds.
 fn warning(seconds: i64) -> Option<i64> {
     WARNINGS
         .into_iter()
@@ -310,29 +362,30 @@ fn warning(seconds: i64) -> Option<i64> {
 
 /// All certificates of a node.
 pub struct Certificates {
-    /// In the order of `listeners`; `None` where a listener has no TLS.
+    /// In the order of `listeners`; `None` for a listener without TLS.
     listeners: Vec<Option<Current<ServerTls>>>,
-    /// For connections to other nodes; `None` where they go without TLS.
+    /// For connections to other nodes; `None` if they do not use TLS.
     to_brokers: Option<Current<ClientTls>>,
     to_controllers: Option<Current<ClientTls>>,
-    /// For `metrics.listener`, where it begins with `https://`.
+    /// For `metrics.listener`, if it begins with `https://`.
     metrics: Option<Current<ServerTls>>,
 }
 
 /// The keys of `metrics.listener` are those of a listener with this name.
 const METRICS: &str = "METRICS";
 
-fn of_metrics(config: &NodeConfig) -> Option<Current<ServerTls>> {
+fn of_metrics(config: &NodeConfig, references: &Arc<References>) -> Option<Current<ServerTls>> {
     let listener = config.text("metrics.listener")?.trim();
     let has_tls = listener.to_ascii_lowercase().starts_with("https://");
-    let made = has_tls.then(|| Current::new(config, METRICS))?;
+    let made = has_tls.then(|| Current::new(config, references, METRICS))?;
     // The node starts without metrics, too.
     made.inspect_err(|why| warn!("{}", why.escape_debug())).ok()
 }
 
 impl Certificates {
-    /// Reads them at the start. An error ends the start.
-    pub fn read(config: &NodeConfig) -> Result<Certificates, String> {
+    /// Loads the stores at startup. `unresolved` holds the properties before config providers were applied.
+    pub fn read(config: &NodeConfig, unresolved: Properties) -> Result<Certificates, String> {
+        let references = &Arc::new(References::new(unresolved, config));
         let has_tls = |name: &str| {
             let protocol = config.security_protocols().get(name);
             matches!(
@@ -343,15 +396,15 @@ impl Certificates {
         let own = config.listeners().iter().map(|listener| {
             let name = listener.endpoint.listener.as_str();
             if has_tls(name) {
-                Listener { config, name }.warn_of_public_trust();
+                warn_of_public_trust(config, references, name);
             }
             has_tls(name)
-                .then(|| Current::new(config, name))
+                .then(|| Current::new(config, references, name))
                 .transpose()
         });
         let to = |name: &str| {
             has_tls(name)
-                .then(|| Current::new(config, name))
+                .then(|| Current::new(config, references, name))
                 .transpose()
         };
         let controllers = config.controller_listener_names().first();
@@ -364,7 +417,7 @@ impl Certificates {
             listeners: own.collect::<Result<_, String>>()?,
             to_brokers,
             to_controllers: controllers.map_or(Ok(None), |name| to(name))?,
-            metrics: of_metrics(config),
+            metrics: of_metrics(config, references),
         })
     }
 
@@ -384,9 +437,10 @@ impl Certificates {
 
     /// For a connection to another node; `None` without TLS.
     pub fn to_peer(&self, lane: Lane) -> Option<Arc<ClientTls>> {
-        let kept = match lane.leads_to_controllers() {
-            true => &self.to_controllers,
-            false => &self.to_brokers,
+        let kept = if lane.leads_to_controllers() {
+            &self.to_controllers
+        } else {
+            &self.to_brokers
         };
         Some(kept.as_ref()?.now.load_full())
     }
@@ -397,15 +451,18 @@ impl Certificates {
             && self.to_controllers.is_none()
     }
 
-    /// Whether the TLS configuration that these keys ask for can be used.
+    /// Checks a dynamic configuration change for the listeners that it affects. A change that sets the current values
+    /// again affects none: it requests a reload, so all files are checked.
     pub fn check(&self, config: &NodeConfig) -> Result<(), String> {
-        for kept in self.servers() {
-            kept.check(config)?;
-        }
-        for kept in self.to_brokers.iter().chain(&self.to_controllers) {
-            kept.check(config)?;
-        }
-        Ok(())
+        let clients = || self.to_brokers.iter().chain(&self.to_controllers);
+        let is_reload = !self.servers().any(|kept| kept.is_affected_by(config))
+            && !clients().any(|kept| kept.is_affected_by(config));
+        let mut servers = self
+            .servers()
+            .filter(|kept| is_reload || kept.is_affected_by(config));
+        servers.try_for_each(|kept| kept.check(config))?;
+        let mut clients = clients().filter(|kept| is_reload || kept.is_affected_by(config));
+        clients.try_for_each(|kept| kept.check(config))
     }
 
     fn reload(&self, config: &NodeConfig, now_seconds: i64, serves: bool) {
@@ -414,7 +471,7 @@ impl Certificates {
             kept.warn(now_seconds);
         }
         for kept in self.to_brokers.iter().chain(&self.to_controllers) {
-            // Where this node has a listener of this name, that one has logged already.
+            // If this node has a listener with this name, that listener has already logged the change.
             let logs = !self.has_listener(&kept.listener);
             kept.reload(config, logs, serves);
             if logs {
@@ -423,7 +480,7 @@ impl Certificates {
         }
     }
 
-    /// All that listeners show, for those who watch their ends.
+    /// The certificates that listeners present, for the expiry metrics.
     fn shown(&self) -> Vec<ShownCertificate> {
         let shown = |kept: &Current<ServerTls>| {
             let of_listener = |certificate: &Certificate| ShownCertificate {
@@ -444,7 +501,7 @@ impl Certificates {
     }
 }
 
-/// Makes the broker refuse a change of its configuration where the certificates can't be used.
+/// Makes the broker reject a configuration change if the resulting stores cannot be used.
 pub fn check_changes_of(edge: &Arc<Edge>) {
     let itself = Arc::downgrade(edge);
     edge.broker.view.certify_by(Box::new(move |config| {
@@ -453,7 +510,7 @@ pub fn check_changes_of(edge: &Arc<Edge>) {
     }));
 }
 
-/// Takes the keys and files as they are now.
+/// Applies the current settings and files.
 pub fn refresh(edge: &Edge) {
     let now_seconds = edge.clock.now().wall.0 / 1000;
     let (view, serves) = (&edge.broker.view, edge.serves());
@@ -462,23 +519,79 @@ pub fn refresh(edge: &Edge) {
     view.counts.certificates.set(edge.certificates.shown());
 }
 
-/// Checks keys and files until the node stops.
+/// Polls settings and files until the node stops.
 pub async fn watch(edge: Arc<Edge>) {
     if edge.certificates.are_none() {
         return;
     }
     loop {
         refresh(&edge);
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
     use super::*;
 
+    static IS_FAILING: AtomicBool = AtomicBool::new(false);
+
+    /// A configuration that fails to build for a reason that no snapshot reflects, like a read without free file
+    /// descriptors.
+    struct Flaky;
+
+    impl TlsConfig for Flaky {
+        const KEEPS_NAMES: bool = false;
+
+        fn build(_: Keys<'_>, _: &Stores) -> Result<Flaky, Error> {
+            if IS_FAILING.load(Ordering::Relaxed) {
+                Err(Error::NoSystemRoots)
+            } else {
+                Ok(Flaky)
+            }
+        }
+
+        fn certificates(&self) -> &[Certificate] {
+            &[]
+        }
+    }
+
+    fn config(client_auth: &str) -> NodeConfig {
+        let text = format!(
+            "process.roles=broker\nnode.id=1\ncontroller.quorum.voters=2@localhost:9093\n\
+             controller.listener.names=CONTROLLER\nssl.client.auth={client_auth}"
+        );
+        let properties = Properties::parse(text.as_bytes()).expect("valid syntax");
+        NodeConfig::from_properties(&properties)
+            .expect("valid settings")
+            .0
+    }
+
     #[test]
-    fn the_end_of_a_certificate_is_told_four_times() {
+    fn a_failed_reload_is_retried_periodically_and_on_request() {
+        let initial = config("none");
+        let references = Arc::new(References::new(Properties::default(), &initial));
+        let current = Current::<Flaky>::new(&initial, &references, "SSL").expect("it builds");
+        let poll = |config: &NodeConfig, count| {
+            (0..count).for_each(|_| current.reload(config, false, true))
+        };
+        for (config, is_requested) in [(config("requested"), false), (config("required"), true)] {
+            IS_FAILING.store(true, Ordering::Relaxed);
+            poll(&config, 3 * RETRY_POLLS);
+            assert!(current.is_affected_by(&config));
+            IS_FAILING.store(false, Ordering::Relaxed);
+            if is_requested {
+                assert_eq!(current.check(&config), Ok(()));
+            }
+            poll(&config, if is_requested { 1 } else { RETRY_POLLS });
+            assert!(!current.is_affected_by(&config));
+        }
+    }
+
+    #[test]
+    fn four_warnings_precede_the_expiry_of_a_certificate() {
         let days = |days: i64| warning(days * DAY_SECONDS + 1);
         assert_eq!(
             [40, 30, 29, 7, 6, 1, 0, -5].map(days),

@@ -112,7 +112,7 @@ fn certificate_name(
     if has_sasl {
         Ok(None)
     } else {
-        tls.principal(shown)
+        Ok(tls.principal(shown)?)
     }
 }
 
@@ -137,10 +137,9 @@ pub fn reason(error: &io::Error) -> String {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
             "its certificate is signed by no authority in the trust store of this node".into()
         }
-        Error::InvalidCertificate(
-            CertificateError::UnsupportedSignatureAlgorithmContext { .. }
-            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
-        ) => "the signature of its certificate can't be checked here: sign it with SHA-256 or SHA-384".into(),
+        Error::InvalidCertificate(CertificateError::Other(cause)) => {
+            format!("its certificate is rejected: {cause}")
+        }
         Error::InvalidCertificate(CertificateError::NotValidForName)
         | Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. }) => {
             "its certificate is for another host name than the one that this node connects to"

@@ -33,6 +33,7 @@ mod standby_threads;
 mod stopping;
 mod threads;
 mod tls;
+mod tls_settings;
 mod transmit;
 pub mod zookeeper;
 

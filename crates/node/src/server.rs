@@ -13,7 +13,7 @@ use milena_broker::{
     LifecycleEvent, ListenerKind, Loggers, MetadataEvent, MovesEvent, Outbox, PeerCall, Post,
     QuorumEvent, SurveyEvent, ToControllerEvent,
 };
-use milena_config::NodeConfig;
+use milena_config::{NodeConfig, Properties};
 use milena_disk::OsDisk;
 use milena_net::Limits;
 use tokio::runtime::{Builder, Runtime};
@@ -73,12 +73,14 @@ pub fn run(
     stop: Option<tokio::sync::oneshot::Receiver<()>>,
     loggers: Loggers,
 ) -> Result<(), ServerError> {
-    run_with(config, None, ready, stop, loggers)
+    run_with(config, Properties::default(), None, ready, stop, loggers)
 }
 
-/// As [`run`], for a node that has found its cluster through ZooKeeper.
+/// As [`run`], for a node that has found its cluster through ZooKeeper or that uses config providers. `unresolved`
+/// holds the properties before the providers were applied, so that the TLS settings can follow their files.
 pub fn run_with(
     config: NodeConfig,
+    unresolved: Properties,
     standing: Option<zookeeper::Standing>,
     ready: impl FnOnce(&Ready) + Send + 'static,
     stop: Option<tokio::sync::oneshot::Receiver<()>>,
@@ -87,7 +89,7 @@ pub fn run_with(
     let clock = Clock::start();
     let files = OpenFiles::of(limits::raise_open_files());
     milena_disk::set_open_files_max(files.logs);
-    let certificates = Certificates::read(&config).map_err(ServerError)?;
+    let certificates = Certificates::read(&config, unresolved).map_err(ServerError)?;
     let listeners = bind(&config, standing.as_ref())?;
     let no_randomness = |error| ServerError(format!("no randomness: {error}"));
     let bound = Bound {

@@ -12,6 +12,7 @@ mod ports;
 mod process;
 mod seeds;
 mod transcript;
+pub mod x509;
 
 pub use command::Command;
 pub use memory::{Peak, kept_memory, peak_memory};

@@ -1,4 +1,4 @@
-//! What stands in a certificate, in the words that Kafka has for it.
+//! Parses certificates and formats their fields as Kafka does.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -10,58 +10,66 @@ use x509_parser::prelude::{
 };
 use x509_parser::public_key::PublicKey;
 
-/// A certificate that this process shows to others.
+use crate::error::Error;
+
+/// The fields of a certificate that logs, metrics and tools report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
-    /// As principals have it: `CN=alice,OU=dev,O=Example,C=DE`.
+    /// In the format of a principal name: `CN=alice,OU=dev,O=Example,C=DE`.
     pub subject: String,
     pub issuer: String,
-    /// The hosts it stands for, for example `DNS:kafka.example.com`, `IP:10.0.0.1`.
+    /// The subject alternative names that identify hosts, for example `DNS:kafka.example.com` or `IP:10.0.0.1`.
     pub names: BTreeSet<String>,
-    /// The first second at which it counts, since 1970.
+    /// The start of the validity period, in seconds since 1970.
     pub begins: i64,
-    /// The last one.
+    /// The end of the validity period, in seconds since 1970.
     pub ends: i64,
-    /// The day of `ends`: `2026-12-31`.
+    /// The date of `ends`, for example `2026-12-31`.
     pub end_date: String,
 }
 
 impl Certificate {
-    pub fn read(der: &CertificateDer<'_>) -> Result<Certificate, String> {
-        let certificate = parse(der)?;
+    pub fn read(der: &CertificateDer<'_>) -> Result<Certificate, Error> {
+        Ok(Certificate::of(&parse(der)?))
+    }
+
+    pub(crate) fn of(certificate: &X509Certificate<'_>) -> Certificate {
         let validity = certificate.validity();
-        Ok(Certificate {
+        Certificate {
             subject: name_text(certificate.subject()),
             issuer: name_text(certificate.issuer()),
-            names: alternative_names(&certificate)
+            names: alternative_names(certificate)
                 .filter_map(host_text)
                 .collect(),
             begins: validity.not_before.timestamp(),
             ends: validity.not_after.timestamp(),
             end_date: validity.not_after.to_datetime().date().to_string(),
-        })
+        }
     }
 }
 
-pub fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, String> {
+pub fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, Error> {
     match X509Certificate::from_der(der) {
         Ok(([], certificate)) => Ok(certificate),
-        Ok(_) => Err("bytes stand behind a certificate".into()),
-        Err(error) => Err(format!("a certificate can't be read: {error}")),
+        Ok(_) => Err(Error::MalformedCertificate("it has trailing bytes".into())),
+        Err(error) => Err(Error::MalformedCertificate(error.to_string())),
     }
 }
 
-/// Which kind of key a certificate is for, and whether signatures by it can be checked here.
-pub fn key_kind(certificate: &X509Certificate<'_>) -> (String, bool) {
+/// Returns the type of a certificate's key, and whether signatures by that key can be verified.
+pub fn key_type(certificate: &X509Certificate<'_>) -> (String, bool) {
     let key = certificate.public_key();
     if let Ok(PublicKey::RSA(rsa)) = key.parsed() {
         let bits = rsa.key_size();
-        return (format!("RSA of {bits} bits"), (2048..=8192).contains(&bits));
+        return (
+            format!("RSA with {bits} bits"),
+            (2048..=8192).contains(&bits),
+        );
     }
     let algorithm = &key.algorithm;
     let curve = algorithm.parameters.as_ref().and_then(|p| p.as_oid().ok());
-    let number = curve.map_or_else(|| algorithm.algorithm.to_id_string(), |c| c.to_id_string());
-    let (name, is_known) = match number.as_str() {
+    let oid = curve.map_or_else(|| algorithm.algorithm.to_id_string(), |c| c.to_id_string());
+    let (name, is_supported) = match oid.as_str() {
         "1.2.840.10045.3.1.7" => ("P-256", true),
         "1.3.132.0.34" => ("P-384", true),
         "1.3.101.112" => ("Ed25519", true),
@@ -70,10 +78,10 @@ pub fn key_kind(certificate: &X509Certificate<'_>) -> (String, bool) {
         "1.2.840.10040.4.1" => ("DSA", false),
         other => (other, false),
     };
-    (name.to_owned(), is_known)
+    (name.to_owned(), is_supported)
 }
 
-/// What a certificate says beside its subject.
+/// The certificate's subject alternative names.
 pub fn alternative_names<'a>(
     certificate: &'a X509Certificate<'_>,
 ) -> impl Iterator<Item = &'a GeneralName<'a>> {
@@ -88,17 +96,19 @@ pub fn alternative_names<'a>(
 fn host_text(name: &GeneralName<'_>) -> Option<String> {
     match name {
         GeneralName::DNSName(host) => Some(format!("DNS:{host}")),
-        GeneralName::IPAddress(bytes) => {
-            let four = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
-            let address = four.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
-            Some(format!("IP:{}", address.ok()?))
-        }
+        GeneralName::IPAddress(bytes) => Some(format!("IP:{}", ip_address(bytes)?)),
         _ => None,
     }
 }
 
-/// A name in the form of RFC 2253, exactly as Java writes it, since ACLs and mapping rules have it so: the last part comes
-/// first, and what has no short name there goes by its number.
+pub fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
+    let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+    v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from))
+        .ok()
+}
+
+/// Formats a name according to RFC 2253 exactly as Java does, because ACLs and mapping rules depend on the text. The
+/// last component comes first, and attributes without a keyword are written as OIDs.
 pub fn name_text(name: &X509Name<'_>) -> String {
     let parts: Vec<&_> = name.iter().collect();
     let part = |part: &&x509_parser::x509::RelativeDistinguishedName<'_>| {
@@ -110,8 +120,8 @@ pub fn name_text(name: &X509Name<'_>) -> String {
 }
 
 fn attribute_text(attribute: &AttributeTypeAndValue<'_>) -> String {
-    let number = attribute.attr_type().to_id_string();
-    let short = match number.as_str() {
+    let oid = attribute.attr_type().to_id_string();
+    let keyword = match oid.as_str() {
         "2.5.4.3" => "CN",
         "2.5.4.6" => "C",
         "2.5.4.7" => "L",
@@ -124,11 +134,11 @@ fn attribute_text(attribute: &AttributeTypeAndValue<'_>) -> String {
         _ => "",
     };
     match value_text(attribute) {
-        Some(value) if !short.is_empty() => format!("{short}={}", escape(&value)),
+        Some(value) if !keyword.is_empty() => format!("{keyword}={}", escape(&value)),
         _ => {
             let value = attribute.attr_value();
             let mut text = format!(
-                "{number}=#{:02x}{}",
+                "{oid}=#{:02x}{}",
                 value.tag().0,
                 length_text(value.data.len())
             );
@@ -140,7 +150,7 @@ fn attribute_text(attribute: &AttributeTypeAndValue<'_>) -> String {
     }
 }
 
-/// The length of an element as DER has it, in hexadecimal digits.
+/// The DER encoding of a length, in hexadecimal.
 fn length_text(length: usize) -> String {
     match length {
         ..0x80 => format!("{length:02x}"),
@@ -149,7 +159,7 @@ fn length_text(length: usize) -> String {
     }
 }
 
-/// The value where it is a text.
+/// Returns the attribute's value if it is a string.
 pub fn value_text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     const TELETEX: u32 = 20;
     const BMP: u32 = 30;
@@ -166,9 +176,9 @@ pub fn value_text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
 }
 
 fn escape(value: &str) -> String {
-    let is_blank = |c: char| c == ' ' || c == '\r';
-    let first = value.find(|c| !is_blank(c)).unwrap_or(value.len());
-    let end = value.trim_end_matches(is_blank).len();
+    let is_space = |c: char| c == ' ' || c == '\r';
+    let first = value.find(|c| !is_space(c)).unwrap_or(value.len());
+    let end = value.trim_end_matches(is_space).len();
     let mut text = String::with_capacity(value.len());
     for (at, c) in value.char_indices() {
         match c {
@@ -188,9 +198,9 @@ fn escape(value: &str) -> String {
 mod tests {
     use super::*;
 
-    /// Names and texts are those of `X500Principal.getName()` in Java 17.
+    /// The expected strings come from `X500Principal.getName()` in Java 17.
     #[test]
-    fn names_are_written_as_java_writes_them() {
+    fn names_are_formatted_as_in_java() {
         for (hex, text) in [
             (
                 "303d310b30090603550406130244453110300e060355040a13074578616d706c65310c300a060355040b1303646576310e300c060355\

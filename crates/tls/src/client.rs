@@ -1,4 +1,4 @@
-//! The end that connects.
+//! The client side of TLS.
 
 use std::sync::Arc;
 
@@ -6,53 +6,47 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 
 use crate::certificate::Certificate;
-use crate::identity::Identities;
-use crate::trust::{Servers, Trust};
-use crate::{Keys, Read, keys as plain, store};
+use crate::error::Error;
+use crate::stores::Stores;
+use crate::verifier::ServerVerifier;
+use crate::{Keys, Read, keys as settings};
 
-/// What a connection to a listener with TLS needs.
+/// The configuration for connections to a TLS listener.
 pub struct ClientTls {
     config: Arc<ClientConfig>,
     certificates: Vec<Certificate>,
 }
 
 impl ClientTls {
-    /// Reads the certificates. A key of its own is needed only where the listener asks for one.
-    pub fn new(keys: Keys<'_>, read: Read<'_>) -> Result<ClientTls, String> {
-        plain::refuse_classes(keys)?;
-        let provider = plain::provider(keys)?;
-        // Nothing set is the default, https; only an empty value turns the check off.
-        let algorithm = keys("ssl.endpoint.identification.algorithm");
-        let checks_names = match algorithm.as_deref().map(str::trim) {
-            Some("") => false,
-            None => true,
-            Some(https) if https.eq_ignore_ascii_case("https") => true,
-            Some(other) => {
-                return Err(format!(
-                    "ssl.endpoint.identification.algorithm={other} is neither https nor empty"
-                ));
-            }
+    /// Reads the stores. A key store is needed only if the listener requests a client certificate.
+    pub fn new(keys: Keys<'_>, read: Read<'_>) -> Result<ClientTls, Error> {
+        ClientTls::with_stores(keys, &Stores::new(keys, read)?, read)
+    }
+
+    /// Uses stores that are already loaded. `read` is called only for the system's roots.
+    pub fn with_stores(
+        keys: Keys<'_>,
+        stores: &Stores,
+        read: Read<'_>,
+    ) -> Result<ClientTls, Error> {
+        settings::reject_java_classes(keys)?;
+        let provider = settings::provider(keys)?;
+        let verifier = ServerVerifier {
+            verifies_host: verifies_host(keys)?,
+            trust: stores.trust_store(read)?,
+            algorithms: provider.signature_verification_algorithms,
         };
-        let trust = Trust::new(store::trusted(keys, read)?, &provider)?;
-        let servers = Servers {
-            trust,
-            checks_names,
-        };
-        let builder = ClientConfig::builder_with_provider(provider.clone())
-            .with_protocol_versions(&plain::protocols(keys)?)
-            .map_err(|error| format!("ssl.enabled.protocols and ssl.cipher.suites: {error}"))?
+        let builder = ClientConfig::builder_with_provider(provider)
+            .with_protocol_versions(&settings::protocols(keys)?)
+            .map_err(Error::NoUsableCipherSuite)?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(servers));
-        let (config, certificates) = match store::own(keys, read)? {
-            None => (builder.with_no_client_auth(), Vec::new()),
-            Some(store) => {
-                let identities = Identities::of(store, &provider)?;
-                let (_, certificates) = identities.describe()?;
-                (
-                    builder.with_client_cert_resolver(Arc::new(identities)),
-                    certificates,
-                )
-            }
+            .with_custom_certificate_verifier(Arc::new(verifier));
+        let (certificates, config) = match stores.key_store() {
+            None => (Vec::new(), builder.with_no_client_auth()),
+            Some(store) => (
+                store.certificates(),
+                builder.with_client_cert_resolver(store),
+            ),
         };
         Ok(ClientTls {
             config: Arc::new(config),
@@ -64,15 +58,25 @@ impl ClientTls {
         self.config.clone()
     }
 
-    /// The name that the server's certificate has to have: the host as it was asked for, never one that was looked up.
-    pub fn server_name(host: &str) -> Result<ServerName<'static>, String> {
+    /// Returns the name that the server's certificate must have. Pass the configured host, never a DNS lookup's result.
+    pub fn server_name(host: &str) -> Result<ServerName<'static>, Error> {
         let host = host.trim_matches(['[', ']']).trim_end_matches('.');
-        ServerName::try_from(host.to_owned())
-            .map_err(|_| format!("{host:?} is neither a host name nor an address"))
+        ServerName::try_from(host.to_owned()).map_err(|_| Error::InvalidHost(host.to_owned()))
     }
 
-    /// Every certificate that servers are shown, the client's own first.
+    /// The certificates that this client can present, starting with a leaf.
     pub fn certificates(&self) -> &[Certificate] {
         &self.certificates
+    }
+}
+
+/// The default is `https`. Only an explicitly empty value disables host name verification.
+fn verifies_host(keys: Keys<'_>) -> Result<bool, Error> {
+    const KEY: &str = "ssl.endpoint.identification.algorithm";
+    match keys(KEY).as_deref().map(str::trim) {
+        None => Ok(true),
+        Some("") => Ok(false),
+        Some(value) if value.eq_ignore_ascii_case("https") => Ok(true),
+        Some(value) => Err(settings::invalid(KEY, value, "https or an empty value")),
     }
 }

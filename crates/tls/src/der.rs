@@ -1,4 +1,4 @@
-//! The few DER structures that no crate makes for us.
+//! The few DER structures that no dependency reads or writes for us.
 
 use rustls::pki_types::PrivatePkcs8KeyDer;
 
@@ -8,7 +8,7 @@ pub const OCTET_STRING: u8 = 0x04;
 const OBJECT_IDENTIFIER: u8 = 0x06;
 pub const SEQUENCE: u8 = 0x30;
 /// `[0]` and `[1]`, constructed.
-const CONTEXT: [u8; 2] = [0xa0, 0xa1];
+pub const CONTEXT: [u8; 2] = [0xa0, 0xa1];
 
 /// 1.2.840.113549.1.7.1
 const PKCS7_DATA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07, 0x01];
@@ -17,7 +17,7 @@ const SHROUDED_KEY_BAG: &[u8] = &[
     0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x0c, 0x0a, 0x01, 0x02,
 ];
 
-/// An element of this tag around the parts.
+/// Encodes an element with this tag whose contents are the concatenated parts.
 fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let mut bytes = vec![tag];
@@ -36,7 +36,7 @@ fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     bytes
 }
 
-/// Takes the first element off the bytes, where it has this tag, and gives its contents.
+/// Removes the first element from `bytes`, and returns its contents if it has this tag.
 pub fn take<'a>(bytes: &mut &'a [u8], tag: u8) -> Option<&'a [u8]> {
     let (found, rest) = bytes.split_first()?;
     let (first, rest) = rest.split_first()?;
@@ -56,7 +56,7 @@ pub fn take<'a>(bytes: &mut &'a [u8], tag: u8) -> Option<&'a [u8]> {
     (*found == tag).then_some(contents)
 }
 
-/// A PKCS12 store that holds an encrypted PKCS#8 key and nothing else.
+/// Wraps an encrypted PKCS#8 key in a PKCS12 store.
 pub fn store_of_encrypted_key(encrypted: &[u8]) -> Vec<u8> {
     let data = |contents: &[u8]| {
         let kind = element(OBJECT_IDENTIFIER, &[PKCS7_DATA]);
@@ -70,8 +70,9 @@ pub fn store_of_encrypted_key(encrypted: &[u8]) -> Vec<u8> {
     element(SEQUENCE, &[&version, &data(&element(SEQUENCE, &[&safe]))])
 }
 
-/// The same elliptic key with its public half, which Java leaves out and ring wants. `None` where it is no such key.
-pub fn with_public_half(
+/// Adds the public key to an elliptic-curve private key: Java omits it, and ring requires it. Returns `None` for other
+/// key types.
+pub fn with_public_key(
     key: &PrivatePkcs8KeyDer<'_>,
     public: &[u8],
 ) -> Option<PrivatePkcs8KeyDer<'static>> {
@@ -97,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn elements_of_any_length_come_back_and_cut_ones_do_not() {
+    fn elements_round_trip_and_truncated_ones_are_rejected() {
         for length in [0, 1, 127, 128, 255, 256, 70_000] {
             let contents = vec![7; length];
             let whole = element(SEQUENCE, &[&contents]);

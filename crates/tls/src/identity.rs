@@ -1,4 +1,4 @@
-//! Which certificates belong to a private key, and which of several keys is shown.
+//! Matches private keys with their certificate chains, and chooses the key to present in a handshake.
 
 use std::sync::Arc;
 
@@ -8,132 +8,186 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::{CertifiedKey, SigningKey};
+use x509_parser::prelude::{FromDer, X509Certificate, X509Name};
 
-use crate::certificate::{Certificate, key_kind, parse};
-use crate::der::with_public_half;
+use crate::certificate::{Certificate, key_type, parse};
+use crate::der::with_public_key;
+use crate::error::Error;
+use crate::name::CanonicalName;
 use crate::store::Store;
+use crate::validation::{Purpose, check_leaf_usage, verify_signature};
 
-/// Keys with their certificates. The first that the other side can check is shown.
+/// A loaded key store. It has at least one key.
 #[derive(Debug)]
-pub struct Identities(pub Vec<Arc<CertifiedKey>>);
+pub struct KeyStore(Vec<Identity>);
 
-impl Identities {
-    /// Every key of a store needs its certificate there.
-    pub fn of(store: Store, provider: &CryptoProvider) -> Result<Identities, String> {
-        let certified = |key| certify(key, &store.certificates, provider).map(Arc::new);
-        let all: Result<Vec<_>, String> = store.keys.into_iter().map(certified).collect();
-        match all? {
-            none if none.is_empty() => Err("the key store has no private key".into()),
-            all => Ok(Identities(all)),
+/// A private key and its certificate chain, which starts with the leaf.
+#[derive(Debug)]
+struct Identity {
+    key: Arc<CertifiedKey>,
+    chain: Vec<Certificate>,
+    /// The issuer of each certificate in the chain.
+    issuers: Vec<CanonicalName>,
+    /// The roles that the leaf's key usage allows.
+    purposes: Vec<Purpose>,
+}
+
+impl KeyStore {
+    /// Fails unless the store has a certificate for each of its keys.
+    pub fn new(store: Store, provider: &CryptoProvider) -> Result<KeyStore, Error> {
+        if store.keys.is_empty() {
+            return Err(Error::NoPrivateKey);
         }
+        let certificates: Vec<_> = store
+            .certificates
+            .iter()
+            .map(parse)
+            .collect::<Result<_, _>>()?;
+        let identities = store
+            .keys
+            .iter()
+            .map(|key| Identity::new(key, &certificates, provider));
+        identities.collect::<Result<_, _>>().map(KeyStore)
     }
 
-    /// The first certificate of each key, and then all of them.
-    pub fn describe(&self) -> Result<(Vec<Certificate>, Vec<Certificate>), String> {
-        let read = |key: &Arc<CertifiedKey>| key.cert.iter().map(Certificate::read).collect();
-        let chains: Result<Vec<Vec<Certificate>>, String> = self.0.iter().map(read).collect();
-        let chains = chains?;
-        let own = chains.iter().filter_map(|chain| chain.first());
-        Ok((own.cloned().collect(), chains.concat()))
+    /// The leaf certificate of each key.
+    pub fn leaves(&self) -> impl Iterator<Item = &Certificate> {
+        self.0.iter().filter_map(|identity| identity.chain.first())
     }
 
-    fn choose(&self, schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        let fits = |key: &&Arc<CertifiedKey>| key.key.choose_scheme(schemes).is_some();
-        self.0.iter().find(fits).cloned()
+    /// The certificates of all chains.
+    pub fn certificates(&self) -> Vec<Certificate> {
+        self.0
+            .iter()
+            .flat_map(|identity| identity.chain.clone())
+            .collect()
     }
-}
 
-impl ResolvesServerCert for Identities {
-    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.choose(hello.signature_schemes())
+    pub fn chains(&self) -> impl Iterator<Item = &[CertificateDer<'static>]> {
+        self.0.iter().map(|identity| identity.key.cert.as_slice())
     }
-}
 
-impl ResolvesClientCert for Identities {
-    fn resolve(
+    /// Among the keys whose signatures the peer supports, prefers one from an issuer that the peer named, and then one
+    /// whose key usage allows the role. If no key qualifies, the first is presented so that the peer logs the reason.
+    fn choose(
         &self,
-        _issuers: &[&[u8]],
         schemes: &[SignatureScheme],
+        issuers: &[CanonicalName],
+        purpose: Purpose,
     ) -> Option<Arc<CertifiedKey>> {
-        self.choose(schemes)
+        let usable = self
+            .0
+            .iter()
+            .filter(|identity| identity.key.key.choose_scheme(schemes).is_some());
+        let best = usable.min_by_key(|identity| {
+            let is_requested = identity
+                .issuers
+                .iter()
+                .any(|issuer| issuers.contains(issuer));
+            (!is_requested, !identity.purposes.contains(&purpose))
+        });
+        best.map(|identity| identity.key.clone())
+    }
+}
+
+impl ResolvesServerCert for KeyStore {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        self.choose(hello.signature_schemes(), &[], Purpose::Server)
+    }
+}
+
+impl ResolvesClientCert for KeyStore {
+    fn resolve(&self, issuers: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        let issuers = issuers
+            .iter()
+            .filter_map(|der| X509Name::from_der(der).ok());
+        let issuers: Vec<_> = issuers.map(|(_, name)| CanonicalName::of(&name)).collect();
+        self.choose(schemes, &issuers, Purpose::Client)
     }
 
     fn has_certs(&self) -> bool {
-        !self.0.is_empty()
+        true
     }
 }
 
-fn certify(
-    key: PrivateKeyDer<'static>,
-    certificates: &[CertificateDer<'static>],
-    provider: &CryptoProvider,
-) -> Result<CertifiedKey, String> {
-    let key = load(key, certificates, provider)?;
-    let public = key
-        .public_key()
-        .ok_or("the private key has no public half")?;
-    let is_its_own = |der: &&CertificateDer<'_>| {
-        parse(der).is_ok_and(|certificate| certificate.public_key().raw == &*public)
-    };
-    let own = certificates.iter().find(is_its_own);
-    let own = own.ok_or("the private key and the certificate do not fit each other")?;
-    Ok(CertifiedKey::new(chain(own, certificates)?, key))
+impl Identity {
+    fn new(
+        key: &PrivateKeyDer<'static>,
+        certificates: &[X509Certificate<'_>],
+        provider: &CryptoProvider,
+    ) -> Result<Identity, Error> {
+        let key = load(key, certificates, provider)?;
+        let public = key.public_key().ok_or(Error::KeyMismatch)?;
+        let leaf = certificates
+            .iter()
+            .find(|certificate| certificate.public_key().raw == &*public);
+        let leaf = leaf.ok_or(Error::KeyMismatch)?;
+        let chain = chain(leaf, certificates);
+        let encoded = chain
+            .iter()
+            .map(|certificate| certificate.as_raw().to_vec().into());
+        let purposes = [Purpose::Client, Purpose::Server].into_iter();
+        Ok(Identity {
+            key: Arc::new(CertifiedKey::new(encoded.collect(), key)),
+            chain: chain
+                .iter()
+                .map(|certificate| Certificate::of(certificate))
+                .collect(),
+            issuers: chain
+                .iter()
+                .map(|certificate| CanonicalName::of(certificate.issuer()))
+                .collect(),
+            purposes: purposes
+                .filter(|purpose| check_leaf_usage(leaf, *purpose).is_ok())
+                .collect(),
+        })
+    }
 }
 
 fn load(
-    key: PrivateKeyDer<'static>,
-    certificates: &[CertificateDer<'static>],
+    key: &PrivateKeyDer<'static>,
+    certificates: &[X509Certificate<'_>],
     provider: &CryptoProvider,
-) -> Result<Arc<dyn SigningKey>, String> {
+) -> Result<Arc<dyn SigningKey>, Error> {
     let load = |key| provider.key_provider.load_private_key(key);
     let error = match load(key.clone_key()) {
         Ok(key) => return Ok(key),
         Err(error) => error,
     };
-    // The public half is a point of the curve; it may stand in the certificate alone.
-    let completed = certificates.iter().find_map(|der| {
-        let certificate = parse(der).ok()?;
-        let public = &certificate.public_key().subject_public_key.data;
-        let PrivateKeyDer::Pkcs8(key) = &key else {
+    // Java stores an elliptic-curve key without its public key, which is then only in the certificate.
+    let completed = certificates.iter().find_map(|certificate| {
+        let PrivateKeyDer::Pkcs8(key) = key else {
             return None;
         };
-        load(with_public_half(key, public)?.into()).ok()
+        load(with_public_key(key, &certificate.public_key().subject_public_key.data)?.into()).ok()
     });
-    completed.ok_or_else(|| {
-        let own = certificates.first().and_then(|der| parse(der).ok());
-        let what = match own.map(|certificate| key_kind(&certificate)) {
-            Some((kind, false)) => format!("the private key is one of {kind}, which is not here"),
-            _ => format!("the private key can't be used with its certificate: {error}"),
-        };
-        format!("{what}; RSA of 2048 to 4096 bits, P-256, P-384 and Ed25519 work")
+    completed.ok_or_else(|| match certificates.first().map(key_type) {
+        Some((kind, false)) => Error::UnsupportedKey(kind),
+        _ => Error::InvalidKey(error),
     })
 }
 
-/// A certificate and its issuers, as far as they are there. A root is left out: whoever trusts it has it.
-fn chain(
-    own: &CertificateDer<'static>,
-    certificates: &[CertificateDer<'static>],
-) -> Result<Vec<CertificateDer<'static>>, String> {
-    let mut chain = vec![own.clone()];
-    while let Some(issuer) = issuer(chain.last().unwrap_or(own), certificates)? {
-        if chain.contains(issuer) {
-            break;
-        }
-        chain.push(issuer.clone());
+/// Returns the leaf and those of its issuers that are in the store. The root is omitted, because a peer that trusts it
+/// already has it.
+fn chain<'a, 'b>(
+    leaf: &'a X509Certificate<'b>,
+    certificates: &'a [X509Certificate<'b>],
+) -> Vec<&'a X509Certificate<'b>> {
+    let mut chain = vec![leaf];
+    let mut last = leaf;
+    loop {
+        let name = CanonicalName::of(last.issuer());
+        let candidates = certificates.iter().filter(|candidate| {
+            CanonicalName::of(candidate.subject()) == name
+                && CanonicalName::of(candidate.issuer()) != name
+                && chain.iter().all(|used| used.as_raw() != candidate.as_raw())
+        });
+        // A renewed CA can have the same name as its predecessor.
+        let Some(issuer) = candidates.min_by_key(|issuer| verify_signature(issuer, last).is_err())
+        else {
+            return chain;
+        };
+        chain.push(issuer);
+        last = issuer;
     }
-    Ok(chain)
-}
-
-fn issuer<'a>(
-    of: &CertificateDer<'_>,
-    certificates: &'a [CertificateDer<'static>],
-) -> Result<Option<&'a CertificateDer<'static>>, String> {
-    let of = parse(of)?;
-    let has_issued = |der: &&CertificateDer<'_>| {
-        parse(der).is_ok_and(|issuer| {
-            let (subject, its_issuer) = (issuer.subject().as_raw(), issuer.issuer().as_raw());
-            subject == of.issuer().as_raw() && subject != its_issuer
-        })
-    };
-    Ok(certificates.iter().find(has_issued))
 }

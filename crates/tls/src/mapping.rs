@@ -1,13 +1,13 @@
-//! `ssl.principal.mapping.rules`: the name under which the owner of a certificate is known.
+//! Maps a certificate's subject to a principal name with `ssl.principal.mapping.rules`.
 
 use milena_base::java;
 use regex_lite::{Captures, Regex};
 
-const KEY: &str = "ssl.principal.mapping.rules";
+use crate::error::Error;
 
-/// One rule, in the order of the key.
+/// One mapping rule.
 enum Rule {
-    /// The certificate's subject as it is.
+    /// Uses the subject unchanged.
     Default,
     Rewrite {
         whole: Regex,
@@ -19,17 +19,17 @@ enum Rule {
 
 #[derive(Clone, Copy)]
 enum Case {
-    Kept,
+    Unchanged,
     Lower,
     Upper,
 }
 
-/// All rules; the first that fits counts.
+/// The rules in order. The first one that matches applies.
 pub struct Mapping(Vec<Rule>);
 
 impl Mapping {
-    /// Reads `RULE:pattern/replacement/[LU]` and `DEFAULT`, separated by commas. Without rules there is `DEFAULT`.
-    pub fn parse(text: &str) -> Result<Mapping, String> {
+    /// Parses a comma-separated list of `RULE:pattern/replacement/[LU]` and `DEFAULT`. An empty list means `DEFAULT`.
+    pub fn parse(text: &str) -> Result<Mapping, Error> {
         let mut rules = Vec::new();
         let mut rest = text.trim();
         while !rest.is_empty() {
@@ -39,7 +39,7 @@ impl Mapping {
             rest = match after.strip_prefix(',') {
                 Some(next) => next.trim_start(),
                 None if after.is_empty() => after,
-                None => return Err(format!("{KEY}: a comma has to stand before {after:?}")),
+                None => return Err(Error::MissingComma(after.to_owned())),
             };
         }
         if rules.is_empty() {
@@ -48,10 +48,10 @@ impl Mapping {
         Ok(Mapping(rules))
     }
 
-    /// The name for a certificate's subject. Without a rule that fits there is no login.
-    pub fn name(&self, subject: &str) -> Result<String, String> {
+    /// Returns the principal name for a subject. If no rule matches, authentication fails.
+    pub fn name(&self, subject: &str) -> Result<String, Error> {
         let name = self.0.iter().find_map(|rule| rule.apply(subject));
-        name.ok_or_else(|| format!("no rule of {KEY} fits its certificate, {subject}"))
+        name.ok_or_else(|| Error::NoMatchingRule(subject.to_owned()))
     }
 }
 
@@ -71,30 +71,31 @@ impl Rule {
         }
         let name = pattern.replace_all(subject, |found: &Captures<'_>| expand(replacement, found));
         Some(match case {
-            Case::Kept => name.into_owned(),
+            Case::Unchanged => name.into_owned(),
             Case::Lower => name.to_lowercase(),
             Case::Upper => name.to_uppercase(),
         })
     }
 }
 
-fn parse_rule(text: &str) -> Result<(Rule, &str), String> {
+fn parse_rule(text: &str) -> Result<(Rule, &str), Error> {
     if let Some(rest) = text.strip_prefix("DEFAULT") {
         return Ok((Rule::Default, rest));
     }
-    let malformed =
-        || format!("{KEY}: {text:?} is neither DEFAULT nor RULE:pattern/replacement/[LU]");
+    let malformed = || Error::InvalidRule(text.to_owned());
     let rest = text.strip_prefix("RULE:").ok_or_else(malformed)?;
     let (pattern, rest) = split_at_slash(rest).ok_or_else(malformed)?;
     let (replacement, rest) = split_at_slash(rest).ok_or_else(malformed)?;
     let (case, rest) = match rest.as_bytes().first() {
         Some(b'L') => (Case::Lower, &rest[1..]),
         Some(b'U') => (Case::Upper, &rest[1..]),
-        _ => (Case::Kept, rest),
+        _ => (Case::Unchanged, rest),
     };
     let regex = |text: &str| {
-        Regex::new(text)
-            .map_err(|error| format!("{KEY}: {pattern:?} is no pattern that works here: {error}"))
+        Regex::new(text).map_err(|error| Error::InvalidPattern {
+            pattern: pattern.to_owned(),
+            reason: error.to_string(),
+        })
     };
     let rule = Rule::Rewrite {
         whole: regex(&format!("^(?:{pattern})$"))?,
@@ -105,7 +106,7 @@ fn parse_rule(text: &str) -> Result<(Rule, &str), String> {
     Ok((rule, rest))
 }
 
-/// Splits at the first slash that has no backslash before it.
+/// Splits at the first slash that is not escaped.
 fn split_at_slash(text: &str) -> Option<(&str, &str)> {
     let mut escaped = false;
     for (at, byte) in text.bytes().enumerate() {
@@ -128,10 +129,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_rule_that_fits_names_the_owner() {
+    fn the_first_matching_rule_applies() {
         let rules = "RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/, RULE:^CN=(.*?),OU=(.*?),O=(.*?),L=(.*?),ST=(.*?),C=(.*?)$/$1@$2/L, \
                      RULE:^.*[Cc][Nn]=([a-zA-Z0-9.]*).*$/$1/U,DEFAULT";
-        let mapping = Mapping::parse(rules).expect("good");
+        let mapping = Mapping::parse(rules).expect("valid rules");
         for (subject, name) in [
             ("CN=kafka1,OU=ServiceUsers,O=Unknown,C=Unknown", "kafka1"),
             ("CN=Kafka1,OU=SME,O=mycp,L=Fulton,ST=MD,C=US", "kafka1@sme"),
@@ -140,9 +141,9 @@ mod tests {
         ] {
             assert_eq!(mapping.name(subject).as_deref(), Ok(name));
         }
-        let strict = Mapping::parse(r"RULE:CN=(.)(.).*/\$$11\/$2/").expect("good");
+        let strict = Mapping::parse(r"RULE:CN=(.)(.).*/\$$11\/$2/").expect("valid rules");
         assert_eq!(strict.name("CN=ab,O=c").as_deref(), Ok("$a1/b"));
-        assert!(strict.name("O=c").is_err(), "no rule, no login");
+        assert_eq!(strict.name("O=c"), Err(Error::NoMatchingRule("O=c".into())));
         assert_eq!(
             Mapping::parse("").unwrap().name("CN=a").as_deref(),
             Ok("CN=a")
@@ -150,16 +151,20 @@ mod tests {
     }
 
     #[test]
-    fn rules_that_can_not_be_read_are_refused() {
-        for text in [
-            "RULE:a",
-            "RULE:a/b",
-            "DEFAULT DEFAULT",
-            "RULE:(/b/",
-            "default",
-            "RULE:a/b/X",
-        ] {
-            assert!(Mapping::parse(text).is_err(), "{text}");
+    fn malformed_rules_are_rejected() {
+        let error = |text| Mapping::parse(text).err();
+        for text in ["RULE:a", "RULE:a/b", "default"] {
+            assert_eq!(error(text), Some(Error::InvalidRule(text.into())));
         }
+        for text in ["DEFAULT DEFAULT", "RULE:a/b/X"] {
+            assert!(
+                matches!(error(text), Some(Error::MissingComma(_))),
+                "{text}"
+            );
+        }
+        assert!(matches!(
+            error("RULE:(/b/"),
+            Some(Error::InvalidPattern { .. })
+        ));
     }
 }

@@ -1,157 +1,134 @@
-//! The end that listens.
+//! The server side of TLS.
 
 use std::sync::Arc;
 
-use rustls::crypto::{CryptoProvider, ring::Ticketer};
+use rustls::crypto::ring::Ticketer;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::WebPkiClientVerifier;
+use rustls::server::NoClientAuth;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::{Error, NamedGroup, ServerConfig};
+use rustls::{NamedGroup, ServerConfig};
 
 use crate::certificate::{Certificate, name_text, parse};
-use crate::identity::Identities;
+use crate::error::Error;
 use crate::mapping::Mapping;
-use crate::trust::{Clients, Trust};
-use crate::{Keys, Read, keys as plain, store};
+use crate::stores::Stores;
+use crate::verifier::ClientVerifier;
+use crate::{Keys, Read, keys as settings};
 
-/// What a listener needs for TLS.
+/// The configuration of a TLS listener.
 pub struct ServerTls {
     config: Arc<ServerConfig>,
-    /// The same without slow groups for the key exchange.
-    quick: Arc<ServerConfig>,
-    clients: Arc<dyn ClientCertVerifier>,
-    unusable: Vec<String>,
+    /// The same configuration without slow key exchange groups.
+    fast: Arc<ServerConfig>,
+    /// `None` if the listener does not request client certificates.
+    verifier: Option<Arc<ClientVerifier>>,
     mapping: Mapping,
     certificates: Vec<Certificate>,
-    /// The first certificate of each key, as it is compared with its successor.
-    owners: Vec<Certificate>,
 }
 
 impl ServerTls {
-    /// Reads the certificates. Whatever would make a client's handshake fail for ever is refused here, with the key that says it.
-    pub fn new(keys: Keys<'_>, read: Read<'_>) -> Result<ServerTls, String> {
-        plain::refuse_classes(keys)?;
-        let provider = plain::provider(keys)?;
-        let store = store::own(keys, read)?.ok_or(
-            "a listener with TLS needs a key and a certificate: set ssl.keystore.location, or ssl.keystore.key and \
-             ssl.keystore.certificate.chain",
-        )?;
-        let identities = Identities::of(store, &provider)?;
-        let mapping = plain::text(keys, "ssl.principal.mapping.rules").unwrap_or_default();
-        let (owners, certificates) = identities.describe()?;
-        let protocols = plain::protocols(keys)?;
-        let (clients, unusable) = clients(keys, read, &provider)?;
-        let identities = Arc::new(identities);
-        // The key of the tickets is this listener's own: those of an earlier one, with other trust, open nothing.
-        let ticketer = Ticketer::new().map_err(|error| format!("no session tickets: {error}"))?;
-        let config = |provider| -> Result<Arc<ServerConfig>, String> {
+    /// Reads the stores. Settings that would make every handshake fail are rejected here.
+    pub fn new(keys: Keys<'_>, read: Read<'_>) -> Result<ServerTls, Error> {
+        ServerTls::with_stores(keys, &Stores::new(keys, read)?, read)
+    }
+
+    /// Uses stores that are already loaded. `read` is called only for the system's roots.
+    pub fn with_stores(
+        keys: Keys<'_>,
+        stores: &Stores,
+        read: Read<'_>,
+    ) -> Result<ServerTls, Error> {
+        settings::reject_java_classes(keys)?;
+        let provider = settings::provider(keys)?;
+        let key_store = stores.key_store().ok_or(Error::NoKeyStore)?;
+        let protocols = settings::protocols(keys)?;
+        let verifier = match requires_client_certificate(keys)? {
+            None => None,
+            Some(is_required) => Some(Arc::new(ClientVerifier {
+                trust: stores.trust_store(read)?,
+                algorithms: provider.signature_verification_algorithms,
+                is_required,
+            })),
+        };
+        let client_auth: Arc<dyn ClientCertVerifier> = match &verifier {
+            Some(verifier) => verifier.clone(),
+            None => Arc::new(NoClientAuth),
+        };
+        // Each configuration has its own ticket key, so a session from before a trust store change cannot be resumed.
+        let ticketer = Ticketer::new().map_err(Error::Crypto)?;
+        let config = |provider| -> Result<Arc<ServerConfig>, Error> {
             let mut config = ServerConfig::builder_with_provider(provider)
                 .with_protocol_versions(&protocols)
-                .map_err(|error| format!("ssl.enabled.protocols and ssl.cipher.suites: {error}"))?
-                .with_client_cert_verifier(clients.clone())
-                .with_cert_resolver(identities.clone());
+                .map_err(Error::NoUsableCipherSuite)?
+                .with_client_cert_verifier(client_auth.clone())
+                .with_cert_resolver(key_store.clone());
             config.ticketer = ticketer.clone();
             Ok(Arc::new(config))
         };
+        let rules = settings::text(keys, "ssl.principal.mapping.rules").unwrap_or_default();
         Ok(ServerTls {
-            quick: config(plain::without_slow_groups(&provider))?,
+            fast: config(settings::without_slow_groups(&provider))?,
             config: config(provider)?,
-            clients: clients.clone(),
-            unusable,
-            mapping: Mapping::parse(&mapping)?,
-            certificates,
-            owners,
+            verifier,
+            mapping: Mapping::parse(&rules)?,
+            certificates: key_store.certificates(),
         })
     }
 
-    /// What suits a client that knows these groups for the key exchange. rustls would take secp384r1 wherever a client knows it:
-    /// that costs ten times as much, and another round trip with every client that has guessed X25519.
+    /// Returns the configuration for a client that supports these key exchange groups. rustls would choose secp384r1
+    /// whenever it is offered, which costs ten times the CPU and an extra round trip if the client guessed X25519.
     pub fn config_for(&self, groups: Option<&[NamedGroup]>) -> Arc<ServerConfig> {
-        let mut quick = self.quick.crypto_provider().kx_groups.iter();
-        let is_quick = quick.any(|group| groups.is_some_and(|known| known.contains(&group.name())));
-        if is_quick { &self.quick } else { &self.config }.clone()
+        let mut fast = self.fast.crypto_provider().kx_groups.iter();
+        let is_fast =
+            fast.any(|group| groups.is_some_and(|offered| offered.contains(&group.name())));
+        if is_fast { &self.fast } else { &self.config }.clone()
     }
 
-    /// Whether somebody who shows these certificates is let in, as a handshake asks it.
-    pub fn check_client(&self, shown: &[CertificateDer<'_>], now: UnixTime) -> Result<(), Error> {
-        let (own, others) = shown.split_first().ok_or(Error::NoCertificatesPresented)?;
-        let checked = self.clients.verify_client_cert(own, others, now);
-        checked.map(|_| ())
+    /// Validates a client's certificate chain as a full handshake would.
+    pub fn check_client(
+        &self,
+        chain: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), rustls::Error> {
+        let (leaf, others) = chain
+            .split_first()
+            .ok_or(rustls::Error::NoCertificatesPresented)?;
+        let verifier = self
+            .verifier
+            .as_ref()
+            .ok_or(rustls::CertificateError::UnknownIssuer)?;
+        verifier.verify_client_cert(leaf, others, now).map(|_| ())
     }
 
-    /// The name of whoever has shown these certificates in a handshake, by `ssl.principal.mapping.rules`. `None` without any.
-    pub fn principal(&self, shown: &[CertificateDer<'_>]) -> Result<Option<String>, String> {
-        let Some(own) = shown.first() else {
+    /// Maps a validated chain to a principal name with `ssl.principal.mapping.rules`. An empty chain has no principal.
+    pub fn principal(&self, chain: &[CertificateDer<'_>]) -> Result<Option<String>, Error> {
+        let Some(leaf) = chain.first() else {
             return Ok(None);
         };
-        let subject = name_text(parse(own)?.subject());
+        let subject = name_text(parse(leaf)?.subject());
         self.mapping.name(&subject).map(Some)
     }
 
-    /// Every certificate that clients are shown, the node's own first.
+    /// The certificates that this listener can present, starting with a leaf.
     pub fn certificates(&self) -> &[Certificate] {
         &self.certificates
     }
 
-    /// Authorities in the trust store that are of no use here, since their signatures can't be checked.
-    pub fn unusable_authorities(&self) -> &[String] {
-        &self.unusable
-    }
-
-    /// Whether these certificates may take the place of earlier ones while the node runs: clients know it by the same name and
-    /// at the same hosts, unless `ssl.allow.dn.changes` or `ssl.allow.san.changes` says otherwise.
-    pub fn check_successor_of(&self, earlier: &ServerTls, keys: Keys<'_>) -> Result<(), String> {
-        let allowed = |key| plain::text(keys, key).is_some_and(|v| v.eq_ignore_ascii_case("true"));
-        let (dn, san) = (
-            allowed("ssl.allow.dn.changes"),
-            allowed("ssl.allow.san.changes"),
-        );
-        for (old, new) in earlier.owners.iter().zip(&self.owners) {
-            if !dn && old.subject != new.subject {
-                return Err(format!(
-                    "the new certificate's name is {}, and the old one's {}; ssl.allow.dn.changes=true allows it",
-                    new.subject, old.subject
-                ));
-            }
-            let missing: Vec<&str> = old
-                .names
-                .difference(&new.names)
-                .map(String::as_str)
-                .collect();
-            if !san && !missing.is_empty() {
-                return Err(format!(
-                    "the new certificate lacks {}; ssl.allow.san.changes=true allows it",
-                    missing.join(", ")
-                ));
-            }
-        }
-        Ok(())
+    /// The CAs in the trust store whose signatures cannot be verified because their key types are unsupported.
+    pub fn unsupported_authorities(&self) -> &[String] {
+        self.verifier
+            .as_ref()
+            .map_or(&[], |verifier| verifier.trust.unsupported_authorities())
     }
 }
 
-/// `ssl.client.auth`, and authorities that are of no use for it.
-fn clients(
-    keys: Keys<'_>,
-    read: Read<'_>,
-    provider: &Arc<CryptoProvider>,
-) -> Result<(Arc<dyn ClientCertVerifier>, Vec<String>), String> {
-    let are_required = match plain::text(keys, "ssl.client.auth").as_deref() {
-        None | Some("none") => {
-            return Ok((WebPkiClientVerifier::no_client_auth(), Vec::new()));
-        }
-        Some("requested") => false,
-        Some("required") => true,
-        Some(other) => {
-            return Err(format!(
-                "ssl.client.auth={other} is none of required, requested and none"
-            ));
-        }
-    };
-    let trust = Trust::new(store::trusted(keys, read)?, provider)?;
-    let unusable = trust.unusable.clone();
-    let clients = Clients {
-        trust,
-        are_required,
-    };
-    Ok((Arc::new(clients), unusable))
+/// Parses `ssl.client.auth`. Returns `None` if no certificate is requested.
+fn requires_client_certificate(keys: Keys<'_>) -> Result<Option<bool>, Error> {
+    const KEY: &str = "ssl.client.auth";
+    match settings::text(keys, KEY).as_deref() {
+        None | Some("none") => Ok(None),
+        Some("requested") => Ok(Some(false)),
+        Some("required") => Ok(Some(true)),
+        Some(value) => Err(settings::invalid(KEY, value, "required, requested or none")),
+    }
 }

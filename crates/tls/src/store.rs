@@ -1,17 +1,20 @@
-//! Key stores and trust stores in every form that people have: JKS and JCEKS, PKCS12 of any age, PEM in a file or in the properties.
-//! What a store is shows in its bytes, not in `ssl.keystore.type`: Java reads JKS and PKCS12 under either name, too.
+//! Reads key stores and trust stores: JKS, JCEKS, PKCS12, and PEM in a file or in a setting. The format is detected
+//! from the contents rather than from `ssl.keystore.type`, because Java also reads JKS and PKCS12 under either type.
 
 use std::path::Path;
 
 use p12_keystore::Pkcs12Archive;
-use p12_keystore::error::Error;
+use p12_keystore::error::Error as Pkcs12Error;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use crate::der::{SEQUENCE, store_of_encrypted_key};
+use crate::error::{Error, FormatError};
 use crate::keys::text;
 use crate::{Keys, Read, jks, pem};
 
-/// Where the system keeps the certificates that it trusts, on one distribution or another.
+const KEY_PASSWORD: &str = "ssl.key.password";
+
+/// The locations of the root certificates on common Linux distributions.
 const SYSTEM_ROOTS: [&str; 5] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
@@ -20,136 +23,154 @@ const SYSTEM_ROOTS: [&str; 5] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// What a store has. Which certificate belongs to which key shows in the certificates themselves.
+/// The contents of a store. Keys are matched with certificates later, by their public keys.
 #[derive(Default)]
 pub struct Store {
     pub keys: Vec<PrivateKeyDer<'static>>,
     pub certificates: Vec<CertificateDer<'static>>,
-    /// Those of them that count where this is a trust store.
+    /// The certificates that are trusted if this is a trust store.
     pub trusted: Vec<CertificateDer<'static>>,
 }
 
-/// Why a store can't be opened.
+/// Why a store cannot be opened.
 #[derive(Debug, PartialEq)]
-pub enum Wrong {
+pub enum OpenError {
     StorePassword,
     KeyPassword,
-    Form(String),
+    Format(FormatError),
 }
 
+#[derive(Default)]
 struct Passwords {
+    /// The name of the setting that holds `store`.
+    store_setting: &'static str,
     store: Option<String>,
     key: Option<String>,
-    /// A trust store may have keys, too, under passwords that nobody has set.
-    opens_keys: bool,
+    /// False for a trust store, which may contain private keys whose passwords are not configured.
+    decrypts_keys: bool,
 }
 
-/// The store with this node's own key: `ssl.keystore.*`. `None` where none is set.
-pub fn own(keys: Keys<'_>, read: Read<'_>) -> Result<Option<Store>, String> {
-    let key = text(keys, "ssl.keystore.key");
-    let chain = text(keys, "ssl.keystore.certificate.chain");
-    let location = text(keys, "ssl.keystore.location");
-    let store = match (key, chain, location) {
-        (None, None, None) => return Ok(None),
-        (None, None, Some(location)) => open_file("ssl.keystore", &location, keys, read)?,
-        (Some(key), Some(chain), None) => {
-            let both = format!("{key}\n{chain}");
-            open("ssl.keystore", "ssl.keystore.key", both.as_bytes(), keys)?
+impl Passwords {
+    fn of_key_store(keys: Keys<'_>) -> Passwords {
+        let store_setting = "ssl.keystore.password";
+        Passwords {
+            store_setting,
+            store: keys(store_setting),
+            key: keys(KEY_PASSWORD),
+            decrypts_keys: true,
         }
-        (Some(_), None, None) => {
-            return Err("ssl.keystore.key needs ssl.keystore.certificate.chain beside it".into());
-        }
-        (None, Some(_), None) => {
-            return Err("ssl.keystore.certificate.chain needs ssl.keystore.key beside it".into());
-        }
-        (.., Some(_)) => {
-            return Err(
-                "ssl.keystore.location and a key in the properties exclude each other".into(),
-            );
-        }
-    };
-    Ok(Some(store))
-}
+    }
 
-/// Whom to trust: `ssl.truststore.*`, or the system's roots where none is set.
-pub fn trusted(keys: Keys<'_>, read: Read<'_>) -> Result<Vec<CertificateDer<'static>>, String> {
-    let inline = text(keys, "ssl.truststore.certificates");
-    let location = text(keys, "ssl.truststore.location");
-    let (name, store) = match (inline, location) {
-        (Some(_), Some(_)) => {
-            return Err("set either ssl.truststore.location or ssl.truststore.certificates".into());
+    fn of_trust_store(keys: Keys<'_>) -> Passwords {
+        let store_setting = "ssl.truststore.password";
+        Passwords {
+            store_setting,
+            store: keys(store_setting),
+            ..Passwords::default()
         }
-        (Some(text), None) => {
-            let key = "ssl.truststore.certificates";
-            (
-                key.to_owned(),
-                open("ssl.truststore", key, text.as_bytes(), keys)?,
-            )
-        }
-        (None, Some(location)) => {
-            let store = open_file("ssl.truststore", &location, keys, read)?;
-            (location, store)
-        }
-        (None, None) => {
-            let roots = SYSTEM_ROOTS
-                .iter()
-                .find_map(|file| read(Path::new(file)).ok());
-            let roots =
-                roots.ok_or("no ssl.truststore.location is set, and the system has no roots")?;
-            (
-                "the system's roots".into(),
-                open("ssl.truststore", "the system's roots", &roots, keys)?,
-            )
-        }
-    };
-    match store.trusted.is_empty() {
-        true => Err(format!("{name} has no certificate to trust")),
-        false => Ok(store.trusted),
     }
 }
 
-fn open_file(
-    prefix: &str,
-    location: &str,
-    keys: Keys<'_>,
-    read: Read<'_>,
-) -> Result<Store, String> {
-    let file = read(Path::new(location))
-        .map_err(|error| format!("{prefix}.location={location} can't be read: {error}"))?;
-    open(prefix, location, &file, keys)
+/// Reads the store that `ssl.keystore.*` configures, if any.
+pub fn key_store(keys: Keys<'_>, read: Read<'_>) -> Result<Option<Store>, Error> {
+    const KEY: &str = "ssl.keystore.key";
+    const CHAIN: &str = "ssl.keystore.certificate.chain";
+    const LOCATION: &str = "ssl.keystore.location";
+    let (name, bytes) = match (text(keys, KEY), text(keys, CHAIN), text(keys, LOCATION)) {
+        (None, None, None) => return Ok(None),
+        (None, None, Some(path)) => (path.clone(), read_file(LOCATION, path, read)?),
+        (Some(key), Some(chain), None) => (KEY.to_owned(), format!("{key}\n{chain}").into_bytes()),
+        (Some(_), None, None) => {
+            return Err(Error::MissingSetting {
+                key: KEY,
+                missing: CHAIN,
+            });
+        }
+        (None, Some(_), None) => {
+            return Err(Error::MissingSetting {
+                key: CHAIN,
+                missing: KEY,
+            });
+        }
+        (Some(_), _, Some(_)) => return Err(Error::ConflictingSettings(LOCATION, KEY)),
+        (None, Some(_), Some(_)) => return Err(Error::ConflictingSettings(LOCATION, CHAIN)),
+    };
+    open(&name, &bytes, &Passwords::of_key_store(keys)).map(Some)
 }
 
-fn open(prefix: &str, name: &str, file: &[u8], keys: Keys<'_>) -> Result<Store, String> {
-    let passwords = Passwords {
-        store: keys(&format!("{prefix}.password")),
-        key: keys("ssl.key.password"),
-        opens_keys: prefix == "ssl.keystore",
+/// Reads the certificates that `ssl.truststore.*` configures, if any.
+pub fn trust_store(
+    keys: Keys<'_>,
+    read: Read<'_>,
+) -> Result<Option<Vec<CertificateDer<'static>>>, Error> {
+    const INLINE: &str = "ssl.truststore.certificates";
+    const LOCATION: &str = "ssl.truststore.location";
+    let (name, bytes) = match (text(keys, INLINE), text(keys, LOCATION)) {
+        (None, None) => return Ok(None),
+        (None, Some(path)) => (path.clone(), read_file(LOCATION, path, read)?),
+        (Some(pem), None) => (INLINE.to_owned(), pem.into_bytes()),
+        (Some(_), Some(_)) => return Err(Error::ConflictingSettings(LOCATION, INLINE)),
     };
-    let says = |password: &Option<String>| match password {
-        Some(_) => "does not fit",
-        None => "is not set, and there has to be one for",
-    };
-    read(file, &passwords).map_err(|wrong| match wrong {
-        Wrong::StorePassword => format!("{prefix}.password {} {name}", says(&passwords.store)),
-        Wrong::KeyPassword => format!(
-            "ssl.key.password {} the key in {name}",
-            says(&passwords.key)
-        ),
-        Wrong::Form(why) => format!("{name} can't be used: {why}"),
+    trusted(&name, &bytes, &Passwords::of_trust_store(keys)).map(Some)
+}
+
+/// Reads the root certificates of the operating system.
+pub fn system_roots(read: Read<'_>) -> Result<Vec<CertificateDer<'static>>, Error> {
+    let found = SYSTEM_ROOTS
+        .iter()
+        .find_map(|path| Some((path, read(Path::new(path)).ok()?)));
+    let (path, bytes) = found.ok_or(Error::NoSystemRoots)?;
+    trusted(path, &bytes, &Passwords::default())
+}
+
+fn trusted(
+    name: &str,
+    bytes: &[u8],
+    passwords: &Passwords,
+) -> Result<Vec<CertificateDer<'static>>, Error> {
+    let store = open(name, bytes, passwords)?;
+    if store.trusted.is_empty() {
+        return Err(Error::EmptyTrustStore {
+            store: name.to_owned(),
+        });
+    }
+    Ok(store.trusted)
+}
+
+fn read_file(key: &'static str, path: String, read: Read<'_>) -> Result<Vec<u8>, Error> {
+    read(Path::new(&path)).map_err(|error| Error::Unreadable {
+        key,
+        path,
+        kind: error.kind(),
+        reason: error.to_string(),
     })
 }
 
-fn read(file: &[u8], passwords: &Passwords) -> Result<Store, Wrong> {
+fn open(name: &str, bytes: &[u8], passwords: &Passwords) -> Result<Store, Error> {
+    decode(bytes, passwords).map_err(|error| {
+        let store = name.to_owned();
+        let (key, password) = match error {
+            OpenError::StorePassword => (passwords.store_setting, &passwords.store),
+            OpenError::KeyPassword => (KEY_PASSWORD, &passwords.key),
+            OpenError::Format(cause) => return Error::InvalidStore { store, cause },
+        };
+        if password.is_some() {
+            Error::WrongPassword { key, store }
+        } else {
+            Error::MissingPassword { key, store }
+        }
+    })
+}
+
+fn decode(file: &[u8], passwords: &Passwords) -> Result<Store, OpenError> {
     match file {
-        _ if file.starts_with(&jks::MAGIC) || file.starts_with(&jks::MAGIC_OF_JCEKS) => {
+        _ if file.starts_with(&jks::MAGIC) || file.starts_with(&jks::JCEKS_MAGIC) => {
             read_jks(file, passwords)
         }
         [SEQUENCE, ..] => read_pkcs12(file, passwords.store.as_deref().unwrap_or_default()),
         _ => match str::from_utf8(file) {
-            Ok(text) if text.contains("-----BEGIN ") => read_pem(text, passwords.key.as_deref()),
-            _ => Err(Wrong::Form(
-                "it is no PKCS12, JKS, JCEKS or PEM store".into(),
-            )),
+            Ok(text) if text.contains("-----BEGIN ") => read_pem(text, passwords),
+            _ => Err(OpenError::Format(FormatError::UnknownFormat)),
         },
     }
 }
@@ -158,7 +179,7 @@ fn certificate(der: &[u8]) -> CertificateDer<'static> {
     CertificateDer::from(der.to_vec())
 }
 
-fn read_jks(file: &[u8], passwords: &Passwords) -> Result<Store, Wrong> {
+fn read_jks(file: &[u8], passwords: &Passwords) -> Result<Store, OpenError> {
     let jks = jks::read(file, passwords.store.as_deref())?;
     let mut store = Store {
         trusted: jks.trusted.iter().map(|der| certificate(der)).collect(),
@@ -169,25 +190,27 @@ fn read_jks(file: &[u8], passwords: &Passwords) -> Result<Store, Wrong> {
         store.trusted.extend(chain.clone().take(1));
         store.certificates.extend(chain);
         let password = passwords.key.as_ref().or(passwords.store.as_ref());
-        if let Some(password) = password.filter(|_| passwords.opens_keys) {
+        if let Some(password) = password.filter(|_| passwords.decrypts_keys) {
             store
                 .keys
-                .push(PrivatePkcs8KeyDer::from(entry.open(password)?).into());
+                .push(PrivatePkcs8KeyDer::from(entry.decrypt(password)?).into());
         }
     }
     Ok(store)
 }
 
-fn read_pkcs12(file: &[u8], password: &str) -> Result<Store, Wrong> {
+fn read_pkcs12(file: &[u8], password: &str) -> Result<Store, OpenError> {
     let archive = Pkcs12Archive::from_pkcs12(file, password).map_err(|error| match error {
-        Error::MacError(_) | Error::Pkcs5Error(_) | Error::UnpadError => Wrong::StorePassword,
-        other => Wrong::Form(format!("the PKCS12 store can't be read: {other}")),
+        Pkcs12Error::MacError(_) | Pkcs12Error::Pkcs5Error(_) | Pkcs12Error::UnpadError => {
+            OpenError::StorePassword
+        }
+        other => OpenError::Format(FormatError::CorruptPkcs12(other.to_string())),
     })?;
     let keys = archive.keys.iter();
     let keys = keys.map(|bag| PrivatePkcs8KeyDer::from(bag.key.as_der().to_vec()).into());
-    // Java marks what is trusted; OpenSSL does not, and where there is no key either nothing else can be meant.
+    // Java marks trusted certificates, but OpenSSL does not. In a store without keys, all certificates are trusted.
     let has_no_key = archive.keys.is_empty();
-    let is_of_key = |id: &Option<Vec<u8>>| {
+    let belongs_to_key = |id: &Option<Vec<u8>>| {
         let ids = archive
             .keys
             .iter()
@@ -195,7 +218,8 @@ fn read_pkcs12(file: &[u8], password: &str) -> Result<Store, Wrong> {
         id.is_some() && ids.map(|id| &id.0).any(|own| Some(own) == id.as_ref())
     };
     let trusted = archive.certs.iter();
-    let trusted = trusted.filter(|bag| has_no_key || bag.trusted || is_of_key(&bag.local_key_id));
+    let trusted =
+        trusted.filter(|bag| has_no_key || bag.trusted || belongs_to_key(&bag.local_key_id));
     Ok(Store {
         keys: keys.collect(),
         certificates: archive
@@ -207,9 +231,9 @@ fn read_pkcs12(file: &[u8], password: &str) -> Result<Store, Wrong> {
     })
 }
 
-fn read_pem(text: &str, password: Option<&str>) -> Result<Store, Wrong> {
+fn read_pem(text: &str, passwords: &Passwords) -> Result<Store, OpenError> {
     let mut store = Store::default();
-    for block in pem::blocks(text).map_err(Wrong::Form)? {
+    for block in pem::blocks(text).map_err(OpenError::Format)? {
         match block.label.as_str() {
             "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE" => {
                 store.certificates.push(block.der.into());
@@ -217,7 +241,9 @@ fn read_pem(text: &str, password: Option<&str>) -> Result<Store, Wrong> {
             "PRIVATE KEY" => store.keys.push(PrivateKeyDer::Pkcs8(block.der.into())),
             "RSA PRIVATE KEY" => store.keys.push(PrivateKeyDer::Pkcs1(block.der.into())),
             "EC PRIVATE KEY" => store.keys.push(PrivateKeyDer::Sec1(block.der.into())),
-            "ENCRYPTED PRIVATE KEY" => store.keys.push(decrypt(&block.der, password)?),
+            "ENCRYPTED PRIVATE KEY" if passwords.decrypts_keys => store
+                .keys
+                .push(decrypt(&block.der, passwords.key.as_deref())?),
             _ => {}
         }
     }
@@ -225,26 +251,34 @@ fn read_pem(text: &str, password: Option<&str>) -> Result<Store, Wrong> {
     Ok(store)
 }
 
-/// The private key in a PEM file.
-pub fn private_key(pem: &str, passphrase: Option<&str>) -> Result<PrivateKeyDer<'static>, String> {
-    let store = read_pem(pem, passphrase).map_err(|wrong| match wrong {
-        Wrong::Form(why) => why,
-        _ => "its passphrase does not fit, or is not set".into(),
+/// Returns the first private key in a PEM file.
+pub fn private_key(pem: &str, passphrase: Option<&str>) -> Result<PrivateKeyDer<'static>, Error> {
+    let passwords = Passwords {
+        key: passphrase.map(str::to_owned),
+        decrypts_keys: true,
+        ..Passwords::default()
+    };
+    let store = read_pem(pem, &passwords).map_err(|error| {
+        let (key, store) = ("the passphrase", "the private key".to_owned());
+        match error {
+            OpenError::Format(cause) => Error::InvalidStore { store, cause },
+            _ if passphrase.is_some() => Error::WrongPassword { key, store },
+            _ => Error::MissingPassword { key, store },
+        }
     })?;
-    let mut keys = store.keys.into_iter();
-    keys.next().ok_or_else(|| "it has no private key".into())
+    store.keys.into_iter().next().ok_or(Error::NoPrivateKey)
 }
 
-/// Whoever reads PKCS12 stores knows all encryptions of keys, so the key goes into one.
-fn decrypt(key: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, Wrong> {
-    let password = password.ok_or(Wrong::KeyPassword)?;
+/// Decrypts a PKCS#8 key. It is wrapped in a PKCS12 store because that parser supports all common encryption schemes.
+fn decrypt(key: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, OpenError> {
+    let password = password.ok_or(OpenError::KeyPassword)?;
     let archive = Pkcs12Archive::from_pkcs12(&store_of_encrypted_key(key), password);
     let archive = archive.map_err(|error| match error {
-        Error::UnsupportedEncryptionScheme | Error::InvalidParameters => {
-            Wrong::Form("its key is encrypted in a way that is not known here".into())
+        Pkcs12Error::UnsupportedEncryptionScheme | Pkcs12Error::InvalidParameters => {
+            OpenError::Format(FormatError::UnsupportedEncryption)
         }
-        _ => Wrong::KeyPassword,
+        _ => OpenError::KeyPassword,
     })?;
-    let key = archive.keys.first().ok_or(Wrong::KeyPassword)?;
+    let key = archive.keys.first().ok_or(OpenError::KeyPassword)?;
     Ok(PrivatePkcs8KeyDer::from(key.key.as_der().to_vec()).into())
 }

@@ -28,7 +28,7 @@ pub(crate) fn client_tls(options: &TlsOptions, read: Read<'_>) -> Result<ClientT
         let option = option.filter(|_| key != "ssl.endpoint.identification.algorithm");
         option.map(|(_, value)| value.reveal().to_owned())
     };
-    ClientTls::new(&key, read)
+    Ok(ClientTls::new(&key, read)?)
 }
 
 /// What a server has answered.

@@ -21,6 +21,26 @@ fn set(keys: &mut Keys, key: impl Into<String>, value: &str) {
     keys.entry(key.into()).or_insert_with(|| literal(value));
 }
 
+/// Refers to a file through a config provider instead of copying its text, so that the node reloads it when it changes.
+fn set_from_file(keys: &mut Keys, key: &str, file: &Path) {
+    const PROVIDER: &str = "certfiles";
+    let class_key = format!("config.providers.{PROVIDER}.class");
+    if !keys.contains_key(&class_key) {
+        set(
+            keys,
+            class_key,
+            "org.apache.kafka.common.config.provider.DirectoryConfigProvider",
+        );
+        let providers = keys.entry("config.providers".into());
+        providers
+            .and_modify(|names| *names += &format!(",{PROVIDER}"))
+            .or_insert_with(|| PROVIDER.into());
+    }
+    let dir = file.parent().unwrap_or(file).display();
+    let name = file.file_name().unwrap_or_default().display();
+    set(keys, key, &format!("${{{PROVIDER}:{dir}:{name}}}"));
+}
+
 /// Confluent's and Apache's images name stores, and files with their passwords, in one folder.
 pub fn of_confluent(keys: &mut Keys, dir: &Path) -> Result<(), String> {
     let is_used = listeners(keys).iter().any(Listener::has_tls);
@@ -142,8 +162,8 @@ impl Bitnami<'_> {
             return Ok(());
         };
         if is_pem && !keys.contains_key("ssl.keystore.location") {
-            set(keys, "ssl.keystore.certificate.chain", &read(&own)?);
-            set(keys, "ssl.keystore.key", &read(&own.with_extension("key"))?);
+            set_from_file(keys, "ssl.keystore.certificate.chain", &own);
+            set_from_file(keys, "ssl.keystore.key", &own.with_extension("key"));
         } else {
             set(keys, "ssl.keystore.location", &own.to_string_lossy());
         }
@@ -310,6 +330,15 @@ mod tests {
                 r"listeners=SSL://:1 ssl.keystore.location={dir}/k.jks ssl.key.password=a\\b"
             ))
         );
+    }
+
+    #[test]
+    fn pem_files_are_referenced_through_a_config_provider() {
+        let mut keys = pairs("config.providers=env");
+        set_from_file(&mut keys, "a", Path::new("/certs/a.pem"));
+        set_from_file(&mut keys, "b", Path::new("/certs/a.key"));
+        assert_eq!(keys["config.providers"], "env,certfiles");
+        assert_eq!(keys["b"], "${certfiles:/certs:a.key}");
     }
 
     #[test]

@@ -150,14 +150,20 @@ fn keys_say_which_protocols_ciphers_and_hosts_a_node_takes() {
     assert!(!is_served(("ssl.enabled.protocols", "TLSv1.3")));
     node.stop();
     let home = home.with("ssl.endpoint.identification.algorithm", "ldap");
-    assert!(home.refusal().contains("neither https nor empty"));
+    assert!(
+        home.refusal()
+            .contains("ssl.endpoint.identification.algorithm=ldap")
+    );
     let store = stores.join("trust.p12").display().to_string();
     let home = home
         .with("ssl.truststore.location", &store)
         .with("ssl.endpoint.identification.algorithm", "https")
         .with("ssl.truststore.password", "wrong");
     let refused = home.refusal();
-    assert!(refused.contains("password does not fit"), "{refused}");
+    assert!(
+        refused.contains("ssl.truststore.password is incorrect"),
+        "{refused}"
+    );
 }
 
 #[test]
@@ -218,10 +224,86 @@ fn a_certificate_changes_by_its_key_and_by_its_file() {
     home.wait_for_log("new certificate of CN=node1, valid until");
 
     fs::write(file("second.pem"), "nothing").expect("written");
-    home.wait_for_log("the earlier certificate stays");
+    home.wait_for_log("the previous store stays in use");
     assert_eq!(shown(), by_file);
     assert!(wire.is_served(), "an open connection lives on");
     node.stop();
+}
+
+/// Returns the certificate that a new connection receives, or `None` if the node rejects the client.
+fn presented(address: &str, client: &ClientTls) -> Option<Vec<u8>> {
+    let mut wire = Wire::connect_by(address, client);
+    wire.try_call(&api_versions(), 3)?;
+    wire.certificate().map(|der| der.to_vec())
+}
+
+#[test]
+fn a_bad_key_store_does_not_hold_back_a_new_trust_store() {
+    let (authority, second, third) = (Authority::new(), Authority::new(), Authority::new());
+    let (home, own) = home(&authority);
+    let node = home.start();
+    let file = |name| home.path().join(name);
+    let alice = authority.client(Some(&second.sign(&file("alice.pem"), "alice")));
+    let bob = authority.client(Some(&third.sign(&file("bob.pem"), "bob")));
+    assert_eq!(presented(&node.address, &alice), None);
+    fs::write(&own, "garbage").expect("the file is written");
+    fs::write(file("ca.pem"), authority.pem.clone() + &second.pem).expect("the file is written");
+    home.within(PATIENCE, "the new trust store applies", || {
+        presented(&node.address, &alice).is_some()
+    });
+
+    let mut wire = Wire::connect_by(&node.address, &alice);
+    fs::write(file("new.pem"), authority.pem.clone() + &third.pem).expect("the file is written");
+    let location = file("new.pem").display().to_string();
+    let key = "listener.name.ssl.ssl.truststore.location";
+    let (code, reason) = wire.alter_config(BROKER, "1", key, Some(&location));
+    assert_eq!(code, 0, "{reason:?}");
+    home.within(PATIENCE, "the configured trust store applies", || {
+        presented(&node.address, &bob).is_some()
+    });
+    assert_eq!(presented(&node.address, &alice), None);
+}
+
+#[test]
+fn separate_key_and_certificate_files_are_reloaded() {
+    let authority = Authority::new();
+    let home = Home::new();
+    let dir = home.path().to_owned();
+    let renew = || {
+        let both = fs::read_to_string(authority.sign(&dir.join("both.pem"), "node1"));
+        let both = both.expect("the file is read");
+        let (key, chain) = both.split_at(both.find("-----BEGIN CERT").expect("a certificate"));
+        fs::write(dir.join("tls.key"), key).expect("the file is written");
+        fs::write(dir.join("tls.crt"), chain).expect("the file is written");
+    };
+    renew();
+    let reference = |name| format!("${{dir:{}:{name}}}", dir.display());
+    let provider = "org.apache.kafka.common.config.provider.DirectoryConfigProvider";
+    let home = home
+        .with("listeners", "SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0")
+        .with(
+            "listener.security.protocol.map",
+            "SSL:SSL,CONTROLLER:PLAINTEXT",
+        )
+        .with("inter.broker.listener.name", "SSL")
+        .with("config.providers", "dir")
+        .with("config.providers.dir.class", provider)
+        .with(
+            "ssl.truststore.certificates",
+            &authority.pem.replace(['\r', '\n'], " "),
+        )
+        .with("ssl.keystore.key", &reference("tls.key"))
+        .with(
+            "listener.name.ssl.ssl.keystore.certificate.chain",
+            &reference("tls.crt"),
+        );
+    let node = home.start();
+    let client = authority.client(None);
+    let first = presented(&node.address, &client).expect("the node accepts the client");
+    renew();
+    home.within(PATIENCE, "the renewed certificate applies", || {
+        presented(&node.address, &client).is_some_and(|certificate| certificate != first)
+    });
 }
 
 #[test]

@@ -64,7 +64,7 @@ impl Guard {
             return Ok(Socket::Plain(socket));
         };
         let other = std::io::Error::other::<String>;
-        let name = ClientTls::server_name(host).map_err(other)?;
+        let name = ClientTls::server_name(host).map_err(std::io::Error::other)?;
         let session = ClientConnection::new(tls.config(), name).map_err(std::io::Error::other)?;
         let mut stream = StreamOwned::new(session, socket);
         while stream.conn.is_handshaking() {

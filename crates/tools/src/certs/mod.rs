@@ -95,16 +95,17 @@ fn beside_listeners(config: &NodeConfig) -> Vec<ListenerCertificates> {
         if Some(name) == controllers {
             add(
                 "shows",
-                ClientTls::new(&keys, &read).map(|tls| tls.certificates().to_vec()),
+                ClientTls::new(&keys, &read)
+                    .map_err(String::from)
+                    .map(|tls| tls.certificates().to_vec()),
             );
         }
-        if let Ok(stores) = Stores::new(&keys, &read) {
-            let trusted = stores
-                .authorities()
-                .iter()
-                .filter(|c| c.ends > now_millis() / 1000);
-            add("trusts", Ok(trusted.cloned().collect()));
-        }
+        let stores = Stores::default().with_trust_store(&keys, &read);
+        let trusted = stores
+            .authorities()
+            .iter()
+            .filter(|c| c.ends > now_millis() / 1000);
+        add("trusts", Ok(trusted.cloned().collect()));
     }
     found
 }
@@ -121,7 +122,11 @@ pub(crate) fn of_config(config: &NodeConfig) -> Vec<(&Endpoint, Result<Vec<Certi
     let found = secured.map(|endpoint| {
         let keys = |key: &str| config.at_listener(&endpoint.listener, key);
         let tls = ServerTls::new(&keys, &|path| std::fs::read(path));
-        (endpoint, tls.map(|tls| tls.certificates().to_vec()))
+        (
+            endpoint,
+            tls.map_err(String::from)
+                .map(|tls| tls.certificates().to_vec()),
+        )
     });
     found.collect()
 }
