@@ -3,6 +3,7 @@
 mod answers;
 mod batches;
 mod bytes;
+mod chains;
 mod configs;
 mod console;
 mod dashboards;
@@ -199,6 +200,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         tls::run,
     ),
     (
+        "chains",
+        "600 generated certificate chains and host names: Milena's verdicts against the JDK's",
+        chains::run,
+    ),
+    (
         "dashboards",
         "every metric that people's dashboards ask for is in the metrics of three nodes",
         dashboards::panels::run,
@@ -247,6 +253,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "secured",
         "clusters of both programs, 4.3.1 and 4.4.0, with TLS, logins and ACLs at once, under a controller of each",
         secured::run,
+    ),
+    (
+        "chains-long",
+        "the comparison of chains with 6,000 certificate chains",
+        chains::run_long,
     ),
     (
         "exporters",
