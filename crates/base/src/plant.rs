@@ -53,6 +53,8 @@ pub enum Plant {
     Kafka9666,
     /// Whoever comes back first leads, however little is left of its log.
     LessMayLead,
+    /// The share coordinator writes a snapshot without compacting it or checking its size.
+    OversizedSnapshot,
     /// The log of a topic that was made anew begins where the deleted one's checkpoint says.
     OldLogStart,
     /// Recovery takes the gap that a cleaning left for a loss, and drops every segment behind it.
@@ -65,7 +67,7 @@ pub enum Plant {
 
 impl Plant {
     /// What every change is tested with comes first (`.ci/run`).
-    pub const ALL: [Plant; 28] = [
+    pub const ALL: [Plant; 29] = [
         Plant::Kip101,
         Plant::Kip279,
         Plant::Kafka7128,
@@ -90,6 +92,7 @@ impl Plant {
         Plant::Kafka10080,
         Plant::Kafka9666,
         Plant::LessMayLead,
+        Plant::OversizedSnapshot,
         Plant::OldLogStart,
         Plant::OrdinaryGap,
         Plant::OldCleanerOffset,
@@ -123,6 +126,7 @@ impl Plant {
             Plant::Kafka10080 => "KAFKA-10080",
             Plant::Kafka9666 => "KAFKA-9666",
             Plant::LessMayLead => "less-may-lead",
+            Plant::OversizedSnapshot => "oversized-snapshot",
             Plant::OldLogStart => "old-log-start",
             Plant::OrdinaryGap => "ordinary-gap",
             Plant::OldCleanerOffset => "old-cleaner-offset",

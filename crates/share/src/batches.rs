@@ -5,6 +5,11 @@ use milena_protocol::{
     write_share_group_state_request,
 };
 
+/// The encoded size of a [`StateBatch`] without a due time.
+pub(crate) const BATCH_BYTES: usize = 20;
+/// What the tagged field with the due time adds to it.
+pub(crate) const DUE_BYTES: usize = 11;
+
 /// What a record may be, as a number in requests and records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
@@ -27,12 +32,29 @@ pub struct StateBatch {
     pub state: i8,
     /// How often they were delivered.
     pub count: i16,
+    /// When released records may be delivered again, in milliseconds since the epoch, or 0 if they are not delayed.
+    pub due_ms: i64,
 }
 
 impl StateBatch {
     /// Whether these are records at all.
     pub fn is_valid(&self) -> bool {
         0 <= self.first && self.first <= self.last && self.last < i64::MAX
+    }
+
+    /// Whether the records will never be delivered again and need no dead letter.
+    pub(crate) fn is_finished(&self) -> bool {
+        self.state == DeliveryState::Acknowledged as i8
+            || self.state == DeliveryState::Archived as i8
+    }
+
+    pub(crate) fn encoded_bytes(&self) -> usize {
+        BATCH_BYTES + if self.due_ms == 0 { 0 } else { DUE_BYTES }
+    }
+
+    /// Of two batches for one record, the one with the higher value is the more recent.
+    fn progress(&self) -> (i16, i8, i64) {
+        (self.count, self.state, self.due_ms)
     }
 
     fn within(self, first: i64, last: i64) -> StateBatch {
@@ -44,11 +66,11 @@ impl StateBatch {
     }
 
     fn is_later_than(&self, other: &StateBatch) -> bool {
-        (self.count, self.state) > (other.count, other.state)
+        self.progress() > other.progress()
     }
 
     fn goes_on_as(&self, next: &StateBatch) -> bool {
-        self.last + 1 == next.first && (self.count, self.state) == (next.count, next.state)
+        self.last + 1 == next.first && self.progress() == next.progress()
     }
 }
 
@@ -61,6 +83,7 @@ macro_rules! state_batch {
                     last: batch.last_offset,
                     state: batch.delivery_state,
                     count: batch.delivery_count,
+                    due_ms: batch.due_timestamp,
                 }
             }
         }
@@ -72,6 +95,7 @@ macro_rules! state_batch {
                     last_offset: batch.last,
                     delivery_state: batch.state,
                     delivery_count: batch.count,
+                    due_timestamp: batch.due_ms,
                 }
             }
         }
@@ -165,12 +189,12 @@ mod tests {
     const OFFSETS: i64 = 40;
 
     /// Each record alone, as Kafka's rule says it.
-    fn of_each(batches: &[StateBatch], start: i64) -> Vec<Option<(i16, i8)>> {
+    fn of_each(batches: &[StateBatch], start: i64) -> Vec<Option<(i16, i8, i64)>> {
         let of_one = |offset: i64| {
             let its = batches
                 .iter()
                 .filter(|b| b.first <= offset && offset <= b.last && offset >= start);
-            its.map(|b| (b.count, b.state)).max()
+            its.map(|b| (b.count, b.state, b.due_ms)).max()
         };
         (0..OFFSETS).map(of_one).collect()
     }
@@ -188,6 +212,7 @@ mod tests {
                     last: (first + number(12)).min(OFFSETS - 1),
                     state: [0, 2, 4][number(3) as usize],
                     count: number(3) as i16,
+                    due_ms: number(2),
                 });
             }
             let start = number(OFFSETS) - 1;

@@ -1,5 +1,7 @@
 //! ShareAcknowledge (KIP-932). v2: locks may be renewed, and the answer says for how long (KIP-1222).
 
+use std::collections::BTreeMap;
+
 use milena_base::{ErrorCode, Now, TopicIdPartition};
 use milena_protocol::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
@@ -75,6 +77,7 @@ pub(super) fn handle(
 
 fn answer(view: &View, listener: usize, verdicts: &Verdicts) -> ShareAcknowledgeResponse {
     let mut response = ShareAcknowledgeResponse::default();
+    let mut places = BTreeMap::new();
     for (id, code) in verdicts {
         let (leader, endpoint) = current_leader(view, listener, *id, *code);
         let mut data = PartitionData {
@@ -99,14 +102,15 @@ fn answer(view: &View, listener: usize, verdicts: &Verdicts) -> ShareAcknowledge
                 });
             }
         }
-        let mut topics = response.responses.iter_mut();
-        match topics.find(|topic| topic.topic_id == id.topic_id) {
-            Some(topic) => topic.partitions.push(data),
-            None => response.responses.push(ShareAcknowledgeTopicResponse {
+        let topics = &mut response.responses;
+        let topic = *places.entry(id.topic_id).or_insert_with(|| {
+            topics.push(ShareAcknowledgeTopicResponse {
                 topic_id: id.topic_id,
-                partitions: vec![data],
-            }),
-        }
+                partitions: Vec::new(),
+            });
+            topics.len() - 1
+        });
+        topics[topic].partitions.push(data);
     }
     response
 }
@@ -193,9 +197,10 @@ pub(super) fn invalid_batches<'a>(
 }
 
 fn check(batches: &[Batch<'_>], renews: bool) -> Result<(), ErrorCode> {
-    let type_max = match renews {
-        true => acknowledge_type::RENEW,
-        false => acknowledge_type::REJECT,
+    let type_max = if renews {
+        acknowledge_type::RENEW
+    } else {
+        acknowledge_type::REJECT
     };
     let mut before = -1;
     for batch in batches {

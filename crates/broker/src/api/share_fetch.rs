@@ -2,6 +2,7 @@
 //!
 //! A request first acknowledges what the member had, and fetches when that is settled. What was acquired is named beside the records.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::{ErrorCode, Now, TopicIdPartition, Uuid};
@@ -265,9 +266,9 @@ impl Answering {
             acquisition_lock_timeout_ms: self.lock_ms,
             ..ShareFetchResponse::default()
         };
-        let mut slices = Vec::new();
+        let (mut slices, mut places) = (Vec::new(), Places::default());
         for got in found.got {
-            let data = partition(&mut response, got.id);
+            let data = places.partition(&mut response, got.id);
             let records = got.acquired.iter().map(|acquired| AcquiredRecords {
                 first_offset: acquired.first,
                 last_offset: acquired.last,
@@ -295,7 +296,7 @@ impl Answering {
                 };
                 response.node_endpoints.extend((!known).then_some(node));
             }
-            let data = partition(&mut response, *id);
+            let data = places.partition(&mut response, *id);
             data.error_code = code.code();
             if let Some((leader_id, leader_epoch)) = leader {
                 data.current_leader = LeaderIdAndEpoch {
@@ -305,38 +306,43 @@ impl Answering {
             }
         }
         for (id, code) in &self.verdicts {
-            partition(&mut response, *id).acknowledge_error_code = code.code();
+            places.partition(&mut response, *id).acknowledge_error_code = code.code();
         }
         out.replies.push((to, to.answer(&response, slices)));
     }
 }
 
-/// The place of a partition in an answer.
-fn partition(response: &mut ShareFetchResponse, id: TopicIdPartition) -> &mut PartitionData {
-    let topics = &mut response.responses;
-    let topic = place_of(topics, id.topic_id);
-    let partitions = &mut topics[topic].partitions;
-    let known = partitions
-        .iter()
-        .position(|p| p.partition_index == id.partition);
-    let at = known.unwrap_or_else(|| {
-        partitions.push(PartitionData {
-            partition_index: id.partition,
-            records: Records::default(),
-            ..PartitionData::default()
-        });
-        partitions.len() - 1
-    });
-    &mut partitions[at]
+/// The positions of the topics and partitions in a response.
+#[derive(Default)]
+struct Places {
+    topics: BTreeMap<Uuid, usize>,
+    partitions: BTreeMap<TopicIdPartition, usize>,
 }
 
-fn place_of(topics: &mut Vec<ShareFetchableTopicResponse>, topic_id: Uuid) -> usize {
-    let known = topics.iter().position(|topic| topic.topic_id == topic_id);
-    known.unwrap_or_else(|| {
-        topics.push(ShareFetchableTopicResponse {
-            topic_id,
-            ..ShareFetchableTopicResponse::default()
+impl Places {
+    /// Returns the entry of a partition, adding it if necessary.
+    fn partition<'a>(
+        &mut self,
+        response: &'a mut ShareFetchResponse,
+        id: TopicIdPartition,
+    ) -> &'a mut PartitionData {
+        let topics = &mut response.responses;
+        let topic = *self.topics.entry(id.topic_id).or_insert_with(|| {
+            topics.push(ShareFetchableTopicResponse {
+                topic_id: id.topic_id,
+                ..ShareFetchableTopicResponse::default()
+            });
+            topics.len() - 1
         });
-        topics.len() - 1
-    })
+        let partitions = &mut topics[topic].partitions;
+        let at = *self.partitions.entry(id).or_insert_with(|| {
+            partitions.push(PartitionData {
+                partition_index: id.partition,
+                records: Records::default(),
+                ..PartitionData::default()
+            });
+            partitions.len() - 1
+        });
+        &mut partitions[at]
+    }
 }

@@ -44,6 +44,10 @@ impl Cluster for ImageCluster {
             .partition(topic_id, partition)
             .is_some()
     }
+
+    fn message_bytes_max(&self) -> usize {
+        self.0.share_state_bytes_max()
+    }
 }
 
 /// A call that was not answered yet, and until when it is asked again.

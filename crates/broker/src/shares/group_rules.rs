@@ -7,7 +7,7 @@ use milena_config::{GroupSettings, OffsetReset, Value};
 use milena_image::ConfigResource;
 use milena_protocol::Str;
 use milena_replica::{Isolation, ReadFrom};
-use milena_share::DeliveryRules;
+use milena_share::{DeliveryRules, state_bytes_max};
 
 use crate::view::remembered::Remembered;
 use crate::view::{View, configs};
@@ -74,6 +74,7 @@ impl GroupRules {
                 renews: is_on("share.renew.acknowledge.enable"),
                 has_dead_letters: knows_dead && !dead_letters.is_empty(),
                 delays: view.release_delays(group),
+                state_bytes_max: state_bytes_max(view.share_state_bytes_max(), group) as i64,
             },
             isolation: match text("share.isolation.level").as_str() {
                 "read_committed" => Isolation::ReadCommitted,

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, Timestamp, TopicIdPartition};
@@ -17,6 +17,7 @@ use milena_replica::{Isolation, LookedUpBy, Lookup, ReadRefused};
 use milena_share::{
     Acknowledgement, Batches, DeadLetter, Deliveries, Pile, SharePartition, StateWrite,
 };
+use tracing::warn;
 
 use super::group_rules::{AllRules, GroupRules};
 use super::letters::Burial;
@@ -34,6 +35,9 @@ use crate::waiting::parked::{Cause, Parked, Place, WaiterId};
 /// How long the store may be without a coordinator before a member is told that its acknowledgement failed.
 const STORE_PATIENCE: Duration = Duration::from_secs(15);
 
+/// A condition that persists is logged at most this often per share partition.
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
+
 /// See [`Inner::crowd`].
 const CROWD_MIN: usize = 64;
 
@@ -50,7 +54,8 @@ struct Inner {
     state_epoch: i32,
     /// What members said that counts once a write is stored.
     said: Vec<(u64, Said)>,
-    queue: VecDeque<Arc<WaitingFetch>>,
+    /// Weak, because a fetch holds all of its share partitions, and through them their logs' files.
+    queue: VecDeque<Weak<WaitingFetch>>,
     /// With so many fetches it is looked which of them were answered elsewhere.
     crowd: usize,
     /// Dead letters on their way.
@@ -61,6 +66,18 @@ struct Inner {
     watch: Option<WaiterId>,
     /// The group has no members here: it ends once the store knows all.
     ends: bool,
+    /// No warning is logged before this time.
+    quiet_until: Instant,
+}
+
+impl Inner {
+    fn may_warn(&mut self, now: Now) -> bool {
+        let may_warn = now.mono >= self.quiet_until;
+        if may_warn {
+            self.quiet_until = now.mono + WARN_INTERVAL;
+        }
+        may_warn
+    }
 }
 
 /// All share partitions that this broker leads, and what their groups want.
@@ -124,6 +141,7 @@ impl Append for LeaderNews {
             }
             News::Look => {}
         }
+        leader.end_if_deposed(now, out);
         leader.settle(now, out);
         leader.serve(now, out);
     }
@@ -135,7 +153,7 @@ struct Watch(Arc<ShareLeader>);
 impl Parked for Watch {
     fn look_again(&self, _: &Place<'_>, out: &mut Outbox) {
         self.0.mark_changed();
-        if !self.0.inner().queue.is_empty() {
+        if self.0.waiting_fetches() > 0 || self.0.check_leadership().is_err() {
             self.0.tell(News::Look, out);
         }
     }
@@ -179,6 +197,7 @@ impl ShareLeader {
                 timer: None,
                 watch: None,
                 ends: false,
+                quiet_until: Instant::ZERO,
             }),
             changes: AtomicU64::new(0),
         });
@@ -218,18 +237,21 @@ impl ShareLeader {
     }
 
     /// Lets a fetch wait for its turn. Those that found something elsewhere are still here, now and then.
-    pub fn queue_up(&self, fetch: Arc<WaitingFetch>) {
+    pub fn queue_up(&self, fetch: &Arc<WaitingFetch>) {
         let mut inner = self.inner();
         if inner.queue.len() >= inner.crowd {
-            inner.queue.retain(|fetch| fetch.is_parked());
+            let is_parked =
+                |fetch: &Weak<WaitingFetch>| fetch.upgrade().is_some_and(|f| f.is_parked());
+            inner.queue.retain(is_parked);
             inner.crowd = CROWD_MIN.max(2 * inner.queue.len());
         }
-        inner.queue.push_back(fetch);
+        inner.queue.push_back(Arc::downgrade(fetch));
     }
 
     /// The fetch that waits longest.
     pub fn next_in_turn(&self) -> Option<Arc<WaitingFetch>> {
-        self.inner().queue.pop_front()
+        let mut inner = self.inner();
+        std::iter::from_fn(|| inner.queue.pop_front()).find_map(|fetch| fetch.upgrade())
     }
 
     pub fn waiting_fetches(&self) -> usize {
@@ -326,9 +348,15 @@ impl ShareLeader {
     }
 
     fn written(&self, number: u64, error: ErrorCode, now: Now, out: &mut Outbox) {
-        let error = told_of_store(error);
+        let (cause, error) = (error, told_of_store(error));
         let rules = self.rules();
         let mut inner = self.inner();
+        if error == ErrorCode::UnknownServerError && inner.may_warn(now) {
+            warn!(
+                group = %self.of.group, partition = %self.hosted.partition.name,
+                "Acknowledgements fail because the share coordinator cannot store them: {}.", cause.name()
+            );
+        }
         if let Phase::Leads(deliveries) = &mut inner.phase {
             let is_stored = error == ErrorCode::None;
             deliveries.written(number, is_stored, &rules.deliveries, now);
@@ -366,6 +394,33 @@ impl ShareLeader {
         self.mark_changed();
     }
 
+    /// Ends the share partition if its topic was deleted or another broker leads it. Otherwise a member that holds
+    /// records and does not fetch would keep the log's files open. Pending acknowledgements get their result first.
+    fn end_if_deposed(&self, now: Now, out: &mut Outbox) {
+        if let Err(code) = self.check_leadership()
+            && self.refusal().is_none()
+            && self.inner().said.is_empty()
+        {
+            self.end(code, now, out);
+        }
+    }
+
+    /// Logs that delivery is paused, if it is.
+    fn warn_if_paused(&self, inner: &mut Inner, rules: &GroupRules, now: Now) {
+        let Phase::Leads(deliveries) = &inner.phase else {
+            return;
+        };
+        let start_offset = deliveries.start();
+        if deliveries.is_paused(&rules.deliveries) && deliveries.is_saved() && inner.may_warn(now) {
+            warn!(
+                group = %self.of.group, partition = %self.hosted.partition.name, start_offset,
+                "Delivery of new records is paused because the share partition has too many delayed records: its \
+                 snapshot would exceed max.message.bytes of __share_group_state, or its state would exceed the \
+                 memory limit. Delivery resumes as delayed records finish. See docs/queues.md."
+            );
+        }
+    }
+
     /// Nobody fetches any more: it ends once the store knows all.
     pub fn end_when_saved(self: &Arc<Self>, now: Now, out: &mut Outbox) {
         self.inner().ends = true;
@@ -389,6 +444,7 @@ impl ShareLeader {
         let is_saved = deliveries.is_saved();
         let due = deliveries.deadline();
         inner.letters += letters.len();
+        self.warn_if_paused(&mut inner, &rules, now);
         if inner.ends && is_saved && inner.letters == 0 {
             drop(inner);
             return self.end(ErrorCode::NotLeaderOrFollower, now, out);
@@ -444,10 +500,17 @@ impl ShareLeader {
             || self.with(|deliveries, _| deliveries.confirm(lease, now)) == Some(true)
     }
 
-    /// Whether this broker still leads the partition, in the same epoch.
-    pub fn still_leads(&self) -> bool {
-        let role = self.hosted.partition.leader_view();
-        role.is_ok_and(|role| role.leader_epoch == self.epoch)
+    /// Fails unless this broker still leads the same log in the same epoch.
+    pub fn check_leadership(&self) -> Result<(), ErrorCode> {
+        let partitions = &self.waiting.partitions;
+        let hosted = partitions.hosted_open(self.id);
+        let hosted = hosted.ok_or_else(|| partitions.view.why_not_hosted(self.id))?;
+        let epoch = hosted.partition.leader_view()?.leader_epoch;
+        if epoch == self.epoch && Arc::ptr_eq(&hosted, &self.hosted) {
+            Ok(())
+        } else {
+            Err(ErrorCode::NotLeaderOrFollower)
+        }
     }
 }
 

@@ -154,9 +154,10 @@ impl Shares {
                 deliveries.release_all_of(&member.id, &rules.deliveries, now);
             });
             leader.settle(now, out);
-            match has_others {
-                true => leader.serve(now, out),
-                false => leader.end_when_saved(now, out),
+            if has_others {
+                leader.serve(now, out);
+            } else {
+                leader.end_when_saved(now, out);
             }
         }
     }

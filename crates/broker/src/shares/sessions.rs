@@ -113,11 +113,12 @@ impl Sessions {
         }
         let session = table.go_on(member, change.epoch)?;
         let before = std::mem::replace(&mut session.connection, change.connection);
-        session.partitions.retain(|id| !change.forget.contains(id));
-        for id in change.add {
-            if !session.partitions.contains(id) {
-                session.partitions.push(*id);
-            }
+        if !change.add.is_empty() || !change.forget.is_empty() {
+            let forget: BTreeSet<_> = change.forget.iter().collect();
+            session.partitions.retain(|id| !forget.contains(id));
+            let mut known: BTreeSet<_> = session.partitions.iter().copied().collect();
+            let added = change.add.iter().filter(|id| known.insert(**id));
+            session.partitions.extend(added);
         }
         let mut turns = session.partitions.clone();
         if !turns.is_empty() {

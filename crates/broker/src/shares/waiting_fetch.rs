@@ -20,6 +20,8 @@ use crate::waiting::parked::{DelayedOperation, Parked, Place, WaiterId};
 
 /// A log may begin with so many pieces that have nothing for the group before a fetch leaves the rest to the next.
 const LOOKS_MAX: usize = 16;
+/// A scan that finds nothing to deliver is repeated with twice as many records, up to this number.
+const SCAN_RECORDS_MAX: i64 = 2000;
 
 /// What a member wants.
 pub(crate) struct ShareFetchParameters {
@@ -125,36 +127,35 @@ impl WaitingFetch {
     /// Answers, or waits for more.
     pub fn go(self: Arc<Self>, now: Now, out: &mut Outbox) {
         let before = self.changes();
-        let found = match self.is_worth_it(now) {
-            true => self.look(now, out),
-            false => self.refusals(),
+        let found = if self.is_worth_it(now) {
+            self.look(now, out)
+        } else {
+            self.refusals()
         };
         let has_any = !found.got.is_empty() || !found.refused.is_empty();
         if has_any || self.wanted.deadline <= now.mono || self.wanted.records_max <= 0 {
             return self.reply(found, now, out);
         }
-        self.wait(before, out);
+        self.wait(&before, out);
     }
 
-    fn changes(&self) -> u64 {
-        self.leaders.iter().map(|leader| leader.changes()).sum()
+    fn changes(&self) -> Vec<u64> {
+        self.leaders.iter().map(|leader| leader.changes()).collect()
     }
 
     /// Parks. Where a partition changed between the look and the parking, it looks again.
-    fn wait(self: Arc<Self>, before: u64, out: &mut Outbox) {
+    fn wait(self: Arc<Self>, before: &[u64], out: &mut Outbox) {
         let of = Some(self.wanted.connection);
         let deadline = Arc::new(Deadline(self.clone()));
         let id = self
             .waiting
             .leave(deadline, of, Vec::new(), self.wanted.deadline, out);
         self.parked.set(id).expect("a fetch is parked once");
-        for leader in &self.leaders {
-            leader.queue_up(self.clone());
-        }
-        if self.changes() != before
-            && let Some(leader) = self.leaders.first()
-        {
-            leader.look_again(out);
+        for (leader, before) in self.leaders.iter().zip(before) {
+            leader.queue_up(&self);
+            if leader.changes() != *before {
+                leader.look_again(out);
+            }
         }
     }
 
@@ -273,6 +274,7 @@ impl WaitingFetch {
         now: Now,
         out: &mut Outbox,
     ) -> Result<Option<(Got, i64)>, ErrorCode> {
+        let mut scan_max = records_max;
         for _ in 0..LOOKS_MAX {
             let log_start = leader.hosted.partition.reader().log_start().0;
             let rules = leader.rules();
@@ -300,11 +302,12 @@ impl WaitingFetch {
                 leader.settle(now, out);
                 return Ok(None);
             }
-            let got = self.take(leader, (from, &read), &rules, records_max, now)?;
+            let got = self.take(leader, (from, &read), &rules, (records_max, scan_max), now)?;
             leader.settle(now, out);
             if got.is_some() {
                 return Ok(got);
             }
+            scan_max = (2 * scan_max).min(SCAN_RECORDS_MAX).max(records_max);
         }
         leader.mark_changed();
         Ok(None)
@@ -315,10 +318,10 @@ impl WaitingFetch {
         leader: &ShareLeader,
         (from, read): (i64, &ReadAnswer),
         rules: &GroupRules,
-        records_max: i64,
+        (records_max, scan_max): (i64, i64),
         now: Now,
     ) -> Result<Option<(Got, i64)>, ErrorCode> {
-        let scanned = scan(read, from, records_max).map_err(|_| ErrorCode::CorruptMessage)?;
+        let scanned = scan(read, from, scan_max).map_err(|_| ErrorCode::CorruptMessage)?;
         let taker = Taker {
             member: &self.wanted.member,
             records_max,
@@ -334,7 +337,7 @@ impl WaitingFetch {
             for (offset, at) in held_back {
                 let ms = at.saturating_sub(now.wall.0).max(0);
                 let wait = Duration::from_millis(ms as u64).min(longest);
-                deliveries.hold_back(offset, wait, now);
+                deliveries.hold_back(offset, wait, &rules.deliveries, now);
             }
             deliveries.acquire(&taker, from, &scanned.batches, &rules.deliveries, now)
         });
@@ -375,7 +378,7 @@ impl ShareLeader {
     }
 
     fn has_something(&self, now: Now) -> bool {
-        if !self.still_leads() || self.refusal().is_some() {
+        if self.check_leadership().is_err() || self.refusal().is_some() {
             return true; // to be told so
         }
         let next = self.with(|deliveries, rules| {

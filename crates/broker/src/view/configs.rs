@@ -57,6 +57,12 @@ impl View {
         })
     }
 
+    /// `max.message.bytes` of `__share_group_state`, which limits the size of a share partition's snapshot.
+    pub(crate) fn share_state_bytes_max(&self) -> usize {
+        let settings = self.topic_settings(&self.image(), super::topics::SHARE_GROUP_STATE);
+        settings.max_message_bytes.max(0) as usize
+    }
+
     /// The topics with `retention.on.full=true`.
     pub(crate) fn topics_to_drop_from(&self) -> BTreeSet<Uuid> {
         let all = self.image().configs.get(&ConfigResource::default_broker());

@@ -1,6 +1,7 @@
 //! Share groups on a whole node: fetch, acknowledge, time-outs, sessions, dead letters.
 
 mod keys;
+mod limits;
 
 use bytes::Bytes;
 use milena_base::{Timestamp, Uuid};
@@ -431,8 +432,8 @@ fn the_backlog_says_what_is_left_whether_somebody_works_or_not() {
     let at_work = [(4, 6), (2, 4), (1, 2), (2, 1)];
     assert_eq!(backlog(&mut lone, "t"), at_work);
     lone.hang_up(member.on);
-    // The records of who is gone wait, too, once the state is loaded anew.
-    assert_eq!(backlog(&mut lone, "t"), [(4, 6), none, (3, 2), (2, 1)]);
+    // The records of a member that is gone are ready at once. The released one keeps its delay.
+    assert_eq!(backlog(&mut lone, "t"), [(6, 4), none, (1, 2), (2, 1)]);
 }
 
 #[test]

@@ -99,9 +99,10 @@ impl Deliveries {
             _ => false,
         };
         let may_be = part.is != acknowledge_type::RENEW || rules.renews;
-        match may_be && self.runs.within(part.first, part.last).all(is_its) {
-            true => Ok(()),
-            false => Err(ErrorCode::InvalidRecordState),
+        if may_be && self.runs.within(part.first, part.last).all(is_its) {
+            Ok(())
+        } else {
+            Err(ErrorCode::InvalidRecordState)
         }
     }
 

@@ -5,9 +5,10 @@ use std::time::Duration;
 use milena_base::Now;
 use milena_protocol::Str;
 
-use super::cell::{Cell, End};
-use super::delays::{tick, tick_end};
-use super::{Deliveries, DeliveryRules, RUNS_MAX};
+use super::cell::{Cell, NEW};
+use super::delays::{due_after, tick_end};
+use super::runs::{block_of, offsets_of};
+use super::{Deliveries, DeliveryRules};
 
 /// So many bytes of batches that give nothing may be sent between others that give something.
 const SKIPPED_BYTES_MAX: u64 = 64 * 1024;
@@ -53,6 +54,8 @@ pub struct Taking {
     pub records: i64,
     /// No more may be taken.
     is_over: bool,
+    /// Records beyond the window may be taken.
+    may_extend: bool,
     skipped_bytes: u64,
 }
 
@@ -75,25 +78,33 @@ impl Deliveries {
     /// From where the log is to be read: the first record that may be delivered. `None`: there is none, and no room for new ones.
     pub fn next(&mut self, rules: &DeliveryRules, now: Now) -> Option<i64> {
         self.expire(rules, now);
-        let tick = tick(now.mono);
-        let mut runs = self.runs.from(self.ready_from);
-        let ready = runs.find(|run| matches!(run.is, Cell::Available { due, .. } if due <= tick));
-        let ready = ready.map(|run| run.first);
-        self.ready_from = ready.unwrap_or(self.end());
-        ready.or_else(|| (self.room(rules) > 0).then_some(self.end()))
+        match self.first_ready() {
+            Some(ready) => (self.capacity(ready, false, rules) > 0).then_some(ready),
+            None => (self.room(rules) > 0).then_some(self.end()),
+        }
     }
 
-    /// How many records that nobody had may be given out.
+    fn first_ready(&mut self) -> Option<i64> {
+        while let Some(from) = self.index.pop_ready() {
+            let last = *offsets_of(block_of(from)).end();
+            let ready = self.runs.within(from, last).find(|run| run.is.is_ready());
+            if let Some(run) = ready {
+                self.index.add(run.first, NEW);
+                return Some(run.first);
+            }
+        }
+        None
+    }
+
+    /// How many records beyond the window may be delivered.
     fn room(&self, rules: &DeliveryRules) -> i64 {
         let window = self.end() - self.start();
-        let in_flight = match rules.delays.is_off() {
-            true => window,
-            false => window - self.complete - self.delays.records(),
+        let in_flight = if rules.delays.is_off() {
+            window
+        } else {
+            window - self.complete - self.delayed
         };
-        match self.runs.count() < RUNS_MAX {
-            true => rules.locks_max - in_flight,
-            false => 0,
-        }
+        (rules.locks_max - in_flight).min(self.capacity(self.end(), true, rules))
     }
 
     /// Gives a member what is there for it in these batches: all that the log has from the offset `from` on, up to the last of them.
@@ -105,8 +116,13 @@ impl Deliveries {
         rules: &DeliveryRules,
         now: Now,
     ) -> Taking {
+        // Decided first: if there was no room, `hold_back` has ignored the records beyond the window.
+        let has_room = self.room(rules) > 0;
         self.expire(rules, now);
-        let mut taking = Taking::default();
+        let mut taking = Taking {
+            may_extend: has_room,
+            ..Taking::default()
+        };
         let mut next = from.max(self.start());
         for (place, batch) in batches.iter().enumerate() {
             self.give_up(next, batch.first - 1, now);
@@ -118,16 +134,15 @@ impl Deliveries {
             }
             let before = taking.records;
             self.take_of(&mut taking, taker, (first, batch), rules, now);
-            match taking.records > before {
-                true => {
-                    let begins = taking.batches.map_or(place, |(first, _)| first);
-                    taking.batches = Some((begins, place));
-                    taking.skipped_bytes = 0;
-                }
-                false if taking.records > 0 => taking.skipped_bytes += u64::from(batch.bytes),
-                false => {}
+            if taking.records > before {
+                let begins = taking.batches.map_or(place, |(first, _)| first);
+                taking.batches = Some((begins, place));
+                taking.skipped_bytes = 0;
+            } else if taking.records > 0 {
+                taking.skipped_bytes += u64::from(batch.bytes);
             }
-            taking.is_over |= taking.records >= taker.records_max;
+            // A later gap would pull the rest of this batch into the window.
+            taking.is_over |= taking.records >= taker.records_max || self.end() <= batch.last;
             if taking.is_over || taking.skipped_bytes > SKIPPED_BYTES_MAX {
                 break;
             }
@@ -136,14 +151,14 @@ impl Deliveries {
     }
 
     /// A record that nobody has had yet is to wait for so long. It is asked once: when its time has come, it is delivered.
-    pub fn hold_back(&mut self, offset: i64, wait: Duration, now: Now) {
-        if offset < self.start() || wait.is_zero() {
+    pub fn hold_back(&mut self, offset: i64, wait: Duration, rules: &DeliveryRules, now: Now) {
+        let is_out_of_reach = offset >= self.end() && self.room(rules) <= 0;
+        if offset < self.start() || wait.is_zero() || is_out_of_reach {
             return;
         }
         self.reach(offset);
-        let run = self.runs.first_from(offset);
-        if run.is_some_and(|run| run.is == Cell::new_record()) {
-            let due = tick(tick_end(now.mono + wait));
+        if self.runs.get(offset) == Some(Cell::UNSEEN) {
+            let due = due_after(wait, now);
             self.put(offset, offset, Cell::Available { count: 0, due });
         }
     }
@@ -158,17 +173,17 @@ impl Deliveries {
         let runs = self.runs.within(first, last);
         let left = runs.filter(|run| matches!(run.is, Cell::Available { .. }));
         for run in left.collect::<Vec<_>>() {
-            let (count, end) = (0, End::Archived);
-            self.put(run.first, run.last, Cell::Ended { count, end });
+            self.put(run.first, run.last, Cell::SKIPPED);
             self.flush_at = self.flush_at.min(now.mono + FLUSH_AFTER);
         }
         self.advance();
+        self.bridge_gaps(first, last);
     }
 
     /// Lets the window reach to this offset.
     pub(super) fn reach(&mut self, last: i64) {
         if last >= self.end() {
-            self.put(self.end(), last, Cell::new_record());
+            self.put(self.end(), last, Cell::UNSEEN);
         }
     }
 
@@ -180,22 +195,29 @@ impl Deliveries {
         rules: &DeliveryRules,
         now: Now,
     ) {
-        for (first, last, count) in self.ready_in(first, batch.last, taker, rules, now) {
-            let wanted = match taker.is_strict {
-                true => taker.records_max - taking.records,
-                false => i64::MAX,
-            };
+        let last = if taking.may_extend {
+            batch.last
+        } else {
+            batch.last.min(self.end() - 1)
+        };
+        for (first, last, count) in self.ready_in(first, last, taker, rules) {
+            let mut wanted = self.capacity(first, last >= self.end(), rules);
+            if taker.is_strict {
+                wanted = wanted.min(taker.records_max - taking.records);
+            }
             let isolated = count >= rules.isolated_from();
             if wanted <= 0 || (isolated && taking.records > 0) {
                 taking.is_over = true;
                 return;
             }
             let (all, whole) = (last - first + 1, batch.last - batch.first + 1);
-            let number = match isolated {
-                true if count + 1 >= rules.deliveries_max => 1,
+            let number = if !isolated {
+                all
+            } else if count + 1 >= rules.deliveries_max {
+                1
+            } else {
                 // Half of the batch, then a quarter, however much of it is left.
-                true => (whole >> (count - rules.isolated_from() + 1).min(62)).clamp(1, all),
-                false => all,
+                (whole >> (count - rules.isolated_from() + 1).min(62)).clamp(1, all)
             };
             let last = first + number.min(wanted) - 1;
             let until = tick_end(now.mono + rules.lock_duration);
@@ -212,7 +234,7 @@ impl Deliveries {
                 deliveries,
             };
             taking.add(got, first == batch.first, taker.batch_size);
-            if isolated {
+            if isolated || wanted < number {
                 taking.is_over = true;
                 return;
             }
@@ -226,21 +248,22 @@ impl Deliveries {
         last: i64,
         taker: &Taker<'_>,
         rules: &DeliveryRules,
-        now: Now,
     ) -> Vec<(i64, i64, i16)> {
-        let tick = tick(now.mono);
         let runs = self.runs.within(first, last);
         let ready = runs.filter_map(|run| match run.is {
-            Cell::Available { count, due } if due <= tick => Some((run.first, run.last, count)),
+            Cell::Available { count, .. } if run.is.is_ready() => {
+                Some((run.first, run.last, count))
+            }
             _ => None,
         });
         let mut ready: Vec<_> = ready.collect();
         let room = self.room(rules);
         let begins = self.end().max(first);
         if begins <= last && room > 0 {
-            let most = match taker.is_strict {
-                true => room.min(taker.records_max),
-                false => i64::MAX,
+            let most = if taker.is_strict {
+                room.min(taker.records_max)
+            } else {
+                i64::MAX
             };
             let ends = last.min(begins.saturating_add(most - 1));
             self.reach(begins - 1);

@@ -3,7 +3,7 @@
 use milena_base::Now;
 
 use super::Deliveries;
-use super::cell::Cell;
+use super::cell::{Cell, DUE};
 use super::delays::tick;
 
 /// How many records something holds for, and the offset of the first.
@@ -24,9 +24,10 @@ impl Pile {
 
     /// Of two that were told of the same records the later: nothing leaves them.
     pub(crate) fn or_later(self, other: Pile) -> Pile {
-        match other.records > self.records {
-            true => other,
-            false => self,
+        if other.records > self.records {
+            other
+        } else {
+            self
         }
     }
 
@@ -52,7 +53,7 @@ pub struct Backlog {
 impl Deliveries {
     /// `readable_to`: the offset up to which the group may read.
     pub fn backlog(&self, readable_to: i64, now: Now) -> Backlog {
-        let tick = tick(now.mono);
+        let tick = tick(now.mono).max(DUE);
         let mut backlog = Backlog {
             dead: self.dead,
             ..Backlog::default()

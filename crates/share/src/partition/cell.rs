@@ -1,6 +1,12 @@
 //! What is known of one record of a partition.
 
+use super::delays::TickClock;
 use crate::{DeliveryState, StateBatch};
+
+/// The `due` value of a record that has not been delayed.
+pub(super) const NEW: u32 = 0;
+/// The `due` value of a record whose delay is over. Its `not-before` header is not applied again.
+pub(super) const DUE: u32 = 1;
 
 /// How a record's way through the group ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +45,7 @@ impl End {
 /// What is known of one record. `count`: how often it was delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cell {
-    /// `due`: the tick before which it is not delivered.
+    /// `due` is [`NEW`], [`DUE`], or the tick until which the record is delayed.
     Available { count: i16, due: u32 },
     /// A member has it, under this lock.
     Acquired { count: i16, lock: u32 },
@@ -50,8 +56,36 @@ pub(super) enum Cell {
 }
 
 impl Cell {
-    pub fn new_record() -> Cell {
-        Cell::Available { count: 0, due: 0 }
+    /// A record that has never been delivered or delayed.
+    pub const UNSEEN: Cell = Cell::Available { count: 0, due: NEW };
+    /// An offset without a record for the group. The share coordinator does not know of it.
+    pub const SKIPPED: Cell = Cell::Ended {
+        count: 0,
+        end: End::Archived,
+    };
+
+    /// A finished record whose end is stored. It keeps no delivery count, so that it merges with its neighbours.
+    pub fn settled(end: End) -> Cell {
+        let end = if end.is_dead() {
+            End::Dead
+        } else {
+            End::Acknowledged
+        };
+        Cell::Ended { count: 0, end }
+    }
+
+    pub fn is_settled(&self) -> bool {
+        matches!(
+            self,
+            Cell::Ended {
+                count: 0,
+                end: End::Acknowledged | End::Dead
+            }
+        )
+    }
+
+    pub fn is_ready(&self) -> bool {
+        matches!(self, Cell::Available { due: NEW | DUE, .. })
     }
 
     /// The lock that it is under.
@@ -71,17 +105,22 @@ impl Cell {
     }
 
     /// How the store is to know it. What was never delivered it does not know.
-    pub fn stored(&self, first: i64, last: i64) -> Option<StateBatch> {
+    pub fn stored(&self, first: i64, last: i64, clock: &TickClock) -> Option<StateBatch> {
         let (state, count) = match *self {
             Cell::Available { count, .. } => (DeliveryState::Available, count),
             Cell::Acquired { count, .. } => (DeliveryState::Available, count - 1),
             Cell::Ending { count, end, .. } | Cell::Ended { count, end } => (end.state(), count),
+        };
+        let due_ms = match *self {
+            Cell::Available { due, .. } if due > DUE => clock.timestamp(due),
+            _ => 0,
         };
         (count > 0).then_some(StateBatch {
             first,
             last,
             state: state as i8,
             count,
+            due_ms,
         })
     }
 
@@ -90,14 +129,14 @@ impl Cell {
         let (state, count) = (batch.state, batch.count);
         let ended = |end| Cell::Ended { count, end };
         match state {
-            s if s == DeliveryState::Acknowledged as i8 => ended(End::Acknowledged),
-            s if s == DeliveryState::Archived as i8 => ended(End::Dead),
-            s if s == DeliveryState::Archiving as i8 => match count >= deliveries_max {
-                true => ended(End::Exhausted),
-                false => ended(End::Rejected),
-            },
+            s if s == DeliveryState::Acknowledged as i8 => Cell::settled(End::Acknowledged),
+            s if s == DeliveryState::Archived as i8 => Cell::settled(End::Dead),
+            s if s == DeliveryState::Archiving as i8 && count >= deliveries_max => {
+                ended(End::Exhausted)
+            }
+            s if s == DeliveryState::Archiving as i8 => ended(End::Rejected),
             // A state of a later release is no reason to lose a record.
-            _ => Cell::Available { count, due: 0 },
+            _ => Cell::Available { count, due: NEW },
         }
     }
 }

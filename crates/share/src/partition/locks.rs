@@ -51,6 +51,10 @@ impl Locks {
         id
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.locks.is_empty()
+    }
+
     pub fn get(&self, id: u32) -> &Lock {
         self.locks
             .get(&id)

@@ -14,6 +14,7 @@
 mod acknowledge;
 mod acquire;
 mod backlog;
+mod capacity;
 mod cell;
 mod delays;
 mod locks;
@@ -30,16 +31,14 @@ use crate::{Batches, StateBatch};
 pub use acknowledge::{Acknowledgement, acknowledge_type};
 pub use acquire::{Acquired, LogBatch, Taker, Taking};
 pub use backlog::{Backlog, Pile};
-use cell::{Cell, End};
-use delays::{Delays, tick, tick_end};
+use capacity::snapshot_bytes;
+use cell::{Cell, DUE, End};
+use delays::{DueIndex, TickClock, due_after, tick};
 use locks::Locks;
 pub use rules::DeliveryRules;
-use runs::{Offsets, Run, Runs};
+use runs::{Offsets, Run, Runs, offsets_of};
 use saving::Writing;
 pub use saving::{DeadLetter, StateWrite};
-
-/// So many stretches of alike records fit into a snapshot's record of a megabyte. With more nothing new is delivered.
-const RUNS_MAX: usize = 50_000;
 
 /// The deliveries of one partition to one share group.
 #[derive(Clone, Debug)]
@@ -47,9 +46,12 @@ pub struct Deliveries {
     /// From the start offset up to the first record that nobody has asked for.
     runs: Runs<Cell>,
     locks: Locks,
-    delays: Delays,
-    /// No record before it may be delivered now.
-    ready_from: i64,
+    index: DueIndex,
+    clock: TickClock,
+    /// The number of records that wait for their due time.
+    delayed: i64,
+    /// An upper bound of the state batches in a compacted snapshot, in bytes.
+    snapshot_bytes: i64,
     /// Records of the window that are over.
     complete: i64,
     /// Records before the window that the group has given up.
@@ -73,7 +75,7 @@ pub struct Deliveries {
 }
 
 impl Deliveries {
-    /// What the store knows, for a new leader. A record that was released under a group with a delay waits for all of it again.
+    /// Restores the stored state on a new leader. Released records keep their due times.
     /// `dead`: records before the start offset that the group has given up.
     pub fn load(
         start: i64,
@@ -85,8 +87,10 @@ impl Deliveries {
         let mut loaded = Deliveries {
             runs: Runs::new(start),
             locks: Locks::default(),
-            delays: Delays::default(),
-            ready_from: start,
+            index: DueIndex::default(),
+            clock: TickClock::default(),
+            delayed: 0,
+            snapshot_bytes: 0,
             complete: 0,
             dead,
             unsaved: Offsets::default(),
@@ -109,7 +113,13 @@ impl Deliveries {
     fn take_over(&mut self, batch: &StateBatch, rules: &DeliveryRules, now: Now) {
         let first = batch.first.max(self.runs.start());
         let cell = match Cell::of_store(batch, rules.deliveries_max) {
-            Cell::Available { count, .. } => available(count, rules, now),
+            Cell::Available { count, .. } => {
+                // The group's current delay is the limit, in case it was shortened or the clocks disagree.
+                let left_ms = batch.due_ms.saturating_sub(now.wall.0).max(0);
+                let left = Duration::from_millis(left_ms as u64);
+                let due = due_after(left.min(rules.delays.after(count)), now);
+                Cell::Available { count, due }
+            }
             ended => ended,
         };
         if let Cell::Ended { end, .. } = cell
@@ -146,7 +156,7 @@ impl Deliveries {
             (None, false) => self.retry_at.min(self.flush_at),
         };
         let locks = self.locks.deadline();
-        locks.min(self.delays.deadline()).min(write)
+        locks.min(self.index.deadline()).min(write)
     }
 
     /// Ends locks and delays whose time has come.
@@ -158,9 +168,25 @@ impl Deliveries {
                 self.release(run, count, rules, now);
             }
         }
-        if let Some(offset) = self.delays.expired(tick(now.mono)) {
-            self.ready_from = self.ready_from.min(offset);
-            self.has_news = true;
+        let now = tick(now.mono);
+        while let Some(block) = self.index.pop_expired(now) {
+            self.expire_delays(block, now);
+        }
+    }
+
+    fn expire_delays(&mut self, block: i64, now: u32) {
+        let offsets = offsets_of(block);
+        let runs = self.runs.from(*offsets.start());
+        let mut expired = Vec::new();
+        for run in runs.take_while(|run| run.first <= *offsets.end()) {
+            match run.is {
+                Cell::Available { due, .. } if due > now.max(DUE) => self.index.add(run.first, due),
+                Cell::Available { count, due } if due > DUE => expired.push((run, count)),
+                _ => {}
+            }
+        }
+        for (run, count) in expired {
+            self.put(run.first, run.last, Cell::Available { count, due: DUE });
         }
     }
 
@@ -218,89 +244,85 @@ impl Deliveries {
         let cell = match (count >= rules.deliveries_max, rules.has_dead_letters) {
             (true, true) => ended(End::Exhausted),
             (true, false) => ended(End::Dead),
-            (false, _) => available(count, rules, now),
+            (false, _) => Cell::Available {
+                count,
+                due: due_after(rules.delays.after(count), now),
+            },
         };
         self.put(run.first, run.last, cell);
         self.mark(run.first, run.last);
         self.advance();
     }
 
-    /// Every change of a record's state comes by here.
+    /// Every change of a record's state goes through here.
     fn put(&mut self, first: i64, last: i64, is: Cell) {
-        let before: Vec<Run<Cell>> = self.runs.within(first, last).collect();
+        // The neighbours are included: the size of a run depends on its predecessor, and a split run is indexed again.
+        let before: Vec<Run<Cell>> = self.runs.within(first - 1, last + 1).collect();
         let run = Run { first, last, is };
-        // First in, then out: a lock without records is forgotten.
-        self.count_in(&run);
-        for run in &before {
-            self.count_out(run);
-        }
+        let neighbour = |old: &Run<Cell>, at: i64| {
+            let is = old.is;
+            (old.first..=old.last).contains(&at).then_some(Run {
+                first: at,
+                last: at,
+                is,
+            })
+        };
+        let left = before.first().and_then(|old| neighbour(old, first - 1));
+        let right = before.last().and_then(|old| neighbour(old, last + 1));
+        let after: Vec<Run<Cell>> = [left, Some(run), right].into_iter().flatten().collect();
+        self.account(&before, &after);
+        self.has_news |= is.is_ready();
         self.runs.set(run);
     }
 
-    fn count_in(&mut self, run: &Run<Cell>) {
-        if let Some(lock) = run.is.lock() {
-            self.locks.hold(lock, run.len());
-        }
-        if let Cell::Available { due, .. } = run.is {
-            match due {
-                0 => {
-                    self.ready_from = self.ready_from.min(run.first);
-                    self.has_news = true;
-                }
-                due => self.delays.enter(due, run.first, run.len()),
+    /// Updates the locks, counters and index when consecutive runs are replaced by others.
+    fn account(&mut self, before: &[Run<Cell>], after: &[Run<Cell>]) {
+        self.snapshot_bytes += snapshot_bytes(after) - snapshot_bytes(before);
+        // Additions come first, because a lock is dropped as soon as it has no records.
+        for run in after {
+            self.count(run.is, run.len());
+            if let Some(lock) = run.is.lock() {
+                self.locks.hold(lock, run.len());
+            }
+            if let Cell::Available { due, .. } = run.is {
+                self.index.add(run.first, due);
             }
         }
-        if run.is.is_complete() {
-            self.complete += run.len();
+        for run in before {
+            self.count(run.is, -run.len());
+            if let Some(lock) = run.is.lock() {
+                self.locks.let_go(lock, run.len());
+            }
         }
     }
 
-    fn count_out(&mut self, run: &Run<Cell>) {
-        if let Some(lock) = run.is.lock() {
-            self.locks.let_go(lock, run.len());
-        }
-        if let Cell::Available { due, .. } = run.is {
-            self.delays.leave(due, run.len());
-        }
-        if run.is.is_complete() {
-            self.complete -= run.len();
+    fn count(&mut self, cell: Cell, records: i64) {
+        if matches!(cell, Cell::Available { due, .. } if due > DUE) {
+            self.delayed += records;
+        } else if cell.is_complete() {
+            self.complete += records;
         }
     }
 
-    /// Moves the start offset over all that is over.
+    /// Moves the start offset past the finished records at the front of the window.
     fn advance(&mut self) {
         let is_over = |run: &Run<Cell>| matches!(run.is, Cell::Ended { end, .. } if end.is_whole());
-        while let Some(first) = self.runs.first_from(self.start()).filter(is_over) {
-            self.forget_below(first.last + 1);
+        if let Some(last) = self.runs.from(self.start()).take_while(is_over).last() {
+            self.forget_below(last.last + 1);
             self.has_news = true;
         }
     }
 
     fn forget_below(&mut self, start: i64) {
-        let gone: Vec<Run<Cell>> = self.runs.within(self.start(), start - 1).collect();
-        for run in &gone {
-            self.count_out(run);
-            if let Cell::Ended { end, .. } = run.is
-                && end.is_dead()
-            {
-                self.dead.add(run.first, run.last);
+        let before: Vec<Run<Cell>> = self.runs.within(self.start(), start).collect();
+        let after: Vec<Run<Cell>> = self.runs.within(start, start).collect();
+        self.account(&before, &after);
+        for run in before.iter().filter(|run| run.first < start) {
+            if matches!(run.is, Cell::Ended { end, .. } if end.is_dead()) {
+                self.dead.add(run.first, run.last.min(start - 1));
             }
         }
         self.runs.cut_below(start);
-        self.ready_from = self.ready_from.max(start);
         self.forget_changes_below(start);
     }
-}
-
-/// A record that was delivered so often and may be delivered again, at once or later.
-fn available(count: i16, rules: &DeliveryRules, now: Now) -> Cell {
-    let delay = match count > 0 {
-        true => rules.delays.after(count),
-        false => Duration::ZERO,
-    };
-    let due = match delay.is_zero() {
-        true => 0,
-        false => tick(tick_end(now.mono + delay)),
-    };
-    Cell::Available { count, due }
 }

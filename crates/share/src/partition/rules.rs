@@ -19,6 +19,8 @@ pub struct DeliveryRules {
     pub has_dead_letters: bool,
     /// How long released records wait before they are delivered again (ours).
     pub delays: ReleaseDelays,
+    /// The bytes that a snapshot has for state batches; see [`crate::state_bytes_max`].
+    pub state_bytes_max: i64,
 }
 
 impl Default for DeliveryRules {
@@ -30,6 +32,7 @@ impl Default for DeliveryRules {
             renews: true,
             has_dead_letters: false,
             delays: ReleaseDelays::OFF,
+            state_bytes_max: 1_000_000,
         }
     }
 }

@@ -1,6 +1,19 @@
 //! What holds for each offset of a window, where neighbours are mostly alike: a run for each stretch of the same.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+/// Offsets are grouped into blocks of 1,024.
+const BLOCK_BITS: u32 = 10;
+
+pub(super) fn block_of(offset: i64) -> i64 {
+    offset >> BLOCK_BITS
+}
+
+pub(super) fn offsets_of(block: i64) -> RangeInclusive<i64> {
+    let first = block << BLOCK_BITS;
+    first..=(first | ((1 << BLOCK_BITS) - 1))
+}
 
 /// Offsets from `first` to `last`, both included, for which the same holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,8 +32,11 @@ impl<T> Run<T> {
 /// The runs of a window without holes: each ends where the next begins, and the last one before `end`.
 #[derive(Clone, Debug)]
 pub(super) struct Runs<T> {
-    /// By their first offsets. Most changes are near one of the ends, and a tree would take twice the memory.
-    runs: VecDeque<(i64, T)>,
+    /// The first offset and the value of each run, by the block in which it begins. No block is empty. A tree of runs
+    /// would take twice the memory, and a single array would move megabytes for a change in the middle.
+    blocks: BTreeMap<i64, Vec<(i64, T)>>,
+    count: usize,
+    start: i64,
     end: i64,
 }
 
@@ -28,53 +44,64 @@ impl<T: Copy + PartialEq> Runs<T> {
     /// An empty window.
     pub fn new(at: i64) -> Runs<T> {
         Runs {
-            runs: VecDeque::new(),
+            blocks: BTreeMap::new(),
+            count: 0,
+            start: at,
             end: at,
         }
     }
 
     pub fn start(&self) -> i64 {
-        self.runs.front().map_or(self.end, |(at, _)| *at)
+        self.start
     }
 
-    /// The first offset behind the window.
+    /// The first offset after the window.
     pub fn end(&self) -> i64 {
         self.end
     }
 
-    /// The first run from an offset on, without what it has before.
-    pub fn first_from(&self, first: i64) -> Option<Run<T>> {
-        self.from(first).next()
-    }
-
-    /// Number of runs.
+    /// The number of runs.
     pub fn count(&self) -> usize {
-        self.runs.len()
+        self.count
     }
 
-    /// How many runs begin at this offset or before it.
-    fn begun_by(&self, offset: i64) -> usize {
-        self.runs.partition_point(|(at, _)| *at <= offset)
+    /// The value at an offset, if the window contains it.
+    pub fn get(&self, offset: i64) -> Option<T> {
+        self.boundary(offset).map(|(_, is)| is)
     }
 
-    /// The runs from an offset on; the first may have begun before.
-    pub fn from(&self, first: i64) -> impl Iterator<Item = Run<T>> + '_ {
-        let first = first.max(self.start());
-        let begins = self.begun_by(first).saturating_sub(1);
-        let mut runs = self.runs.range(begins..).peekable();
-        std::iter::from_fn(move || {
-            let (at, is) = runs.next()?;
-            let next = runs.peek().map_or(self.end, |(next, _)| *next);
-            Some(Run {
-                first: first.max(*at),
-                last: next - 1,
-                is: *is,
-            })
+    /// The first and last offset of the run that contains an offset.
+    pub fn extent(&self, offset: i64) -> Option<(i64, i64)> {
+        Some((self.boundary(offset)?.0, self.from(offset).next()?.last))
+    }
+
+    fn boundary(&self, offset: i64) -> Option<(i64, T)> {
+        if offset >= self.end {
+            return None;
+        }
+        let mut blocks = self.blocks.range(..=block_of(offset)).rev();
+        blocks.find_map(|(_, runs)| {
+            let begun = runs.partition_point(|(at, _)| *at <= offset);
+            Some(runs[begun.checked_sub(1)?])
         })
-        .filter(|run| run.first <= run.last)
     }
 
-    /// What the window has of these offsets.
+    /// The runs from an offset on. The first one is clipped to begin there.
+    pub fn from(&self, first: i64) -> impl Iterator<Item = Run<T>> + '_ {
+        let first = first.max(self.start);
+        let mut current = self.get(first).map(|is| (first, is));
+        let blocks = self.blocks.range(block_of(first)..);
+        let mut later =
+            blocks.flat_map(move |(_, runs)| &runs[runs.partition_point(|(at, _)| *at <= first)..]);
+        std::iter::from_fn(move || {
+            let (first, is) = current?;
+            current = later.next().copied();
+            let last = current.map_or(self.end, |(next, _)| next) - 1;
+            Some(Run { first, last, is })
+        })
+    }
+
+    /// The runs between two offsets, clipped to them.
     pub fn within(&self, first: i64, last: i64) -> impl Iterator<Item = Run<T>> + '_ {
         self.from(first)
             .take_while(move |run| run.first <= last)
@@ -84,41 +111,58 @@ impl<T: Copy + PartialEq> Runs<T> {
             })
     }
 
-    /// Sets what holds for some offsets. They begin in the window or right behind it, and may make it longer.
+    /// Sets the value of a range that begins inside the window or at its end. The window grows if necessary.
     pub fn set(&mut self, run: Run<T>) {
         let Run { first, last, is } = run;
-        debug_assert!(first <= last && first <= self.end && first >= self.start());
+        debug_assert!(first <= last && first <= self.end && first >= self.start);
         let next = last + 1;
-        let mut old = self.begun_by(first - 1)..self.begun_by(next);
-        let before = old.start.checked_sub(1).map(|place| self.runs[place].1);
-        let behind = (next < self.end).then(|| self.runs[old.end - 1].1);
-        let own = (before != Some(is)).then_some((first, is));
-        let rest = behind.filter(|behind| *behind != is).map(|is| (next, is));
-        for run in own.into_iter().chain(rest) {
-            match old.is_empty() {
-                true => self.runs.insert(old.start, run),
-                false => self.runs[old.start] = run,
-            }
-            old.start += 1;
+        let (before, after) = (self.get(first - 1), self.get(next));
+        self.remove_boundaries(first, next);
+        if before != Some(is) {
+            self.add_boundary(first, is);
         }
-        if !old.is_empty() {
-            self.runs.drain(old);
+        if let Some(after) = after.filter(|after| *after != is) {
+            self.add_boundary(next, after);
         }
         self.end = self.end.max(next);
     }
 
-    /// Lets the window begin at an offset: what lies before it is forgotten.
+    /// Moves the start of the window forward.
     pub fn cut_below(&mut self, start: i64) {
-        if start >= self.end {
-            *self = Runs::new(start);
+        if start <= self.start {
             return;
         }
-        if let Some(gone) = self.begun_by(start).checked_sub(1) {
-            self.runs.drain(..gone);
-            self.runs[0].0 = start;
+        let Some(is) = self.get(start) else {
+            *self = Runs::new(start);
+            return;
+        };
+        self.remove_boundaries(self.start, start);
+        self.add_boundary(start, is);
+        self.start = start;
+    }
+
+    fn add_boundary(&mut self, first: i64, is: T) {
+        let runs = self.blocks.entry(block_of(first)).or_default();
+        runs.insert(runs.partition_point(|(at, _)| *at < first), (first, is));
+        self.count += 1;
+    }
+
+    /// Removes the runs that begin between two offsets, both included.
+    fn remove_boundaries(&mut self, first: i64, last: i64) {
+        let mut emptied = Vec::new();
+        for (block, runs) in self.blocks.range_mut(block_of(first)..=block_of(last)) {
+            let from = runs.partition_point(|(at, _)| *at < first);
+            let to = runs.partition_point(|(at, _)| *at <= last);
+            runs.drain(from..to);
+            self.count -= to - from;
+            if runs.is_empty() {
+                emptied.push(*block);
+            } else if runs.capacity() > 3 * runs.len().max(8) {
+                runs.shrink_to_fit();
+            }
         }
-        if self.runs.capacity() > 8 * self.runs.len().max(8) {
-            self.runs.shrink_to_fit();
+        for block in emptied {
+            self.blocks.remove(&block);
         }
     }
 }
@@ -177,7 +221,7 @@ mod tests {
     fn runs_say_of_each_offset_what_was_set_last() {
         let mut prng = Prng::new(7);
         for _ in 0..500 {
-            let (mut runs, mut each) = (Runs::new(10), Vec::new());
+            let (mut runs, mut each) = (Runs::new(1010), Vec::new());
             let mut start = 0;
             for _ in 0..20 {
                 let mut below = |bound: usize| prng.below(bound as u64) as usize;
@@ -185,17 +229,18 @@ mod tests {
                 let (length, is) = (1 + below(6), below(3));
                 each.resize(each.len().max(at + length), 0);
                 each[at..at + length].fill(is);
-                let first = at as i64 + 10;
+                let first = at as i64 + 1010;
                 let last = first + length as i64 - 1;
                 runs.set(Run { first, last, is });
                 if below(8) == 0 {
                     start += below(each.len() - start + 1);
-                    runs.cut_below(start as i64 + 10);
+                    runs.cut_below(start as i64 + 1010);
                 }
                 let found = runs
                     .from(0)
                     .flat_map(|run| (run.first..=run.last).map(move |_| run.is));
                 assert_eq!(found.collect::<Vec<_>>(), each[start..]);
+                assert_eq!(runs.count(), runs.from(0).count());
                 let alike = runs.from(0).zip(runs.from(0).skip(1));
                 assert!(
                     alike

@@ -116,10 +116,11 @@ impl Deliveries {
         }
         self.flush_at = Instant::NEVER;
         self.writes += 1;
+        self.clock.adjust(now);
         let offsets = std::mem::take(&mut self.unsaved);
         let runs = offsets.iter();
         let runs = runs.flat_map(|(first, last)| self.runs.within(first, last));
-        let batches = runs.filter_map(|run| run.is.stored(run.first, run.last));
+        let batches = runs.filter_map(|run| run.is.stored(run.first, run.last, &self.clock));
         let write = StateWrite {
             number: self.writes,
             start_offset: self.start(),
@@ -146,9 +147,10 @@ impl Deliveries {
             .flat_map(|(first, last)| self.runs.within(first, last))
             .collect();
         for run in told {
-            match is_stored {
-                true => self.stored(run),
-                false => self.not_stored(run, rules, now),
+            if is_stored {
+                self.stored(run);
+            } else {
+                self.not_stored(run, rules, now);
             }
         }
         if is_stored {
@@ -159,6 +161,28 @@ impl Deliveries {
             self.flush_at = self.flush_at.min(self.retry_at);
         }
         self.advance();
+        for (first, last) in writing.offsets.iter() {
+            self.bridge_gaps(first, last);
+        }
+    }
+
+    /// Stores the skipped offsets in or next to a range as accepted if they lie between finished records. Otherwise
+    /// each transaction marker behind a delayed record would cost a state batch.
+    pub(super) fn bridge_gaps(&mut self, first: i64, last: i64) {
+        let nearby = self.runs.within(first - 1, last + 1);
+        let gaps: Vec<_> = nearby.filter(|run| run.is == Cell::SKIPPED).collect();
+        for gap in gaps {
+            let Some((first, last)) = self.runs.extent(gap.first) else {
+                continue;
+            };
+            let is_settled = |offset| self.runs.get(offset).is_some_and(|cell| cell.is_settled());
+            if is_settled(first - 1) && is_settled(last + 1) {
+                // The highest count replaces whatever is stored for a record that was compacted away.
+                let (count, end) = (i16::MAX, End::Acknowledged);
+                self.put(first, last, Cell::Ended { count, end });
+                self.mark(first, last);
+            }
+        }
     }
 
     fn stored(&mut self, run: Run<Cell>) {
@@ -171,9 +195,8 @@ impl Deliveries {
             self.letters.push(letter);
             return self.put(run.first, run.last, Cell::Ended { count, end });
         }
-        // Nobody asks any more how often that was.
-        let over = Cell::Ended { count: 0, end };
-        self.put(run.first, run.last, over);
+        self.put(run.first, run.last, Cell::settled(end));
+        self.has_news = true;
     }
 
     fn not_stored(&mut self, run: Run<Cell>, rules: &DeliveryRules, now: Now) {

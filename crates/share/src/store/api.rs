@@ -113,21 +113,24 @@ pub(super) fn ask<R: Decides, To>(request: R, front: &mut Front<ShareShard, To>,
 /// What does not fit a request's partition: the numbers themselves.
 pub(super) fn check_numbers(partition: i32, epochs: &[i32]) -> Result<(), Refused> {
     let invalid = |why| Err((ErrorCode::InvalidRequest, Some(why)));
-    match () {
-        () if partition < 0 => invalid("A partition has no negative number."),
-        () if epochs.iter().any(|epoch| *epoch < 0) => invalid("An epoch is not negative."),
-        () => Ok(()),
+    if partition < 0 {
+        invalid("The partition must not be negative.")
+    } else if epochs.iter().any(|epoch| *epoch < 0) {
+        invalid("An epoch must not be negative.")
+    } else {
+        Ok(())
     }
 }
 
 pub(super) fn check_exists(of: &SharePartition, shard: &ShareShard) -> Result<(), Refused> {
-    match shard
+    if shard
         .shared
         .cluster
         .has_partition(of.topic_id, of.partition)
     {
-        true => Ok(()),
-        false => Err((ErrorCode::UnknownTopicOrPartition, None)),
+        Ok(())
+    } else {
+        Err((ErrorCode::UnknownTopicOrPartition, None))
     }
 }
 

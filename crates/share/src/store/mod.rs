@@ -8,6 +8,7 @@
 //!   is deleted.
 
 mod api;
+mod compaction;
 mod delete;
 mod initialize;
 mod read;
@@ -20,6 +21,7 @@ mod write;
 use milena_coordinator::Front;
 
 pub use api::StateRequest;
+pub use compaction::state_bytes_max;
 pub use record::ShareRecord;
 pub use shard::{Cluster, Prune, ShareConfig, ShareShard, ShareShared, States, TopicGone};
 pub use state::ShareState;

@@ -1,14 +1,15 @@
 //! One partition of `__share_group_state`: its share partitions, behind the runtime's trait.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use imbl::OrdMap;
-use milena_base::{ErrorCode, Offset, Uuid};
+use milena_base::{ErrorCode, Offset, Plant, Uuid, planted, reached};
 use milena_coordinator::{KeyValue, Options, Question, Shard, Ticket};
+use tracing::warn;
 
-use super::record::ShareRecord;
+use super::record::{ShareRecord, Snapshot, Update};
 use super::state::ShareState;
 use super::{Turn, Write};
 use crate::SharePartition;
@@ -16,6 +17,9 @@ use crate::SharePartition;
 /// What the cluster's metadata says now.
 pub trait Cluster {
     fn has_partition(&self, topic_id: Uuid, partition: i32) -> bool;
+
+    /// `max.message.bytes` of `__share_group_state`.
+    fn message_bytes_max(&self) -> usize;
 }
 
 /// Settings of the share coordinator. Names follow the configuration keys.
@@ -87,43 +91,82 @@ impl ShareShard {
         &self.states
     }
 
-    /// What a leader's update is written as: after many updates it is a snapshot.
-    pub(super) fn write(
-        &self,
-        of: &SharePartition,
-        update: super::record::Update,
-        now_ms: i64,
-    ) -> ShareRecord {
-        let Some(state) = self.states.get(of) else {
-            return ShareRecord::Update(of.clone(), update);
-        };
-        if state.updates < self.shared.config.updates_per_snapshot {
-            return ShareRecord::Update(of.clone(), update);
+    /// The record for a leader's update: the update itself, or a snapshot after enough updates. If the snapshot would
+    /// be too large, the update is written instead, because only further updates can shrink the state.
+    pub(super) fn write(&self, of: &SharePartition, update: Update, now_ms: i64) -> ShareRecord {
+        let interval = self.shared.config.updates_per_snapshot;
+        let is_due =
+            |state: &&ShareState| state.updates >= interval && state.updates % interval.max(1) == 0;
+        let snapshot = self.states.get(of).filter(is_due).and_then(|state| {
+            let mut state = state.clone();
+            state.update(&update);
+            self.snapshot_of(of, &state, now_ms)
+        });
+        match snapshot {
+            Some(mut snapshot) => {
+                snapshot.created_ms = now_ms;
+                ShareRecord::Snapshot(of.clone(), snapshot)
+            }
+            None => ShareRecord::Update(of.clone(), update),
         }
-        let mut state = state.clone();
-        state.update(&update);
-        let mut snapshot = state.snapshot();
-        (snapshot.created_ms, snapshot.written_ms) = (now_ms, now_ms);
-        ShareRecord::Snapshot(of.clone(), snapshot)
     }
 
-    /// Snapshots of what has not changed for long: the old ones hold back the deletion of records behind them. Once all are of
-    /// this kind nothing is won by another.
+    /// Returns `None` if the state does not fit into a record.
+    fn snapshot_of(
+        &self,
+        of: &SharePartition,
+        state: &ShareState,
+        now_ms: i64,
+    ) -> Option<Snapshot> {
+        let mut snapshot = state.snapshot();
+        snapshot.written_ms = now_ms;
+        if planted(Plant::OversizedSnapshot) {
+            return Some(snapshot);
+        }
+        let bytes_max = self.shared.cluster.message_bytes_max();
+        if snapshot.bytes(&of.group) > bytes_max {
+            reached("a share snapshot is too large before it is compacted");
+        }
+        let compacted = snapshot.compacted(&of.group, bytes_max, now_ms);
+        if compacted.is_none() {
+            warn!(
+                share_partition = %of,
+                "The snapshot is postponed because it exceeds max.message.bytes={bytes_max} of __share_group_state. \
+                 No state is lost, but old records of that topic cannot be deleted until it fits."
+            );
+        }
+        compacted
+    }
+
+    /// Rewrites old snapshots, which would otherwise prevent the deletion of the records after them. Once all
+    /// snapshots are such rewrites, another round gains nothing.
     fn snapshot_cold(&self, now_ms: i64) -> Option<Write> {
         let is_cold = |state: &ShareState| state.now.created_ms != state.now.written_ms;
         if self.states.values().all(is_cold) {
             return None;
         }
         let age = self.shared.config.cold_snapshot_interval.as_millis() as i64;
-        let old = |(_, state): &(&SharePartition, &ShareState)| {
+        let is_old = |(_, state): &(&SharePartition, &ShareState)| {
             now_ms.saturating_sub(state.now.written_ms) >= age
         };
-        let again = self.states.iter().filter(old).map(|(of, state)| {
-            let mut snapshot = state.snapshot();
-            snapshot.written_ms = now_ms;
-            ShareRecord::Snapshot(of.clone(), snapshot)
+        let mut old: Vec<_> = self.states.iter().filter(is_old).collect();
+        // If the topic refuses the runtime's batches as too large, write only what fits into one, oldest first.
+        let mut room = self.shared.cluster.message_bytes_max();
+        if room < Options::default().batch_bytes_max {
+            old.sort_by_key(|(_, state)| state.snapshot_at);
+        } else {
+            room = usize::MAX;
+        }
+        let snapshots = old.into_iter().filter_map(|(of, state)| {
+            let snapshot = self.snapshot_of(of, state, now_ms)?;
+            room = room.checked_sub(snapshot.bytes(&of.group))?;
+            Some((of.clone(), snapshot))
         });
-        let records: Vec<ShareRecord> = again.collect();
+        let snapshots: BTreeMap<_, _> = snapshots.collect();
+        let records = snapshots
+            .into_iter()
+            .map(|(of, snapshot)| ShareRecord::Snapshot(of, snapshot));
+        let records: Vec<ShareRecord> = records.collect();
         (!records.is_empty()).then(|| Write::new(records).divisible())
     }
 

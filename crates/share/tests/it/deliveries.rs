@@ -439,6 +439,7 @@ fn long_histories_tell_each_record_a_right_story() {
             locks_max: 3 + prng.below(20) as i64,
             lock_duration: LOCK,
             has_dead_letters: prng.chance(1, 2),
+            state_bytes_max: [0, 150, 1_000_000][prng.below(3) as usize],
             ..DeliveryRules::default()
         };
         let mut world = World::new(log, rules);
@@ -504,7 +505,7 @@ fn delayed_records_do_not_hold_up_others() {
         }
         store.clone()
     };
-    let at = |seconds: u64| Now::from_millis(seconds * 1000, 0);
+    let at = |seconds: u64| Now::from_millis(seconds * 1000, seconds as i64 * 1000);
     for n in 0..1000 {
         let taking = take(&mut deliveries, &rules, 100, at(n / 10));
         assert_eq!(taking.acquired[0].first, n as i64 * 100);
@@ -527,7 +528,10 @@ fn delayed_records_do_not_hold_up_others() {
         at(200),
     );
     let stored = write(&mut deliveries, at(200));
-    assert!(stored.iter().len() < 10, "the state is small: {stored:?}");
+    assert!(
+        stored.iter().len() <= 101,
+        "one batch per due time: {stored:?}"
+    );
 
     let again = take(&mut deliveries, &rules, 100, at(3600));
     assert_eq!(
@@ -538,10 +542,11 @@ fn delayed_records_do_not_hold_up_others() {
             deliveries: 2
         }
     );
-    // A new leader knows how often it was, not since when: it begins anew.
-    let mut loaded = Deliveries::load(0, &stored, Pile::default(), &rules, at(4000));
-    assert_eq!(loaded.next(&rules, at(7599)), Some(100_100));
-    assert_eq!(loaded.next(&rules, at(7600)), Some(0));
+    // A new leader waits only for the rest of the delay.
+    let now = Now::from_millis(5000, 3_000_000);
+    let mut loaded = Deliveries::load(0, &stored, Pile::default(), &rules, now);
+    assert_eq!(loaded.next(&rules, at(604)), Some(100_100));
+    assert_eq!(loaded.next(&rules, at(605)), Some(0));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Integration tests of deliveries and of the share coordinator.
 
+mod delays;
 mod deliveries;
 mod store;
 mod world;

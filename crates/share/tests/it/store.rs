@@ -59,6 +59,7 @@ fn batch(text: &str) -> write::StateBatch {
         last,
         state: state as i8,
         count: count as i16,
+        due_ms: 0,
     })
         .into()
 }

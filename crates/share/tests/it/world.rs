@@ -24,6 +24,8 @@ any_request! { ShareShard: StateRequest StateResponse {
     Summary ReadShareGroupStateSummaryRequest => ReadShareGroupStateSummaryResponse;
 } }
 
+/// `max.message.bytes` of the coordinator's topic.
+pub const MESSAGE_BYTES_MAX: usize = 4096;
 pub const T: Uuid = Uuid([1; 16]);
 pub const U: Uuid = Uuid([2; 16]);
 
@@ -36,6 +38,10 @@ impl Cluster for Topics {
         topics
             .iter()
             .any(|(id, partitions)| *id == topic_id && (0..*partitions).contains(&partition))
+    }
+
+    fn message_bytes_max(&self) -> usize {
+        MESSAGE_BYTES_MAX
     }
 }
 

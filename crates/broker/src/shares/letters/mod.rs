@@ -13,7 +13,7 @@ use milena_log::AppendOrigin;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::{ProduceRequest, ProduceResponse, Records};
 use milena_share::DeadLetter;
-use tracing::error;
+use tracing::{error, warn};
 
 use super::leader::ShareLeader;
 use crate::events::coordinators::Append;
@@ -69,9 +69,13 @@ impl Append for Burial {
             Some(ErrorCode::None) => {
                 self.next = self.sent + 1;
                 self.pause = PAUSE_MIN;
-                match self.next > self.letter.last {
-                    true => self.leader.buried(self.letter.clone(), out),
-                    false => self.attempt(now, out),
+                // One oversized record must not cost the following ones their contents.
+                self.copies = true;
+                self.records_max = (2 * self.records_max).min(RECORDS_MAX);
+                if self.next > self.letter.last {
+                    self.leader.buried(self.letter.clone(), out);
+                } else {
+                    self.attempt(now, out);
                 }
             }
             Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => {
@@ -114,11 +118,19 @@ impl Burial {
             records_max: self.records_max,
             bytes_max: target.bytes_max,
         };
-        let packed = pack(&self.leader, &self.letter, self.next, &packing, now);
+        let packed = match pack(&self.leader, &self.letter, self.next, &packing, now, out) {
+            Ok(packed) => packed,
+            Err(code) => {
+                warn!(partition = %self.leader.hosted.partition.name, offset = self.next,
+                    "Cannot read a record for its dead letter, and will retry: {}.", code.name());
+                return self.again_later(now, out);
+            }
+        };
         self.sent = packed.last;
-        match target.leader == view.node() {
-            true => self.append(&target, packed, now, out),
-            false => self.send(&target, packed, now, out),
+        if target.leader == view.node() {
+            self.append(&target, packed, now, out);
+        } else {
+            self.send(&target, packed, now, out);
         }
     }
 
@@ -193,10 +205,14 @@ impl Burial {
 
     /// One by one; then without the records themselves.
     fn make_smaller(mut self: Box<Self>, now: Now, out: &mut Outbox) {
-        match (self.records_max, self.copies) {
-            (2.., _) => self.records_max = 1,
-            (_, true) => self.copies = false,
-            _ => return self.give_up("it is too large even without the record", out),
+        if self.sent > self.next {
+            self.records_max = 1;
+        } else if self.copies && self.leader.rules().copies_dead {
+            warn!(group = %self.leader.of.group, partition = %self.leader.hosted.partition.name, offset = self.next,
+                "The record exceeds max.message.bytes of the dead-letter topic, so its dead letter has only headers.");
+            (self.records_max, self.copies) = (1, false);
+        } else {
+            return self.give_up("it is too large even without the record", out);
         }
         self.attempt(now, out);
     }

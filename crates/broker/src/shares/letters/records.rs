@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::{Now, Offset};
-use milena_records::{BatchBuilder, Codec, Limits, NewRecord, Record, ValidBatch, batches};
-use milena_replica::{Isolation, PartitionRead, ReadFrom};
+use milena_base::{ErrorCode, Now, Offset};
+use milena_records::{Batch, BatchBuilder, Codec, Limits, NewRecord, Record, ValidBatch, batches};
+use milena_replica::{Isolation, PartitionRead, ReadFrom, ReadRefused};
 use milena_share::DeadLetter;
+use tracing::warn;
 
+use crate::events::reply::Outbox;
 use crate::shares::leader::ShareLeader;
 
 const TOPIC: &str = "__dlq.errors.topic";
@@ -35,23 +37,28 @@ pub(super) struct Packing {
     pub bytes_max: usize,
 }
 
-/// Packs the letters from an offset on, as many as fit; one at least.
+/// Packs as many dead letters from `first` on as fit, and at least one. Fails if the originals cannot be read now.
 pub(super) fn pack(
     leader: &ShareLeader,
     letter: &DeadLetter,
     first: i64,
     packing: &Packing,
     now: Now,
-) -> Packed {
+    out: &mut Outbox,
+) -> Result<Packed, ErrorCode> {
     let last = letter.last.min(first + packing.records_max - 1);
-    let originals = match packing.copies {
-        true => originals(leader, first, last, packing.bytes_max),
-        false => BTreeMap::new(),
+    let mut originals = Originals {
+        records: BTreeMap::new(),
+        last,
+        bytes: 0,
     };
+    if packing.copies {
+        originals.read(leader, first, packing.bytes_max, out)?;
+    }
     let mut builder = BatchBuilder::new(Codec::NONE);
     let (mut bytes, mut packed) = (0, first - 1);
-    for offset in first..=last {
-        let original = originals.get(&offset);
+    for offset in first..=originals.last {
+        let original = originals.records.get(&offset);
         let about = about(leader, letter, offset);
         let size = size(original, &about);
         if bytes > 0 && bytes + size > packing.bytes_max {
@@ -75,10 +82,10 @@ pub(super) fn pack(
         }
         (bytes, packed) = (bytes + size, offset);
     }
-    Packed {
+    Ok(Packed {
         batch: builder.build(),
         last: packed.max(first),
-    }
+    })
 }
 
 fn size(original: Option<&Record>, about: &[(&str, String)]) -> usize {
@@ -88,9 +95,10 @@ fn size(original: Option<&Record>, about: &[(&str, String)]) -> usize {
 }
 
 fn about<'a>(leader: &ShareLeader, letter: &DeadLetter, offset: i64) -> Vec<(&'a str, String)> {
-    let why = match letter.is_rejected {
-        true => "Offset rejected by client.",
-        false => "Offset delivery count exceeded the threshold.",
+    let why = if letter.is_rejected {
+        "Offset rejected by client."
+    } else {
+        "Offset delivery count exceeded the threshold."
     };
     vec![
         (TOPIC, leader.hosted.partition.name.topic.clone()),
@@ -102,43 +110,90 @@ fn about<'a>(leader: &ShareLeader, letter: &DeadLetter, offset: i64) -> Vec<(&'a
     ]
 }
 
-/// The records between two offsets that can still be read. A letter without its record has the headers alone, as in Kafka.
-fn originals(
-    leader: &ShareLeader,
-    first: i64,
+/// The original records of consecutive dead letters.
+struct Originals {
+    records: BTreeMap<i64, Record>,
+    /// The last offset that is covered. If a record up to here is missing, it is no longer in the log or is corrupt,
+    /// and its dead letter has only headers, as in Kafka.
     last: i64,
-    bytes_max: usize,
-) -> BTreeMap<i64, Record> {
-    let mut found = BTreeMap::new();
-    let wanted = PartitionRead {
-        offset: Offset(first),
-        bytes_max: READ_BYTES_MAX,
-        at_least_one: true,
-        current_leader_epoch: -1,
-        last_fetched_epoch: -1,
-        from: ReadFrom::Consumer(Isolation::ReadUncommitted),
-    };
-    let read = leader.hosted.partition.read(wanted).ok();
-    let slice = read.and_then(|read| read.slice);
-    let Some(bytes) = slice.and_then(|slice| slice.read().ok()) else {
-        return found;
-    };
-    let limits = Limits {
-        record_bytes_max: u32::try_from(bytes_max).unwrap_or(u32::MAX),
-        ..Limits::default()
-    };
-    let mut left = bytes_max;
-    for batch in batches(bytes.into()).map_while(Result::ok) {
-        for record in batch.records(limits).map_while(Result::ok) {
-            let offset = record.offset.0;
-            if offset > last || (offset > first && left < record.size as usize) {
-                return found;
+    bytes: usize,
+}
+
+impl Originals {
+    /// Reads one piece of the log from `first` on, and lowers `last` to the end of what was read.
+    fn read(
+        &mut self,
+        leader: &ShareLeader,
+        first: i64,
+        bytes_max: usize,
+        out: &mut Outbox,
+    ) -> Result<(), ErrorCode> {
+        let partition = &leader.hosted.partition;
+        let offsets = partition.offsets();
+        let from = first.max(offsets.log_start.0);
+        if from > self.last || from >= offsets.log_end.0 {
+            return Ok(());
+        }
+        let read = partition.read(PartitionRead {
+            offset: Offset(from),
+            bytes_max: READ_BYTES_MAX,
+            at_least_one: true,
+            current_leader_epoch: -1,
+            last_fetched_epoch: -1,
+            from: ReadFrom::Consumer(Isolation::ReadUncommitted),
+        });
+        let slice = match read {
+            Ok(read) => read.slice,
+            Err(ReadRefused::Code(code)) => return Err(code),
+            Err(ReadRefused::Fault(fault)) => {
+                leader.waiting.partitions.on_fault(fault, out);
+                return Err(ErrorCode::KafkaStorageError);
             }
-            if offset >= first {
-                left = left.saturating_sub(record.size as usize);
-                found.insert(offset, record);
+        };
+        let Some(slice) = slice else {
+            // Either compaction removed the records, or the high watermark of a new leader has not reached them yet.
+            self.last = self.last.min(offsets.high_watermark.0 - 1);
+            return if self.last >= first {
+                Ok(())
+            } else {
+                Err(ErrorCode::OffsetNotAvailable)
+            };
+        };
+        let bytes = slice.read().map_err(|_| ErrorCode::KafkaStorageError)?;
+        let mut covered = None;
+        for batch in batches(bytes.into()).map_while(Result::ok) {
+            if !self.add(&batch, first, bytes_max) {
+                warn!(partition = %partition.name, offset = batch.header().base_offset().0,
+                    "A record batch is corrupt, so its dead letters may have only headers.");
+            }
+            covered = Some(batch.header().last_offset().0);
+            if covered >= Some(self.last) {
+                break;
             }
         }
+        let covered = covered.filter(|covered| *covered >= first);
+        self.last = self.last.min(covered.ok_or(ErrorCode::CorruptMessage)?);
+        Ok(())
     }
-    found
+
+    /// Adds the records of a batch until there are enough for `bytes_max`. Returns false if the batch is corrupt.
+    fn add(&mut self, batch: &Batch, first: i64, bytes_max: usize) -> bool {
+        for record in batch.records(Limits::default()) {
+            let Ok(record) = record else {
+                return false;
+            };
+            let offset = record.offset.0;
+            if offset > self.last {
+                break;
+            }
+            if offset >= first {
+                self.bytes += record.size as usize;
+                self.records.insert(offset, record);
+                if self.bytes >= bytes_max {
+                    self.last = offset;
+                }
+            }
+        }
+        true
+    }
 }

@@ -1,0 +1,233 @@
+//! Queues at their limits: large dead letters, many delayed records, short-lived workers and huge requests.
+
+use std::sync::Arc;
+
+use milena_base::TopicIdPartition;
+
+use super::*;
+
+const TOMORROW: (&str, &str) = ("not-before", "9223372036854775807");
+
+fn produce_values(lone: &mut Lone, sizes: &[usize]) {
+    let mut builder = BatchBuilder::new(Codec::NONE);
+    for size in sizes {
+        let value = vec![b'x'; *size];
+        let record = NewRecord {
+            timestamp: MADE,
+            value: Some(&value),
+            ..NewRecord::default()
+        };
+        builder.append(record).unwrap();
+    }
+    send(lone, "t", builder, None);
+}
+
+/// Rejects all records of these batches at once, and returns the size of each dead letter's value.
+fn dead_letter_sizes(message_bytes_max: &'static str, sizes: &[&[usize]]) -> Vec<Option<usize>> {
+    let mut lone = start();
+    let topic = create(&mut lone, "t", &[]);
+    let enable = ("errors.deadletterqueue.group.enable", "true");
+    create(
+        &mut lone,
+        "dlq.t",
+        &[enable, ("max.message.bytes", message_bytes_max)],
+    );
+    let configs = [
+        ("errors.deadletterqueue.topic.name", "dlq.t"),
+        ("errors.deadletterqueue.copy.record.enable", "true"),
+    ];
+    begin(&mut lone, topic, &configs);
+    sizes
+        .iter()
+        .for_each(|batch| produce_values(&mut lone, batch));
+    let mut member = Member::of(&mut lone, "a", topic);
+    let fetches = sizes.iter().flat_map(|_| member.fetch(&mut lone, &[], 100));
+    let (_, last, _) = fetches.last().unwrap();
+    assert_eq!(member.say(&mut lone, 0, last, REJECT), 0);
+    lone.pass(5000);
+
+    let (on, mut request) = (lone.connect(), fetch_of(&lone, "dlq.t"));
+    request.max_bytes = 8 << 20;
+    request.topics[0].partitions[0].partition_max_bytes = 8 << 20;
+    let response = lone.ask(on, 13, &request);
+    let Some(Records::Bytes(bytes)) = &response.responses[0].partitions[0].records else {
+        panic!("{response:?}");
+    };
+    let mut found = Vec::new();
+    for batch in batches(bytes.clone()).map(Result::unwrap) {
+        let records = batch.records(Default::default());
+        found.extend(records.map(|record| record.unwrap().value.map(|value| value.len())));
+    }
+    found
+}
+
+#[test]
+fn dead_letters_keep_their_values_beyond_one_read_of_the_log() {
+    for bytes_max in ["500000", "1048588", "8000000"] {
+        let sizes = dead_letter_sizes(bytes_max, &[&[200_000][..]; 12]);
+        assert_eq!(sizes, [Some(200_000); 12]);
+    }
+}
+
+#[test]
+fn only_the_record_that_is_too_large_for_a_dead_letter_loses_its_value() {
+    let sizes = dead_letter_sizes("2000", &[&[10, 5000, 20], &[30]]);
+    assert_eq!(sizes, [Some(10), None, Some(20), Some(30)]);
+}
+
+#[test]
+fn a_released_record_returns_although_no_worker_stays_for_the_whole_delay() {
+    let mut lone = start();
+    let topic = create(&mut lone, "t", &[]);
+    begin(&mut lone, topic, &[("share.release.delay.ms", "10000")]);
+    produce(&mut lone, "t", 1);
+    let mut first = Member::of(&mut lone, "a", topic);
+    assert_eq!(first.fetch(&mut lone, &[], 5), [(0, 0, 1)]);
+    assert_eq!(first.say(&mut lone, 0, 0, RELEASE), 0);
+    lone.hang_up(first.on);
+    for expected in [vec![], vec![], vec![(0, 0, 2)]] {
+        lone.pass(4000);
+        let mut member = Member::of(&mut lone, "b", topic);
+        assert_eq!(member.fetch(&mut lone, &[], 5), expected);
+        lone.hang_up(member.on);
+    }
+}
+
+#[test]
+fn one_fetch_of_a_single_record_gets_past_many_delayed_ones() {
+    let mut lone = start();
+    let topic = create(&mut lone, "t", &[]);
+    begin(&mut lone, topic, &[("share.not.before.max.ms", "86400000")]);
+    (0..60).for_each(|_| produce_with(&mut lone, "t", 1000, TOMORROW));
+    produce(&mut lone, "t", 1);
+    let mut member = Member::of(&mut lone, "a", topic);
+    assert_eq!(member.fetch(&mut lone, &[], 1), [(60_000, 60_000, 1)]);
+}
+
+#[test]
+fn delivery_pauses_at_the_message_limit_of_the_state_topic_and_resumes() {
+    let mut lone = start_with(
+        "message.max.bytes=1000\nshare.coordinator.snapshot.update.records.per.snapshot=3",
+    );
+    let topic = create(&mut lone, "t", &[]);
+    begin(&mut lone, topic, &[("share.not.before.max.ms", "20000")]);
+    for _ in 0..50 {
+        produce_with(&mut lone, "t", 1, TOMORROW);
+        produce(&mut lone, "t", 1);
+    }
+    let mut member = Member::of(&mut lone, "a", topic);
+    let mut accept_all = |lone: &mut Lone| {
+        let (mut accepted, mut acks) = (0, Vec::new());
+        for _ in 0..100 {
+            let got = member.fetch(lone, &acks, 10).into_iter();
+            acks = got.map(|(first, last, _)| (first, last, ACCEPT)).collect();
+            if acks.is_empty() {
+                break;
+            }
+            accepted += acks
+                .iter()
+                .map(|(first, last, _)| last - first + 1)
+                .sum::<i64>();
+        }
+        lone.pass(21_000);
+        accepted
+    };
+    let before_pause = accept_all(&mut lone);
+    assert!((25..40).contains(&before_pause), "{before_pause}");
+    assert_eq!(
+        before_pause + accept_all(&mut lone) + accept_all(&mut lone),
+        100
+    );
+}
+
+#[test]
+fn a_deleted_topic_is_closed_although_a_worker_holds_a_record() {
+    let mut lone = start();
+    let (topic, other) = (create(&mut lone, "t", &[]), create(&mut lone, "u", &[]));
+    begin(&mut lone, topic, &[]);
+    begin(&mut lone, other, &[]);
+    // The fetch waits for both topics, so it stays in the other one's queue after it is answered.
+    let mut member = Member::of(&mut lone, "a", topic);
+    member.wait_ms = 5000;
+    let mut request = member.request(&[], 5);
+    request.topics.push(fetch::FetchTopic {
+        topic_id: other,
+        ..request.topics[0].clone()
+    });
+    let waits = lone.send(member.on, 1, &request);
+    produce(&mut lone, "t", 1);
+    let response = lone.answered::<ShareFetchRequest>(member.on, waits, 1);
+    assert_eq!(got(&Member::answer(&response.unwrap())), [(0, 0, 1)]);
+
+    let hosted = lone
+        .parts
+        .broker
+        .partitions
+        .hosted(TopicIdPartition::new(topic, 0));
+    let log = Arc::downgrade(&hosted.unwrap());
+    let request = DeleteTopicsRequest {
+        topic_names: vec!["t".into()],
+        timeout_ms: 1000,
+        ..Default::default()
+    };
+    let on = lone.connect();
+    assert_eq!(lone.ask(on, 5, &request).responses[0].error_code, 0);
+    lone.pass(1000);
+    assert_eq!(log.strong_count(), 0);
+}
+
+/// A quadratic handler needs many minutes for these requests.
+#[test]
+fn requests_with_very_many_topics_and_partitions_get_one_result_for_each() {
+    const MANY: i32 = 50_000;
+    let mut lone = start();
+    let unknown = |number: i32| Uuid((1000 + number as u128).to_be_bytes());
+    let topics = (0..MANY).map(|number| (unknown(number), 0..if number == 0 { MANY } else { 1 }));
+    let mut member = Member::of(&mut lone, "a", Uuid::ONE);
+    let mut request = member.request(&[], 5);
+    let fetched = topics
+        .clone()
+        .map(|(topic_id, partitions)| fetch::FetchTopic {
+            topic_id,
+            partitions: partitions
+                .map(|partition_index| fetch::FetchPartition {
+                    partition_index,
+                    ..Default::default()
+                })
+                .collect(),
+        });
+    request.topics = fetched.collect();
+    let response = lone.ask(member.on, 1, &request);
+    let results = response
+        .responses
+        .iter()
+        .map(|topic| topic.partitions.len());
+    assert_eq!(results.sum::<usize>(), 2 * MANY as usize - 1);
+
+    let acknowledged = topics
+        .clone()
+        .map(|(topic_id, _)| acknowledge::AcknowledgeTopic {
+            topic_id,
+            partitions: vec![Default::default()],
+        });
+    let request = ShareAcknowledgeRequest {
+        group_id: Some(GROUP.into()),
+        member_id: Some(member.id.clone()),
+        share_session_epoch: 1,
+        topics: acknowledged.collect(),
+        ..Default::default()
+    };
+    assert_eq!(
+        lone.ask(member.on, 1, &request).responses.len(),
+        MANY as usize
+    );
+
+    member.epoch = 2;
+    let mut request = member.request(&[], 5);
+    let forgotten = topics.map(|(topic_id, partitions)| fetch::ForgottenTopic {
+        topic_id,
+        partitions: partitions.collect(),
+    });
+    request.forgotten_topics_data = forgotten.collect();
+    assert_eq!(lone.ask(member.on, 1, &request).responses.len(), 1);
+}
