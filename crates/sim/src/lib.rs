@@ -141,15 +141,8 @@ fn clients(plan: &Plan) -> Vec<Client> {
         let (most, batches) = (plan.shape.in_flight_max, plan.batches);
         let burst = if plan.shape.bursts { most } else { 1 };
         let (brokers, topics) = (brokers.clone(), topics.clone());
-        let producer = Producer::new(
-            Writes::Values,
-            brokers,
-            topics,
-            batches,
-            most,
-            burst,
-            first_value(at),
-        );
+        let (writes, first) = (Writes::of_producers(&plan.shape), first_value(at));
+        let producer = Producer::new(writes, brokers, topics, batches, most, burst, first);
         clients.push(client(format!("producer{at}"), Box::new(producer)));
     }
     for at in 0..plan.shape.transactors {
@@ -193,7 +186,7 @@ fn share_members(
     brokers: &[usize],
     topics: &[String],
 ) -> Vec<(usize, Box<dyn Actor>)> {
-    let stories = Rc::new(RefCell::new(Stories::default()));
+    let stories = Rc::new(RefCell::new(Stories::new(plan.shape.delays_jobs)));
     let member = |at| {
         let world = (brokers.to_vec(), topics.to_vec());
         let member = ShareMember::new(at, world, stories.clone());

@@ -11,6 +11,7 @@ use milena_broker::{Broker, Hosted};
 use milena_records::{Batch, Limits, batches};
 use milena_replica::Offsets;
 
+use crate::clients::jobs::DeadLetter;
 use crate::node::{Node, Rot};
 use crate::plan::KEYED_TOPIC;
 use crate::producers;
@@ -48,6 +49,8 @@ pub struct Known {
     batches: BTreeMap<i64, Committed>,
     /// Values of the records, by offset.
     pub values: BTreeMap<i64, u64>,
+    /// The dead letters in it.
+    pub dead_letters: Vec<DeadLetter>,
     /// The largest high watermark that any replica has shown.
     pub exposed: i64,
     /// The largest high watermark that the leader of each epoch has shown.
@@ -557,6 +560,10 @@ fn note_values(
                 format!("{}: a record can't be read", known.name),
             );
         };
+        if let Some(letter) = DeadLetter::of(&record) {
+            known.dead_letters.push(letter);
+            continue;
+        }
         let Some(value) = value_of(record.value.as_ref()) else {
             continue;
         };

@@ -72,6 +72,8 @@ pub struct Shape {
     pub classic_members: usize,
     /// Of one share group.
     pub share_members: usize,
+    /// The share group has delayed records, dead letters, and little room for its snapshots.
+    pub delays_jobs: bool,
     /// So many nodes, from the last on, have a second log directory.
     pub second_dirs: usize,
     /// Compacted logs have small segments, and are cleaned all the time; a topic with keys is written and read.
@@ -374,6 +376,7 @@ fn shape(prng: &mut Prng) -> Shape {
         members: prng.below(4) as usize,
         classic_members: 0,
         share_members: 0,
+        delays_jobs: false,
         second_dirs: 0,
         compacts: false,
         forgets_deletes: false,

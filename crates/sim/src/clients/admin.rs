@@ -10,7 +10,7 @@ use milena_protocol::{
 };
 
 use super::share_member::SHARE_GROUP;
-use super::{AGAIN, Actor, Cx, orders};
+use super::{AGAIN, Actor, Cx, jobs, orders};
 use crate::partition_checks::{Check, PartitionChecks};
 use crate::plan::{KEYED_TOPIC, PASSING_TOPIC, SECOND, Shape, Time};
 
@@ -39,6 +39,9 @@ pub fn topics(shape: &Shape) -> Vec<NewTopic> {
     if shape.has_passing_topic {
         topics.push(plain(PASSING_TOPIC.to_owned(), 1));
     }
+    if shape.delays_jobs {
+        topics.extend(jobs::topics());
+    }
     if shape.compacts {
         let compacted = |name: &str, partitions| NewTopic {
             name: name.to_owned(),
@@ -66,7 +69,7 @@ const COMES_WITHIN: Time = 20 * SECOND;
 #[derive(Clone, Debug)]
 pub enum Wish {
     /// Before there is a topic: whoever leads one knows it.
-    ConfigureShareGroup,
+    ConfigureShareGroup(&'static str, &'static str),
     Create(NewTopic),
     Delete(Uuid),
     /// A partition's records before an offset are deleted, by its leader.
@@ -104,9 +107,8 @@ impl Admin {
     pub fn new(brokers: Vec<usize>, shape: &Shape) -> Admin {
         Admin {
             brokers,
-            wishes: (shape.share_members > 0)
-                .then_some(Wish::ConfigureShareGroup)
-                .into_iter()
+            wishes: jobs::group_settings(shape)
+                .map(|(key, value)| Wish::ConfigureShareGroup(key, value))
                 .chain(topics(shape).into_iter().map(Wish::Create))
                 .collect(),
             asked: false,
@@ -129,7 +131,7 @@ impl Admin {
                 matches!(code, Some(ErrorCode::None | ErrorCode::TopicAlreadyExists))
             }
             Wish::Delete(..) => matches!(code, Some(ErrorCode::None | ErrorCode::UnknownTopicId)),
-            Wish::ConfigureShareGroup => code == Some(ErrorCode::None),
+            Wish::ConfigureShareGroup(..) => code == Some(ErrorCode::None),
             Wish::Trim(..) | Wish::Configure(..) => {
                 if !is_answered {
                     self.deletes_after = cx.now + COMES_WITHIN;
@@ -167,7 +169,9 @@ impl Actor for Admin {
             Wish::Configure(topic, key, value) => {
                 cx.ask(node, orders::setting(topic, key, value), 1, tag);
             }
-            Wish::ConfigureShareGroup => cx.ask(node, orders::earliest(SHARE_GROUP), 1, tag),
+            Wish::ConfigureShareGroup(key, value) => {
+                cx.ask(node, orders::group_setting(SHARE_GROUP, key, value), 1, tag);
+            }
             Wish::Grow(topic, count) => cx.ask(node, orders::growth(topic, *count), 3, tag),
             Wish::Elect => cx.ask(node, orders::election(), 2, tag),
             Wish::Permit { may_see: true } => cx.ask(node, orders::permission(), 3, tag),
@@ -231,7 +235,7 @@ fn code_of(wish: &Wish, answer: Answered) -> Option<ErrorCode> {
             let said = answer.decode::<DeleteRecordsRequest>().ok()?;
             said.topics.first()?.partitions.first()?.error_code
         }
-        Wish::ConfigureShareGroup => {
+        Wish::ConfigureShareGroup(..) => {
             let said = answer.decode::<IncrementalAlterConfigsRequest>().ok()?;
             said.responses.first()?.error_code
         }

@@ -79,9 +79,8 @@ pub fn setting(topic: &str, key: &str, value: &str) -> IncrementalAlterConfigsRe
     setting_of((TOPIC, topic), key, value)
 }
 
-/// The share group begins with the first record.
-pub fn earliest(group: &str) -> IncrementalAlterConfigsRequest {
-    setting_of((GROUP, group), "share.auto.offset.reset", "earliest")
+pub fn group_setting(group: &str, key: &str, value: &str) -> IncrementalAlterConfigsRequest {
+    setting_of((GROUP, group), key, value)
 }
 
 fn setting_of(

@@ -10,9 +10,9 @@ use milena_protocol::produce_response::PartitionProduceResponse;
 use milena_protocol::{InitProducerIdRequest, ProduceRequest, Records};
 use milena_records::{BatchBuilder, Compression, NewRecord};
 
-use super::{AGAIN, Actor, Cx, METADATA_TAG, View};
+use super::{AGAIN, Actor, Cx, METADATA_TAG, View, jobs};
 use crate::partition_checks::{Check, PartitionChecks, broken};
-use crate::plan::{MILLI, Time};
+use crate::plan::{MILLI, Shape, Time};
 use crate::table::keyed;
 
 const INIT_TAG: u64 = u64::MAX - 1;
@@ -83,10 +83,23 @@ impl Lane {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Writes {
     Values,
+    /// The same, and some records have a `not-before` header.
+    Jobs,
     /// The same in transactions, with old timestamps: they copy records from elsewhere.
     Transactions,
     /// A key and a value for it, or none, by [`keyed`].
     Keys,
+}
+
+impl Writes {
+    /// What the ordinary producers of a plan write.
+    pub fn of_producers(shape: &Shape) -> Writes {
+        if shape.delays_jobs {
+            Writes::Jobs
+        } else {
+            Writes::Values
+        }
+    }
 }
 
 /// An idempotent producer.
@@ -302,24 +315,29 @@ pub fn batch_bytes(
     let builder = BatchBuilder::new(Compression::None).producer(id, epoch, sequence);
     let mut builder = builder.transactional(writes == Writes::Transactions);
     for value in values {
+        let headers = if writes == Writes::Jobs {
+            jobs::headers(*value)
+        } else {
+            &[]
+        };
         let (key, value) = match writes {
             Writes::Keys => {
                 let (key, value) = keyed(*value);
                 (Some(key), value)
             }
-            Writes::Values | Writes::Transactions => {
+            Writes::Values | Writes::Jobs | Writes::Transactions => {
                 (None, Some(Bytes::copy_from_slice(&value.to_be_bytes())))
             }
         };
         let age = match writes {
             Writes::Transactions => DAYS_2,
-            Writes::Values | Writes::Keys => 0,
+            Writes::Values | Writes::Jobs | Writes::Keys => 0,
         };
         let record = NewRecord {
             timestamp: Timestamp(1_795_440_000_000 - age),
             key: key.as_deref(),
             value: value.as_deref(),
-            ..NewRecord::default()
+            headers,
         };
         builder.append(record).expect("a small record");
     }

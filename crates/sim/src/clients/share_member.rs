@@ -202,7 +202,7 @@ impl ShareMember {
         let mut stories = self.stories.borrow_mut();
         for held in says.iter().filter(|held| held.says != RELEASE) {
             for offset in held.first..=held.last {
-                stories.may_end(self.number, (held.id, offset));
+                stories.may_end(self.number, (held.id, offset), held.says == ACCEPT);
             }
         }
         let led = session.partitions.iter();

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::TopicIdPartition;
 
+use super::jobs;
 use crate::partition_checks::{Check, PartitionChecks, broken};
 use crate::plan::{MILLI, Time};
 
@@ -40,6 +41,8 @@ struct Story {
     end: End,
     /// The members that have sent an accept or a reject. It may be held up, and arrive when its member has the record again.
     ended_by: BTreeSet<usize>,
+    /// A member has sent an accept, which may have taken effect.
+    may_be_accepted: bool,
 }
 
 /// The stories of all records.
@@ -50,6 +53,7 @@ pub struct Stories {
     lost: BTreeMap<TopicIdPartition, i16>,
     /// Records that the group had left in a partition when it was asked last.
     left: BTreeMap<TopicIdPartition, i64>,
+    has_dead_letters: bool,
 }
 
 /// A fetch: who asked whom, and who led the partition then.
@@ -62,6 +66,13 @@ pub struct FetchedBy {
 }
 
 impl Stories {
+    pub fn new(has_dead_letters: bool) -> Stories {
+        Stories {
+            has_dead_letters,
+            ..Stories::default()
+        }
+    }
+
     /// [34], [35] and [37]: a record that is over never comes again, and each delivery is counted.
     pub fn delivered(
         &mut self,
@@ -132,9 +143,10 @@ impl Stories {
     }
 
     /// A member says how it ends, and does not know yet whether that counts.
-    pub fn may_end(&mut self, member: usize, (id, offset): (TopicIdPartition, i64)) {
+    pub fn may_end(&mut self, member: usize, (id, offset): (TopicIdPartition, i64), accepts: bool) {
         let story = self.records.entry((id, offset)).or_default();
         story.ended_by.insert(member);
+        story.may_be_accepted |= accepts;
         let last = story.last.as_ref();
         if story.end == End::Open && last.is_some_and(|last| last.member == member) {
             story.end = End::Perhaps;
@@ -157,9 +169,10 @@ impl Stories {
     /// The first record whose story has no end, or the partition that still has some.
     pub fn unfinished(&self, topics: &[String], checks: &PartitionChecks) -> Option<String> {
         let all = checks.lasting();
+        let letters = jobs::dead_letters(checks);
         for (id, known) in all.filter(|(_, known)| known.is_of(topics)) {
             let lost = self.lost.get(id).copied().unwrap_or(0);
-            for offset in known.values.keys() {
+            for (offset, value) in &known.values {
                 let story = self.records.get(&(*id, *offset));
                 let is_over = story.is_some_and(|story| story.end != End::Open);
                 let last = story.and_then(|story| story.last.as_ref());
@@ -167,6 +180,18 @@ impl Stories {
                 // Deliveries that nobody got count, too.
                 if !is_over && count.saturating_add(lost) < DELIVERIES_MAX {
                     return Some(format!("{offset} of {} is not done: {story:?}", known.name));
+                }
+                // [35]: a finished record that was never accepted has a dead letter, and each copy has its value.
+                let copies = letters.get(&(known.name.as_str(), *offset));
+                let is_dead = story.is_none_or(|story| !story.may_be_accepted);
+                let is_missing = self.has_dead_letters && is_dead && copies.is_none();
+                if is_missing
+                    || copies.is_some_and(|all| all.iter().any(|copy| *copy != Some(*value)))
+                {
+                    let name = &known.name;
+                    return Some(format!(
+                        "{offset} of {name} has the dead letters {copies:?}: {story:?}"
+                    ));
                 }
             }
             let left = self.left.get(id);

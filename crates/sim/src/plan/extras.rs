@@ -136,6 +136,9 @@ fn queue(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
             },
         });
     }
+    // A rotten record would be copied to its dead letter as it is.
+    let rots = faults.iter().any(|f| matches!(f.kind, Kind::Rot { .. }));
+    shape.delays_jobs = prng.chance(2, 3) && !rots;
 }
 
 /// A leader's disk rots while a replica is away that then has to copy all from it.
