@@ -1,4 +1,4 @@
-//! Which records of a share partition were delivered how often, and what became of them.
+//! State batches: the delivery count and state of ranges of records.
 
 use milena_protocol::{
     read_share_group_state_response, share_snapshot_value, share_update_value,
@@ -10,34 +10,34 @@ pub(crate) const BATCH_BYTES: usize = 20;
 /// What the tagged field with the due time adds to it.
 pub(crate) const DUE_BYTES: usize = 11;
 
-/// What a record may be, as a number in requests and records.
+/// The state of a record, numbered as in requests and stored records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum DeliveryState {
     Available = 0,
-    /// A member has it. This is never stored: a new leader delivers it again.
+    /// Locked by a member. This state is never stored, so a new leader delivers the record again.
     Acquired = 1,
     Acknowledged = 2,
-    /// On its way to the dead letters (KIP-1191).
+    /// Its dead letter is being written (KIP-1191).
     Archiving = 3,
     Archived = 4,
 }
 
-/// The records from `first` to `last`, both included. Ordered so that of two for one record the higher is the later.
+/// The state of the records from `first` to `last`, both included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateBatch {
     pub first: i64,
     pub last: i64,
-    /// A [`DeliveryState`]; a later release may have others.
+    /// A [`DeliveryState`], or a state that a later release has added.
     pub state: i8,
-    /// How often they were delivered.
+    /// The delivery count.
     pub count: i16,
     /// When released records may be delivered again, in milliseconds since the epoch, or 0 if they are not delayed.
     pub due_ms: i64,
 }
 
 impl StateBatch {
-    /// Whether these are records at all.
+    /// Whether the offsets form a valid range.
     pub fn is_valid(&self) -> bool {
         0 <= self.first && self.first <= self.last && self.last < i64::MAX
     }
@@ -69,7 +69,7 @@ impl StateBatch {
         self.progress() > other.progress()
     }
 
-    fn goes_on_as(&self, next: &StateBatch) -> bool {
+    fn merges_with(&self, next: &StateBatch) -> bool {
         self.last + 1 == next.first && self.progress() == next.progress()
     }
 }
@@ -109,13 +109,13 @@ state_batch! {
     write_share_group_state_request
 }
 
-/// The batches of a share partition: they ascend, no record is in two, and neighbours of one kind are one batch.
+/// The batches of a share partition. They are sorted and disjoint, and equal neighbours are merged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batches(Vec<StateBatch>);
 
 impl Batches {
-    /// Of records that are in several batches the highest delivery count is kept, and of those the highest state. What lies
-    /// below `start` is left out (−1: nothing).
+    /// If batches overlap, the highest delivery count wins, then the highest state, then the latest due time. Records
+    /// below `start` are dropped, unless it is −1.
     pub fn of(batches: impl IntoIterator<Item = StateBatch>, start: i64) -> Batches {
         let mut all = Batches::default();
         all.merge(batches, start);
@@ -126,7 +126,7 @@ impl Batches {
         self.0.iter()
     }
 
-    /// Takes in what happened since; see [`Batches::of`].
+    /// Applies newer batches; see [`Batches::of`].
     pub fn merge(&mut self, batches: impl IntoIterator<Item = StateBatch>, start: i64) {
         for batch in batches {
             if batch.is_valid() {
@@ -144,7 +144,7 @@ impl Batches {
         }
     }
 
-    /// Changes the batches that `new` touches, and no others.
+    /// Changes only the batches that `new` overlaps or adjoins.
     fn add(&mut self, new: StateBatch) {
         let begin = self.0.partition_point(|old| old.last + 1 < new.first);
         let end = self.0.partition_point(|old| old.first <= new.last + 1);
@@ -173,7 +173,7 @@ impl Batches {
         if batch.first > batch.last {
             return;
         }
-        match self.0.last_mut().filter(|last| last.goes_on_as(&batch)) {
+        match self.0.last_mut().filter(|last| last.merges_with(&batch)) {
             Some(last) => last.last = batch.last,
             None => self.0.push(batch),
         }
@@ -188,26 +188,26 @@ mod tests {
 
     const OFFSETS: i64 = 40;
 
-    /// Each record alone, as Kafka's rule says it.
+    /// Applies the merge rule to each record separately.
     fn of_each(batches: &[StateBatch], start: i64) -> Vec<Option<(i16, i8, i64)>> {
         let of_one = |offset: i64| {
-            let its = batches
+            let held = batches
                 .iter()
                 .filter(|b| b.first <= offset && offset <= b.last && offset >= start);
-            its.map(|b| (b.count, b.state, b.due_ms)).max()
+            held.map(|b| (b.count, b.state, b.due_ms)).max()
         };
         (0..OFFSETS).map(of_one).collect()
     }
 
     #[test]
-    fn merged_batches_say_of_each_record_what_all_said() {
+    fn merging_keeps_the_latest_state_of_each_record() {
         let mut prng = Prng::new(3);
         for _ in 0..3000 {
             let mut number = |below: i64| (prng.next_u64() % below as u64) as i64;
-            let mut told = Vec::new();
+            let mut written = Vec::new();
             for _ in 0..number(8) {
                 let first = number(OFFSETS);
-                told.push(StateBatch {
+                written.push(StateBatch {
                     first,
                     last: (first + number(12)).min(OFFSETS - 1),
                     state: [0, 2, 4][number(3) as usize],
@@ -216,11 +216,11 @@ mod tests {
                 });
             }
             let start = number(OFFSETS) - 1;
-            let merged = Batches::of(told.iter().copied(), start);
+            let merged = Batches::of(written.iter().copied(), start);
             let parts: Vec<StateBatch> = merged.iter().copied().collect();
-            assert_eq!(of_each(&parts, -1), of_each(&told, start), "{told:?}");
+            assert_eq!(of_each(&parts, -1), of_each(&written, start), "{written:?}");
             for pair in parts.windows(2) {
-                assert!(pair[0].last < pair[1].first && !pair[0].goes_on_as(&pair[1]));
+                assert!(pair[0].last < pair[1].first && !pair[0].merges_with(&pair[1]));
             }
         }
     }

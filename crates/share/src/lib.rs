@@ -1,8 +1,8 @@
-//! `share` is what a share group knows of a partition: how far its records were delivered, how often, and what became of them.
-//! Nobody but a partition's leader and the share coordinator changes that.
+//! The state of share partitions: which records were delivered to a share group, how often, and with what result. Only
+//! a partition's leader and the share coordinator change it.
 //!
-//! `store` is the share coordinator: it keeps the state of share partitions in `__share_group_state`, for the leaders of
-//! partitions, wherever they are. Start at [`ShareCoordinator`].
+//! `partition` is the leader's side; start at [`Deliveries`]. `store` is the share coordinator, which keeps the state
+//! in `__share_group_state`; start at [`ShareCoordinator`].
 //!
 //! Source: KIP-932, KIP-1191; Kafka's `ShareCoordinatorShard`.
 #![forbid(unsafe_code)]
@@ -19,8 +19,8 @@ use milena_protocol::Str;
 
 pub use batches::{Batches, DeliveryState, StateBatch};
 pub use partition::{
-    Acknowledgement, Acquired, Backlog, DeadLetter, Deliveries, DeliveryRules, LogBatch, Pile,
-    StateWrite, Taker, Taking, acknowledge_type,
+    Acknowledgement, AcquireRequest, Acquired, Acquisition, Backlog, DeadLetter, Deliveries,
+    DeliveryRules, LogBatch, StateWrite, Tally, acknowledge_type,
 };
 pub use store::{
     Cluster, Prune, ShareConfig, ShareCoordinator, ShareRecord, ShareShard, ShareShared,
@@ -36,7 +36,7 @@ pub struct SharePartition {
 }
 
 impl SharePartition {
-    /// `group` is copied out of the request that it may be a slice of.
+    /// Copies `group`, so that it does not keep a request's buffer alive.
     pub fn new(group: &Str, topic_id: Uuid, partition: i32) -> SharePartition {
         SharePartition {
             group: group.detached(),
@@ -53,15 +53,15 @@ impl fmt::Display for SharePartition {
     }
 }
 
-/// A text that is no `GROUP:TOPIC_ID:PARTITION`.
+/// The text does not have the form `GROUP:TOPIC_ID:PARTITION`.
 #[derive(Debug, PartialEq, Eq)]
-pub struct NoSharePartition;
+pub struct InvalidSharePartition;
 
 impl FromStr for SharePartition {
-    type Err = NoSharePartition;
+    type Err = InvalidSharePartition;
 
-    /// The group's own name may have colons.
-    fn from_str(key: &str) -> Result<SharePartition, NoSharePartition> {
+    /// The group id may contain colons.
+    fn from_str(key: &str) -> Result<SharePartition, InvalidSharePartition> {
         let mut parts = key.rsplitn(3, ':');
         let partition = parts.next().and_then(|text| text.parse().ok());
         let topic_id = parts.next().and_then(|text| text.parse().ok());
@@ -72,7 +72,7 @@ impl FromStr for SharePartition {
                 topic_id,
                 partition,
             }),
-            _ => Err(NoSharePartition),
+            _ => Err(InvalidSharePartition),
         }
     }
 }
@@ -97,7 +97,7 @@ mod tests {
             ":AAAAAAAAAAAAAAAAAAAAAQ:0",
             "g:AAAAAAAAAAAAAAAAAAAAAQ:x",
         ] {
-            assert_eq!(wrong.parse::<SharePartition>(), Err(NoSharePartition));
+            assert_eq!(wrong.parse::<SharePartition>(), Err(InvalidSharePartition));
         }
     }
 }

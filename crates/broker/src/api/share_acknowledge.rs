@@ -10,8 +10,8 @@ use milena_protocol::{ShareAcknowledgeRequest, ShareAcknowledgeResponse, Str};
 use milena_share::{Acknowledgement, acknowledge_type};
 
 use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
-use crate::shares::Saying;
-use crate::shares::said::Verdicts;
+use crate::shares::PartitionAcks;
+use crate::shares::ack_result::PartitionErrors;
 use crate::shares::sessions::{FINAL_EPOCH, Member};
 use crate::view::View;
 
@@ -58,27 +58,27 @@ pub(super) fn handle(
             (id, batches.collect())
         })
     });
-    let (sayings, known) = invalid_batches(caller, broker, batches.collect(), request.is_renew_ack);
+    let (acks, known) = invalid_batches(caller, broker, batches.collect(), request.is_renew_ack);
     let (broker_then, to, listener) = (broker.clone(), caller.to, caller.listener);
     let leaves = (epoch == FINAL_EPOCH).then(|| member.clone());
     let lock_ms = broker.shares.rules(&member.group).lock_ms();
-    let then = move |verdicts: Verdicts, now: Now, out: &mut Outbox| {
+    let then = move |results: PartitionErrors, now: Now, out: &mut Outbox| {
         if let Some(member) = leaves {
             broker_then.shares.leave(&member, now, out);
         }
-        let mut response = answer(&broker_then.view, listener, &verdicts);
+        let mut response = answer(&broker_then.view, listener, &results);
         response.acquisition_lock_timeout_ms = lock_ms;
         out.reply(to, &response);
     };
     let shares = &broker.shares;
-    shares.acknowledge(&member, sayings, known, Box::new(then), caller.now, out);
+    shares.acknowledge(&member, acks, known, Box::new(then), caller.now, out);
     Reply::Parked
 }
 
-fn answer(view: &View, listener: usize, verdicts: &Verdicts) -> ShareAcknowledgeResponse {
+fn answer(view: &View, listener: usize, results: &PartitionErrors) -> ShareAcknowledgeResponse {
     let mut response = ShareAcknowledgeResponse::default();
     let mut places = BTreeMap::new();
-    for (id, code) in verdicts {
+    for (id, code) in results {
         let (leader, endpoint) = current_leader(view, listener, *id, *code);
         let mut data = PartitionData {
             partition_index: id.partition,
@@ -145,7 +145,7 @@ pub(super) fn right_on_topics(
     caller: &Caller,
     broker: &Broker,
     ids: Vec<TopicIdPartition>,
-) -> (Vec<TopicIdPartition>, Verdicts) {
+) -> (Vec<TopicIdPartition>, PartitionErrors) {
     let (mut may, mut refused) = (Vec::new(), Vec::new());
     for id in ids {
         match right_on_topic(caller, broker, id) {
@@ -175,8 +175,8 @@ pub(super) fn invalid_batches<'a>(
     broker: &Broker,
     all: Vec<(TopicIdPartition, Vec<Batch<'a>>)>,
     renews: bool,
-) -> (Vec<Saying<'a>>, Verdicts) {
-    let (mut sayings, mut known) = (Vec::new(), Vec::new());
+) -> (Vec<PartitionAcks<'a>>, PartitionErrors) {
+    let (mut acks, mut known) = (Vec::new(), Vec::new());
     for (id, batches) in all {
         let right = right_on_topic(caller, broker, id);
         match right.and_then(|()| check(&batches, caller.version() >= 2 && renews)) {
@@ -189,11 +189,11 @@ pub(super) fn invalid_batches<'a>(
                     types: batch.types,
                 });
                 let all = all.collect();
-                sayings.push(Saying { id, all });
+                acks.push(PartitionAcks { id, all });
             }
         }
     }
-    (sayings, known)
+    (acks, known)
 }
 
 fn check(batches: &[Batch<'_>], renews: bool) -> Result<(), ErrorCode> {

@@ -95,8 +95,8 @@ impl Gather {
 
 fn records(dated: &Dated) -> ShareRecords {
     ShareRecords {
-        records: dated.pile.records,
-        first_offset: dated.pile.first.unwrap_or(-1),
+        records: dated.tally.records,
+        first_offset: dated.tally.first.unwrap_or(-1),
         first_timestamp: dated.first_made.map_or(-1, |made| made.0),
     }
 }

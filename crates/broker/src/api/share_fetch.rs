@@ -17,7 +17,7 @@ use super::share_acknowledge::{
 };
 use super::{Api, Broker, Caller, On, Outbox, Reply};
 use crate::events::reply::ReplyTo;
-use crate::shares::said::Verdicts;
+use crate::shares::ack_result::PartitionErrors;
 use crate::shares::sessions::{Change, FINAL_EPOCH, FIRST_EPOCH, Member};
 use crate::shares::waiting_fetch::{ShareFetchParameters, ShareFetchResult};
 use crate::view::quotas::{Kind, Share};
@@ -85,11 +85,11 @@ pub(super) fn handle(
             (id, batches.collect())
         })
     });
-    let (sayings, known) = invalid_batches(caller, broker, batches.collect(), request.is_renew_ack);
+    let (acks, known) = invalid_batches(caller, broker, batches.collect(), request.is_renew_ack);
     let member = fetch.member.clone();
-    let then = Box::new(move |verdicts, now, out: &mut Outbox| fetch.begin(verdicts, now, out));
+    let then = Box::new(move |results, now, out: &mut Outbox| fetch.begin(results, now, out));
     let shares = &broker.shares;
-    shares.acknowledge(&member, sayings, known, then, caller.now, out);
+    shares.acknowledge(&member, acks, known, then, caller.now, out);
     Reply::Parked
 }
 
@@ -138,7 +138,7 @@ struct Fetch {
     listener: usize,
     member: Member,
     turns: Vec<TopicIdPartition>,
-    refused: Verdicts,
+    refused: PartitionErrors,
     wanted: ShareFetchParameters,
     /// The member's quota, if it has one.
     share: Option<Share>,
@@ -185,7 +185,7 @@ impl Fetch {
         }
     }
 
-    fn begin(self, verdicts: Verdicts, now: Now, out: &mut Outbox) {
+    fn begin(self, results: PartitionErrors, now: Now, out: &mut Outbox) {
         let Fetch {
             broker,
             to,
@@ -222,7 +222,7 @@ impl Fetch {
             broker,
             to,
             listener,
-            verdicts,
+            results,
             refused,
             share,
             lock_ms: shares.rules(&group).lock_ms(),
@@ -244,8 +244,8 @@ struct Answering {
     broker: Broker,
     to: ReplyTo,
     listener: usize,
-    verdicts: Verdicts,
-    refused: Verdicts,
+    results: PartitionErrors,
+    refused: PartitionErrors,
     share: Option<Share>,
     lock_ms: i32,
 }
@@ -305,7 +305,7 @@ impl Answering {
                 };
             }
         }
-        for (id, code) in &self.verdicts {
+        for (id, code) in &self.results {
             places.partition(&mut response, *id).acknowledge_error_code = code.code();
         }
         out.replies.push((to, to.answer(&response, slices)));

@@ -70,9 +70,9 @@ pub trait StateCall: fmt::Debug + Send {
 /// Asks about the state of a share partition. `then` is called on the share coordinator's mailbox: it replies or posts, and no more.
 pub(crate) fn ask_state<R: StateRequest>(
     of: SharePartition,
-    asked: R::Asked,
+    asked: R::PartitionData,
     until: Instant,
-    then: impl FnOnce(Result<R::Told, ErrorCode>, &mut Outbox) + Send + 'static,
+    then: impl FnOnce(Result<R::PartitionResult, ErrorCode>, &mut Outbox) + Send + 'static,
     out: &mut Outbox,
 ) {
     let then = Box::new(then);
@@ -84,8 +84,8 @@ type Then<T> = Box<dyn FnOnce(Result<T, ErrorCode>, &mut Outbox) + Send>;
 
 struct Call<R: StateRequest> {
     of: SharePartition,
-    asked: R::Asked,
-    then: Then<R::Told>,
+    asked: R::PartitionData,
+    then: Then<R::PartitionResult>,
 }
 
 impl<R: StateRequest> fmt::Debug for Call<R> {

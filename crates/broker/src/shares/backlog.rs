@@ -1,5 +1,5 @@
-//! What a share group has left to do in a partition that is led here, with the age of the oldest. Where nobody fetches the store is asked, and
-//! nothing is begun.
+//! Reports the backlog of a share partition that this broker leads. If no member is fetching, the state is read from
+//! the share coordinator without starting a leader.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use milena_protocol::ReadShareGroupStateRequest;
 use milena_protocol::Str;
 use milena_protocol::read_share_group_state_request::PartitionData as ReadState;
 use milena_protocol::read_share_group_state_response::PartitionResult as StateRead;
-use milena_share::{Backlog, Pile, SharePartition};
+use milena_share::{Backlog, SharePartition, Tally};
 
 use super::Shares;
 use super::batches::time_at;
@@ -21,24 +21,24 @@ use crate::events::reply::Outbox;
 use crate::events::share_state::ask_state;
 use crate::partitions::hosted::Hosted;
 
-/// How long the store may be without a coordinator.
-const STORE_PATIENCE: Duration = Duration::from_secs(15);
+/// How long a request to the share coordinator is retried.
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A [`Pile`], and when its first record was made, where the log still has it.
+/// A [`Tally`] and the timestamp of its first record, if that record is still in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Dated {
-    pub pile: Pile,
+    pub tally: Tally,
     pub first_made: Option<Timestamp>,
 }
 
 /// Ready, locked, delayed and dead records.
 pub(crate) type BacklogCounts = [Dated; 4];
 
-/// What follows.
+/// Receives the result.
 pub(crate) type Then = Box<dyn FnOnce(Result<BacklogCounts, ErrorCode>, &mut Outbox) + Send>;
 
 impl Shares {
-    /// What a group has left to do in a partition.
+    /// Computes the backlog of a group in one partition.
     pub(crate) fn backlog(
         self: &Arc<Self>,
         group: &Str,
@@ -57,7 +57,7 @@ impl Shares {
             Err(code) => return then(Err(code), out),
         };
         let of = SharePartition::new(group, id.topic_id, id.partition);
-        let leader = self.home.leaders().get(&of).cloned();
+        let leader = self.registry.leaders().get(&of).cloned();
         let known = leader.and_then(|leader| {
             leader.with(|deliveries, rules| {
                 deliveries.expire(&rules.deliveries, now);
@@ -71,7 +71,7 @@ impl Shares {
             partition: of.partition,
             leader_epoch: epoch.0,
         };
-        let until = now.mono + STORE_PATIENCE;
+        let until = now.mono + COORDINATOR_TIMEOUT;
         let (shares, place) = (self.clone(), of.clone());
         let then = move |read: Result<StateRead, ErrorCode>, out: &mut Outbox| match read {
             Ok(read) => out.posts.push(Post::Append(Box::new(Stored {
@@ -89,16 +89,16 @@ impl Shares {
 }
 
 fn dated(hosted: &Hosted, backlog: Backlog) -> BacklogCounts {
-    let piles = [backlog.ready, backlog.locked, backlog.delayed, backlog.dead];
-    piles.map(|pile| Dated {
-        pile,
-        first_made: pile
+    let tallies = [backlog.ready, backlog.locked, backlog.delayed, backlog.dead];
+    tallies.map(|tally| Dated {
+        tally,
+        first_made: tally
             .first
             .and_then(|offset| time_at(&hosted.partition, offset)),
     })
 }
 
-/// What the store has of a share partition that nobody fetches from.
+/// The stored state of a share partition from which no member is fetching.
 struct Stored {
     shares: Arc<Shares>,
     of: SharePartition,
@@ -123,11 +123,11 @@ impl Append for Stored {
         let rules = self.shares.rules(&self.of.group);
         let partitions = &self.shares.waiting.partitions;
         let at = (&*self.hosted, self.epoch);
-        let told = deliveries_of(&self.read, at, partitions, &rules, now, out);
-        let told = told.map(|deliveries| {
+        let outcome = deliveries_of(&self.read, at, partitions, &rules, now, out);
+        let outcome = outcome.map(|deliveries| {
             let to = readable_to(&self.hosted, &rules).0;
             dated(&self.hosted, deliveries.backlog(to, now))
         });
-        (self.then)(told, out);
+        (self.then)(outcome, out);
     }
 }

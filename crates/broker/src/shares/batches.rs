@@ -1,4 +1,4 @@
-//! Which batches a piece of a log has, by their headers alone, and which of them a share group does not see.
+//! Lists the record batches in a slice of the log, and finds those that a share group must not see.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -9,21 +9,21 @@ use milena_records::{BatchHeader, HEADER_BYTES, Limits, batches};
 use milena_replica::{Isolation, Partition, PartitionRead, ReadAnswer, ReadFrom};
 use milena_share::LogBatch;
 
-/// So much is read at once: many small batches, or the header of a large one.
+/// The size of one read, which covers many small batches or the header of a large one.
 const WINDOW_BYTES: usize = 8 * 1024;
 
-/// The header by which a record says when it may be delivered.
+/// The record header that holds the earliest time of delivery.
 const NOT_BEFORE: &str = "not-before";
 
-/// The whole batches of a slice.
+/// The complete batches of a slice.
 pub(super) struct Scanned {
     pub batches: Vec<LogBatch>,
-    /// Where each begins in the slice.
+    /// The position of each batch in the slice.
     positions: Vec<u32>,
 }
 
 impl Scanned {
-    /// The part of the slice that has these batches.
+    /// The part of the slice that contains these batches.
     pub fn cut(&self, slice: &FileSlice, (first, last): (usize, usize)) -> FileSlice {
         let begins = self.positions[first];
         let ends = self.positions[last] + self.batches[last].bytes;
@@ -34,7 +34,7 @@ impl Scanned {
     }
 }
 
-/// Reads headers until so many records were seen, from an offset on.
+/// Reads batch headers until they cover `records_max` visible records from the offset `from` on.
 pub(super) fn scan(read: &ReadAnswer, from: i64, records_max: i64) -> io::Result<Scanned> {
     let mut scanned = Scanned {
         batches: Vec::new(),
@@ -80,7 +80,7 @@ pub(super) fn scan(read: &ReadAnswer, from: i64, records_max: i64) -> io::Result
     Ok(scanned)
 }
 
-/// When the record at an offset was made, or the next one that the log has. `None` where the log begins later.
+/// The timestamp of the first record at or after an offset. Returns `None` if the log starts later.
 pub(super) fn time_at(partition: &Partition, offset: i64) -> Option<Timestamp> {
     let wanted = PartitionRead {
         offset: Offset(offset),
@@ -97,13 +97,13 @@ pub(super) fn time_at(partition: &Partition, offset: i64) -> Option<Timestamp> {
     Some(record.timestamp)
 }
 
-/// What records ask for by their header `not-before`: the offset of each, and milliseconds since 1970.
+/// The offsets of the records that have a `not-before` header, each with its value in milliseconds since the epoch.
 pub(super) fn not_before(slice: &FileSlice, scanned: &Scanned, from: i64) -> Vec<(i64, i64)> {
     let Some(last) = scanned.batches.len().checked_sub(1) else {
         return Vec::new();
     };
     let Ok(bytes) = scanned.cut(slice, (0, last)).read() else {
-        return Vec::new(); // who reads the records will see why
+        return Vec::new(); // the client gets the error when it reads the records
     };
     let visible = batches(bytes.into()).zip(&scanned.batches);
     let visible = visible.filter(|(_, known)| !known.is_hidden);
@@ -124,7 +124,7 @@ pub(super) fn not_before(slice: &FileSlice, scanned: &Scanned, from: i64) -> Vec
     asked
 }
 
-/// Transactions that were aborted, in the order of their first offsets, and whose records come now.
+/// The aborted transactions that have not begun yet, and the producers of those that are open.
 struct Aborted {
     coming: Vec<(i64, Offset)>,
     producers: BTreeSet<i64>,
@@ -140,7 +140,7 @@ impl Aborted {
         }
     }
 
-    /// Whether a batch has nothing for the group: it is a marker, or belongs to an aborted transaction. Batches have to come in order.
+    /// Whether a batch is a marker or belongs to an aborted transaction. Batches must be passed in order.
     fn hides(&mut self, header: &BatchHeader) -> bool {
         while let Some((producer, _)) = self
             .coming
@@ -149,7 +149,7 @@ impl Aborted {
             self.producers.insert(producer);
         }
         if header.is_control() {
-            // What its producer writes from here on is another transaction.
+            // The producer's next batch belongs to another transaction.
             self.producers.remove(&header.producer_id());
             return true;
         }

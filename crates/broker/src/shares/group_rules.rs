@@ -1,4 +1,4 @@
-//! What a share group's configuration says, as this broker sees it now.
+//! The current configuration of share groups.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use milena_share::{DeliveryRules, state_bytes_max};
 use crate::view::remembered::Remembered;
 use crate::view::{View, configs};
 
-/// The first level of `share.version` that knows dead letters (KIP-1191).
+/// The first level of `share.version` that supports dead letters (KIP-1191).
 const DEAD_LETTERS_FROM: i16 = 2;
 
-/// The rules of all groups that were asked for lately.
+/// A cache of the rules of recently used groups.
 pub(crate) struct AllRules {
     view: Arc<View>,
     known: Remembered<Arc<GroupRules>>,
@@ -29,7 +29,7 @@ impl AllRules {
         }
     }
 
-    /// As they are now.
+    /// The current rules of a group.
     pub fn of(&self, group: &Str) -> Arc<GroupRules> {
         let work_out = || Arc::new(GroupRules::of(&self.view, group));
         self.known.of(&self.view, group, work_out)
@@ -42,7 +42,7 @@ pub(crate) struct GroupRules {
     pub deliveries: DeliveryRules,
     pub isolation: Isolation,
     pub reset: OffsetReset,
-    /// `errors.deadletterqueue.topic.name`; empty for none.
+    /// `errors.deadletterqueue.topic.name`, or empty if it is not set.
     pub dead_letters: String,
     /// `errors.deadletterqueue.copy.record.enable`.
     pub copies_dead: bool,
@@ -90,7 +90,7 @@ impl GroupRules {
         ReadFrom::Consumer(self.isolation)
     }
 
-    /// `share.record.lock.duration.ms`, as clients are told.
+    /// `share.record.lock.duration.ms`, as returned to clients.
     pub fn lock_ms(&self) -> i32 {
         i32::try_from(self.deliveries.lock_duration.as_millis()).unwrap_or(i32::MAX)
     }

@@ -1,5 +1,5 @@
-//! One share partition at the leader of its partition: its deliveries, the fetches and acknowledgements that wait for it, and what the
-//! store is told.
+//! One share partition on the leader of its partition: its delivery state, the fetches and acknowledgements that wait
+//! for it, and its writes to the share coordinator.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -15,13 +15,13 @@ use milena_protocol::write_share_group_state_request::PartitionData as WriteStat
 use milena_protocol::{ReadShareGroupStateRequest, Str, WriteShareGroupStateRequest};
 use milena_replica::{Isolation, LookedUpBy, Lookup, ReadRefused};
 use milena_share::{
-    Acknowledgement, Batches, DeadLetter, Deliveries, Pile, SharePartition, StateWrite,
+    Acknowledgement, Batches, DeadLetter, Deliveries, SharePartition, StateWrite, Tally,
 };
 use tracing::warn;
 
+use super::ack_result::AckResult;
+use super::dead_letters::DeadLetterWrite;
 use super::group_rules::{AllRules, GroupRules};
-use super::letters::Burial;
-use super::said::Said;
 use super::waiting_fetch::WaitingFetch;
 use crate::events::coordinators::Append;
 use crate::events::mailbox::Post;
@@ -32,39 +32,39 @@ use crate::partitions::hosted::Hosted;
 use crate::waiting::Waiting;
 use crate::waiting::parked::{Cause, Parked, Place, WaiterId};
 
-/// How long the store may be without a coordinator before a member is told that its acknowledgement failed.
-const STORE_PATIENCE: Duration = Duration::from_secs(15);
+/// How long a request to the share coordinator is retried before an acknowledgement fails.
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A condition that persists is logged at most this often per share partition.
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// See [`Inner::crowd`].
-const CROWD_MIN: usize = 64;
+/// See [`Inner::purge_at`].
+const PURGE_AT_MIN: usize = 64;
 
-/// How far this broker is with a share partition.
+/// The lifecycle of a share partition on this broker.
 enum Phase {
     Loading,
     Leads(Box<Deliveries>),
-    /// Another broker leads, or the group is done with it: what comes now finds another [`ShareLeader`], or none.
+    /// Another broker leads, or the group has left. Later requests go to a new [`ShareLeader`] or fail.
     Over(ErrorCode),
 }
 
 struct Inner {
     phase: Phase,
     state_epoch: i32,
-    /// What members said that counts once a write is stored.
-    said: Vec<(u64, Said)>,
+    /// Acknowledgements, each with the number of the write that it waits for.
+    pending_acks: Vec<(u64, AckResult)>,
     /// Weak, because a fetch holds all of its share partitions, and through them their logs' files.
     queue: VecDeque<Weak<WaitingFetch>>,
-    /// With so many fetches it is looked which of them were answered elsewhere.
-    crowd: usize,
-    /// Dead letters on their way.
+    /// When the queue reaches this length, fetches that are already complete are removed from it.
+    purge_at: usize,
+    /// The number of dead-letter writes in progress.
     letters: usize,
-    /// Looks again when a lock or a delay ends.
+    /// Fires when the next lock or delay expires.
     timer: Option<(Instant, WaiterId)>,
-    /// Hears of appends and of new roles.
+    /// Fires on appends and role changes.
     watch: Option<WaiterId>,
-    /// The group has no members here: it ends once the store knows all.
+    /// The group has no members on this broker, so the share partition ends once its state is stored.
     ends: bool,
     /// No warning is logged before this time.
     quiet_until: Instant,
@@ -80,66 +80,66 @@ impl Inner {
     }
 }
 
-/// All share partitions that this broker leads, and what their groups want.
-pub(crate) struct Home {
+/// All share partitions that this broker leads, and the rules of their groups.
+pub(crate) struct Registry {
     pub leaders: Mutex<BTreeMap<SharePartition, Arc<ShareLeader>>>,
     pub rules: AllRules,
 }
 
-impl Home {
+impl Registry {
     pub fn leaders(&self) -> MutexGuard<'_, BTreeMap<SharePartition, Arc<ShareLeader>>> {
         self.leaders.lock().expect("no panic while held")
     }
 }
 
-/// See the module's words.
+/// A share partition that this broker leads.
 pub(crate) struct ShareLeader {
     pub of: SharePartition,
     pub id: TopicIdPartition,
     pub epoch: Epoch,
     pub hosted: Arc<Hosted>,
     pub waiting: Arc<Waiting>,
-    home: Arc<Home>,
+    registry: Arc<Registry>,
     inner: Mutex<Inner>,
-    /// Counts what may let a fetch find something.
+    /// Counts the changes after which a fetch may find records.
     changes: AtomicU64,
 }
 
-/// What is left to the thread that brought the news: it may read the log.
-enum News {
+/// An event that is handled on a thread that may read the log.
+enum Event {
     Loaded(Result<StateRead, ErrorCode>),
     Written(u64, ErrorCode),
-    Buried(DeadLetter),
+    DeadLetterWritten(DeadLetter),
     /// Time has passed, or the log has changed.
-    Look,
+    Retry,
 }
 
-struct LeaderNews {
+struct LeaderTask {
     leader: Arc<ShareLeader>,
-    news: News,
+    event: Event,
 }
 
-impl fmt::Debug for LeaderNews {
+impl fmt::Debug for LeaderTask {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "news for {}", self.leader.of)
+        write!(f, "an event for {}", self.leader.of)
     }
 }
 
-impl Append for LeaderNews {
+impl Append for LeaderTask {
     fn dir(&self) -> Option<usize> {
         Some(self.leader.hosted.dir())
     }
 
     fn carry_out(self: Box<Self>, now: Now, out: &mut Outbox) {
         let leader = &self.leader;
-        match self.news {
-            News::Loaded(read) => leader.loaded(read, now, out),
-            News::Written(number, error) => leader.written(number, error, now, out),
-            News::Buried(letter) => {
+        match self.event {
+            Event::Loaded(read) => leader.loaded(read, now, out),
+            Event::Written(number, error) => leader.written(number, error, now, out),
+            Event::DeadLetterWritten(letter) => {
                 leader.inner().letters -= 1;
-                leader.with(|deliveries, _| deliveries.buried(&letter));
+                leader.with(|deliveries, _| deliveries.dead_letter_written(&letter));
             }
-            News::Look => {}
+            Event::Retry => {}
         }
         leader.end_if_deposed(now, out);
         leader.settle(now, out);
@@ -147,14 +147,14 @@ impl Append for LeaderNews {
     }
 }
 
-/// Parked for as long as the share partition is led here.
+/// Stays parked for as long as this broker leads the share partition.
 struct Watch(Arc<ShareLeader>);
 
 impl Parked for Watch {
     fn look_again(&self, _: &Place<'_>, out: &mut Outbox) {
         self.0.mark_changed();
         if self.0.waiting_fetches() > 0 || self.0.check_leadership().is_err() {
-            self.0.tell(News::Look, out);
+            self.0.post(Event::Retry, out);
         }
     }
 }
@@ -165,18 +165,18 @@ impl Parked for Timer {
     fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
         if place.expired && place.leave() {
             self.0.inner().timer = None;
-            self.0.tell(News::Look, out);
+            self.0.post(Event::Retry, out);
         }
     }
 }
 
 impl ShareLeader {
-    /// Takes over a share partition: what is known of it comes from the store.
+    /// Starts to lead a share partition by reading its state from the share coordinator.
     pub fn begin(
         of: SharePartition,
         epoch: Epoch,
         hosted: Arc<Hosted>,
-        (waiting, home): (Arc<Waiting>, Arc<Home>),
+        (waiting, registry): (Arc<Waiting>, Arc<Registry>),
         now: Now,
         out: &mut Outbox,
     ) -> Arc<ShareLeader> {
@@ -186,13 +186,13 @@ impl ShareLeader {
             epoch,
             hosted,
             waiting: waiting.clone(),
-            home,
+            registry,
             inner: Mutex::new(Inner {
                 phase: Phase::Loading,
                 state_epoch: 0,
-                said: Vec::new(),
+                pending_acks: Vec::new(),
                 queue: VecDeque::new(),
-                crowd: CROWD_MIN,
+                purge_at: PURGE_AT_MIN,
                 letters: 0,
                 timer: None,
                 watch: None,
@@ -209,9 +209,9 @@ impl ShareLeader {
             partition: of.partition,
             leader_epoch: epoch.0,
         };
-        let told = leader.clone();
-        let then = move |read, out: &mut Outbox| told.tell(News::Loaded(read), out);
-        let until = now.mono + STORE_PATIENCE;
+        let this = leader.clone();
+        let then = move |read, out: &mut Outbox| this.post(Event::Loaded(read), out);
+        let until = now.mono + COORDINATOR_TIMEOUT;
         ask_state::<ReadShareGroupStateRequest>(of, asked, until, then, out);
         leader
     }
@@ -220,36 +220,36 @@ impl ShareLeader {
         self.inner.lock().expect("no panic while held")
     }
 
-    fn tell(self: &Arc<Self>, news: News, out: &mut Outbox) {
+    fn post(self: &Arc<Self>, event: Event, out: &mut Outbox) {
         let leader = self.clone();
         out.posts
-            .push(Post::Append(Box::new(LeaderNews { leader, news })));
+            .push(Post::Append(Box::new(LeaderTask { leader, event })));
     }
 
-    /// Something has changed since an earlier look, or may soon be told to have.
+    /// A counter by which a fetch detects changes between its attempt and its parking.
     pub fn changes(&self) -> u64 {
         self.changes.load(Ordering::SeqCst)
     }
 
-    /// Fetches that are about to wait look again first.
+    /// Makes fetches that are about to park try again.
     pub fn mark_changed(&self) {
         self.changes.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Lets a fetch wait for its turn. Those that found something elsewhere are still here, now and then.
-    pub fn queue_up(&self, fetch: &Arc<WaitingFetch>) {
+    /// Queues a parked fetch. It may stay in the queue for a while after another partition has completed it.
+    pub fn enqueue(&self, fetch: &Arc<WaitingFetch>) {
         let mut inner = self.inner();
-        if inner.queue.len() >= inner.crowd {
+        if inner.queue.len() >= inner.purge_at {
             let is_parked =
                 |fetch: &Weak<WaitingFetch>| fetch.upgrade().is_some_and(|f| f.is_parked());
             inner.queue.retain(is_parked);
-            inner.crowd = CROWD_MIN.max(2 * inner.queue.len());
+            inner.purge_at = PURGE_AT_MIN.max(2 * inner.queue.len());
         }
         inner.queue.push_back(Arc::downgrade(fetch));
     }
 
-    /// The fetch that waits longest.
-    pub fn next_in_turn(&self) -> Option<Arc<WaitingFetch>> {
+    /// Removes and returns the fetch that has waited longest.
+    pub fn next_waiting(&self) -> Option<Arc<WaitingFetch>> {
         let mut inner = self.inner();
         std::iter::from_fn(|| inner.queue.pop_front()).find_map(|fetch| fetch.upgrade())
     }
@@ -258,17 +258,18 @@ impl ShareLeader {
         self.inner().queue.len()
     }
 
-    /// Lets the fetches that wait look again.
+    /// Schedules a retry of the waiting fetches.
     pub fn look_again(self: &Arc<Self>, out: &mut Outbox) {
-        self.tell(News::Look, out);
+        self.post(Event::Retry, out);
     }
 
-    /// The group's rules, as they are now.
+    /// The group's current rules.
     pub fn rules(&self) -> Arc<GroupRules> {
-        self.home.rules.of(&self.of.group)
+        self.registry.rules.of(&self.of.group)
     }
 
-    /// Does something with the deliveries, unless they are being read or are not this broker's any more.
+    /// Runs `work` on the delivery state. Returns `None` while the state is loading and after the share partition has
+    /// ended.
     pub fn with<T>(&self, work: impl FnOnce(&mut Deliveries, &GroupRules) -> T) -> Option<T> {
         let rules = self.rules();
         match &mut self.inner().phase {
@@ -277,12 +278,12 @@ impl ShareLeader {
         }
     }
 
-    /// Whether it is this broker's no more, or is about to be.
+    /// Whether the share partition has ended or is about to end.
     pub fn is_ending(&self) -> bool {
         self.inner().ends || self.refusal().is_some()
     }
 
-    /// Why nothing can be had from here; `None` while it may come yet.
+    /// The error for requests after the share partition has ended.
     pub fn refusal(&self) -> Option<ErrorCode> {
         match &self.inner().phase {
             Phase::Over(code) => Some(*code),
@@ -290,10 +291,10 @@ impl ShareLeader {
         }
     }
 
-    /// A member's word on records that it has. `said` is told once the store has it.
+    /// Applies a member's acknowledgements. `result` is completed once they are stored.
     pub fn acknowledge(
         &self,
-        said: Said,
+        result: AckResult,
         member: &Str,
         all: &[Acknowledgement<'_>],
         now: Now,
@@ -302,23 +303,23 @@ impl ShareLeader {
         let rules = self.rules();
         let counts = &self.waiting.partitions.view.counts;
         let mut inner = self.inner();
-        let told = match &mut inner.phase {
+        let outcome = match &mut inner.phase {
             Phase::Leads(deliveries) => deliveries.acknowledge(member, all, &rules.deliveries, now),
             Phase::Loading => Err(ErrorCode::InvalidRecordState),
             Phase::Over(code) => Err(*code),
         };
-        if told.is_ok() {
+        if outcome.is_ok() {
             counts.shares.acknowledged(all);
         }
-        match told {
-            Ok(Some(write)) => inner.said.push((write, said)),
+        match outcome {
+            Ok(Some(write)) => inner.pending_acks.push((write, result)),
             Ok(None) => {
                 drop(inner);
-                said.told(ErrorCode::None, now, out);
+                result.complete(ErrorCode::None, now, out);
             }
             Err(code) => {
                 drop(inner);
-                said.told(code, now, out);
+                result.complete(code, now, out);
             }
         }
     }
@@ -333,7 +334,7 @@ impl ShareLeader {
         });
         let (mut deliveries, read) = match begins {
             Ok(begins) => begins,
-            Err(code) => return self.end(told_of_store(code), now, out),
+            Err(code) => return self.end(client_error(code), now, out),
         };
         if read.start_offset < 0 {
             deliveries.write_start(now);
@@ -348,7 +349,7 @@ impl ShareLeader {
     }
 
     fn written(&self, number: u64, error: ErrorCode, now: Now, out: &mut Outbox) {
-        let (cause, error) = (error, told_of_store(error));
+        let (cause, error) = (error, client_error(error));
         let rules = self.rules();
         let mut inner = self.inner();
         if error == ErrorCode::UnknownServerError && inner.may_warn(now) {
@@ -361,31 +362,33 @@ impl ShareLeader {
             let is_stored = error == ErrorCode::None;
             deliveries.written(number, is_stored, &rules.deliveries, now);
         }
-        let said = inner.said.extract_if(.., |(write, _)| *write == number);
-        let said: Vec<Said> = said.map(|(_, said)| said).collect();
+        let result = inner
+            .pending_acks
+            .extract_if(.., |(write, _)| *write == number);
+        let results: Vec<AckResult> = result.map(|(_, result)| result).collect();
         drop(inner);
-        for said in said {
-            said.told(error, now, out);
+        for result in results {
+            result.complete(error, now, out);
         }
         if is_lost(error) {
             self.end(error, now, out);
         }
     }
 
-    /// This broker has nothing to say of the share partition any more.
+    /// Stops leading the share partition, and fails the pending acknowledgements with `code`.
     pub fn end(&self, code: ErrorCode, now: Now, out: &mut Outbox) {
         let mut inner = self.inner();
         inner.phase = Phase::Over(code);
-        let said = std::mem::take(&mut inner.said);
+        let results = std::mem::take(&mut inner.pending_acks);
         let parked = [inner.watch.take(), inner.timer.take().map(|(_, id)| id)];
         drop(inner);
         for id in parked.into_iter().flatten() {
             self.waiting.take(id);
         }
-        for (_, said) in said {
-            said.told(code, now, out);
+        for (_, result) in results {
+            result.complete(code, now, out);
         }
-        let mut leaders = self.home.leaders();
+        let mut leaders = self.registry.leaders();
         let is_this = |known: &Arc<ShareLeader>| std::ptr::eq(&**known, self);
         if leaders.get(&self.of).is_some_and(is_this) {
             leaders.remove(&self.of);
@@ -399,7 +402,7 @@ impl ShareLeader {
     fn end_if_deposed(&self, now: Now, out: &mut Outbox) {
         if let Err(code) = self.check_leadership()
             && self.refusal().is_none()
-            && self.inner().said.is_empty()
+            && self.inner().pending_acks.is_empty()
         {
             self.end(code, now, out);
         }
@@ -421,13 +424,13 @@ impl ShareLeader {
         }
     }
 
-    /// Nobody fetches any more: it ends once the store knows all.
+    /// Ends the share partition once its state is stored, because no member is fetching any more.
     pub fn end_when_saved(self: &Arc<Self>, now: Now, out: &mut Outbox) {
         self.inner().ends = true;
         self.settle(now, out);
     }
 
-    /// What follows from a change: the next write, dead letters, and when to look again.
+    /// Starts what a change requires: the next state write, dead-letter writes, and the timer.
     pub fn settle(self: &Arc<Self>, now: Now, out: &mut Outbox) {
         let rules = self.rules();
         let mut inner = self.inner();
@@ -437,8 +440,8 @@ impl ShareLeader {
         };
         deliveries.expire(&rules.deliveries, now);
         let write = deliveries.next_write(now);
-        let letters = deliveries.take_letters();
-        if deliveries.take_news() {
+        let letters = deliveries.take_dead_letters();
+        if deliveries.take_wakeup() {
             self.mark_changed();
         }
         let is_saved = deliveries.is_saved();
@@ -463,7 +466,7 @@ impl ShareLeader {
             self.write(write, state_epoch, now, out);
         }
         for letter in letters {
-            Burial::begin(self, letter, out);
+            DeadLetterWrite::begin(self, letter, out);
         }
     }
 
@@ -479,21 +482,21 @@ impl ShareLeader {
             first_dead: write.dead.first.unwrap_or(-1),
         };
         let leader = self.clone();
-        let then = move |told: Result<_, ErrorCode>, out: &mut Outbox| {
-            let error = told.err().unwrap_or(ErrorCode::None);
-            leader.tell(News::Written(write.number, error), out);
+        let then = move |outcome: Result<_, ErrorCode>, out: &mut Outbox| {
+            let error = outcome.err().unwrap_or(ErrorCode::None);
+            leader.post(Event::Written(write.number, error), out);
         };
-        let until = now.mono + STORE_PATIENCE;
+        let until = now.mono + COORDINATOR_TIMEOUT;
         ask_state::<WriteShareGroupStateRequest>(self.of.clone(), asked, until, then, out);
     }
 
-    /// Dead letters are written, or can never be.
-    pub fn buried(self: &Arc<Self>, letter: DeadLetter, out: &mut Outbox) {
-        self.tell(News::Buried(letter), out);
+    /// Reports that the dead letters were written, or can never be written.
+    pub fn dead_letter_written(self: &Arc<Self>, letter: DeadLetter, out: &mut Outbox) {
+        self.post(Event::DeadLetterWritten(letter), out);
     }
 
-    /// Whether records may be delivered: see [`Deliveries::confirm`]. A silent broker is replaced when its session ends, so the lease is
-    /// half a session. A partition without followers has no successor.
+    /// Whether records may be delivered; see [`Deliveries::confirm`]. A silent broker is replaced when its session
+    /// expires, so the lease is half a session. A partition without followers has no successor.
     pub fn is_confirmed(&self, now: Now) -> bool {
         let lease = self.waiting.partitions.view.settings.broker_session_timeout / 2;
         !self.hosted.partition.role().isr_may_change
@@ -514,7 +517,7 @@ impl ShareLeader {
     }
 }
 
-/// Up to where the group may read.
+/// The offset up to which the group may read.
 pub(super) fn readable_to(hosted: &Hosted, rules: &GroupRules) -> Offset {
     let offsets = hosted.partition.offsets();
     match rules.isolation {
@@ -523,7 +526,7 @@ pub(super) fn readable_to(hosted: &Hosted, rules: &GroupRules) -> Offset {
     }
 }
 
-/// What the store knows of a share partition.
+/// Builds the delivery state from the share coordinator's response.
 pub(super) fn deliveries_of(
     read: &StateRead,
     at: (&Hosted, Epoch),
@@ -544,12 +547,12 @@ pub(super) fn deliveries_of(
         start => start,
     };
     let batches = Batches::of(read.state_batches.iter().map(Into::into), start);
-    let dead = Pile::told(read.dead_records, read.first_dead);
+    let dead = Tally::from_wire(read.dead_records, read.first_dead);
     let rules = &rules.deliveries;
     Ok(Deliveries::load(start, &batches, dead, rules, now))
 }
 
-/// Where a group begins that has never read the partition.
+/// The start offset of a group that has never read the partition.
 fn first_offset(
     (hosted, epoch): (&Hosted, Epoch),
     reset: OffsetReset,
@@ -573,8 +576,8 @@ fn first_offset(
     Ok(found.map_or(0, |found| found.offset.0))
 }
 
-/// What a member is told where the store refused: who leads now is elsewhere, or the group is gone.
-fn told_of_store(code: ErrorCode) -> ErrorCode {
+/// Converts an error of the share coordinator to the error that a member receives.
+fn client_error(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::None
         | ErrorCode::GroupIdNotFound

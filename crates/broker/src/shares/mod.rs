@@ -1,12 +1,13 @@
-//! Share groups at the leaders of partitions (KIP-932): who fetches, what is given out, and what becomes of it. What a record's story may be
-//! decides [`milena_share::Deliveries`]; the store is asked by `events/share_state.rs`.
+//! Share groups on partition leaders (KIP-932): sessions, fetches, acknowledgements and dead letters.
+//! [`milena_share::Deliveries`] is the state machine of the records, and `events/share_state.rs` calls the share
+//! coordinator.
 
+pub(crate) mod ack_result;
 pub(crate) mod backlog;
 mod batches;
+mod dead_letters;
 pub(crate) mod group_rules;
 mod leader;
-mod letters;
-pub(crate) mod said;
 pub(crate) mod sessions;
 pub(crate) mod waiting_fetch;
 
@@ -20,21 +21,21 @@ use crate::events::coordinators::Append;
 use crate::events::mailbox::Post;
 use crate::events::reply::{ConnectionId, Outbox};
 use crate::waiting::Waiting;
+use ack_result::{AckResult, PartitionErrors, Then};
 use group_rules::{AllRules, GroupRules};
-use leader::{Home, ShareLeader};
-use said::{Said, Then, Verdicts};
+use leader::{Registry, ShareLeader};
 use sessions::{Member, Sessions};
 use waiting_fetch::{Answer, ShareFetchParameters, ShareFetchResult, WaitingFetch};
 
-/// The share partitions that this broker leads, and the members that fetch from it. Shared by all threads of the edge.
+/// The share partitions that this broker leads and the members that fetch from it. All request threads share it.
 pub struct Shares {
     waiting: Arc<Waiting>,
-    home: Arc<Home>,
+    registry: Arc<Registry>,
     pub(crate) sessions: Sessions,
 }
 
-/// What a member says of the records of one partition.
-pub(crate) struct Saying<'a> {
+/// A member's acknowledgements for one partition.
+pub(crate) struct PartitionAcks<'a> {
     pub id: TopicIdPartition,
     pub all: Vec<Acknowledgement<'a>>,
 }
@@ -44,7 +45,7 @@ impl Shares {
         let layers = waiting.partitions.view.layers();
         let sessions_max = layers.current().int("group.share.max.share.sessions");
         Shares {
-            home: Arc::new(Home {
+            registry: Arc::new(Registry {
                 leaders: Mutex::default(),
                 rules: AllRules::new(waiting.partitions.view.clone()),
             }),
@@ -54,10 +55,10 @@ impl Shares {
     }
 
     pub(crate) fn rules(&self, group: &Str) -> Arc<GroupRules> {
-        self.home.rules.of(group)
+        self.registry.rules.of(group)
     }
 
-    /// The share partition, if this broker leads its partition. It is loaded where nobody has asked for it in this epoch.
+    /// Returns the share partition if this broker leads its partition. The first request in a leader epoch loads it.
     fn leader(
         &self,
         group: &Str,
@@ -68,12 +69,12 @@ impl Shares {
         let hosted = self.waiting.partitions.find(id)?;
         let epoch = hosted.partition.leader_view()?.leader_epoch;
         let of = SharePartition::new(group, id.topic_id, id.partition);
-        let mut leaders = self.home.leaders();
+        let mut leaders = self.registry.leaders();
         let known = leaders.get(&of);
         if let Some(known) = known.filter(|l| l.epoch == epoch && !l.is_ending()) {
             return Ok(known.clone());
         }
-        let at = (self.waiting.clone(), self.home.clone());
+        let at = (self.waiting.clone(), self.registry.clone());
         let begun = ShareLeader::begin(of.clone(), epoch, hosted, at, now, out);
         let before = leaders.insert(of, begun.clone());
         drop(leaders);
@@ -83,7 +84,7 @@ impl Shares {
         Ok(begun)
     }
 
-    /// Gets records for a member, at once or when there are some.
+    /// Acquires records for a member, waiting for some if necessary.
     pub(crate) fn fetch(
         &self,
         group: &Str,
@@ -104,30 +105,30 @@ impl Shares {
         fetch.go(now, out);
     }
 
-    /// Takes a member's word on records that it has. `then` follows when the store knows it all.
+    /// Applies a member's acknowledgements, and calls `then` once all of them are stored or have failed.
     pub(crate) fn acknowledge(
         &self,
         member: &Member,
-        sayings: Vec<Saying<'_>>,
-        mut known: Verdicts,
+        acks: Vec<PartitionAcks<'_>>,
+        mut known: PartitionErrors,
         then: Then,
         now: Now,
         out: &mut Outbox,
     ) {
         let mut found = Vec::new();
-        for saying in sayings {
-            match self.led(&member.group, saying.id) {
-                Ok(leader) => found.push((leader, saying)),
-                Err(code) => known.push((saying.id, code)),
+        for partition in acks {
+            match self.led(&member.group, partition.id) {
+                Ok(leader) => found.push((leader, partition)),
+                Err(code) => known.push((partition.id, code)),
             }
         }
         if found.is_empty() {
             return then(known, now, out);
         }
-        let ids: Vec<_> = found.iter().map(|(_, saying)| saying.id).collect();
-        let said = Said::of_each(&ids, known, then);
-        for ((leader, saying), said) in found.iter().zip(said) {
-            leader.acknowledge(said, &member.id, &saying.all, now, out);
+        let ids: Vec<_> = found.iter().map(|(_, partition)| partition.id).collect();
+        let results = AckResult::of_each(&ids, known, then);
+        for ((leader, partition), result) in found.iter().zip(results) {
+            leader.acknowledge(result, &member.id, &partition.all, now, out);
         }
         for (leader, _) in &found {
             leader.settle(now, out);
@@ -139,12 +140,12 @@ impl Shares {
         let hosted = self.waiting.partitions.find(id)?;
         hosted.partition.leader_view()?;
         let of = SharePartition::new(group, id.topic_id, id.partition);
-        let leader = self.home.leaders().get(&of).cloned();
+        let leader = self.registry.leaders().get(&of).cloned();
         leader.ok_or(ErrorCode::UnknownTopicOrPartition)
     }
 
-    /// A member's session has ended: what it has goes to others. A group without members here is forgotten, as its offsets may be set
-    /// anew now.
+    /// Ends a member's session and releases its records. If the group has no other members on this broker, its share
+    /// partitions are unloaded, because its offsets may now be reset.
     pub(crate) fn leave(&self, member: &Member, now: Now, out: &mut Outbox) {
         let Some(has_others) = self.sessions.end(member) else {
             return;
@@ -162,7 +163,8 @@ impl Shares {
         }
     }
 
-    /// What was found for a member that has hung up meanwhile goes to others, rather than to wait for the end of its lock.
+    /// If a member disconnected during its fetch, releases the acquired records without waiting for their locks to
+    /// expire.
     pub(crate) fn take_back_if_gone(
         &self,
         member: &Member,
@@ -191,7 +193,7 @@ impl Shares {
 
     fn of_group(&self, group: &Str) -> Vec<Arc<ShareLeader>> {
         let first = SharePartition::new(group, milena_base::Uuid::ZERO, i32::MIN);
-        let leaders = self.home.leaders();
+        let leaders = self.registry.leaders();
         let its = leaders.range(first..);
         its.take_while(|(of, _)| of.group == *group)
             .map(|(_, leader)| leader.clone())
@@ -199,7 +201,7 @@ impl Shares {
     }
 }
 
-/// The members of a connection that has ended leave.
+/// Ends the sessions of a closed connection.
 struct HungUp(Arc<Shares>, ConnectionId);
 
 impl std::fmt::Debug for HungUp {
@@ -221,7 +223,7 @@ impl Append for HungUp {
 }
 
 impl Shares {
-    /// A client's connection has ended. Where members of share groups used it, somebody has to carry out what follows.
+    /// Handles a closed connection. If it had share sessions, the caller must run the returned task.
     pub fn hung_up(self: &Arc<Self>, connection: ConnectionId) -> Option<Post> {
         let is_used = !self.sessions.of_connection(connection).is_empty();
         is_used.then(|| Post::Append(Box::new(HungUp(self.clone(), connection))))

@@ -1,5 +1,5 @@
-//! Share sessions: which partitions a member of a share group fetches from this broker, and over which connection. A session ends with
-//! its connection, and the records that its member has go to others.
+//! Share sessions: the partitions that a member fetches from this broker, and its connection. A session ends when its
+//! connection closes, and the member's records are then released.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
@@ -22,11 +22,11 @@ pub(crate) struct Member {
 }
 
 struct Session {
-    /// That of the next request.
+    /// The epoch that the next request must have.
     epoch: i32,
-    /// In the order in which they came.
+    /// In the order in which they were added.
     partitions: Vec<TopicIdPartition>,
-    /// That of the last fetch.
+    /// The connection of the last fetch.
     connection: ConnectionId,
 }
 
@@ -85,7 +85,7 @@ impl Sessions {
         self.table.lock().expect("no panic while held")
     }
 
-    /// The partitions that a fetch is for: all of its session, in the order of their turns. One that ends the session is for none.
+    /// Updates the session and returns all its partitions, rotated for fairness. A final fetch gets none.
     pub fn fetch(
         &self,
         member: &Member,
@@ -133,7 +133,7 @@ impl Sessions {
         Ok(turns)
     }
 
-    /// A request that only acknowledges belongs to the session, too.
+    /// Advances the session for a ShareAcknowledge request.
     pub fn acknowledge(&self, member: &Member, epoch: i32) -> Result<(), ErrorCode> {
         let mut table = self.table();
         match epoch {
@@ -144,14 +144,14 @@ impl Sessions {
         }
     }
 
-    /// Whether a member still fetches over this connection: else nobody gets what was found for it.
+    /// Whether the member still fetches over this connection. If not, a response would not reach it.
     pub fn is_there(&self, member: &Member, connection: ConnectionId) -> bool {
         let table = self.table();
         let session = table.sessions.get(member);
         session.is_some_and(|session| session.connection == connection)
     }
 
-    /// Ends a session. Returns whether its group has others here; `None` where there was no such session.
+    /// Ends a session. Returns whether its group has other sessions here, or `None` if there was no such session.
     pub fn end(&self, member: &Member) -> Option<bool> {
         let mut table = self.table();
         table.end(member)?;
@@ -167,7 +167,7 @@ impl Sessions {
         )
     }
 
-    /// How many there are, and how many partitions they have together.
+    /// The number of sessions and the total number of their partitions.
     pub fn counts(&self) -> (usize, usize) {
         let table = self.table();
         let partitions = table.sessions.values().map(|s| s.partitions.len());
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_goes_on_epoch_by_epoch_and_ends_with_its_connection() {
+    fn a_session_advances_epoch_by_epoch_and_ends_with_its_connection() {
         let sessions = Sessions::new(2);
         let [zero, one] = [0, 1].map(|index| TopicIdPartition::new(Uuid::ONE, index));
         let [a, b, c] = ["a", "b", "c"].map(member);

@@ -1,4 +1,4 @@
-//! A member's fetch: what it wants, what is there for it, and how it waits.
+//! A member's fetch: its parameters, the acquisition of records, and the wait for more.
 
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use milena_base::{ErrorCode, Instant, Now, Offset, TopicIdPartition};
 use milena_disk::FileSlice;
 use milena_protocol::Str;
 use milena_replica::{PartitionRead, ReadAnswer, ReadRefused};
-use milena_share::{Acquired, Taker, Taking};
+use milena_share::{AcquireRequest, Acquired, Acquisition};
 
 use super::batches::{not_before, scan};
 use super::group_rules::GroupRules;
@@ -18,26 +18,26 @@ use crate::events::reply::{ConnectionId, Outbox};
 use crate::waiting::Waiting;
 use crate::waiting::parked::{DelayedOperation, Parked, Place, WaiterId};
 
-/// A log may begin with so many pieces that have nothing for the group before a fetch leaves the rest to the next.
-const LOOKS_MAX: usize = 16;
+/// After this many reads without a deliverable record, a fetch yields its thread and continues later.
+const READS_MAX: usize = 16;
 /// A scan that finds nothing to deliver is repeated with twice as many records, up to this number.
 const SCAN_RECORDS_MAX: i64 = 2000;
 
-/// What a member wants.
+/// The parameters of a fetch.
 pub(crate) struct ShareFetchParameters {
     pub member: Str,
     pub connection: ConnectionId,
     pub records_max: i64,
     pub batch_size: i64,
-    /// See [`Taker::is_strict`].
+    /// See [`AcquireRequest::is_strict`].
     pub is_strict: bool,
     pub min_bytes: usize,
     pub max_bytes: usize,
     pub deadline: Instant,
 }
 
-/// Records of one partition for a member.
-pub(crate) struct Got {
+/// The records that a member acquired in one partition.
+pub(crate) struct AcquiredSlice {
     pub id: TopicIdPartition,
     pub acquired: Vec<Acquired>,
     pub slice: FileSlice,
@@ -46,7 +46,7 @@ pub(crate) struct Got {
 /// What a fetch found.
 #[derive(Default)]
 pub(crate) struct ShareFetchResult {
-    pub got: Vec<Got>,
+    pub got: Vec<AcquiredSlice>,
     pub refused: Vec<(TopicIdPartition, ErrorCode)>,
 }
 
@@ -56,13 +56,13 @@ impl ShareFetchResult {
     }
 }
 
-/// What follows: the answer to the client.
+/// Sends the response.
 pub(crate) type Answer = Box<dyn FnOnce(ShareFetchResult, Now, &mut Outbox) + Send>;
 
-/// A fetch on its way. It waits in the queue of each of its share partitions, and among all parked requests for its deadline.
+/// A fetch in progress. It waits in the queue of each of its share partitions, and is parked until its deadline.
 pub(crate) struct WaitingFetch {
     wanted: ShareFetchParameters,
-    /// Those that are led here, in the order of their turns.
+    /// The share partitions that this broker leads, in the order in which they are read.
     leaders: Vec<Arc<ShareLeader>>,
     refused: Vec<(TopicIdPartition, ErrorCode)>,
     answer: Mutex<Option<Answer>>,
@@ -70,7 +70,7 @@ pub(crate) struct WaitingFetch {
     parked: OnceLock<WaiterId>,
 }
 
-/// The fetch's time is up.
+/// Completes a fetch whose deadline has passed.
 struct Expired(Arc<WaitingFetch>);
 
 impl std::fmt::Debug for Expired {
@@ -85,12 +85,12 @@ impl Append for Expired {
     }
 
     fn carry_out(self: Box<Self>, now: Now, out: &mut Outbox) {
-        let found = self.0.look(now, out);
+        let found = self.0.acquire(now, out);
         self.0.reply(found, now, out);
     }
 }
 
-/// The place of a fetch among all parked requests.
+/// The entry of a fetch among the parked requests.
 struct Deadline(Arc<WaitingFetch>);
 
 impl Parked for Deadline {
@@ -124,11 +124,11 @@ impl WaitingFetch {
         })
     }
 
-    /// Answers, or waits for more.
+    /// Responds, or parks the fetch.
     pub fn go(self: Arc<Self>, now: Now, out: &mut Outbox) {
         let before = self.changes();
-        let found = if self.is_worth_it(now) {
-            self.look(now, out)
+        let found = if self.has_min_bytes(now) {
+            self.acquire(now, out)
         } else {
             self.refusals()
         };
@@ -143,7 +143,7 @@ impl WaitingFetch {
         self.leaders.iter().map(|leader| leader.changes()).collect()
     }
 
-    /// Parks. Where a partition changed between the look and the parking, it looks again.
+    /// Parks the fetch. If a partition has changed since the last attempt, a retry is scheduled.
     fn wait(self: Arc<Self>, before: &[u64], out: &mut Outbox) {
         let of = Some(self.wanted.connection);
         let deadline = Arc::new(Deadline(self.clone()));
@@ -152,7 +152,7 @@ impl WaitingFetch {
             .leave(deadline, of, Vec::new(), self.wanted.deadline, out);
         self.parked.set(id).expect("a fetch is parked once");
         for (leader, before) in self.leaders.iter().zip(before) {
-            leader.queue_up(&self);
+            leader.enqueue(&self);
             if leader.changes() != *before {
                 leader.look_again(out);
             }
@@ -163,7 +163,7 @@ impl WaitingFetch {
         self.parked.get().is_some_and(|id| self.waiting.has(*id))
     }
 
-    /// Something has come: the fetch looks again, unless it was answered or its client is gone.
+    /// Retries a parked fetch, unless it is already complete or its client has disconnected.
     pub fn go_on(self: Arc<Self>, now: Now, out: &mut Outbox) {
         let Some(id) = self.parked.get() else {
             return;
@@ -204,8 +204,8 @@ impl WaitingFetch {
         }
     }
 
-    /// Whether there is as much as the member wants at least.
-    fn is_worth_it(&self, now: Now) -> bool {
+    /// Whether at least `min_bytes` are available.
+    fn has_min_bytes(&self, now: Now) -> bool {
         if self.wanted.min_bytes <= 1 {
             return true;
         }
@@ -241,8 +241,8 @@ impl WaitingFetch {
         })
     }
 
-    /// Takes what is there.
-    fn look(&self, now: Now, out: &mut Outbox) -> ShareFetchResult {
+    /// Acquires the available records.
+    fn acquire(&self, now: Now, out: &mut Outbox) -> ShareFetchResult {
         let mut found = self.refusals();
         let (mut records, mut bytes) = (0, 0);
         for leader in &self.leaders {
@@ -250,7 +250,7 @@ impl WaitingFetch {
             if left <= 0 || (bytes > 0 && bytes >= self.wanted.max_bytes) {
                 break;
             }
-            match self.look_at(leader, left, bytes, now, out) {
+            match self.acquire_from(leader, left, bytes, now, out) {
                 Ok(Some((got, number))) => {
                     records += number;
                     bytes += got.slice.length as usize;
@@ -266,16 +266,16 @@ impl WaitingFetch {
         found
     }
 
-    fn look_at(
+    fn acquire_from(
         &self,
         leader: &Arc<ShareLeader>,
         records_max: i64,
         taken: usize,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<Option<(Got, i64)>, ErrorCode> {
+    ) -> Result<Option<(AcquiredSlice, i64)>, ErrorCode> {
         let mut scan_max = records_max;
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..READS_MAX {
             let log_start = leader.hosted.partition.reader().log_start().0;
             let rules = leader.rules();
             let next = leader.with(|deliveries, rules| {
@@ -320,9 +320,9 @@ impl WaitingFetch {
         rules: &GroupRules,
         (records_max, scan_max): (i64, i64),
         now: Now,
-    ) -> Result<Option<(Got, i64)>, ErrorCode> {
+    ) -> Result<Option<(AcquiredSlice, i64)>, ErrorCode> {
         let scanned = scan(read, from, scan_max).map_err(|_| ErrorCode::CorruptMessage)?;
-        let taker = Taker {
+        let request = AcquireRequest {
             member: &self.wanted.member,
             records_max,
             batch_size: self.wanted.batch_size,
@@ -333,27 +333,27 @@ impl WaitingFetch {
             (Some(slice), false) => not_before(slice, &scanned, from),
             _ => Vec::new(),
         };
-        let taking = leader.with(|deliveries, _| {
+        let acquisition = leader.with(|deliveries, _| {
             for (offset, at) in held_back {
                 let ms = at.saturating_sub(now.wall.0).max(0);
                 let wait = Duration::from_millis(ms as u64).min(longest);
-                deliveries.hold_back(offset, wait, &rules.deliveries, now);
+                deliveries.delay(offset, wait, &rules.deliveries, now);
             }
-            deliveries.acquire(&taker, from, &scanned.batches, &rules.deliveries, now)
+            deliveries.acquire(&request, from, &scanned.batches, &rules.deliveries, now)
         });
         let (
             Some(slice),
-            Some(Taking {
+            Some(Acquisition {
                 acquired,
                 batches: Some(batches),
                 records,
                 ..
             }),
-        ) = (&read.slice, taking)
+        ) = (&read.slice, acquisition)
         else {
             return Ok(None);
         };
-        let got = Got {
+        let got = AcquiredSlice {
             id: leader.id,
             acquired,
             slice: scanned.cut(slice, batches),
@@ -363,23 +363,23 @@ impl WaitingFetch {
 }
 
 impl ShareLeader {
-    /// Lets the fetches that wait here look again, the longest waiting first, as long as there is something for them.
+    /// Retries the waiting fetches, oldest first, for as long as there are records for them.
     pub fn serve(self: &Arc<Self>, now: Now, out: &mut Outbox) {
         let waiting = self.waiting_fetches();
         for _ in 0..waiting {
-            if !self.has_something(now) {
+            if !self.can_serve(now) {
                 return;
             }
-            let Some(fetch) = self.next_in_turn() else {
+            let Some(fetch) = self.next_waiting() else {
                 return;
             };
             fetch.go_on(now, out);
         }
     }
 
-    fn has_something(&self, now: Now) -> bool {
+    fn can_serve(&self, now: Now) -> bool {
         if self.check_leadership().is_err() || self.refusal().is_some() {
-            return true; // to be told so
+            return true; // the fetches must get the error
         }
         let next = self.with(|deliveries, rules| {
             let next = deliveries.next(&rules.deliveries, now)?;

@@ -416,7 +416,7 @@ fn backlog(lone: &mut Lone, topic: &'static str) -> Vec<(i64, i64)> {
 }
 
 #[test]
-fn the_backlog_says_what_is_left_whether_somebody_works_or_not() {
+fn the_backlog_is_reported_with_and_without_members() {
     let mut lone = start();
     let topic = create(&mut lone, "t", &[]);
     begin(&mut lone, topic, &[("share.release.delay.ms", "60000")]);

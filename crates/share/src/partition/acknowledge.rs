@@ -1,4 +1,4 @@
-//! What a member says of records that it has.
+//! Applies a member's acknowledgements.
 
 use milena_base::{ErrorCode, Now};
 use milena_protocol::Str;
@@ -8,28 +8,28 @@ use super::delays::tick_end;
 use super::runs::Run;
 use super::{Deliveries, DeliveryRules};
 
-/// What may be said of a record, by Kafka's numbers.
+/// The acknowledge types, numbered as in Kafka.
 pub mod acknowledge_type {
     /// There is no such record.
     pub const GAP: i8 = 0;
     pub const ACCEPT: i8 = 1;
     pub const RELEASE: i8 = 2;
     pub const REJECT: i8 = 3;
-    /// The member wants to keep it for longer.
+    /// Extends the lock.
     pub const RENEW: i8 = 4;
 }
 
-/// What a member says of the records from `first` to `last`.
+/// A member's acknowledgement of the records from `first` to `last`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Acknowledgement<'a> {
     pub first: i64,
     pub last: i64,
-    /// One for all of them, or one for each.
+    /// Either one type for all records, or one for each.
     pub types: &'a [i8],
 }
 
 impl Acknowledgement<'_> {
-    /// Stretches of which the same is said.
+    /// Splits it into runs of the same type.
     fn parts(&self) -> impl Iterator<Item = Run<i8>> + '_ {
         let mut first = self.first;
         std::iter::from_fn(move || {
@@ -53,10 +53,11 @@ impl Acknowledgement<'_> {
 }
 
 impl Deliveries {
-    /// Does what a member says of its records, or nothing of it. Returns the number of the write after which that is for good,
-    /// if anything is to be written.
+    /// Applies all of a member's acknowledgements, or none. Returns the number of the write that makes them durable, if
+    /// one is needed.
     ///
-    /// Errors: INVALID_RECORD_STATE where the member has not all of the records, INVALID_REQUEST where nobody ever had them.
+    /// Errors: INVALID_RECORD_STATE if the member does not hold all of the records, and INVALID_REQUEST if some were
+    /// never delivered.
     pub fn acknowledge(
         &mut self,
         member: &Str,
@@ -81,32 +82,38 @@ impl Deliveries {
         let mut is_written = false;
         for part in parts {
             is_written |= part.is != acknowledge_type::RENEW;
-            self.carry_out(member, &part, rules, now);
+            self.apply_acknowledgement(member, &part, rules, now);
         }
         if !is_written {
             return Ok(None);
         }
         self.retry_at = milena_base::Instant::ZERO;
-        Ok(Some(self.coming_write()))
+        Ok(Some(self.next_write_number()))
     }
 
     fn check(&self, member: &Str, part: &Run<i8>, rules: &DeliveryRules) -> Result<(), ErrorCode> {
         if part.last >= self.end() {
             return Err(ErrorCode::InvalidRequest);
         }
-        let is_its = |run: Run<Cell>| match run.is {
+        let is_held = |run: Run<Cell>| match run.is {
             Cell::Acquired { lock, .. } => self.locks.get(lock).member == *member,
             _ => false,
         };
-        let may_be = part.is != acknowledge_type::RENEW || rules.renews;
-        if may_be && self.runs.within(part.first, part.last).all(is_its) {
+        let is_allowed = part.is != acknowledge_type::RENEW || rules.renews;
+        if is_allowed && self.runs.within(part.first, part.last).all(is_held) {
             Ok(())
         } else {
             Err(ErrorCode::InvalidRecordState)
         }
     }
 
-    fn carry_out(&mut self, member: &Str, part: &Run<i8>, rules: &DeliveryRules, now: Now) {
+    fn apply_acknowledgement(
+        &mut self,
+        member: &Str,
+        part: &Run<i8>,
+        rules: &DeliveryRules,
+        now: Now,
+    ) {
         let runs: Vec<_> = self.runs.within(part.first, part.last).collect();
         for run in runs {
             let Cell::Acquired { count, lock } = run.is else {

@@ -1,4 +1,4 @@
-//! Which records a member gets.
+//! Decides which records a member acquires.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use super::delays::{due_after, tick_end};
 use super::runs::{block_of, offsets_of};
 use super::{Deliveries, DeliveryRules};
 
-/// So many bytes of batches that give nothing may be sent between others that give something.
+/// A response may contain this many bytes of batches without acquired records between two batches that have some.
 const SKIPPED_BYTES_MAX: u64 = 64 * 1024;
-/// How long the store may think that records which are not in the log are still to be delivered.
+/// How long the stored start offset may lag after offsets without records were skipped.
 const FLUSH_AFTER: Duration = Duration::from_secs(1);
 
 /// A batch of the partition's log.
@@ -21,51 +21,51 @@ pub struct LogBatch {
     pub first: i64,
     pub last: i64,
     pub bytes: u32,
-    /// It has no record for the group: a marker, or an aborted transaction's.
+    /// The batch is a marker or belongs to an aborted transaction.
     pub is_hidden: bool,
 }
 
-/// A member that wants records.
+/// A member's request for records.
 #[derive(Clone, Copy, Debug)]
-pub struct Taker<'a> {
+pub struct AcquireRequest<'a> {
     pub member: &'a Str,
     pub records_max: i64,
-    /// As many records or more are told as one [`Acquired`], where batches allow.
+    /// An [`Acquired`] range ends at the first batch boundary after this many records.
     pub batch_size: i64,
-    /// `records_max` may not be exceeded; else the rest of a batch is given, too.
+    /// If set, `records_max` is never exceeded. Otherwise the rest of a batch is included.
     pub is_strict: bool,
 }
 
-/// Records that a member has got.
+/// A range of records that a member has acquired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Acquired {
     pub first: i64,
     pub last: i64,
-    /// With this time.
+    /// The delivery count, including this delivery.
     pub deliveries: i16,
 }
 
-/// What a member has got of some batches.
+/// The result of [`Deliveries::acquire`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Taking {
+pub struct Acquisition {
     pub acquired: Vec<Acquired>,
-    /// Places of the first and last batch that have any of it.
+    /// The indexes of the first and last batch that contain acquired records.
     pub batches: Option<(usize, usize)>,
     pub records: i64,
-    /// No more may be taken.
+    /// No more records may be acquired.
     is_over: bool,
     /// Records beyond the window may be taken.
     may_extend: bool,
     skipped_bytes: u64,
 }
 
-impl Taking {
+impl Acquisition {
     fn add(&mut self, got: Acquired, batch_begins: bool, batch_size: i64) {
         self.records += got.last - got.first + 1;
         if let Some(last) = self.acquired.last_mut() {
-            let goes_on = last.last + 1 == got.first && last.deliveries == got.deliveries;
+            let continues = last.last + 1 == got.first && last.deliveries == got.deliveries;
             let is_full = batch_begins && got.first - last.first >= batch_size;
-            if goes_on && !is_full {
+            if continues && !is_full {
                 last.last = got.last;
                 return;
             }
@@ -75,7 +75,7 @@ impl Taking {
 }
 
 impl Deliveries {
-    /// From where the log is to be read: the first record that may be delivered. `None`: there is none, and no room for new ones.
+    /// The offset from which to read the log. Returns `None` if no record may be delivered now.
     pub fn next(&mut self, rules: &DeliveryRules, now: Now) -> Option<i64> {
         self.expire(rules, now);
         match self.first_ready() {
@@ -107,69 +107,72 @@ impl Deliveries {
         (rules.locks_max - in_flight).min(self.capacity(self.end(), true, rules))
     }
 
-    /// Gives a member what is there for it in these batches: all that the log has from the offset `from` on, up to the last of them.
+    /// Acquires records for a member. `batches` must be all that the log contains from the offset `from` up to the last
+    /// of them.
     pub fn acquire(
         &mut self,
-        taker: &Taker<'_>,
+        request: &AcquireRequest<'_>,
         from: i64,
         batches: &[LogBatch],
         rules: &DeliveryRules,
         now: Now,
-    ) -> Taking {
+    ) -> Acquisition {
         // Decided first: if there was no room, `hold_back` has ignored the records beyond the window.
         let has_room = self.room(rules) > 0;
         self.expire(rules, now);
-        let mut taking = Taking {
+        let mut acquisition = Acquisition {
             may_extend: has_room,
-            ..Taking::default()
+            ..Acquisition::default()
         };
         let mut next = from.max(self.start());
         for (place, batch) in batches.iter().enumerate() {
-            self.give_up(next, batch.first - 1, now);
+            self.skip(next, batch.first - 1, now);
             let first = batch.first.max(next);
             next = next.max(batch.last + 1);
             if batch.is_hidden {
-                self.give_up(first, batch.last, now);
+                self.skip(first, batch.last, now);
                 continue;
             }
-            let before = taking.records;
-            self.take_of(&mut taking, taker, (first, batch), rules, now);
-            if taking.records > before {
-                let begins = taking.batches.map_or(place, |(first, _)| first);
-                taking.batches = Some((begins, place));
-                taking.skipped_bytes = 0;
-            } else if taking.records > 0 {
-                taking.skipped_bytes += u64::from(batch.bytes);
+            let before = acquisition.records;
+            self.acquire_from_batch(&mut acquisition, request, (first, batch), rules, now);
+            if acquisition.records > before {
+                let begins = acquisition.batches.map_or(place, |(first, _)| first);
+                acquisition.batches = Some((begins, place));
+                acquisition.skipped_bytes = 0;
+            } else if acquisition.records > 0 {
+                acquisition.skipped_bytes += u64::from(batch.bytes);
             }
             // A later gap would pull the rest of this batch into the window.
-            taking.is_over |= taking.records >= taker.records_max || self.end() <= batch.last;
-            if taking.is_over || taking.skipped_bytes > SKIPPED_BYTES_MAX {
+            acquisition.is_over |=
+                acquisition.records >= request.records_max || self.end() <= batch.last;
+            if acquisition.is_over || acquisition.skipped_bytes > SKIPPED_BYTES_MAX {
                 break;
             }
         }
-        taking
+        acquisition
     }
 
-    /// A record that nobody has had yet is to wait for so long. It is asked once: when its time has come, it is delivered.
-    pub fn hold_back(&mut self, offset: i64, wait: Duration, rules: &DeliveryRules, now: Now) {
+    /// Delays a record that was never delivered. This applies only once, so the record is delivered when `wait` is
+    /// over.
+    pub fn delay(&mut self, offset: i64, wait: Duration, rules: &DeliveryRules, now: Now) {
         let is_out_of_reach = offset >= self.end() && self.room(rules) <= 0;
         if offset < self.start() || wait.is_zero() || is_out_of_reach {
             return;
         }
-        self.reach(offset);
+        self.extend_to(offset);
         if self.runs.get(offset) == Some(Cell::UNSEEN) {
             let due = due_after(wait, now);
             self.put(offset, offset, Cell::Available { count: 0, due });
         }
     }
 
-    /// What is not in the log, or not for the group, is over.
-    fn give_up(&mut self, first: i64, last: i64, now: Now) {
+    /// Skips offsets that are not in the log or not visible to the group.
+    fn skip(&mut self, first: i64, last: i64, now: Now) {
         let first = first.max(self.start());
         if first > last {
             return;
         }
-        self.reach(last);
+        self.extend_to(last);
         let runs = self.runs.within(first, last);
         let left = runs.filter(|run| matches!(run.is, Cell::Available { .. }));
         for run in left.collect::<Vec<_>>() {
@@ -180,34 +183,34 @@ impl Deliveries {
         self.bridge_gaps(first, last);
     }
 
-    /// Lets the window reach to this offset.
-    pub(super) fn reach(&mut self, last: i64) {
+    /// Extends the window up to this offset.
+    pub(super) fn extend_to(&mut self, last: i64) {
         if last >= self.end() {
             self.put(self.end(), last, Cell::UNSEEN);
         }
     }
 
-    fn take_of(
+    fn acquire_from_batch(
         &mut self,
-        taking: &mut Taking,
-        taker: &Taker<'_>,
+        acquisition: &mut Acquisition,
+        request: &AcquireRequest<'_>,
         (first, batch): (i64, &LogBatch),
         rules: &DeliveryRules,
         now: Now,
     ) {
-        let last = if taking.may_extend {
+        let last = if acquisition.may_extend {
             batch.last
         } else {
             batch.last.min(self.end() - 1)
         };
-        for (first, last, count) in self.ready_in(first, last, taker, rules) {
+        for (first, last, count) in self.ready_in(first, last, request, rules) {
             let mut wanted = self.capacity(first, last >= self.end(), rules);
-            if taker.is_strict {
-                wanted = wanted.min(taker.records_max - taking.records);
+            if request.is_strict {
+                wanted = wanted.min(request.records_max - acquisition.records);
             }
             let isolated = count >= rules.isolated_from();
-            if wanted <= 0 || (isolated && taking.records > 0) {
-                taking.is_over = true;
+            if wanted <= 0 || (isolated && acquisition.records > 0) {
+                acquisition.is_over = true;
                 return;
             }
             let (all, whole) = (last - first + 1, batch.last - batch.first + 1);
@@ -221,7 +224,7 @@ impl Deliveries {
             };
             let last = first + number.min(wanted) - 1;
             let until = tick_end(now.mono + rules.lock_duration);
-            let lock = self.locks.take(taker.member, until, first, last);
+            let lock = self.locks.take(request.member, until, first, last);
             let deliveries = count.saturating_add(1);
             let acquired = Cell::Acquired {
                 count: deliveries,
@@ -233,20 +236,20 @@ impl Deliveries {
                 last,
                 deliveries,
             };
-            taking.add(got, first == batch.first, taker.batch_size);
+            acquisition.add(got, first == batch.first, request.batch_size);
             if isolated || wanted < number {
-                taking.is_over = true;
+                acquisition.is_over = true;
                 return;
             }
         }
     }
 
-    /// The records between two offsets that may be delivered now, with the number of times that they were.
+    /// The ranges between two offsets that may be delivered now, with their delivery counts.
     fn ready_in(
         &mut self,
         first: i64,
         last: i64,
-        taker: &Taker<'_>,
+        request: &AcquireRequest<'_>,
         rules: &DeliveryRules,
     ) -> Vec<(i64, i64, i16)> {
         let runs = self.runs.within(first, last);
@@ -260,13 +263,13 @@ impl Deliveries {
         let room = self.room(rules);
         let begins = self.end().max(first);
         if begins <= last && room > 0 {
-            let most = if taker.is_strict {
-                room.min(taker.records_max)
+            let most = if request.is_strict {
+                room.min(request.records_max)
             } else {
                 i64::MAX
             };
             let ends = last.min(begins.saturating_add(most - 1));
-            self.reach(begins - 1);
+            self.extend_to(begins - 1);
             match ready
                 .last_mut()
                 .filter(|(_, end, count)| (*end + 1, *count) == (begins, 0))

@@ -1,4 +1,4 @@
-//! What a group has left to do in a partition, for people who look after it.
+//! Counts the unfinished records of a share partition, for operators.
 
 use milena_base::Now;
 
@@ -6,24 +6,24 @@ use super::Deliveries;
 use super::cell::{Cell, DUE};
 use super::delays::tick;
 
-/// How many records something holds for, and the offset of the first.
+/// A number of records and the offset of the first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Pile {
+pub struct Tally {
     pub records: i64,
     pub first: Option<i64>,
 }
 
-impl Pile {
-    /// As messages have it: −1 is no offset.
-    pub fn told(records: i64, first: i64) -> Pile {
-        Pile {
+impl Tally {
+    /// Converts the fields of a message, in which −1 means no offset.
+    pub fn from_wire(records: i64, first: i64) -> Tally {
+        Tally {
             records,
             first: (first >= 0).then_some(first),
         }
     }
 
-    /// Of two that were told of the same records the later: nothing leaves them.
-    pub(crate) fn or_later(self, other: Pile) -> Pile {
+    /// Returns the later of two tallies of the same records. A tally only grows.
+    pub(crate) fn or_later(self, other: Tally) -> Tally {
         if other.records > self.records {
             other
         } else {
@@ -37,21 +37,21 @@ impl Pile {
     }
 }
 
-/// The records of a partition that are not done, and those that never will be.
+/// The records of a partition that are unfinished or were abandoned.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Backlog {
-    /// To be delivered to the next who asks.
-    pub ready: Pile,
-    /// A member has them.
-    pub locked: Pile,
-    /// They wait for their time.
-    pub delayed: Pile,
-    /// The group has given them up, since its start was set.
-    pub dead: Pile,
+    /// Available to the next fetch.
+    pub ready: Tally,
+    /// Held by a member.
+    pub locked: Tally,
+    /// Waiting for their due time.
+    pub delayed: Tally,
+    /// Rejected or delivered too often since the group's start offset was last reset.
+    pub dead: Tally,
 }
 
 impl Deliveries {
-    /// `readable_to`: the offset up to which the group may read.
+    /// `readable_to` is the offset up to which the group may read.
     pub fn backlog(&self, readable_to: i64, now: Now) -> Backlog {
         let tick = tick(now.mono).max(DUE);
         let mut backlog = Backlog {
@@ -59,14 +59,14 @@ impl Deliveries {
             ..Backlog::default()
         };
         for run in self.runs.from(self.start()) {
-            let pile = match run.is {
+            let tally = match run.is {
                 Cell::Available { due, .. } if due > tick => &mut backlog.delayed,
                 Cell::Available { .. } => &mut backlog.ready,
                 Cell::Acquired { .. } | Cell::Ending { .. } => &mut backlog.locked,
                 Cell::Ended { end, .. } if end.is_dead() => &mut backlog.dead,
                 Cell::Ended { .. } => continue,
             };
-            pile.add(run.first, run.last);
+            tally.add(run.first, run.last);
         }
         if self.end() < readable_to {
             backlog.ready.add(self.end(), readable_to - 1);

@@ -1,4 +1,4 @@
-//! What is known of one record of a partition.
+//! The state of one record.
 
 use super::delays::TickClock;
 use crate::{DeliveryState, StateBatch};
@@ -8,17 +8,17 @@ pub(super) const NEW: u32 = 0;
 /// The `due` value of a record whose delay is over. Its `not-before` header is not applied again.
 pub(super) const DUE: u32 = 1;
 
-/// How a record's way through the group ends.
+/// How the delivery of a record ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
     Acknowledged,
     /// There was nothing to deliver.
     Archived,
-    /// The group has given it up, and its dead letter is written, if it has one.
+    /// The group has abandoned it, and its dead letter, if any, is written.
     Dead,
-    /// A member rejected it: it goes to the dead letters.
+    /// A member rejected it, and it needs a dead letter.
     Rejected,
-    /// It was delivered as often as the group wants: it goes to the dead letters.
+    /// It reached the delivery count limit, and it needs a dead letter.
     Exhausted,
 }
 
@@ -31,27 +31,27 @@ impl End {
         }
     }
 
-    /// Whether nothing is left to do but to write it down.
-    pub fn is_whole(self) -> bool {
+    /// Whether no dead letter remains to be written.
+    pub fn is_final(self) -> bool {
         matches!(self, End::Acknowledged | End::Archived | End::Dead)
     }
 
-    /// Whether the group has given it up.
+    /// Whether the group has abandoned the record.
     pub fn is_dead(self) -> bool {
         matches!(self, End::Dead | End::Rejected | End::Exhausted)
     }
 }
 
-/// What is known of one record. `count`: how often it was delivered.
+/// The state of one record. `count` is its delivery count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cell {
     /// `due` is [`NEW`], [`DUE`], or the tick until which the record is delayed.
     Available { count: i16, due: u32 },
-    /// A member has it, under this lock.
+    /// A member holds it under this lock.
     Acquired { count: i16, lock: u32 },
-    /// The member has said how it ends, which holds once the store has it. Until then it keeps its lock.
+    /// The member has acknowledged it. It stays locked until the acknowledgement is stored.
     Ending { count: i16, lock: u32, end: End },
-    /// It is over, or, on its way to the dead letters, nearly.
+    /// It will not be delivered again, but may still need a dead letter.
     Ended { count: i16, end: End },
 }
 
@@ -88,7 +88,7 @@ impl Cell {
         matches!(self, Cell::Available { due: NEW | DUE, .. })
     }
 
-    /// The lock that it is under.
+    /// The lock that covers the record.
     pub fn lock(&self) -> Option<u32> {
         match self {
             Cell::Acquired { lock, .. } | Cell::Ending { lock, .. } => Some(*lock),
@@ -96,15 +96,15 @@ impl Cell {
         }
     }
 
-    /// Whether Kafka counts it as delivered for good.
+    /// Whether it is part of Kafka's `DeliveryCompleteCount`.
     pub fn is_complete(&self) -> bool {
         match self {
-            Cell::Ending { end, .. } | Cell::Ended { end, .. } => end.is_whole(),
+            Cell::Ending { end, .. } | Cell::Ended { end, .. } => end.is_final(),
             _ => false,
         }
     }
 
-    /// How the store is to know it. What was never delivered it does not know.
+    /// The batch to store for these records. Records that were never delivered are not stored.
     pub fn stored(&self, first: i64, last: i64, clock: &TickClock) -> Option<StateBatch> {
         let (state, count) = match *self {
             Cell::Available { count, .. } => (DeliveryState::Available, count),
@@ -124,8 +124,8 @@ impl Cell {
         })
     }
 
-    /// What the store knows, in the eyes of a new leader.
-    pub fn of_store(batch: &StateBatch, deliveries_max: i16) -> Cell {
+    /// The state in which a new leader loads a stored batch.
+    pub fn from_stored(batch: &StateBatch, deliveries_max: i16) -> Cell {
         let (state, count) = (batch.state, batch.count);
         let ended = |end| Cell::Ended { count, end };
         match state {
@@ -135,7 +135,7 @@ impl Cell {
                 ended(End::Exhausted)
             }
             s if s == DeliveryState::Archiving as i8 => ended(End::Rejected),
-            // A state of a later release is no reason to lose a record.
+            // A state from a later release must not lose the record.
             _ => Cell::Available { count, due: NEW },
         }
     }

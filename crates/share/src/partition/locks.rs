@@ -1,36 +1,36 @@
-//! Who holds records, and until when.
+//! Acquisition locks: which member holds which records, and until when.
 
 use std::collections::BTreeMap;
 
 use milena_base::Instant;
 use milena_protocol::Str;
 
-/// Some records that a member holds. What a member takes within one tick is under one lock.
+/// Covers the records that one member acquires within one tick.
 #[derive(Clone, Debug)]
 pub(super) struct Lock {
     pub member: Str,
     pub until: Instant,
-    /// All records under the lock lie between these, and perhaps others.
+    /// The bounds of the locked records. Other records may lie between them too.
     pub first: i64,
     pub last: i64,
     records: i64,
 }
 
-/// All locks of a partition. One without records is forgotten.
+/// All locks of a partition. A lock without records is removed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Locks {
     locks: BTreeMap<u32, Lock>,
-    /// Those whose time has not come.
+    /// The locks that have not expired.
     running: BTreeMap<(Instant, Str), u32>,
     next: u32,
 }
 
 impl Locks {
-    /// A lock of a member for records between two offsets; [`Locks::hold`] puts them under it.
+    /// Returns a member's lock for a range of offsets. [`Locks::hold`] then adds the records to it.
     pub fn take(&mut self, member: &Str, until: Instant, first: i64, last: i64) -> u32 {
         let key = (until, member.clone());
         if let Some(id) = self.running.get(&key) {
-            let lock = self.locks.get_mut(id).expect("a lock that runs is there");
+            let lock = self.locks.get_mut(id).expect("a running lock exists");
             (lock.first, lock.last) = (lock.first.min(first), lock.last.max(last));
             return *id;
         }
@@ -66,7 +66,7 @@ impl Locks {
         lock.expect("a lock lives as long as its records").records += records;
     }
 
-    pub fn let_go(&mut self, id: u32, records: i64) {
+    pub fn release(&mut self, id: u32, records: i64) {
         let lock = self.locks.get_mut(&id);
         let lock = lock.expect("a lock lives as long as its records");
         lock.records -= records;
@@ -79,18 +79,18 @@ impl Locks {
         }
     }
 
-    /// The next lock whose time has come. It stays as long as records are under it.
+    /// Returns the next expired lock. It exists for as long as it has records.
     pub fn expired(&mut self, now: Instant) -> Option<u32> {
         let first = self.running.first_entry()?;
         (first.key().0 <= now).then(|| first.remove())
     }
 
     pub fn of_member(&self, member: &str) -> Vec<u32> {
-        let its = self.locks.iter().filter(|(_, lock)| lock.member == *member);
-        its.map(|(id, _)| *id).collect()
+        let held = self.locks.iter().filter(|(_, lock)| lock.member == *member);
+        held.map(|(id, _)| *id).collect()
     }
 
-    /// When the next lock ends.
+    /// When the next lock expires.
     pub fn deadline(&self) -> Instant {
         let first = self.running.first_key_value();
         first.map_or(Instant::NEVER, |((until, _), _)| *until)

@@ -1,15 +1,16 @@
-//! What a partition's leader knows of one share group's deliveries: which record may be delivered, who has it and until when, how
-//! often that was, and how it ended. It reads no log, sends nothing and reads no clock.
+//! The leader's state of one share partition: which records may be delivered, which member holds them and until when,
+//! how often they were delivered, and with what result. This module does no I/O and reads no clock.
 //!
-//! Start at [`Deliveries`]. A fetch asks for the [`next`](Deliveries::next) offset, reads the log from there, and
-//! [`acquire`](Deliveries::acquire)s what it found; a member then [`acknowledge`](Deliveries::acknowledge)s. What the store is to know
-//! comes from [`next_write`](Deliveries::next_write), one write at a time, and counts when it is [`written`](Deliveries::written).
+//! Start at [`Deliveries`]. A fetch gets the [`next`](Deliveries::next) offset, reads the log from there, and calls
+//! [`acquire`](Deliveries::acquire). The member later calls [`acknowledge`](Deliveries::acknowledge). Changes go to the
+//! share coordinator through [`next_write`](Deliveries::next_write), one write at a time, and take effect with
+//! [`written`](Deliveries::written).
 //!
-//! Source: KIP-932, KIP-1191, KIP-1222; Kafka's `SharePartition`. Rules that it keeps:
-//! - A record is with one member at most.
-//! - A record that a member accepted is never delivered again, once the store has it.
-//! - No record is left out: from the start offset on each is delivered until it is accepted, rejected, or was delivered as often as
-//!   the group wants.
+//! Source: KIP-932, KIP-1191, KIP-1222; Kafka's `SharePartition`. Invariants:
+//! - At most one member holds a record.
+//! - An accepted record is never delivered again once the acknowledgement is stored.
+//! - Each record from the start offset on is delivered until it is accepted, is rejected, or reaches the delivery count
+//!   limit.
 
 mod acknowledge;
 mod acquire;
@@ -29,8 +30,8 @@ use milena_config::ReleaseDelays;
 
 use crate::{Batches, StateBatch};
 pub use acknowledge::{Acknowledgement, acknowledge_type};
-pub use acquire::{Acquired, LogBatch, Taker, Taking};
-pub use backlog::{Backlog, Pile};
+pub use acquire::{AcquireRequest, Acquired, Acquisition, LogBatch};
+pub use backlog::{Backlog, Tally};
 use capacity::snapshot_bytes;
 use cell::{Cell, DUE, End};
 use delays::{DueIndex, TickClock, due_after, tick};
@@ -43,7 +44,7 @@ pub use saving::{DeadLetter, StateWrite};
 /// The deliveries of one partition to one share group.
 #[derive(Clone, Debug)]
 pub struct Deliveries {
-    /// From the start offset up to the first record that nobody has asked for.
+    /// The window, from the start offset to the first record that no fetch has reached.
     runs: Runs<Cell>,
     locks: Locks,
     index: DueIndex,
@@ -52,35 +53,35 @@ pub struct Deliveries {
     delayed: i64,
     /// An upper bound of the state batches in a compacted snapshot, in bytes.
     snapshot_bytes: i64,
-    /// Records of the window that are over.
+    /// The number of finished records in the window.
     complete: i64,
-    /// Records before the window that the group has given up.
-    dead: Pile,
-    /// Offsets of which the store does not know all.
+    /// The abandoned records before the window.
+    dead: Tally,
+    /// The offsets with changes that are not stored.
     unsaved: Offsets,
     writing: Option<Writing>,
-    /// Number of the last write that was begun.
+    /// The number of the last write that was started.
     writes: u64,
-    /// When the start offset is to be written though nothing else is.
+    /// When to write the start offset even if nothing else has changed.
     flush_at: Instant,
-    /// After a write that failed: before it nothing is written that nobody waits for.
+    /// After a failed write, only acknowledgements start another one before this time.
     retry_at: Instant,
-    /// When the newest write began that the store took: no other leader had taken over by then.
+    /// When the last successful write started. No other leader had taken over by then.
     confirmed_at: Option<Instant>,
-    /// A fetch waits for the next write that the store takes.
+    /// A fetch waits for the next successful write.
     awaits_confirmation: bool,
     letters: Vec<DeadLetter>,
-    /// Something became available, or there is room for more.
-    has_news: bool,
+    /// A record became available, or there is room for more.
+    needs_wakeup: bool,
 }
 
 impl Deliveries {
-    /// Restores the stored state on a new leader. Released records keep their due times.
-    /// `dead`: records before the start offset that the group has given up.
+    /// Restores the stored state on a new leader. Released records keep their due times. `dead` counts the abandoned
+    /// records that are not in `batches`.
     pub fn load(
         start: i64,
         batches: &Batches,
-        dead: Pile,
+        dead: Tally,
         rules: &DeliveryRules,
         now: Now,
     ) -> Deliveries {
@@ -101,18 +102,18 @@ impl Deliveries {
             confirmed_at: None,
             awaits_confirmation: false,
             letters: Vec::new(),
-            has_news: false,
+            needs_wakeup: false,
         };
         for batch in batches.iter().filter(|batch| batch.last >= start) {
-            loaded.take_over(batch, rules, now);
+            loaded.load_batch(batch, rules, now);
         }
         loaded.advance();
         loaded
     }
 
-    fn take_over(&mut self, batch: &StateBatch, rules: &DeliveryRules, now: Now) {
+    fn load_batch(&mut self, batch: &StateBatch, rules: &DeliveryRules, now: Now) {
         let first = batch.first.max(self.runs.start());
-        let cell = match Cell::of_store(batch, rules.deliveries_max) {
+        let cell = match Cell::from_stored(batch, rules.deliveries_max) {
             Cell::Available { count, .. } => {
                 // The group's current delay is the limit, in case it was shortened or the clocks disagree.
                 let left_ms = batch.due_ms.saturating_sub(now.wall.0).max(0);
@@ -123,13 +124,13 @@ impl Deliveries {
             ended => ended,
         };
         if let Cell::Ended { end, .. } = cell
-            && !end.is_whole()
+            && !end.is_final()
         {
             self.letters
                 .push(DeadLetter::of(first, batch.last, batch.count, end));
         }
-        // What the store does not know was never given back: it is new again.
-        self.reach(first - 1);
+        // Records without a stored state are treated as never delivered.
+        self.extend_to(first - 1);
         self.put(first, batch.last, cell);
     }
 
@@ -138,17 +139,17 @@ impl Deliveries {
         self.runs.start()
     }
 
-    /// The first offset that nobody has asked for.
+    /// The first offset that no fetch has reached.
     pub fn end(&self) -> i64 {
         self.runs.end()
     }
 
-    /// Whether fetches that found nothing may find something now. Asked once.
-    pub fn take_news(&mut self) -> bool {
-        std::mem::take(&mut self.has_news)
+    /// Returns and clears a flag that is set when waiting fetches may find records.
+    pub fn take_wakeup(&mut self) -> bool {
+        std::mem::take(&mut self.needs_wakeup)
     }
 
-    /// When [`Deliveries::expire`] is wanted.
+    /// When [`Deliveries::expire`] must be called next.
     pub fn deadline(&self) -> Instant {
         let write = match (&self.writing, self.unsaved.is_empty()) {
             (Some(_), _) => Instant::NEVER,
@@ -159,7 +160,7 @@ impl Deliveries {
         locks.min(self.index.deadline()).min(write)
     }
 
-    /// Ends locks and delays whose time has come.
+    /// Expires the locks and delays that are due.
     pub fn expire(&mut self, rules: &DeliveryRules, now: Now) {
         while let Some(id) = self.locks.expired(now.mono) {
             let lock = self.locks.get(id);
@@ -190,7 +191,7 @@ impl Deliveries {
         }
     }
 
-    /// The member is gone: what it had is delivered to others at once.
+    /// Makes all records of a departed member available at once.
     pub fn release_all_of(&mut self, member: &str, rules: &DeliveryRules, now: Now) {
         let locks = self.locks.of_member(member);
         let first = locks.iter().map(|id| self.locks.get(*id).first).min();
@@ -200,7 +201,7 @@ impl Deliveries {
         }
     }
 
-    /// What a member has of these records is delivered to others at once: it never got them, or is gone.
+    /// Makes a member's records in this range available at once, because it has left or never received them.
     pub fn take_back(
         &mut self,
         member: &str,
@@ -209,7 +210,7 @@ impl Deliveries {
         now: Now,
     ) {
         let locks = self.locks.of_member(member);
-        // They were not tried: no delay counts.
+        // The records were not processed, so no delay applies.
         let at_once = DeliveryRules {
             delays: ReleaseDelays::OFF,
             ..rules.clone()
@@ -219,13 +220,13 @@ impl Deliveries {
         }
     }
 
-    /// The log begins later now: what lies before it is gone.
+    /// Drops the state of the records below the log start offset.
     pub fn log_starts_at(&mut self, log_start: i64, now: Now) {
         if log_start > self.start() {
             self.forget_below(log_start);
             self.flush_at = now.mono;
             self.advance();
-            self.has_news = true;
+            self.needs_wakeup = true;
         }
     }
 
@@ -238,7 +239,7 @@ impl Deliveries {
         held.collect()
     }
 
-    /// Records go back, or are over if they were delivered often enough.
+    /// Makes records available again, or abandons them if they have reached the delivery count limit.
     fn release(&mut self, run: Run<Cell>, count: i16, rules: &DeliveryRules, now: Now) {
         let ended = |end| Cell::Ended { count, end };
         let cell = match (count >= rules.deliveries_max, rules.has_dead_letters) {
@@ -271,7 +272,7 @@ impl Deliveries {
         let right = before.last().and_then(|old| neighbour(old, last + 1));
         let after: Vec<Run<Cell>> = [left, Some(run), right].into_iter().flatten().collect();
         self.account(&before, &after);
-        self.has_news |= is.is_ready();
+        self.needs_wakeup |= is.is_ready();
         self.runs.set(run);
     }
 
@@ -291,7 +292,7 @@ impl Deliveries {
         for run in before {
             self.count(run.is, -run.len());
             if let Some(lock) = run.is.lock() {
-                self.locks.let_go(lock, run.len());
+                self.locks.release(lock, run.len());
             }
         }
     }
@@ -306,10 +307,10 @@ impl Deliveries {
 
     /// Moves the start offset past the finished records at the front of the window.
     fn advance(&mut self) {
-        let is_over = |run: &Run<Cell>| matches!(run.is, Cell::Ended { end, .. } if end.is_whole());
+        let is_over = |run: &Run<Cell>| matches!(run.is, Cell::Ended { end, .. } if end.is_final());
         if let Some(last) = self.runs.from(self.start()).take_while(is_over).last() {
             self.forget_below(last.last + 1);
-            self.has_news = true;
+            self.needs_wakeup = true;
         }
     }
 

@@ -1,10 +1,10 @@
-//! What a group's configuration says about its deliveries.
+//! The configuration of a group's deliveries.
 
 use std::time::Duration;
 
 use milena_config::ReleaseDelays;
 
-/// The rules of a group, as they are now. Names follow the group's keys.
+/// The current rules of a group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DeliveryRules {
     /// `share.record.lock.duration.ms`.
@@ -15,9 +15,9 @@ pub struct DeliveryRules {
     pub locks_max: i64,
     /// `share.renew.acknowledge.enable`.
     pub renews: bool,
-    /// `errors.deadletterqueue.topic.name` is set, and the cluster knows dead letters.
+    /// `errors.deadletterqueue.topic.name` is set, and the cluster supports dead letters.
     pub has_dead_letters: bool,
-    /// How long released records wait before they are delivered again (ours).
+    /// How long records are delayed. Apache Kafka has no such settings.
     pub delays: ReleaseDelays,
     /// The bytes that a snapshot has for state batches; see [`crate::state_bytes_max`].
     pub state_bytes_max: i64,
@@ -38,8 +38,8 @@ impl Default for DeliveryRules {
 }
 
 impl DeliveryRules {
-    /// From so many deliveries on records are delivered in smaller and smaller numbers, so that a bad one does not take
-    /// others with it.
+    /// From this delivery count on, records are delivered in ever smaller groups, so that a bad record does not exhaust
+    /// the deliveries of its neighbours.
     pub(super) fn isolated_from(&self) -> i16 {
         let half = (self.deliveries_max + 1) / 2;
         half.max(2)

@@ -1,4 +1,4 @@
-//! What holds for each offset of a window, where neighbours are mostly alike: a run for each stretch of the same.
+//! A run-length encoded map from the offsets of a window to values.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -15,7 +15,7 @@ pub(super) fn offsets_of(block: i64) -> RangeInclusive<i64> {
     first..=(first | ((1 << BLOCK_BITS) - 1))
 }
 
-/// Offsets from `first` to `last`, both included, for which the same holds.
+/// The offsets from `first` to `last`, both included, which have the same value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Run<T> {
     pub first: i64,
@@ -29,7 +29,7 @@ impl<T> Run<T> {
     }
 }
 
-/// The runs of a window without holes: each ends where the next begins, and the last one before `end`.
+/// The runs of a window without holes. Each ends where the next begins, and the last ends before `end`.
 #[derive(Clone, Debug)]
 pub(super) struct Runs<T> {
     /// The first offset and the value of each run, by the block in which it begins. No block is empty. A tree of runs
@@ -176,7 +176,7 @@ impl Offsets {
         self.0.is_empty()
     }
 
-    /// Stretches that don't touch, ascending.
+    /// The disjoint ranges of the set, in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = (i64, i64)> + '_ {
         self.0.iter().map(|(first, last)| (*first, *last))
     }
@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn runs_say_of_each_offset_what_was_set_last() {
+    fn each_offset_has_the_value_that_was_set_last() {
         let mut prng = Prng::new(7);
         for _ in 0..500 {
             let (mut runs, mut each) = (Runs::new(1010), Vec::new());

@@ -1,4 +1,4 @@
-//! What the store is to know. One write is under way at a time; what changes meanwhile goes with the next, however much that is.
+//! Writes to the share coordinator. One write is in flight at a time, and the next one contains all changes since.
 
 use std::time::Duration;
 
@@ -6,13 +6,13 @@ use milena_base::{Instant, Now};
 
 use super::cell::{Cell, End};
 use super::runs::{Offsets, Run};
-use super::{Deliveries, DeliveryRules, Pile};
+use super::{Deliveries, DeliveryRules, Tally};
 use crate::StateBatch;
 
-/// How long a change that nobody waits for waits after a write that failed.
+/// The backoff after a failed write, unless an acknowledgement is waiting.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// A write that has no answer yet.
+/// A write that is in flight.
 #[derive(Clone, Debug)]
 pub(super) struct Writing {
     number: u64,
@@ -21,26 +21,26 @@ pub(super) struct Writing {
     offsets: Offsets,
 }
 
-/// What a WriteShareGroupState is to say.
+/// The contents of a WriteShareGroupState request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateWrite {
-    /// Who waits for its end was told this number.
+    /// The number that [`Deliveries::acknowledge`] returned for this write.
     pub number: u64,
     pub start_offset: i64,
-    /// Records from the start offset on that are over.
+    /// The number of finished records from the start offset on.
     pub delivery_complete_count: i32,
     pub batches: Vec<StateBatch>,
-    /// Records before the start offset that the group has given up.
-    pub dead: Pile,
+    /// The abandoned records before the start offset.
+    pub dead: Tally,
 }
 
-/// Records that are to be written to the dead letters; [`Deliveries::buried`] follows.
+/// Records that need dead letters. [`Deliveries::dead_letter_written`] must be called afterwards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetter {
     pub first: i64,
     pub last: i64,
     pub deliveries: i16,
-    /// A member rejected them; else they were delivered too often.
+    /// If set, a member rejected them. Otherwise they reached the delivery count limit.
     pub is_rejected: bool,
 }
 
@@ -56,12 +56,12 @@ impl DeadLetter {
 }
 
 impl Deliveries {
-    /// The number of the write that will tell the store of what has just changed.
-    pub(super) fn coming_write(&self) -> u64 {
+    /// The number of the write that will contain the latest changes.
+    pub(super) fn next_write_number(&self) -> u64 {
         self.writes + 1
     }
 
-    /// The store is to know of these.
+    /// Marks a range for the next write.
     pub(super) fn mark(&mut self, first: i64, last: i64) {
         self.unsaved.add(first, last);
         if let Some(writing) = &mut self.writing {
@@ -69,7 +69,7 @@ impl Deliveries {
         }
     }
 
-    /// The start offset has passed them: it says all.
+    /// Changes below the start offset need no batches, because writing the start offset covers them.
     pub(super) fn forget_changes_below(&mut self, start: i64) {
         let Some((first, _)) = self
             .unsaved
@@ -83,15 +83,17 @@ impl Deliveries {
         self.flush_at = Instant::ZERO;
     }
 
-    /// The store is to know the start offset soon: nobody had set it.
+    /// Schedules a write of the start offset, if the leader had to choose it.
     pub fn write_start(&mut self, now: Now) {
         self.flush_at = now.mono;
     }
 
-    /// Whether the store took a write that began within the last `lease`. If not, a write becomes due, and its answer is news.
+    /// Whether a write that started within the last `lease` has succeeded. If not, a write is scheduled, and its
+    /// success wakes the fetches.
     ///
-    /// A leader that was paused or cut off does not know that it was replaced, and would deliver what the group has accepted at its
-    /// successor. The store knows: it refuses the old leader's writes. A busy partition writes all the time and never waits here.
+    /// A leader that was paused or partitioned does not know that it was replaced, and would deliver records that the
+    /// group has accepted on its successor. The share coordinator fences the writes of such a leader. A busy partition
+    /// writes all the time and never waits here.
     pub fn confirm(&mut self, lease: Duration, now: Now) -> bool {
         if self.confirmed_at.is_some_and(|at| now.mono < at + lease) {
             return true;
@@ -103,12 +105,12 @@ impl Deliveries {
         false
     }
 
-    /// Whether the store knows all.
+    /// Whether all changes are stored.
     pub fn is_saved(&self) -> bool {
         self.writing.is_none() && self.unsaved.is_empty() && self.flush_at == Instant::NEVER
     }
 
-    /// What is to be written now. It has to be answered by [`Deliveries::written`] before there is another.
+    /// The write that is due now. There is no further write until [`Deliveries::written`] is called.
     pub fn next_write(&mut self, now: Now) -> Option<StateWrite> {
         let is_due = !self.unsaved.is_empty() && self.retry_at <= now.mono;
         if self.writing.is_some() || !(is_due || self.flush_at <= now.mono) {
@@ -136,17 +138,18 @@ impl Deliveries {
         Some(write)
     }
 
-    /// Whether the store has a write. What members said counts from then on; where it failed their records are theirs again.
+    /// Reports the result of a write. On success its acknowledgements take effect, and on failure the members hold
+    /// their records again.
     pub fn written(&mut self, number: u64, is_stored: bool, rules: &DeliveryRules, now: Now) {
         let Some(writing) = self.writing.take_if(|writing| writing.number == number) else {
             return;
         };
-        let told: Vec<Run<Cell>> = writing
+        let written: Vec<Run<Cell>> = writing
             .offsets
             .iter()
             .flat_map(|(first, last)| self.runs.within(first, last))
             .collect();
-        for run in told {
+        for run in written {
             if is_stored {
                 self.stored(run);
             } else {
@@ -155,7 +158,7 @@ impl Deliveries {
         }
         if is_stored {
             self.confirmed_at = Some(writing.begun);
-            self.has_news |= std::mem::take(&mut self.awaits_confirmation);
+            self.needs_wakeup |= std::mem::take(&mut self.awaits_confirmation);
         } else {
             self.retry_at = now.mono + RETRY_AFTER;
             self.flush_at = self.flush_at.min(self.retry_at);
@@ -190,13 +193,13 @@ impl Deliveries {
             Cell::Ending { count, end, .. } | Cell::Ended { count, end } => (count, end),
             Cell::Available { .. } | Cell::Acquired { .. } => return,
         };
-        if !end.is_whole() {
+        if !end.is_final() {
             let letter = DeadLetter::of(run.first, run.last, count, end);
             self.letters.push(letter);
             return self.put(run.first, run.last, Cell::Ended { count, end });
         }
         self.put(run.first, run.last, Cell::settled(end));
-        self.has_news = true;
+        self.needs_wakeup = true;
     }
 
     fn not_stored(&mut self, run: Run<Cell>, rules: &DeliveryRules, now: Now) {
@@ -209,16 +212,16 @@ impl Deliveries {
         }
     }
 
-    /// Records that are to go to the dead letters. Each comes once, after the store knows of it.
-    pub fn take_letters(&mut self) -> Vec<DeadLetter> {
+    /// The records that need dead letters. Each is returned once, after its state is stored.
+    pub fn take_dead_letters(&mut self) -> Vec<DeadLetter> {
         std::mem::take(&mut self.letters)
     }
 
-    /// The records are among the dead letters, or can never be.
-    pub fn buried(&mut self, letter: &DeadLetter) {
+    /// Reports that the dead letters were written, or can never be written.
+    pub fn dead_letter_written(&mut self, letter: &DeadLetter) {
         let runs = self.runs.within(letter.first, letter.last);
         let archiving = runs.filter_map(|run| match run.is {
-            Cell::Ended { count, end } if !end.is_whole() => Some((run, count)),
+            Cell::Ended { count, end } if !end.is_final() => Some((run, count)),
             _ => None,
         });
         for (run, count) in archiving.collect::<Vec<_>>() {

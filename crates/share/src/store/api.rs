@@ -1,4 +1,4 @@
-//! The form that all five APIs have: a group, topics by their ids, and partitions of each, which are decided one by one.
+//! The structure that all five APIs share: a group, topic ids, and partitions, which are handled independently.
 
 use std::fmt;
 
@@ -11,80 +11,80 @@ use super::shard::ShareShard;
 use super::{Turn, Write};
 use crate::SharePartition;
 
-/// Why a partition is refused, and a sentence about it where the code does not say it all.
+/// A partition's error code, with a message if the code is not enough.
 pub(super) type Refused = (ErrorCode, Option<&'static str>);
 
-/// An API of the store, for whoever asks about one share partition.
+/// An API of the share coordinator, as used for a single share partition.
 pub trait StateRequest: Request<Response: Send> + milena_coordinator::Request<ShareShard> {
-    /// What is asked of a partition.
-    type Asked: Clone + fmt::Debug + Send + 'static;
-    /// What is answered of a partition.
-    type Told: Answer + Send + 'static;
+    /// The request's entry for one partition.
+    type PartitionData: Clone + fmt::Debug + Send + 'static;
+    /// The response's entry for one partition.
+    type PartitionResult: Answer + Send + 'static;
 
-    /// A request for one share partition, whatever number `asked` has.
-    fn of_one(of: &SharePartition, asked: Self::Asked) -> Self;
+    /// Builds a request for one share partition. The partition index in `data` is overwritten.
+    fn of_one(of: &SharePartition, data: Self::PartitionData) -> Self;
 
-    /// The answer to [`StateRequest::of_one`]; `None` where it is about nothing.
-    fn only(response: Self::Response) -> Option<Result<Self::Told, ErrorCode>>;
+    /// Extracts the result of a request from [`StateRequest::of_one`]. Returns `None` if the response is empty.
+    fn only(response: Self::Response) -> Option<Result<Self::PartitionResult, ErrorCode>>;
 
-    /// The answer where nothing is stored: all went well, and nothing is known.
-    fn unstored(partition: i32) -> Self::Told;
+    /// The result if the broker stores no share state: success, with an empty state.
+    fn unstored(partition: i32) -> Self::PartitionResult;
 }
 
-/// Something of each partition, by the ids of their topics.
+/// Entries of partitions, grouped by topic id.
 pub(super) type ByTopic<T> = Vec<(Uuid, Vec<T>)>;
 
-/// An API of the store, as the coordinator sees it.
+/// The coordinator's side of an API.
 pub(super) trait Decides: StateRequest {
-    /// The group, and what is asked of it.
-    fn parts(self) -> (Str, ByTopic<Self::Asked>);
+    /// The group id and the partitions of the request.
+    fn parts(self) -> (Str, ByTopic<Self::PartitionData>);
 
-    fn response(results: ByTopic<Self::Told>) -> Self::Response;
+    fn response(results: ByTopic<Self::PartitionResult>) -> Self::Response;
 
-    fn partition(asked: &Self::Asked) -> i32;
+    fn partition(data: &Self::PartitionData) -> i32;
 
-    fn refusal(partition: i32, refused: Refused) -> Self::Told;
+    fn refusal(partition: i32, refused: Refused) -> Self::PartitionResult;
 
-    /// The answer, and the record that is to be committed before it leaves.
+    /// Returns the result, and the record that must be committed before the response is sent.
     fn decide(
-        asked: Self::Asked,
+        data: Self::PartitionData,
         of: &SharePartition,
         shard: &ShareShard,
         now_ms: i64,
-    ) -> Result<(Self::Told, Option<ShareRecord>), Refused>;
+    ) -> Result<(Self::PartitionResult, Option<ShareRecord>), Refused>;
 }
 
 /// One partition of a request.
 struct Ask<R: Decides> {
     of: SharePartition,
-    asked: R::Asked,
+    data: R::PartitionData,
 }
 
 impl<R: Decides> Question<ShareShard> for Ask<R> {
-    type Answer = R::Told;
+    type Answer = R::PartitionResult;
 
-    /// Also what only reads waits until all that it saw is committed.
+    /// A read also waits until everything that it saw is committed.
     fn decide(
         self,
         shard: &mut ShareShard,
-        ticket: Ticket<R::Told>,
+        ticket: Ticket<R::PartitionResult>,
         turn: &mut Turn<'_>,
     ) -> Option<Write> {
-        let decided = R::decide(self.asked, &self.of, shard, turn.now.wall.0);
-        let (told, record) = match decided {
+        let decided = R::decide(self.data, &self.of, shard, turn.now.wall.0);
+        let (result, record) = match decided {
             Ok(decided) => decided,
             Err(refused) => (R::refusal(self.of.partition, refused), None),
         };
         let records = record.into_iter().collect();
-        Some(Write::new(records).answer(ticket, told))
+        Some(Write::new(records).answer(ticket, result))
     }
 
-    fn refused(self, error: ErrorCode) -> R::Told {
+    fn refused(self, error: ErrorCode) -> R::PartitionResult {
         R::refusal(self.of.partition, (error, None))
     }
 }
 
-/// Asks the shard of each partition. A request that names no group, or a topic without partitions, has an empty answer.
+/// Passes each partition to its shard. If the group id is empty or a topic has no partitions, the response is empty.
 pub(super) fn ask<R: Decides, To>(request: R, front: &mut Front<ShareShard, To>, to: To, now: Now) {
     let (group, topics) = request.parts();
     if group.is_empty() || topics.iter().any(|(_, partitions)| partitions.is_empty()) {
@@ -93,24 +93,24 @@ pub(super) fn ask<R: Decides, To>(request: R, front: &mut Front<ShareShard, To>,
     let counts: Vec<_> = topics.iter().map(|(id, all)| (*id, all.len())).collect();
     let mut questions = Vec::new();
     for (topic_id, partitions) in topics {
-        for asked in partitions {
-            let of = SharePartition::new(&group, topic_id, R::partition(&asked));
+        for data in partitions {
+            let of = SharePartition::new(&group, topic_id, R::partition(&data));
             let shard = front.shard_of(&of.to_string());
-            questions.push((shard, Ask::<R> { of, asked }));
+            questions.push((shard, Ask::<R> { of, data }));
         }
     }
     if questions.is_empty() {
         return front.answer(to, R::response(Vec::new()));
     }
-    let compose = move |told: Vec<R::Told>| {
-        let mut told = told.into_iter();
-        let of_topic = |(id, count)| (id, told.by_ref().take(count).collect());
+    let compose = move |result: Vec<R::PartitionResult>| {
+        let mut result = result.into_iter();
+        let of_topic = |(id, count)| (id, result.by_ref().take(count).collect());
         R::response(counts.into_iter().map(of_topic).collect())
     };
     front.ask_each(to, questions, compose, now);
 }
 
-/// What does not fit a request's partition: the numbers themselves.
+/// Rejects a negative partition index or epoch.
 pub(super) fn check_numbers(partition: i32, epochs: &[i32]) -> Result<(), Refused> {
     let invalid = |why| Err((ErrorCode::InvalidRequest, Some(why)));
     if partition < 0 {
@@ -134,9 +134,10 @@ pub(super) fn check_exists(of: &SharePartition, shard: &ShareShard) -> Result<()
     }
 }
 
-/// Ties an API's generated types to [`StateRequest`], and that to the coordinator. `unknown`: the answer's fields that are −1 without a state.
+/// Implements [`StateRequest`] and the coordinator's traits for an API's generated types. `unknown` lists the result's
+/// fields that are −1 if there is no state.
 macro_rules! state_api {
-    ($request:ident $asks:ident::$asked_topic:ident => $response:ident $tells:ident::$told_topic:ident, $decide:path $(, unknown: $($unknown:ident)+)?) => {
+    ($request:ident $requests:ident::$request_topic:ident => $response:ident $responses:ident::$response_topic:ident, $decide:path $(, unknown: $($unknown:ident)+)?) => {
         impl milena_coordinator::Request<crate::store::ShareShard> for $request {
             fn ask<To>(
                 self,
@@ -150,34 +151,34 @@ macro_rules! state_api {
         }
 
         impl crate::store::StateRequest for $request {
-            type Asked = $asks::PartitionData;
-            type Told = $tells::PartitionResult;
+            type PartitionData = $requests::PartitionData;
+            type PartitionResult = $responses::PartitionResult;
 
-            fn of_one(of: &crate::SharePartition, asked: Self::Asked) -> $request {
-                let mut asked = asked;
-                asked.partition = of.partition;
+            fn of_one(of: &crate::SharePartition, data: Self::PartitionData) -> $request {
+                let mut data = data;
+                data.partition = of.partition;
                 $request {
                     group_id: of.group.clone(),
-                    topics: vec![$asks::$asked_topic {
+                    topics: vec![$requests::$request_topic {
                         topic_id: of.topic_id,
-                        partitions: vec![asked],
+                        partitions: vec![data],
                     }],
                 }
             }
 
-            fn unstored(partition: i32) -> Self::Told {
-                $tells::PartitionResult {
+            fn unstored(partition: i32) -> Self::PartitionResult {
+                $responses::PartitionResult {
                     partition,
                     $($($unknown: -1,)+)?
                     ..Default::default()
                 }
             }
 
-            fn only(response: $response) -> Option<Result<Self::Told, milena_base::ErrorCode>> {
+            fn only(response: $response) -> Option<Result<Self::PartitionResult, milena_base::ErrorCode>> {
                 let topic = response.results.into_iter().next()?;
-                let told = topic.partitions.into_iter().next()?;
-                Some(match milena_base::ErrorCode::from_code(told.error_code) {
-                    Some(milena_base::ErrorCode::None) => Ok(told),
+                let result = topic.partitions.into_iter().next()?;
+                Some(match milena_base::ErrorCode::from_code(result.error_code) {
+                    Some(milena_base::ErrorCode::None) => Ok(result),
                     error => Err(error.unwrap_or(milena_base::ErrorCode::UnknownServerError)),
                 })
             }
@@ -188,19 +189,19 @@ macro_rules! state_api {
                 self,
             ) -> (
                 milena_protocol::Str,
-                crate::store::api::ByTopic<Self::Asked>,
+                crate::store::api::ByTopic<Self::PartitionData>,
             ) {
                 let topics = self.topics.into_iter();
                 let topics =
-                    topics.map(|topic: $asks::$asked_topic| (topic.topic_id, topic.partitions));
+                    topics.map(|topic: $requests::$request_topic| (topic.topic_id, topic.partitions));
                 (self.group_id, topics.collect())
             }
 
-            fn response(results: crate::store::api::ByTopic<Self::Told>) -> $response {
+            fn response(results: crate::store::api::ByTopic<Self::PartitionResult>) -> $response {
                 let results =
                     results
                         .into_iter()
-                        .map(|(topic_id, partitions)| $tells::$told_topic {
+                        .map(|(topic_id, partitions)| $responses::$response_topic {
                             topic_id,
                             partitions,
                         });
@@ -209,14 +210,14 @@ macro_rules! state_api {
                 }
             }
 
-            fn partition(asked: &Self::Asked) -> i32 {
-                asked.partition
+            fn partition(data: &Self::PartitionData) -> i32 {
+                data.partition
             }
 
-            // Some results have more fields, others not.
+            // Only some of the result types have more fields.
             #[allow(clippy::needless_update)]
-            fn refusal(partition: i32, (error, why): crate::store::api::Refused) -> Self::Told {
-                $tells::PartitionResult {
+            fn refusal(partition: i32, (error, why): crate::store::api::Refused) -> Self::PartitionResult {
+                $responses::PartitionResult {
                     partition,
                     error_code: error.code(),
                     error_message: why.map(milena_protocol::Str::from),
@@ -225,13 +226,13 @@ macro_rules! state_api {
             }
 
             fn decide(
-                asked: Self::Asked,
+                data: Self::PartitionData,
                 of: &crate::SharePartition,
                 shard: &crate::store::ShareShard,
                 now_ms: i64,
-            ) -> Result<(Self::Told, Option<crate::store::ShareRecord>), crate::store::api::Refused>
+            ) -> Result<(Self::PartitionResult, Option<crate::store::ShareRecord>), crate::store::api::Refused>
             {
-                $decide(asked, of, shard, now_ms)
+                $decide(data, of, shard, now_ms)
             }
         }
     };

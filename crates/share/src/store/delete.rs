@@ -1,7 +1,7 @@
-//! DeleteShareGroupState: the group is gone, or has done with the topic. What has no state is as good as deleted.
+//! DeleteShareGroupState: the group or its offsets for a topic are deleted. Deleting a missing state succeeds.
 
-use milena_protocol::delete_share_group_state_request::{self as asks, PartitionData};
-use milena_protocol::delete_share_group_state_response::{self as tells, PartitionResult};
+use milena_protocol::delete_share_group_state_request::{self as requests, PartitionData};
+use milena_protocol::delete_share_group_state_response::{self as responses, PartitionResult};
 use milena_protocol::{DeleteShareGroupStateRequest, DeleteShareGroupStateResponse};
 
 use super::ShareRecord;
@@ -10,8 +10,8 @@ use super::shard::ShareShard;
 use crate::SharePartition;
 
 state_api! {
-    DeleteShareGroupStateRequest asks::DeleteStateData =>
-    DeleteShareGroupStateResponse tells::DeleteStateResult, delete
+    DeleteShareGroupStateRequest requests::DeleteStateData =>
+    DeleteShareGroupStateResponse responses::DeleteStateResult, delete
 }
 
 fn delete(
@@ -22,11 +22,11 @@ fn delete(
 ) -> Result<(PartitionResult, Option<ShareRecord>), Refused> {
     check_numbers(of.partition, &[])?;
     check_exists(of, shard)?;
-    let told = PartitionResult {
+    let result = PartitionResult {
         partition: of.partition,
         ..Default::default()
     };
     let has_state = shard.states().contains_key(of);
     let tombstone = has_state.then(|| ShareRecord::Deleted(of.clone()));
-    Ok((told, tombstone))
+    Ok((result, tombstone))
 }

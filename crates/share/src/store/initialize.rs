@@ -1,9 +1,9 @@
-//! InitializeShareGroupState: the group coordinator sets the offset at which a share partition starts, or −1, which leaves it to
-//! the partition's leader.
+//! InitializeShareGroupState: the group coordinator sets the start offset of a share partition. With −1, the
+//! partition's leader chooses it.
 
 use milena_base::ErrorCode;
-use milena_protocol::initialize_share_group_state_request::{self as asks, PartitionData};
-use milena_protocol::initialize_share_group_state_response::{self as tells, PartitionResult};
+use milena_protocol::initialize_share_group_state_request::{self as requests, PartitionData};
+use milena_protocol::initialize_share_group_state_response::{self as responses, PartitionResult};
 use milena_protocol::{InitializeShareGroupStateRequest, InitializeShareGroupStateResponse};
 
 use super::ShareRecord;
@@ -11,39 +11,39 @@ use super::api::{Refused, check_exists, check_numbers, state_api};
 use super::record::Snapshot;
 use super::shard::ShareShard;
 use super::state::ShareState;
-use crate::{Pile, SharePartition};
+use crate::{SharePartition, Tally};
 
 state_api! {
-    InitializeShareGroupStateRequest asks::InitializeStateData =>
-    InitializeShareGroupStateResponse tells::InitializeStateResult, initialize
+    InitializeShareGroupStateRequest requests::InitializeStateData =>
+    InitializeShareGroupStateResponse responses::InitializeStateResult, initialize
 }
 
 fn initialize(
-    asked: PartitionData,
+    data: PartitionData,
     of: &SharePartition,
     shard: &ShareShard,
     now_ms: i64,
 ) -> Result<(PartitionResult, Option<ShareRecord>), Refused> {
-    check_numbers(of.partition, &[asked.state_epoch])?;
+    check_numbers(of.partition, &[data.state_epoch])?;
     let before = shard.states().get(of);
-    if before.is_some_and(|state| state.state_epoch() > asked.state_epoch) {
+    if before.is_some_and(|state| state.state_epoch() > data.state_epoch) {
         return Err((ErrorCode::FencedStateEpoch, None));
     }
     check_exists(of, shard)?;
     let snapshot = Snapshot {
         snapshot_epoch: before.map_or(0, ShareState::next_snapshot_epoch),
-        state_epoch: asked.state_epoch,
+        state_epoch: data.state_epoch,
         leader_epoch: 0,
-        start_offset: asked.start_offset,
-        delivery_complete_count: if asked.start_offset == -1 { -1 } else { 0 },
+        start_offset: data.start_offset,
+        delivery_complete_count: if data.start_offset == -1 { -1 } else { 0 },
         created_ms: now_ms,
         written_ms: now_ms,
         batches: Vec::new(),
-        dead: Pile::default(),
+        dead: Tally::default(),
     };
-    let told = PartitionResult {
+    let result = PartitionResult {
         partition: of.partition,
         ..Default::default()
     };
-    Ok((told, Some(ShareRecord::Snapshot(of.clone(), snapshot))))
+    Ok((result, Some(ShareRecord::Snapshot(of.clone(), snapshot))))
 }

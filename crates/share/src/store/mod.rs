@@ -1,11 +1,10 @@
-//! The share coordinator. Each share partition has its state in the partition of `__share_group_state` that its key
-//! `GROUP:TOPIC_ID:PARTITION` leads to; the partition's leader reads it once, and writes what changes.
+//! The share coordinator. The state of a share partition is in the partition of `__share_group_state` that its key
+//! `GROUP:TOPIC_ID:PARTITION` hashes to. The leader of the share partition reads it once and then writes the changes.
 //!
-//! Rules that it keeps:
-//! - A leader of the past changes nothing: whoever reads raises the leader epoch, and whoever sets a start offset anew
-//!   raises the state epoch.
-//! - The state of a share partition is its last snapshot and the updates behind it. What lies before the oldest of all those snapshots
-//!   is deleted.
+//! Invariants:
+//! - A stale leader changes nothing, because a read raises the leader epoch and a reset raises the state epoch.
+//! - The state is the last snapshot plus the later updates. Records before the oldest such snapshot are deleted.
+//! - No snapshot exceeds `max.message.bytes`, and a snapshot that does not fit never fails a write.
 
 mod api;
 mod compaction;
@@ -26,8 +25,8 @@ pub use record::ShareRecord;
 pub use shard::{Cluster, Prune, ShareConfig, ShareShard, ShareShared, States, TopicGone};
 pub use state::ShareState;
 
-/// The share coordinator of a node: all partitions of `__share_group_state` that it leads. An [`milena_coordinator::Effect::Task`]
-/// wants the start of a partition moved: see [`Prune`].
+/// The share coordinator of a node, with all partitions of `__share_group_state` that it leads. Its
+/// [`milena_coordinator::Effect::Task`] is a [`Prune`].
 pub type ShareCoordinator<To> = Front<ShareShard, To>;
 
 type Turn<'a> = milena_coordinator::TurnOf<'a, ShareShard>;

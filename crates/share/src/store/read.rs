@@ -1,8 +1,8 @@
 //! ReadShareGroupState: a partition's new leader takes over. Leaders of earlier epochs are fenced from then on.
 
 use milena_base::ErrorCode;
-use milena_protocol::read_share_group_state_request::{self as asks, PartitionData};
-use milena_protocol::read_share_group_state_response::{self as tells, PartitionResult};
+use milena_protocol::read_share_group_state_request::{self as requests, PartitionData};
+use milena_protocol::read_share_group_state_response::{self as responses, PartitionResult};
 use milena_protocol::{ReadShareGroupStateRequest, ReadShareGroupStateResponse};
 
 use super::ShareRecord;
@@ -12,25 +12,25 @@ use super::state::Written;
 use crate::SharePartition;
 
 state_api! {
-    ReadShareGroupStateRequest asks::ReadStateData =>
-    ReadShareGroupStateResponse tells::ReadStateResult, read, unknown: start_offset
+    ReadShareGroupStateRequest requests::ReadStateData =>
+    ReadShareGroupStateResponse responses::ReadStateResult, read, unknown: start_offset
 }
 
 fn read(
-    asked: PartitionData,
+    data: PartitionData,
     of: &SharePartition,
     shard: &ShareShard,
     now_ms: i64,
 ) -> Result<(PartitionResult, Option<ShareRecord>), Refused> {
-    check_numbers(of.partition, &[asked.leader_epoch])?;
-    let why = "The share partition has no state to read: its group has not initialized it.";
+    check_numbers(of.partition, &[data.leader_epoch])?;
+    let why = "The share partition cannot be read because its group has not initialized it.";
     let state = shard.states().get(of);
     let state = state.ok_or((ErrorCode::InvalidRequest, Some(why)))?;
-    if state.leader_epoch_max > asked.leader_epoch {
+    if state.leader_epoch_max > data.leader_epoch {
         return Err((ErrorCode::FencedLeaderEpoch, None));
     }
     check_exists(of, shard)?;
-    let told = PartitionResult {
+    let result = PartitionResult {
         partition: of.partition,
         state_epoch: state.state_epoch(),
         start_offset: state.start_offset(),
@@ -39,15 +39,15 @@ fn read(
         first_dead: state.dead().first.unwrap_or(-1),
         ..Default::default()
     };
-    if state.leader_epoch_max == asked.leader_epoch {
-        return Ok((told, None));
+    if state.leader_epoch_max == data.leader_epoch {
+        return Ok((result, None));
     }
     let update = state.updated_by(Written {
-        leader_epoch: asked.leader_epoch,
+        leader_epoch: data.leader_epoch,
         start_offset: state.start_offset(),
         delivery_complete_count: state.delivery_complete_count(),
         batches: Vec::new(),
         dead: state.dead(),
     });
-    Ok((told, Some(shard.write(of, update, now_ms))))
+    Ok((result, Some(shard.write(of, update, now_ms))))
 }

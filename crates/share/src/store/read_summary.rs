@@ -1,7 +1,9 @@
-//! ReadShareGroupStateSummary: how far a group is, for those who only look. v1: how many records are dealt with.
+//! ReadShareGroupStateSummary: a group's progress, without fencing any leader. v1 adds the number of finished records.
 
-use milena_protocol::read_share_group_state_summary_request::{self as asks, PartitionData};
-use milena_protocol::read_share_group_state_summary_response::{self as tells, PartitionResult};
+use milena_protocol::read_share_group_state_summary_request::{self as requests, PartitionData};
+use milena_protocol::read_share_group_state_summary_response::{
+    self as responses, PartitionResult,
+};
 use milena_protocol::{ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse};
 
 use super::ShareRecord;
@@ -10,8 +12,8 @@ use super::shard::ShareShard;
 use crate::SharePartition;
 
 state_api! {
-    ReadShareGroupStateSummaryRequest asks::ReadStateSummaryData =>
-    ReadShareGroupStateSummaryResponse tells::ReadStateSummaryResult, summary,
+    ReadShareGroupStateSummaryRequest requests::ReadStateSummaryData =>
+    ReadShareGroupStateSummaryResponse responses::ReadStateSummaryResult, summary,
     unknown: start_offset delivery_complete_count
 }
 
@@ -23,12 +25,12 @@ fn summary(
 ) -> Result<(PartitionResult, Option<ShareRecord>), Refused> {
     check_numbers(of.partition, &[])?;
     check_exists(of, shard)?;
-    let mut told = ReadShareGroupStateSummaryRequest::unstored(of.partition);
+    let mut result = ReadShareGroupStateSummaryRequest::unstored(of.partition);
     if let Some(state) = shard.states().get(of) {
-        told.state_epoch = state.state_epoch();
-        told.leader_epoch = state.leader_epoch();
-        told.start_offset = state.start_offset();
-        told.delivery_complete_count = state.delivery_complete_count();
+        result.state_epoch = state.state_epoch();
+        result.leader_epoch = state.leader_epoch();
+        result.start_offset = state.start_offset();
+        result.delivery_complete_count = state.delivery_complete_count();
     }
-    Ok((told, None))
+    Ok((result, None))
 }

@@ -7,28 +7,28 @@ use milena_protocol::{
 };
 
 use crate::batches::StateBatch;
-use crate::{Pile, SharePartition};
+use crate::{SharePartition, Tally};
 
 /// The version in which both values are written.
 const VERSION: i16 = 0;
 
-/// What is known of a share partition from here on.
+/// A change to the stored state of a share partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareRecord {
-    /// All of it.
+    /// The complete state.
     Snapshot(SharePartition, Snapshot),
-    /// What changed since the snapshot.
+    /// A change since the last snapshot.
     Update(SharePartition, Update),
-    /// It has no state any more.
+    /// A tombstone.
     Deleted(SharePartition),
 }
 
 /// A share partition's whole state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
-    /// Counts its snapshots.
+    /// Incremented with each snapshot.
     pub snapshot_epoch: i32,
-    /// Raised when the start offset is set anew.
+    /// Incremented when the start offset is reset.
     pub state_epoch: i32,
     pub leader_epoch: i32,
     pub start_offset: i64,
@@ -37,21 +37,21 @@ pub struct Snapshot {
     /// Later than `created_ms` in snapshots that were written only so that older records can be deleted.
     pub written_ms: i64,
     pub batches: Vec<StateBatch>,
-    /// Records before the start offset that the group has given up. In a tagged field that Kafka doesn't know.
-    pub dead: Pile,
+    /// The abandoned records that are not in `batches`. They are stored in tagged fields that Kafka ignores.
+    pub dead: Tally,
 }
 
 /// A change of a share partition's state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Update {
     pub snapshot_epoch: i32,
-    /// −1: as before.
+    /// −1 means unchanged.
     pub leader_epoch: i32,
-    /// −1: as before.
+    /// −1 means unchanged.
     pub start_offset: i64,
     pub delivery_complete_count: i32,
     pub batches: Vec<StateBatch>,
-    pub dead: Pile,
+    pub dead: Tally,
 }
 
 impl ShareRecord {
@@ -76,16 +76,16 @@ impl ShareRecord {
         })
     }
 
-    /// Copies everything out of the input. `Ok(None)`: a kind that this release does not know.
+    /// Copies everything out of the input. Returns `Ok(None)` for a record type that this release does not know.
     pub(super) fn decode(record: KeyValue) -> Result<Option<ShareRecord>, String> {
-        let said = |error: DecodeError| error.to_string();
+        let describe = |error: DecodeError| error.to_string();
         let key = match ShareCoordinatorKey::decode(&record.key) {
             Err(DecodeError::UnknownRecord { .. }) => return Ok(None),
-            key => key.map_err(said)?,
+            key => key.map_err(describe)?,
         };
         let value = record.value.as_ref();
         let value = value.map(|value| ShareCoordinatorValue::decode(key.type_id(), value));
-        let value = value.transpose().map_err(said)?.map(|(value, _)| value);
+        let value = value.transpose().map_err(describe)?.map(|(value, _)| value);
         let of = match key {
             ShareCoordinatorKey::ShareSnapshot(k) => (k.group_id, k.topic_id, k.partition),
             ShareCoordinatorKey::ShareUpdate(k) => (k.group_id, k.topic_id, k.partition),
@@ -138,7 +138,7 @@ fn snapshot(value: &ShareSnapshotValue) -> Snapshot {
         created_ms: value.create_timestamp,
         written_ms: value.write_timestamp,
         batches: value.state_batches.iter().map(Into::into).collect(),
-        dead: Pile::told(value.dead_records, value.first_dead),
+        dead: Tally::from_wire(value.dead_records, value.first_dead),
     }
 }
 
@@ -162,6 +162,6 @@ fn update(value: &ShareUpdateValue) -> Update {
         start_offset: value.start_offset,
         delivery_complete_count: value.delivery_complete_count,
         batches: value.state_batches.iter().map(Into::into).collect(),
-        dead: Pile::told(value.dead_records, value.first_dead),
+        dead: Tally::from_wire(value.dead_records, value.first_dead),
     }
 }

@@ -1,4 +1,4 @@
-//! One partition of `__share_group_state`: its share partitions, behind the runtime's trait.
+//! One partition of `__share_group_state`, as a shard of the coordinator runtime.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::state::ShareState;
 use super::{Turn, Write};
 use crate::SharePartition;
 
-/// What the cluster's metadata says now.
+/// The current cluster metadata.
 pub trait Cluster {
     fn has_partition(&self, topic_id: Uuid, partition: i32) -> bool;
 
@@ -46,7 +46,7 @@ impl Default for ShareConfig {
     }
 }
 
-/// What all shards know.
+/// The context that all shards share.
 #[derive(Clone)]
 pub struct ShareShared {
     pub config: Arc<ShareConfig>,
@@ -59,34 +59,34 @@ pub type States = OrdMap<SharePartition, ShareState>;
 /// Names of timers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// The next look for records that nobody needs.
+    /// The next search for obsolete records.
     Prune,
-    /// The next look for share partitions whose last snapshot is old.
+    /// The next search for share partitions whose last snapshot is old.
     SnapshotCold,
 }
 
-/// Wants the records of a partition of `__share_group_state` deleted that lie before an offset.
+/// A request to delete the records before an offset in a partition of `__share_group_state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Prune {
     pub shard: i32,
     pub before: Offset,
 }
 
-/// One partition's share partitions.
+/// The share partitions of one partition of `__share_group_state`.
 pub struct ShareShard {
     /// The partition of `__share_group_state`.
     index: i32,
     pub(super) shared: ShareShared,
-    /// With what is not committed yet.
+    /// Includes uncommitted changes.
     states: States,
-    /// Where the last tombstone stands.
+    /// The offset of the last tombstone.
     deleted_at: Offset,
-    /// Before which records were asked to be deleted.
+    /// The offset of the last [`Prune`].
     pruned: Offset,
 }
 
 impl ShareShard {
-    /// All share partitions, with what is not committed yet.
+    /// All share partitions, including uncommitted changes.
     pub fn states(&self) -> &States {
         &self.states
     }
@@ -170,7 +170,7 @@ impl ShareShard {
         (!records.is_empty()).then(|| Write::new(records).divisible())
     }
 
-    /// All that is needed lies from the oldest of the last snapshots on.
+    /// The offset of the oldest snapshot that is still current. No earlier record is needed.
     fn needed_from(&self) -> Offset {
         let snapshots = self.states.values().map(|state| state.snapshot_at);
         snapshots.min().unwrap_or(self.deleted_at)
@@ -223,7 +223,7 @@ impl Shard for ShareShard {
             Timer::SnapshotCold => self.snapshot_cold(turn.now.wall.0),
             Timer::Prune => {
                 let before = self.needed_from();
-                // Nothing to write, but to wait until those snapshots are committed.
+                // The empty write waits until those snapshots are committed.
                 (before > self.pruned).then(|| Write::new(Vec::new()).after(before))
             }
         }
@@ -269,7 +269,7 @@ impl Shard for ShareShard {
 
     fn end_transaction(&mut self, _producer_id: i64, _committed: bool) {}
 
-    /// Topics may have been deleted while nobody led this partition.
+    /// Topics may have been deleted while this partition had no leader.
     fn loaded(&mut self, turn: &mut Turn<'_>) -> Option<Write> {
         self.schedule(Timer::Prune, turn);
         self.schedule(Timer::SnapshotCold, turn);
@@ -292,7 +292,7 @@ impl Shard for ShareShard {
     }
 }
 
-/// Topics were deleted: their share partitions have no state any more.
+/// Deletes the share partitions of deleted topics.
 #[derive(Clone, Debug)]
 pub struct TopicGone(pub Arc<BTreeSet<Uuid>>);
 

@@ -1,11 +1,11 @@
-//! What is stored of one share partition.
+//! The stored state of one share partition.
 
 use std::sync::Arc;
 
 use milena_base::Offset;
 
 use super::record::{Snapshot, Update};
-use crate::Pile;
+use crate::Tally;
 use crate::batches::{Batches, StateBatch};
 
 /// The state of a share partition; a clone is cheap.
@@ -14,22 +14,22 @@ pub struct ShareState {
     /// Its last snapshot, with all updates since.
     pub(super) now: Snapshot,
     pub(super) batches: Arc<Batches>,
-    /// The highest leader epoch that was heard of; setting the state anew does not lower it.
+    /// The highest leader epoch seen so far. A reset does not lower it.
     pub(super) leader_epoch_max: i32,
     /// Updates since the last snapshot.
     pub(super) updates: i32,
-    /// Where the last snapshot stands.
+    /// The offset of the last snapshot.
     pub(super) snapshot_at: Offset,
 }
 
-/// What a leader writes of its share partition.
+/// The contents of a leader's write.
 pub(super) struct Written {
     pub leader_epoch: i32,
     pub start_offset: i64,
     pub delivery_complete_count: i32,
     pub batches: Vec<StateBatch>,
     /// See [`Snapshot::dead`].
-    pub dead: Pile,
+    pub dead: Tally,
 }
 
 impl ShareState {
@@ -51,7 +51,7 @@ impl ShareState {
         }
     }
 
-    /// An update whose snapshot was deleted stands for itself.
+    /// The state for an update whose snapshot was deleted.
     pub(super) fn of_update(at: Offset, update: &Update) -> ShareState {
         let now = Snapshot {
             snapshot_epoch: update.snapshot_epoch,
@@ -80,8 +80,8 @@ impl ShareState {
         Arc::make_mut(&mut self.batches).merge(batches, now.start_offset);
     }
 
-    /// The update that takes in what a leader writes. A start offset never goes back, and neither does the count that belongs
-    /// to it.
+    /// Converts a leader's write to an update. The start offset never decreases, and neither does the count for one
+    /// start offset.
     pub(super) fn updated_by(&self, written: Written) -> Update {
         let now = &self.now;
         let start_offset = written.start_offset.max(now.start_offset);
@@ -106,7 +106,7 @@ impl ShareState {
         self.now.snapshot_epoch.wrapping_add(1)
     }
 
-    /// All of it, for a record.
+    /// The complete state, before compaction.
     pub(super) fn snapshot(&self) -> Snapshot {
         Snapshot {
             snapshot_epoch: self.next_snapshot_epoch(),
@@ -115,7 +115,7 @@ impl ShareState {
         }
     }
 
-    /// Records below it are dealt with; −1 where no leader has set it yet.
+    /// Records below it are finished. It is −1 until a leader sets it.
     pub fn start_offset(&self) -> i64 {
         self.now.start_offset
     }
@@ -128,13 +128,13 @@ impl ShareState {
         self.now.leader_epoch
     }
 
-    /// Records from the start offset on that are dealt with; −1 where that is not known.
+    /// The number of finished records from the start offset on, or −1 if it is unknown.
     pub fn delivery_complete_count(&self) -> i32 {
         self.now.delivery_complete_count
     }
 
-    /// Records before the start offset that the group has given up.
-    pub fn dead(&self) -> Pile {
+    /// See [`Snapshot::dead`].
+    pub fn dead(&self) -> Tally {
         self.now.dead
     }
 

@@ -12,8 +12,8 @@ use milena_protocol::{
 };
 use milena_share::acknowledge_type::{ACCEPT, REJECT, RELEASE};
 use milena_share::{
-    Acknowledgement, Batches, Deliveries, DeliveryRules, LogBatch, Pile, ShareConfig,
-    SharePartition, StateBatch, StateRequest, Taker, state_bytes_max,
+    Acknowledgement, AcquireRequest, Batches, Deliveries, DeliveryRules, LogBatch, ShareConfig,
+    SharePartition, StateBatch, StateRequest, Tally, state_bytes_max,
 };
 use milena_testkit::kept_memory;
 
@@ -56,7 +56,7 @@ impl Store {
         }
     }
 
-    fn write(&mut self, start_offset: i64, batches: &[StateBatch], dead: Pile) {
+    fn write(&mut self, start_offset: i64, batches: &[StateBatch], dead: Tally) {
         let data = WriteState {
             start_offset,
             state_batches: batches.iter().map(Into::into).collect(),
@@ -88,7 +88,7 @@ impl Store {
     /// Whether the state fits into a snapshot.
     fn can_snapshot(&mut self) -> bool {
         let before = self.snapshots;
-        (0..6).for_each(|_| self.write(-1, &[], Pile::default()));
+        (0..6).for_each(|_| self.write(-1, &[], Tally::default()));
         self.snapshots > before
     }
 
@@ -106,7 +106,7 @@ impl Store {
             state.state_batches.iter().map(Into::into),
             state.start_offset,
         );
-        let dead = Pile::told(state.dead_records, state.first_dead);
+        let dead = Tally::from_wire(state.dead_records, state.first_dead);
         Deliveries::load(state.start_offset, &batches, dead, &rules(), now)
     }
 }
@@ -154,7 +154,7 @@ impl Queue {
                 return;
             };
             let log = self.scan(from..end.min(from + 20));
-            let taker = Taker {
+            let request = AcquireRequest {
                 member: &member,
                 records_max: 20,
                 batch_size: 20,
@@ -162,7 +162,7 @@ impl Queue {
             };
             for got in self
                 .leader
-                .acquire(&taker, from, &log, &rules, self.now)
+                .acquire(&request, from, &log, &rules, self.now)
                 .acquired
             {
                 (got.first..=got.last).for_each(|offset| self.process(offset, got.deliveries));
@@ -181,7 +181,7 @@ impl Queue {
         let batches = offsets.map(|offset| {
             let job = self.jobs[offset as usize];
             if job == Job::Delayed {
-                self.leader.hold_back(offset, wait, &rules(), self.now);
+                self.leader.delay(offset, wait, &rules(), self.now);
             }
             LogBatch {
                 first: offset,
@@ -276,7 +276,7 @@ fn a_state_that_is_already_too_large_stays_writable_and_drains() {
             due_ms: 0,
         };
         let batches: Vec<_> = offsets.iter().map(accepted).collect();
-        queue.store.write(0, &batches, Pile::default());
+        queue.store.write(0, &batches, Tally::default());
     }
     assert!(!queue.store.can_snapshot());
     queue.drain();
@@ -286,11 +286,10 @@ fn a_state_that_is_already_too_large_stays_writable_and_drains() {
 fn a_million_delayed_jobs_fit_into_64_mib_and_block_no_other_job() {
     const JOBS: i64 = 1_000_000;
     let (rules, now) = (rules(), Now::default());
-    let mut leader = Deliveries::load(0, &Batches::default(), Pile::default(), &rules, now);
+    let mut leader = Deliveries::load(0, &Batches::default(), Tally::default(), &rules, now);
     // Each has its own due time, and the last one is due first.
     let wait = |offset: i64| Duration::from_secs((JOBS - offset) as u64);
-    let bytes =
-        kept_memory(|| (0..JOBS).for_each(|at| leader.hold_back(at, wait(at), &rules, now)));
+    let bytes = kept_memory(|| (0..JOBS).for_each(|at| leader.delay(at, wait(at), &rules, now)));
     assert!(bytes < 32 << 20, "{bytes} bytes");
     assert_eq!(leader.next(&rules, now), Some(JOBS));
     assert_eq!(

@@ -8,8 +8,8 @@ use milena_base::{Now, Prng};
 use milena_config::ReleaseDelays;
 use milena_protocol::Str;
 use milena_share::{
-    Acknowledgement, Acquired, Batches, Deliveries, DeliveryRules, LogBatch, Pile, StateWrite,
-    Taker, Taking, acknowledge_type,
+    Acknowledgement, AcquireRequest, Acquired, Acquisition, Batches, Deliveries, DeliveryRules,
+    LogBatch, StateWrite, Tally, acknowledge_type,
 };
 use milena_testkit::kept_memory;
 
@@ -92,7 +92,7 @@ impl World {
             deliveries: Deliveries::load(
                 log[0].first,
                 &batches,
-                Pile::default(),
+                Tally::default(),
                 &rules,
                 Now::default(),
             ),
@@ -133,10 +133,10 @@ impl World {
                 its.for_each(|story| story.held = None);
             }
             Step::Bury => {
-                for letter in self.deliveries.take_letters() {
+                for letter in self.deliveries.take_dead_letters() {
                     let dead = letter.first..=letter.last;
                     self.dead_letters.extend(dead);
-                    self.deliveries.buried(&letter);
+                    self.deliveries.dead_letter_written(&letter);
                 }
             }
             Step::Trim => {
@@ -160,7 +160,7 @@ impl World {
             .filter(|batch| batch.last >= from.max(self.log_start));
         let read: Vec<LogBatch> = read.copied().collect();
         let name = Str::from(MEMBERS[member]);
-        let taker = Taker {
+        let request = AcquireRequest {
             member: &name,
             records_max: records,
             batch_size: 100,
@@ -168,8 +168,8 @@ impl World {
         };
         let taken = self
             .deliveries
-            .acquire(&taker, from, &read, &self.rules, now);
-        assert!(!taker.is_strict || taken.records <= records);
+            .acquire(&request, from, &read, &self.rules, now);
+        assert!(!request.is_strict || taken.records <= records);
         for got in &taken.acquired {
             for offset in got.first..=got.last {
                 self.delivered(member, offset, got.deliveries);
@@ -271,8 +271,13 @@ impl World {
         }
         self.waiting.clear();
         let now = self.now();
-        self.deliveries =
-            Deliveries::load(self.start, &self.batches, Pile::default(), &self.rules, now);
+        self.deliveries = Deliveries::load(
+            self.start,
+            &self.batches,
+            Tally::default(),
+            &self.rules,
+            now,
+        );
         self.deliveries.log_starts_at(self.log_start, now);
         for story in self.stories.values_mut() {
             (story.same_leader, story.held) = (false, None);
@@ -384,7 +389,7 @@ fn every_way_from(world: &World, steps_left: usize) -> u64 {
 }
 
 #[test]
-fn every_interleaving_tells_each_record_a_right_story() {
+fn every_interleaving_keeps_the_invariants_of_each_record() {
     let log = vec![batch(0, 1, false), batch(2, 2, true), batch(4, 4, false)];
     let rules = DeliveryRules {
         deliveries_max: 3,
@@ -424,7 +429,7 @@ fn any_step(prng: &mut Prng) -> Step {
 }
 
 #[test]
-fn long_histories_tell_each_record_a_right_story() {
+fn long_histories_keep_the_invariants_of_each_record() {
     let mut prng = Prng::new(24);
     for _ in 0..400 {
         let mut log = Vec::new();
@@ -451,31 +456,36 @@ fn long_histories_tell_each_record_a_right_story() {
 }
 
 /// Takes what there is, up to `records_max`, of a log with batches of 100 records.
-fn take(deliveries: &mut Deliveries, rules: &DeliveryRules, records_max: i64, now: Now) -> Taking {
+fn take(
+    deliveries: &mut Deliveries,
+    rules: &DeliveryRules,
+    records_max: i64,
+    now: Now,
+) -> Acquisition {
     let Some(from) = deliveries.next(rules, now) else {
-        return Taking::default();
+        return Acquisition::default();
     };
     let begins = from / 100 * 100;
     let batches = (0..30).map(|n| batch(begins + n * 100, begins + n * 100 + 99, false));
     let member = Str::from("a");
-    let taker = Taker {
+    let request = AcquireRequest {
         member: &member,
         records_max,
         batch_size: 500,
         is_strict: false,
     };
-    deliveries.acquire(&taker, from, &batches.collect::<Vec<_>>(), rules, now)
+    deliveries.acquire(&request, from, &batches.collect::<Vec<_>>(), rules, now)
 }
 
 fn say_of_all(
     deliveries: &mut Deliveries,
-    taking: &Taking,
+    acquisition: &Acquisition,
     what: i8,
     rules: &DeliveryRules,
     now: Now,
 ) {
     let member = Str::from("a");
-    let said = taking.acquired.iter().map(|got| Acknowledgement {
+    let said = acquisition.acquired.iter().map(|got| Acknowledgement {
         first: got.first,
         last: got.last,
         types: std::slice::from_ref(&what),
@@ -497,7 +507,7 @@ fn delayed_records_do_not_hold_up_others() {
         ..DeliveryRules::default()
     };
     let mut store = Batches::default();
-    let mut deliveries = Deliveries::load(0, &store, Pile::default(), &rules, Now::default());
+    let mut deliveries = Deliveries::load(0, &store, Tally::default(), &rules, Now::default());
     let mut write = |deliveries: &mut Deliveries, now| {
         while let Some(write) = deliveries.next_write(now) {
             store.merge(write.batches, write.start_offset);
@@ -507,11 +517,11 @@ fn delayed_records_do_not_hold_up_others() {
     };
     let at = |seconds: u64| Now::from_millis(seconds * 1000, seconds as i64 * 1000);
     for n in 0..1000 {
-        let taking = take(&mut deliveries, &rules, 100, at(n / 10));
-        assert_eq!(taking.acquired[0].first, n as i64 * 100);
+        let acquisition = take(&mut deliveries, &rules, 100, at(n / 10));
+        assert_eq!(acquisition.acquired[0].first, n as i64 * 100);
         say_of_all(
             &mut deliveries,
-            &taking,
+            &acquisition,
             acknowledge_type::RELEASE,
             &rules,
             at(n / 10),
@@ -544,7 +554,7 @@ fn delayed_records_do_not_hold_up_others() {
     );
     // A new leader waits only for the rest of the delay.
     let now = Now::from_millis(5000, 3_000_000);
-    let mut loaded = Deliveries::load(0, &stored, Pile::default(), &rules, now);
+    let mut loaded = Deliveries::load(0, &stored, Tally::default(), &rules, now);
     assert_eq!(loaded.next(&rules, at(604)), Some(100_100));
     assert_eq!(loaded.next(&rules, at(605)), Some(0));
 }
@@ -556,7 +566,7 @@ fn a_million_locked_records_are_small() {
         let mut deliveries = Deliveries::load(
             0,
             &Batches::default(),
-            Pile::default(),
+            Tally::default(),
             &rules,
             Now::default(),
         );
@@ -590,15 +600,15 @@ fn a_million_locked_records_are_small() {
 }
 
 #[test]
-fn a_leader_is_confirmed_from_the_beginning_of_a_write_that_the_store_took() {
+fn a_lease_counts_from_the_start_of_a_successful_write() {
     let (rules, lease) = (DeliveryRules::default(), Duration::from_secs(4));
     let at = |seconds: u64| Now::from_millis(seconds * 1000, 0);
-    let mut deliveries = Deliveries::load(0, &Batches::default(), Pile::default(), &rules, at(0));
+    let mut deliveries = Deliveries::load(0, &Batches::default(), Tally::default(), &rules, at(0));
     assert!(!deliveries.confirm(lease, at(0)));
     let write = deliveries.next_write(at(0)).expect("the store is asked");
     assert!(!deliveries.confirm(lease, at(1)));
     deliveries.written(write.number, true, &rules, at(1));
-    assert!(deliveries.take_news(), "the fetch looks again");
+    assert!(deliveries.take_wakeup(), "the fetch looks again");
     assert!(deliveries.confirm(lease, at(3)));
     assert_eq!(deliveries.next_write(at(100)), None, "nobody fetches");
 
@@ -618,14 +628,14 @@ fn a_leader_is_confirmed_from_the_beginning_of_a_write_that_the_store_took() {
 #[test]
 fn a_batch_that_fails_again_and_again_comes_in_halves_and_then_record_by_record() {
     let (rules, now) = (DeliveryRules::default(), Now::default());
-    let mut deliveries = Deliveries::load(0, &Batches::default(), Pile::default(), &rules, now);
+    let mut deliveries = Deliveries::load(0, &Batches::default(), Tally::default(), &rules, now);
     let half = [&[50][..], &[1; 50]].concat();
     for expected in [&[100; 3][..], &half, &half].concat() {
-        let taking = take(&mut deliveries, &rules, 100, now);
-        assert_eq!(taking.records, expected);
+        let acquisition = take(&mut deliveries, &rules, 100, now);
+        assert_eq!(acquisition.records, expected);
         say_of_all(
             &mut deliveries,
-            &taking,
+            &acquisition,
             acknowledge_type::RELEASE,
             &rules,
             now,

@@ -1,5 +1,5 @@
-//! Dead letters (KIP-1191): records that a group gives up go to a topic of its choice. Until they are there they are kept as ARCHIVING, and what
-//! fails for a passing reason is tried again, by the next leader too.
+//! Dead letters (KIP-1191): records that a group abandons are written to a topic of its choice. They stay in the state
+//! ARCHIVING until then, so retriable failures are retried, also by the next leader.
 
 mod records;
 mod target;
@@ -24,38 +24,38 @@ use crate::waiting::parked::{Cause, Parked, Place};
 use records::{Packed, Packing, pack};
 use target::{Missing, Target};
 
-/// Pauses between attempts, as Kafka has them.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The backoff between attempts, as in Kafka.
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// How long a write may wait for its replicas.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// Letters in one batch.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// The maximum number of dead letters in one batch.
 const RECORDS_MAX: i64 = 500;
-/// The last version of Produce that names topics.
+/// The last version of Produce that identifies topics by name.
 const PRODUCE_BY_NAME: i16 = 12;
 
-/// Dead letters of one stretch of records, on their way.
-pub(super) struct Burial {
+/// Writes the dead letters of a range of records.
+pub(super) struct DeadLetterWrite {
     leader: Arc<ShareLeader>,
     letter: DeadLetter,
-    /// The first that is not written.
+    /// The first offset whose dead letter is not written yet.
     next: i64,
-    /// The last of those that are being written.
+    /// The last offset of the current attempt.
     sent: i64,
     records_max: i64,
     copies: bool,
-    pause: Duration,
-    /// What became of the last attempt.
-    told: Option<ErrorCode>,
+    backoff: Duration,
+    /// The result of the last attempt.
+    outcome: Option<ErrorCode>,
 }
 
-impl fmt::Debug for Burial {
+impl fmt::Debug for DeadLetterWrite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "dead letters of {}: {:?}", self.leader.of, self.letter)
     }
 }
 
-impl Append for Burial {
+impl Append for DeadLetterWrite {
     fn dir(&self) -> Option<usize> {
         Some(self.leader.hosted.dir())
     }
@@ -64,16 +64,16 @@ impl Append for Burial {
         if self.leader.refusal().is_some() {
             return; // the next leader finds them
         }
-        match self.told.take() {
+        match self.outcome.take() {
             None => self.attempt(now, out),
             Some(ErrorCode::None) => {
                 self.next = self.sent + 1;
-                self.pause = PAUSE_MIN;
+                self.backoff = BACKOFF_MIN;
                 // One oversized record must not cost the following ones their contents.
                 self.copies = true;
                 self.records_max = (2 * self.records_max).min(RECORDS_MAX);
                 if self.next > self.letter.last {
-                    self.leader.buried(self.letter.clone(), out);
+                    self.leader.dead_letter_written(self.letter.clone(), out);
                 } else {
                     self.attempt(now, out);
                 }
@@ -84,24 +84,24 @@ impl Append for Burial {
             Some(code @ (ErrorCode::InvalidRecord | ErrorCode::InvalidTopicException)) => {
                 self.give_up(code.name(), out);
             }
-            Some(_) => self.again_later(now, out),
+            Some(_) => self.retry_later(now, out),
         }
     }
 }
 
-impl Burial {
+impl DeadLetterWrite {
     pub fn begin(leader: &Arc<ShareLeader>, letter: DeadLetter, out: &mut Outbox) {
-        let burial = Burial {
+        let write = DeadLetterWrite {
             leader: leader.clone(),
             next: letter.first,
             sent: letter.first - 1,
             letter,
             records_max: RECORDS_MAX,
             copies: true,
-            pause: PAUSE_MIN,
-            told: None,
+            backoff: BACKOFF_MIN,
+            outcome: None,
         };
-        out.posts.push(Post::Append(Box::new(burial)));
+        out.posts.push(Post::Append(Box::new(write)));
     }
 
     fn attempt(mut self: Box<Self>, now: Now, out: &mut Outbox) {
@@ -111,7 +111,7 @@ impl Burial {
         let target = match Target::of(view, &rules.dead_letters, partition, now, out) {
             Ok(target) => target,
             Err(Missing::Never(why)) => return self.give_up(&why, out),
-            Err(Missing::Now) => return self.again_later(now, out),
+            Err(Missing::Now) => return self.retry_later(now, out),
         };
         let packing = Packing {
             copies: self.copies && rules.copies_dead,
@@ -123,7 +123,7 @@ impl Burial {
             Err(code) => {
                 warn!(partition = %self.leader.hosted.partition.name, offset = self.next,
                     "Cannot read a record for its dead letter, and will retry: {}.", code.name());
-                return self.again_later(now, out);
+                return self.retry_later(now, out);
             }
         };
         self.sent = packed.last;
@@ -142,7 +142,7 @@ impl Burial {
                 return Err(ErrorCode::MessageTooLarge);
             }
             if hosted.is_compacted() {
-                return Err(ErrorCode::InvalidRecord); // letters may lack a key
+                return Err(ErrorCode::InvalidRecord); // dead letters may lack a key
             }
             let origin = AppendOrigin::Client;
             let begun = waiting.partitions.begin_in(&hosted);
@@ -157,12 +157,12 @@ impl Burial {
         match appended {
             Err(code) => self.go_on(code, out),
             Ok((epoch, until)) => {
-                let deadline = now.mono + PATIENCE;
+                let deadline = now.mono + REPLICATION_TIMEOUT;
                 let replicating = Replicating {
                     id: target.id,
                     epoch,
                     until,
-                    burial: Mutex::new(Some(self)),
+                    write: Mutex::new(Some(self)),
                 };
                 let causes = vec![Cause::Partition(target.id)];
                 waiting.park(replicating, None, causes, deadline, out);
@@ -174,7 +174,7 @@ impl Burial {
         let records = Records::Bytes(packed.batch.to_bytes());
         let request = ProduceRequest {
             acks: -1,
-            timeout_ms: PATIENCE.as_millis() as i32,
+            timeout_ms: REPLICATION_TIMEOUT.as_millis() as i32,
             topic_data: vec![TopicProduceData {
                 name: target.topic.clone(),
                 partition_data: vec![PartitionProduceData {
@@ -185,7 +185,7 @@ impl Burial {
             }],
             ..ProduceRequest::default()
         };
-        let deadline = now.mono + 2 * PATIENCE;
+        let deadline = now.mono + 2 * REPLICATION_TIMEOUT;
         let then = move |answer: Result<ProduceResponse, _>, out: &mut Outbox| {
             let code = answer.map_or(ErrorCode::NetworkException, |answer| {
                 let mut partitions = answer.responses.iter().flat_map(|t| &t.partition_responses);
@@ -198,12 +198,12 @@ impl Burial {
         ask_broker(target.leader, request, PRODUCE_BY_NAME, deadline, then, out);
     }
 
-    fn go_on(mut self: Box<Self>, told: ErrorCode, out: &mut Outbox) {
-        self.told = Some(told);
+    fn go_on(mut self: Box<Self>, outcome: ErrorCode, out: &mut Outbox) {
+        self.outcome = Some(outcome);
         out.posts.push(Post::Append(self));
     }
 
-    /// One by one; then without the records themselves.
+    /// Retries with a single record, and then without the record's contents.
     fn make_smaller(mut self: Box<Self>, now: Now, out: &mut Outbox) {
         if self.sent > self.next {
             self.records_max = 1;
@@ -212,64 +212,64 @@ impl Burial {
                 "The record exceeds max.message.bytes of the dead-letter topic, so its dead letter has only headers.");
             (self.records_max, self.copies) = (1, false);
         } else {
-            return self.give_up("it is too large even without the record", out);
+            return self.give_up("a dead letter is too large even without the record", out);
         }
         self.attempt(now, out);
     }
 
-    fn again_later(self: Box<Self>, now: Now, out: &mut Outbox) {
-        let (waiting, pause) = (self.leader.waiting.clone(), self.pause);
-        let mut burial = self;
-        burial.pause = (2 * pause).min(PAUSE_MAX);
-        let again = Arc::new(Again(Mutex::new(Some(burial))));
-        waiting.leave(again, None, Vec::new(), now.mono + pause, out);
+    fn retry_later(self: Box<Self>, now: Now, out: &mut Outbox) {
+        let (waiting, backoff) = (self.leader.waiting.clone(), self.backoff);
+        let mut write = self;
+        write.backoff = (2 * backoff).min(BACKOFF_MAX);
+        let again = Arc::new(Retry(Mutex::new(Some(write))));
+        waiting.leave(again, None, Vec::new(), now.mono + backoff, out);
     }
 
-    /// The records are still in their own topic: the log says which they are.
+    /// Logs the offsets, so that an operator can still find the records in their own topic.
     fn give_up(&self, why: &str, out: &mut Outbox) {
         let (of, name) = (&self.leader.of, &self.leader.hosted.partition.name);
         let (first, last) = (self.next, self.letter.last);
         let counts = &self.leader.waiting.partitions.view.counts;
         let records = (last + 1 - first).max(0) as u64;
         counts.letters.lost(&of.group, records);
-        error!(group = %of.group, partition = %name, first, last, "dead letters can't be written: {why}");
-        self.leader.buried(self.letter.clone(), out);
+        error!(group = %of.group, partition = %name, first, last, "Dead letters cannot be written: {why}");
+        self.leader.dead_letter_written(self.letter.clone(), out);
     }
 }
 
-/// Waits for its next attempt.
-struct Again(Mutex<Option<Box<Burial>>>);
+/// A write that waits for its next attempt.
+struct Retry(Mutex<Option<Box<DeadLetterWrite>>>);
 
-impl Parked for Again {
+impl Parked for Retry {
     fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
         if place.expired && place.leave() {
-            let burial = self.0.lock().expect("no panic while held").take();
-            out.posts.extend(burial.map(|burial| Post::Append(burial)));
+            let write = self.0.lock().expect("no panic while held").take();
+            out.posts.extend(write.map(|write| Post::Append(write)));
         }
     }
 }
 
-/// Letters that were appended here, and wait for the other replicas.
+/// Dead letters that were appended locally and wait for replication.
 struct Replicating {
     id: TopicIdPartition,
     epoch: Epoch,
     until: Offset,
-    burial: Mutex<Option<Box<Burial>>>,
+    write: Mutex<Option<Box<DeadLetterWrite>>>,
 }
 
 impl Parked for Replicating {
     fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
         let hosted = place.waiting.partitions.hosted(self.id);
-        let told = match hosted.map(|h| h.partition.replicated(self.until, self.epoch)) {
+        let outcome = match hosted.map(|h| h.partition.replicated(self.until, self.epoch)) {
             Some(Some(Ok(()))) => ErrorCode::None,
             Some(Some(Err(code))) => code,
             Some(None) if !place.expired => return,
             _ => ErrorCode::RequestTimedOut,
         };
         if place.leave() {
-            let burial = self.burial.lock().expect("no panic while held").take();
-            if let Some(burial) = burial {
-                burial.go_on(told, out);
+            let write = self.write.lock().expect("no panic while held").take();
+            if let Some(write) = write {
+                write.go_on(outcome, out);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Where the dead letters of a group go.
+//! Finds the partition to which a group's dead letters are written.
 
 use milena_base::{BrokerId, Now, TopicIdPartition};
 use milena_protocol::Str;
@@ -8,7 +8,7 @@ use crate::events::reply::Outbox;
 use crate::view::auto_create::creation_of;
 use crate::view::{View, topics};
 
-/// The partition that takes the letters of one partition.
+/// The partition that receives the dead letters of one source partition.
 pub(super) struct Target {
     pub id: TopicIdPartition,
     pub topic: Str,
@@ -17,16 +17,16 @@ pub(super) struct Target {
     pub bytes_max: usize,
 }
 
-/// Why there is none.
+/// Why there is no target.
 pub(super) enum Missing {
-    /// Nothing will change that by itself.
+    /// The configuration must be changed.
     Never(String),
-    /// It was asked for, or has no leader now.
+    /// The topic is being created, or the partition has no leader.
     Now,
 }
 
 impl Target {
-    /// The topic of this name, if the cluster's administrator and the topic's owner have opened it to share groups.
+    /// Resolves the topic, which both the broker's and the topic's configuration must allow for dead letters.
     pub fn of(
         view: &View,
         name: &str,
@@ -39,14 +39,16 @@ impl Target {
         let prefix = config.text("errors.deadletterqueue.topic.name.prefix");
         let prefix = prefix.unwrap_or_default();
         if name.starts_with("__") || !topics::is_legal(name) || !name.starts_with(prefix) {
-            let why =
-                format!("{name:?} is no name for such a topic: it has to begin with {prefix:?}");
+            let why = format!(
+                "{name:?} is not a valid dead-letter topic name: it must begin with {prefix:?}"
+            );
             return Err(Missing::Never(why));
         }
         let image = view.image();
         let Some(topic) = image.topics.named(name) else {
             if !config.boolean("errors.deadletterqueue.auto.create.topics.enable") {
-                let why = format!("there is no topic {name}, and none is made by itself");
+                let why =
+                    format!("topic {name} does not exist, and automatic creation is disabled");
                 return Err(Missing::Never(why));
             }
             create(view, name, now, out);

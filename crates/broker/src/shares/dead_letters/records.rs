@@ -1,4 +1,4 @@
-//! What a dead letter looks like: Kafka's headers, and the record itself where the group wants a copy.
+//! Builds dead letters: Kafka's headers and, if the group is configured for it, a copy of the original record.
 
 use std::collections::BTreeMap;
 
@@ -20,17 +20,17 @@ const MESSAGE: &str = "__dlq.errors.message";
 
 /// Originals are read in pieces of this size.
 const READ_BYTES_MAX: u32 = 1 << 20;
-/// What a record takes beside its keys and values, at most, and a header beside its text.
+/// An upper bound of a record's size without its key, value and headers.
 const RECORD_BYTES: usize = 64;
 
-/// Some dead letters in one batch.
+/// One batch of dead letters.
 pub(super) struct Packed {
     pub batch: ValidBatch,
     /// The offset of the last original.
     pub last: i64,
 }
 
-/// How they are to be packed.
+/// The options and limits for one batch.
 pub(super) struct Packing {
     pub copies: bool,
     pub records_max: i64,

@@ -1,0 +1,62 @@
+//! Collects the results of acknowledgements for several partitions into one response.
+
+use std::fmt;
+use std::sync::{Arc, Mutex};
+
+use milena_base::{ErrorCode, Now, TopicIdPartition};
+
+use crate::events::reply::Outbox;
+
+/// The error code of each partition.
+pub(crate) type PartitionErrors = Vec<(TopicIdPartition, ErrorCode)>;
+/// Receives the results.
+pub(crate) type Then = Box<dyn FnOnce(PartitionErrors, Now, &mut Outbox) + Send>;
+
+struct Open {
+    missing: usize,
+    results: PartitionErrors,
+    then: Option<Then>,
+}
+
+/// One partition's pending part of the response.
+pub(crate) struct AckResult {
+    id: TopicIdPartition,
+    answer: Arc<Mutex<Open>>,
+}
+
+impl fmt::Debug for AckResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "acknowledgements of {}", self.id)
+    }
+}
+
+impl AckResult {
+    /// Creates one for each partition. `then` is called with all their results and those in `known`.
+    pub fn of_each(ids: &[TopicIdPartition], known: PartitionErrors, then: Then) -> Vec<AckResult> {
+        let answer = Arc::new(Mutex::new(Open {
+            missing: ids.len(),
+            results: known,
+            then: Some(then),
+        }));
+        let result = ids.iter().map(|id| AckResult {
+            id: *id,
+            answer: answer.clone(),
+        });
+        result.collect()
+    }
+
+    pub fn complete(self, error: ErrorCode, now: Now, out: &mut Outbox) {
+        let mut open = self.answer.lock().expect("no panic while held");
+        open.results.push((self.id, error));
+        open.missing -= 1;
+        if open.missing > 0 {
+            return;
+        }
+        let results = std::mem::take(&mut open.results);
+        let then = open.then.take();
+        drop(open);
+        if let Some(then) = then {
+            then(results, now, out);
+        }
+    }
+}
