@@ -18,7 +18,7 @@ pub(crate) type Refusal = (ErrorCode, String);
 pub const ROOT: &str = "root";
 
 /// Who says something in the log: Kafka's audit log by its name, and crates.
-const SPEAKERS: [&str; 10] = [
+const SPEAKERS: [&str; 11] = [
     "kafka.authorizer.logger",
     "milena",
     "milena_auth",
@@ -27,6 +27,7 @@ const SPEAKERS: [&str; 10] = [
     "milena_group",
     "milena_log",
     "milena_node",
+    "milena_share",
     "milena_txn",
     "milena_web",
 ];
