@@ -28,6 +28,7 @@ const SPEAKERS: [&str; 11] = [
     "milena_group",
     "milena_log",
     "milena_node",
+    "milena_share",
     "milena_txn",
     "milena_web",
 ];

@@ -1,17 +1,18 @@
-//! Which records a member gets.
+//! Decides which records a member acquires.
 
 use std::time::Duration;
 
 use milena_base::Now;
 use milena_protocol::Str;
 
-use super::cell::{Cell, End};
-use super::delays::{tick, tick_end};
-use super::{Deliveries, DeliveryRules, RUNS_MAX};
+use super::cell::{Cell, NEW};
+use super::delays::{due_after, tick_end};
+use super::runs::{block_of, offsets_of};
+use super::{Deliveries, DeliveryRules};
 
-/// So many bytes of batches that give nothing may be sent between others that give something.
+/// A response may contain this many bytes of batches without acquired records between two batches that have some.
 const SKIPPED_BYTES_MAX: u64 = 64 * 1024;
-/// How long the store may think that records which are not in the log are still to be delivered.
+/// How long the stored start offset may lag after offsets without records were skipped.
 const FLUSH_AFTER: Duration = Duration::from_secs(1);
 
 /// A batch of the partition's log.
@@ -20,49 +21,51 @@ pub struct LogBatch {
     pub first: i64,
     pub last: i64,
     pub bytes: u32,
-    /// It has no record for the group: a marker, or an aborted transaction's.
+    /// The batch is a marker or belongs to an aborted transaction.
     pub is_hidden: bool,
 }
 
-/// A member that wants records.
+/// A member's request for records.
 #[derive(Clone, Copy, Debug)]
-pub struct Taker<'a> {
+pub struct AcquireRequest<'a> {
     pub member: &'a Str,
     pub records_max: i64,
-    /// As many records or more are told as one [`Acquired`], where batches allow.
+    /// An [`Acquired`] range ends at the first batch boundary after this many records.
     pub batch_size: i64,
-    /// `records_max` may not be exceeded; else the rest of a batch is given, too.
+    /// If set, `records_max` is never exceeded. Otherwise the rest of a batch is included.
     pub is_strict: bool,
 }
 
-/// Records that a member has got.
+/// A range of records that a member has acquired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Acquired {
     pub first: i64,
     pub last: i64,
-    /// With this time.
+    /// The delivery count, including this delivery.
     pub deliveries: i16,
 }
 
-/// What a member has got of some batches.
+/// The result of [`Deliveries::acquire`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Taking {
+pub struct Acquisition {
     pub acquired: Vec<Acquired>,
-    /// Places of the first and last batch that have any of it.
+    /// The indexes of the first and last batch that contain acquired records.
     pub batches: Option<(usize, usize)>,
     pub records: i64,
-    /// No more may be taken.
+    /// No more records may be acquired.
     is_over: bool,
+    /// Records beyond the window may be taken.
+    may_extend: bool,
     skipped_bytes: u64,
 }
 
-impl Taking {
+impl Acquisition {
     fn add(&mut self, got: Acquired, batch_begins: bool, batch_size: i64) {
         self.records += got.last - got.first + 1;
         if let Some(last) = self.acquired.last_mut() {
-            let goes_on = last.last + 1 == got.first && last.deliveries == got.deliveries;
+            let continues = last.last + 1 == got.first && last.deliveries == got.deliveries;
             let is_full = batch_begins && got.first - last.first >= batch_size;
-            if goes_on && !is_full {
+            if continues && !is_full {
                 last.last = got.last;
                 return;
             }
@@ -72,134 +75,156 @@ impl Taking {
 }
 
 impl Deliveries {
-    /// From where the log is to be read: the first record that may be delivered. `None`: there is none, and no room for new ones.
+    /// The offset from which to read the log. Returns `None` if no record may be delivered now.
     pub fn next(&mut self, rules: &DeliveryRules, now: Now) -> Option<i64> {
         self.expire(rules, now);
-        let tick = tick(now.mono);
-        let mut runs = self.runs.from(self.ready_from);
-        let ready = runs.find(|run| matches!(run.is, Cell::Available { due, .. } if due <= tick));
-        let ready = ready.map(|run| run.first);
-        self.ready_from = ready.unwrap_or(self.end());
-        ready.or_else(|| (self.room(rules) > 0).then_some(self.end()))
-    }
-
-    /// How many records that nobody had may be given out.
-    fn room(&self, rules: &DeliveryRules) -> i64 {
-        let window = self.end() - self.start();
-        let in_flight = match rules.delays.is_off() {
-            true => window,
-            false => window - self.complete - self.delays.records(),
-        };
-        match self.runs.count() < RUNS_MAX {
-            true => rules.locks_max - in_flight,
-            false => 0,
+        match self.first_ready() {
+            Some(ready) => (self.capacity(ready, false, rules) > 0).then_some(ready),
+            None => (self.room(rules) > 0).then_some(self.end()),
         }
     }
 
-    /// Gives a member what is there for it in these batches: all that the log has from the offset `from` on, up to the last of them.
+    fn first_ready(&mut self) -> Option<i64> {
+        while let Some(from) = self.index.pop_ready() {
+            let last = *offsets_of(block_of(from)).end();
+            let ready = self.runs.within(from, last).find(|run| run.is.is_ready());
+            if let Some(run) = ready {
+                self.index.add(run.first, NEW);
+                return Some(run.first);
+            }
+        }
+        None
+    }
+
+    /// How many records beyond the window may be delivered.
+    fn room(&self, rules: &DeliveryRules) -> i64 {
+        let window = self.end() - self.start();
+        let in_flight = if rules.delays.is_off() {
+            window
+        } else {
+            window - self.complete - self.delayed
+        };
+        (rules.locks_max - in_flight).min(self.capacity(self.end(), true, rules))
+    }
+
+    /// Acquires records for a member. `batches` must be all that the log contains from the offset `from` up to the last
+    /// of them.
     pub fn acquire(
         &mut self,
-        taker: &Taker<'_>,
+        request: &AcquireRequest<'_>,
         from: i64,
         batches: &[LogBatch],
         rules: &DeliveryRules,
         now: Now,
-    ) -> Taking {
+    ) -> Acquisition {
+        // Decided first: if there was no room, `hold_back` has ignored the records beyond the window.
+        let has_room = self.room(rules) > 0;
         self.expire(rules, now);
-        let mut taking = Taking::default();
+        let mut acquisition = Acquisition {
+            may_extend: has_room,
+            ..Acquisition::default()
+        };
         let mut next = from.max(self.start());
         for (place, batch) in batches.iter().enumerate() {
-            self.give_up(next, batch.first - 1, now);
+            self.skip(next, batch.first - 1, now);
             let first = batch.first.max(next);
             next = next.max(batch.last + 1);
             if batch.is_hidden {
-                self.give_up(first, batch.last, now);
+                self.skip(first, batch.last, now);
                 continue;
             }
-            let before = taking.records;
-            self.take_of(&mut taking, taker, (first, batch), rules, now);
-            match taking.records > before {
-                true => {
-                    let begins = taking.batches.map_or(place, |(first, _)| first);
-                    taking.batches = Some((begins, place));
-                    taking.skipped_bytes = 0;
-                }
-                false if taking.records > 0 => taking.skipped_bytes += u64::from(batch.bytes),
-                false => {}
+            let before = acquisition.records;
+            self.acquire_from_batch(&mut acquisition, request, (first, batch), rules, now);
+            if acquisition.records > before {
+                let begins = acquisition.batches.map_or(place, |(first, _)| first);
+                acquisition.batches = Some((begins, place));
+                acquisition.skipped_bytes = 0;
+            } else if acquisition.records > 0 {
+                acquisition.skipped_bytes += u64::from(batch.bytes);
             }
-            taking.is_over |= taking.records >= taker.records_max;
-            if taking.is_over || taking.skipped_bytes > SKIPPED_BYTES_MAX {
+            // A later gap would pull the rest of this batch into the window.
+            acquisition.is_over |=
+                acquisition.records >= request.records_max || self.end() <= batch.last;
+            if acquisition.is_over || acquisition.skipped_bytes > SKIPPED_BYTES_MAX {
                 break;
             }
         }
-        taking
+        acquisition
     }
 
-    /// A record that nobody has had yet is to wait for so long. It is asked once: when its time has come, it is delivered.
-    pub fn hold_back(&mut self, offset: i64, wait: Duration, now: Now) {
-        if offset < self.start() || wait.is_zero() {
+    /// Delays a record that was never delivered. This applies only once, so the record is delivered when `wait` is
+    /// over.
+    pub fn delay(&mut self, offset: i64, wait: Duration, rules: &DeliveryRules, now: Now) {
+        let is_out_of_reach = offset >= self.end() && self.room(rules) <= 0;
+        if offset < self.start() || wait.is_zero() || is_out_of_reach {
             return;
         }
-        self.reach(offset);
-        let run = self.runs.first_from(offset);
-        if run.is_some_and(|run| run.is == Cell::new_record()) {
-            let due = tick(tick_end(now.mono + wait));
+        self.extend_to(offset);
+        if self.runs.get(offset) == Some(Cell::UNSEEN) {
+            let due = due_after(wait, now);
             self.put(offset, offset, Cell::Available { count: 0, due });
         }
     }
 
-    /// What is not in the log, or not for the group, is over.
-    fn give_up(&mut self, first: i64, last: i64, now: Now) {
+    /// Skips offsets that are not in the log or not visible to the group.
+    fn skip(&mut self, first: i64, last: i64, now: Now) {
         let first = first.max(self.start());
         if first > last {
             return;
         }
-        self.reach(last);
+        self.extend_to(last);
         let runs = self.runs.within(first, last);
         let left = runs.filter(|run| matches!(run.is, Cell::Available { .. }));
         for run in left.collect::<Vec<_>>() {
-            let (count, end) = (0, End::Archived);
-            self.put(run.first, run.last, Cell::Ended { count, end });
+            self.put(run.first, run.last, Cell::SKIPPED);
             self.flush_at = self.flush_at.min(now.mono + FLUSH_AFTER);
         }
         self.advance();
+        self.bridge_gaps(first, last);
     }
 
-    /// Lets the window reach to this offset.
-    pub(super) fn reach(&mut self, last: i64) {
+    /// Extends the window up to this offset.
+    pub(super) fn extend_to(&mut self, last: i64) {
         if last >= self.end() {
-            self.put(self.end(), last, Cell::new_record());
+            self.put(self.end(), last, Cell::UNSEEN);
         }
     }
 
-    fn take_of(
+    fn acquire_from_batch(
         &mut self,
-        taking: &mut Taking,
-        taker: &Taker<'_>,
+        acquisition: &mut Acquisition,
+        request: &AcquireRequest<'_>,
         (first, batch): (i64, &LogBatch),
         rules: &DeliveryRules,
         now: Now,
     ) {
-        for (first, last, count) in self.ready_in(first, batch.last, taker, rules, now) {
-            let wanted = match taker.is_strict {
-                true => taker.records_max - taking.records,
-                false => i64::MAX,
-            };
+        let last = if acquisition.may_extend {
+            batch.last
+        } else {
+            batch.last.min(self.end() - 1)
+        };
+        for (first, last, count) in self.ready_in(first, last, request, rules) {
+            let mut wanted = self.capacity(first, last >= self.end(), rules);
+            if request.is_strict {
+                wanted = wanted.min(request.records_max - acquisition.records);
+            }
             let isolated = count >= rules.isolated_from();
-            if wanted <= 0 || (isolated && taking.records > 0) {
-                taking.is_over = true;
+            if wanted <= 0 || (isolated && acquisition.records > 0) {
+                acquisition.is_over = true;
                 return;
             }
             let (all, whole) = (last - first + 1, batch.last - batch.first + 1);
-            let number = match isolated {
-                true if count + 1 >= rules.deliveries_max => 1,
+            let number = if !isolated {
+                all
+            } else if count + 1 >= rules.deliveries_max {
+                1
+            } else {
                 // Half of the batch, then a quarter, however much of it is left.
-                true => (whole >> (count - rules.isolated_from() + 1).min(62)).clamp(1, all),
-                false => all,
+                (whole >> (count - rules.isolated_from() + 1).min(62)).clamp(1, all)
             };
             let last = first + number.min(wanted) - 1;
             let until = tick_end(now.mono + rules.lock_duration);
-            let lock = self.locks.take(taker.member, until, first, last);
+            let lock = self.locks.take(request.member, until, first, last);
             let deliveries = count.saturating_add(1);
             let acquired = Cell::Acquired {
                 count: deliveries,
@@ -211,39 +236,40 @@ impl Deliveries {
                 last,
                 deliveries,
             };
-            taking.add(got, first == batch.first, taker.batch_size);
-            if isolated {
-                taking.is_over = true;
+            acquisition.add(got, first == batch.first, request.batch_size);
+            if isolated || wanted < number {
+                acquisition.is_over = true;
                 return;
             }
         }
     }
 
-    /// The records between two offsets that may be delivered now, with the number of times that they were.
+    /// The ranges between two offsets that may be delivered now, with their delivery counts.
     fn ready_in(
         &mut self,
         first: i64,
         last: i64,
-        taker: &Taker<'_>,
+        request: &AcquireRequest<'_>,
         rules: &DeliveryRules,
-        now: Now,
     ) -> Vec<(i64, i64, i16)> {
-        let tick = tick(now.mono);
         let runs = self.runs.within(first, last);
         let ready = runs.filter_map(|run| match run.is {
-            Cell::Available { count, due } if due <= tick => Some((run.first, run.last, count)),
+            Cell::Available { count, .. } if run.is.is_ready() => {
+                Some((run.first, run.last, count))
+            }
             _ => None,
         });
         let mut ready: Vec<_> = ready.collect();
         let room = self.room(rules);
         let begins = self.end().max(first);
         if begins <= last && room > 0 {
-            let most = match taker.is_strict {
-                true => room.min(taker.records_max),
-                false => i64::MAX,
+            let most = if request.is_strict {
+                room.min(request.records_max)
+            } else {
+                i64::MAX
             };
             let ends = last.min(begins.saturating_add(most - 1));
-            self.reach(begins - 1);
+            self.extend_to(begins - 1);
             match ready
                 .last_mut()
                 .filter(|(_, end, count)| (*end + 1, *count) == (begins, 0))
