@@ -7,7 +7,7 @@ use crate::floors;
 
 /// Rows from the ground up; a crate stands in one of them.
 pub const ROWS: &[&[&str]] = &[
-    &["base", "schema"],
+    &["base", "schema", "schemas"],
     &["protocol", "records", "disk", "config", "metrics", "quota"],
     &[
         "log",
@@ -23,7 +23,7 @@ pub const ROWS: &[&[&str]] = &[
     &["broker"],
     &["errands", "kerberos", "web"],
     &["node", "sim", "client"],
-    &["tools", "console"],
+    &["tools", "console", "registry"],
     &["milena"],
 ];
 /// Crates for developers: they may use any, and none may use them but in its tests.

@@ -1,6 +1,7 @@
 //! `cargo xtask interop`: Milena beside Apache Kafka from its published jars. Needs a JDK 17 and Maven.
 
 mod answers;
+mod avro;
 mod batches;
 mod bytes;
 mod configs;
@@ -62,6 +63,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         "configs",
         "keys, values, rules and descriptions against Kafka's own classes and a running broker",
         configs::run,
+    ),
+    (
+        "avro",
+        "generated Avro schemas against Java's Avro library: stored text, compatibility and records",
+        avro::run,
     ),
     (
         "batches",

@@ -1,0 +1,28 @@
+//! The registry's state and rules.
+//!
+//! [`State`] changes only through [`State::replay`]. A method that stands for a change, such as [`State::register`],
+//! takes `&self` and returns a [`Decision`]. Schemas are parsed only when a request needs them.
+//!
+//! Every subject that is passed in must be in the form that [`subject::canonical`] returns. The scope of a setting is a
+//! subject, a context such as `:.name:`, or the empty string for the default context.
+
+mod contract;
+mod definition;
+mod delete;
+mod error;
+mod query;
+mod record;
+mod references;
+mod register;
+mod settings;
+mod state;
+pub mod subject;
+mod values;
+
+pub use definition::{Definition, Guid, Reference};
+pub use error::{Error, Result};
+pub use query::{Filter, Which};
+pub use record::{Decision, Record, Skipped};
+pub use register::Proposal;
+pub use state::{Options, State, Stored, Version};
+pub use values::{Config, Level, Mode};

@@ -1,0 +1,101 @@
+//! Resolves references and parses stored schemas.
+
+use std::collections::BTreeSet;
+
+use milena_schemas::{Dependency, Limit, Schema};
+
+use super::definition::Reference;
+use super::error::{Error, Result};
+use super::query::{Filter, Which};
+use super::state::{State, Version};
+use super::subject;
+
+/// Direct and indirect references with their names, each after those that it refers to itself.
+type Resolved<'a> = Vec<(&'a str, &'a Version)>;
+
+struct Resolver<'a> {
+    state: &'a State,
+    /// If two references have one name, the first is used.
+    names: BTreeSet<&'a str>,
+    resolved: Resolved<'a>,
+}
+
+impl<'a> Resolver<'a> {
+    fn visit(&mut self, context: &str, references: &'a [Reference], depth: usize) -> Result<()> {
+        Limit::ReferenceDepth.check(depth)?;
+        Limit::References.check(references.len())?;
+        for reference in references {
+            let target = self.state.target(context, reference, Filter::All)?;
+            if self.names.insert(&reference.name) {
+                Limit::References.check(self.names.len())?;
+                self.visit(
+                    target.context(),
+                    &target.schema.definition.references,
+                    depth + 1,
+                )?;
+                self.resolved.push((&reference.name, target));
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn dependencies<'a>(resolved: &Resolved<'a>) -> Vec<Dependency<'a>> {
+    resolved
+        .iter()
+        .map(|(name, version)| Dependency {
+            name,
+            text: &version.schema.definition.text,
+        })
+        .collect()
+}
+
+impl State {
+    pub(super) fn target(
+        &self,
+        context: &str,
+        reference: &Reference,
+        filter: Filter,
+    ) -> Result<&Version> {
+        let Reference {
+            subject, version, ..
+        } = reference;
+        let which = if *version == -1 {
+            Which::Latest
+        } else {
+            Which::Number(*version)
+        };
+        let found = self.version(&subject::within(context, subject), which, filter);
+        found.map_err(|_| {
+            Error::InvalidSchema(format!(
+                "No schema reference found for subject \"{subject}\" and version {version}"
+            ))
+        })
+    }
+
+    /// The direct and indirect references of a schema in `context`, with their names.
+    pub fn resolve<'a>(
+        &'a self,
+        context: &str,
+        references: &'a [Reference],
+    ) -> Result<Vec<(&'a str, &'a Version)>> {
+        let mut resolver = Resolver {
+            state: self,
+            names: BTreeSet::new(),
+            resolved: Vec::new(),
+        };
+        resolver.visit(context, references, 0)?;
+        Ok(resolver.resolved)
+    }
+
+    /// Parses a stored version with its references. The result is not cached.
+    pub fn parse(&self, version: &Version) -> Result<Schema> {
+        let definition = &version.schema.definition;
+        let resolved = self.resolve(version.context(), &definition.references)?;
+        Ok(Schema::parse_stored(
+            definition.format,
+            &definition.text,
+            &dependencies(&resolved),
+        )?)
+    }
+}

@@ -1,0 +1,481 @@
+//! Registers a schema, looks one up, and checks its compatibility.
+
+use md5::{Digest, Md5};
+use milena_schemas::json::Json;
+use milena_schemas::{Budget, Format, Incompatibility, Schema};
+
+use super::contract::{self, VERSION_PROPERTY};
+use super::definition::{Definition, integer};
+use super::error::{Error, Result};
+use super::query::{Filter, Which};
+use super::record::{Decision, Key, Record, context_members};
+use super::references::dependencies;
+use super::state::{State, Stored, Version};
+use super::subject::{self, DEFAULT_CONTEXT};
+use super::values::Config;
+
+/// The kinds of difference that the policy `LENIENT` accepts in JSON Schema.
+const LENIENT: [&str; 9] = [
+    "ADDITIONAL_PROPERTIES_NARROWED",
+    "ADDITIONAL_PROPERTIES_REMOVED",
+    "UNEVALUATED_PROPERTIES_NARROWED",
+    "UNEVALUATED_PROPERTIES_REMOVED",
+    "REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL",
+    "OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
+    "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",
+    "PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
+    "PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
+];
+
+/// A schema in a request.
+#[derive(Debug, Clone, Default)]
+pub struct Proposal {
+    /// In a registration, an empty text means the text of the latest version.
+    pub definition: Definition,
+    /// Required in the mode `IMPORT`, and not permitted in any other.
+    pub id: Option<i32>,
+    /// Outside an import, a number must be the next version, and `Latest` matches only the latest existing version.
+    pub version: Option<Which>,
+    /// Normalizes the schema even if the configuration does not.
+    pub normalize: bool,
+}
+
+impl Proposal {
+    pub fn from_json(json: &Json, normalize: bool) -> Result<Proposal> {
+        let has_items = |key| json.get(key).is_some_and(|it| !it.items().is_empty());
+        if has_items("schemaTagsToAdd")
+            || has_items("schemaTagsToRemove")
+            || json.get("propagateSchemaTags") == Some(&Json::Bool(true))
+        {
+            return Err(Error::NotPermitted(
+                "Editing the tags of a schema is not supported".into(),
+            ));
+        }
+        let version = integer(json, "version")?.filter(|number| *number != 0);
+        let definition = Definition::from_json(json)?;
+        contract::check_rule_set(&definition.rule_set)?;
+        Ok(Proposal {
+            definition,
+            id: integer(json, "id")?.filter(|id| *id >= 0),
+            version: version
+                .map(|number| Which::parse(&number.to_string()))
+                .transpose()?,
+            normalize,
+        })
+    }
+}
+
+/// A proposal whose text has been parsed and printed, and whose references have version numbers.
+struct Candidate {
+    definition: Definition,
+    schema: Schema,
+}
+
+fn text_hash(text: &str) -> [u8; 16] {
+    Md5::digest(text).into()
+}
+
+/// Compares metadata. If only one side records its version, the version is ignored.
+fn is_same_metadata(a: &Json, b: &Json) -> bool {
+    let has_version = |it| contract::property(it, VERSION_PROPERTY).is_some();
+    a == b
+        || (has_version(a) != has_version(b)
+            && contract::with_version(a, None) == contract::with_version(b, None))
+}
+
+/// Fills in metadata and rules from the previous version and from the configured defaults and overrides.
+fn inherit(definition: &mut Definition, previous: Option<&Version>, config: &Config) -> Result<()> {
+    let previous = previous.map(|it| &it.schema.definition);
+    let merged = |own: &Json, previous: Option<&Json>, [default, over]: [&str; 2]| {
+        let specific = previous.filter(|_| *own == Json::Null).unwrap_or(own);
+        contract::merge(
+            &contract::merge(config.get(default), specific),
+            config.get(over),
+        )
+    };
+    let metadata = merged(
+        &definition.metadata,
+        previous.map(|it| &it.metadata),
+        ["defaultMetadata", "overrideMetadata"],
+    );
+    let rules = merged(
+        &definition.rule_set,
+        previous.map(|it| &it.rule_set),
+        ["defaultRuleSet", "overrideRuleSet"],
+    );
+    definition.metadata = contract::metadata(&metadata)?;
+    definition.rule_set = contract::rule_set(&rules)?;
+    Ok(())
+}
+
+fn describe(found: &Incompatibility, reader: &str, writer: &str) -> String {
+    let Incompatibility { kind, path, reason } = found;
+    format!(
+        "{{errorType:'{kind}', description:'At path {path}, {reason}', additionalInfo:'the reader is the {reader} schema and the writer is the {writer} schema'}}"
+    )
+}
+
+impl State {
+    /// If `is_new`, the schema is validated strictly and cannot refer to a deleted version.
+    fn candidate(
+        &self,
+        subject: &str,
+        proposal: &Proposal,
+        config: &Config,
+        is_new: bool,
+    ) -> Result<Candidate> {
+        let mut definition = proposal.definition.clone();
+        if definition.text.trim().is_empty() {
+            return Err(Error::InvalidSchema("Empty schema".into()));
+        }
+        let context = subject::context(subject);
+        for reference in &mut definition.references {
+            reference.version = self
+                .target(
+                    context,
+                    reference,
+                    if is_new { Filter::Live } else { Filter::All },
+                )?
+                .number;
+        }
+        let resolved = self.resolve(context, &definition.references)?;
+        let dependencies = dependencies(&resolved);
+        let is_strict = is_new && config.flag("validateNewSchemas") != Some(false);
+        let parse = if is_strict {
+            Schema::parse
+        } else {
+            Schema::parse_stored
+        };
+        let schema = parse(definition.format, &definition.text, &dependencies)?;
+        let normalize = proposal.normalize || config.flag("normalize") == Some(true);
+        if normalize && !self.mode_in_effect(subject).is_import() {
+            definition.text = schema.normalized_text()?;
+            definition.references.sort();
+            definition.references.dedup();
+        } else {
+            definition.text = schema.text().into();
+        }
+        Ok(Candidate { definition, schema })
+    }
+
+    /// The newest of `versions` that is equivalent to a candidate's definition.
+    fn find<'a>(
+        &self,
+        versions: impl DoubleEndedIterator<Item = &'a Version>,
+        wanted: &Definition,
+    ) -> Option<&'a Version> {
+        let hash = text_hash(&wanted.text);
+        versions.rev().find(|version| {
+            let stored = &version.schema.definition;
+            let print = || {
+                self.parse(version)
+                    .map_or([0; 16], |schema| text_hash(schema.text()))
+            };
+            stored.format == wanted.format
+                && (stored.references == wanted.references || wanted.references.is_empty())
+                && stored.rule_set == wanted.rule_set
+                && is_same_metadata(&stored.metadata, &wanted.metadata)
+                && (stored.text == wanted.text
+                    || *version.schema.printed.get_or_init(print) == hash)
+        })
+    }
+
+    /// Finds the version of a subject that has the proposed schema.
+    pub fn look_up(&self, subject: &str, proposal: &Proposal, filter: Filter) -> Result<&Version> {
+        self.require_subject(subject, filter)?;
+        if proposal.definition.text.trim().is_empty() {
+            return Err(Error::SchemaNotFound(None));
+        }
+        let config = self.config_in_effect(subject);
+        let mut wanted = self
+            .candidate(subject, proposal, &config, false)?
+            .definition;
+        if let Some(found) = self.find(self.versions(subject, filter), &wanted) {
+            return Ok(found);
+        }
+        inherit(
+            &mut wanted,
+            self.versions(subject, Filter::Live).next_back(),
+            &config,
+        )?;
+        self.find(self.versions(subject, filter), &wanted)
+            .ok_or(Error::SchemaNotFound(None))
+    }
+
+    /// Returns the reasons why a proposal is incompatible with one version, or with all versions that the subject's
+    /// level covers. A subject without versions accepts every valid schema.
+    pub fn check(
+        &self,
+        subject: &str,
+        proposal: &Proposal,
+        against: Option<Which>,
+    ) -> Result<Vec<String>> {
+        let live = self.versions(subject, Filter::Live).rev();
+        let earlier: Vec<&Version> = match against {
+            None => live.collect(),
+            Some(Which::Latest) => live.take(1).collect(),
+            Some(which) => vec![
+                self.version(subject, which, Filter::Live)
+                    .map_err(|_| Error::VersionNotFound(which.number()))?,
+            ],
+        };
+        let config = self.config_in_effect(subject);
+        let candidate = self.candidate(subject, proposal, &config, true)?;
+        self.incompatibilities(&candidate, &config, earlier.into_iter())
+    }
+
+    /// `earlier` starts with the newest version. The check ends at the first incompatible one.
+    fn incompatibilities<'a>(
+        &self,
+        new: &Candidate,
+        config: &Config,
+        earlier: impl Iterator<Item = &'a Version>,
+    ) -> Result<Vec<String>> {
+        let level = config.level().unwrap_or_default();
+        let group = |it: &Definition| {
+            contract::property(&it.metadata, config.get("compatibilityGroup").as_str()?)
+                .map(String::from)
+        };
+        let policy = config
+            .get("compatibilityPolicy")
+            .as_str()
+            .unwrap_or_default();
+        let is_lenient =
+            policy.eq_ignore_ascii_case("LENIENT") && new.definition.format == Format::Json;
+        let counts =
+            |found: &&Incompatibility| !is_lenient || !LENIENT.contains(&found.kind.as_str());
+        let budget = &mut Budget::for_compatibility();
+        let earlier = earlier.filter(|it| group(&it.schema.definition) == group(&new.definition));
+        for version in earlier.take(level.versions_checked()) {
+            let definition = &version.schema.definition;
+            let referenced = self.resolve(version.context(), &definition.references)?;
+            let referenced: usize = referenced
+                .iter()
+                .map(|it| it.1.schema.definition.text.len())
+                .sum();
+            budget.spend((definition.text.len() + referenced) / 8)?;
+            let old = self.parse(version)?;
+            let mut messages = Vec::new();
+            if level.is_backward() {
+                let found = new.schema.check_reads(&old, budget)?;
+                messages.extend(
+                    found
+                        .iter()
+                        .filter(counts)
+                        .map(|it| describe(it, "new", "old")),
+                );
+            }
+            if level.is_forward() {
+                let found = old.check_reads(&new.schema, budget)?;
+                messages.extend(
+                    found
+                        .iter()
+                        .filter(counts)
+                        .map(|it| describe(it, "old", "new")),
+                );
+            }
+            if !messages.is_empty() {
+                messages.push(format!("{{oldSchemaVersion: {}}}", version.number));
+                messages.push(format!("{{oldSchema: '{:.2000}'}}", definition.text));
+                messages.push(format!(
+                    "{{validateFields: 'false', compatibility: '{}'}}",
+                    level.name()
+                ));
+                return Ok(messages);
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// Registers a schema. If the subject already has it, the answer is that version, and there are no records.
+    pub fn register(&self, subject: &str, proposal: &Proposal) -> Result<Decision<Version>> {
+        subject::check(subject)?;
+        let config = self.config_in_effect(subject);
+        let mut proposal = proposal.clone();
+        let latest = self.versions(subject, Filter::Live).next_back();
+        if let Some(latest) = latest.filter(|_| proposal.definition.text.trim().is_empty()) {
+            let Definition {
+                format,
+                text,
+                references,
+                ..
+            } = latest.schema.definition.clone();
+            proposal.definition = Definition {
+                format,
+                text,
+                references,
+                ..proposal.definition
+            };
+        }
+        if let Some(existing) = self.existing(subject, &proposal, &config)? {
+            return Ok(Decision {
+                records: Vec::new(),
+                answer: existing.clone(),
+            });
+        }
+        self.require_writable(subject)?;
+        let is_import = self.mode_in_effect(subject).is_import();
+        if is_import != proposal.id.is_some() {
+            let mode = if is_import { "read-write" } else { "import" };
+            return Err(Error::NotPermitted(format!(
+                "Subject {subject} is not in {mode} mode"
+            )));
+        }
+        let mut candidate = self.candidate(subject, &proposal, &config, !is_import)?;
+        let number = self.version_number(subject, proposal.version, is_import)?;
+        if !is_import {
+            let definition = &mut candidate.definition;
+            inherit(definition, latest, &config)?;
+            if proposal.version.is_some()
+                || contract::property(&definition.metadata, VERSION_PROPERTY).is_some()
+            {
+                definition.metadata = contract::with_version(&definition.metadata, Some(number))?;
+            }
+            let messages = self.incompatibilities(
+                &candidate,
+                &config,
+                self.versions(subject, Filter::Live).rev(),
+            )?;
+            if !messages.is_empty() {
+                return Err(Error::Incompatible {
+                    subject: subject.into(),
+                    messages,
+                });
+            }
+        }
+        let id = self.id_for(
+            subject::context(subject),
+            &candidate.definition,
+            proposal.id,
+        )?;
+        self.append(Version {
+            subject: subject.into(),
+            number,
+            is_deleted: false,
+            schema: Stored::new(id, candidate.definition),
+        })
+    }
+
+    /// The live version that makes a registration a repeat. A repeat succeeds in every mode.
+    fn existing(
+        &self,
+        subject: &str,
+        proposal: &Proposal,
+        config: &Config,
+    ) -> Result<Option<&Version>> {
+        let Some(latest) = self.versions(subject, Filter::Live).next_back() else {
+            return Ok(None);
+        };
+        let mut wanted = self.candidate(subject, proposal, config, false)?.definition;
+        let eligible = || {
+            let with_id = self
+                .versions(subject, Filter::Live)
+                .filter(|it| proposal.id.is_none_or(|id| id == it.schema.id));
+            with_id.filter(|it| match proposal.version {
+                None => true,
+                Some(Which::Latest) => it.number == latest.number,
+                Some(Which::Number(number)) => it.number == number,
+            })
+        };
+        let settings = [
+            "defaultMetadata",
+            "overrideMetadata",
+            "defaultRuleSet",
+            "overrideRuleSet",
+        ];
+        let is_literal =
+            proposal.id.is_some() || settings.iter().all(|key| *config.get(key) == Json::Null);
+        let literal = is_literal.then(|| self.find(eligible(), &wanted)).flatten();
+        if literal.is_some() || proposal.id.is_some() {
+            return Ok(literal);
+        }
+        inherit(&mut wanted, Some(latest), config)?;
+        Ok(self.find(eligible(), &wanted))
+    }
+
+    fn version_number(
+        &self,
+        subject: &str,
+        requested: Option<Which>,
+        is_import: bool,
+    ) -> Result<i32> {
+        let last = self
+            .versions(subject, Filter::All)
+            .next_back()
+            .map_or(0, |it| it.number);
+        match (requested, last.checked_add(1)) {
+            (Some(Which::Number(number)), next) if is_import || Some(number) == next => Ok(number),
+            (Some(Which::Number(_)), _) => Err(Error::InvalidSchema(
+                "Version is not one more than previous version".into(),
+            )),
+            (_, next) => next.ok_or_else(|| {
+                Error::NotPermitted(format!("Subject {subject} has no version numbers left"))
+            }),
+        }
+    }
+
+    fn id_for(
+        &self,
+        context: &str,
+        definition: &Definition,
+        requested: Option<i32>,
+    ) -> Result<i32> {
+        // Definitions are compared in full, because MD5 collisions can be constructed and the hash omits the type.
+        let is_same = |id| {
+            self.users(context, id)
+                .next()
+                .map(|it| it.schema.definition == *definition)
+        };
+        match requested {
+            Some(id) if is_same(id) == Some(false) => Err(Error::NotPermitted(format!(
+                "Overwrite new schema with id {id} is not permitted."
+            ))),
+            Some(id) => Ok(id),
+            None => {
+                let known = self
+                    .ids_in(context, definition.guid())
+                    .rfind(|id| is_same(*id) == Some(true));
+                let id = known.or(self.max_id(context).checked_add(1));
+                id.ok_or_else(|| {
+                    Error::NotPermitted(format!("The context {context} has no ids left"))
+                })
+            }
+        }
+    }
+
+    fn append(&self, version: Version) -> Result<Decision<Version>> {
+        let (context, id) = (version.context(), version.schema.id);
+        if self
+            .version_at(&version.subject, version.number)
+            .is_some_and(|it| it.schema.id != id)
+        {
+            let (subject, number) = version.place();
+            return Err(Error::NotPermitted(format!(
+                "Version {number} of subject {subject} already has another schema"
+            )));
+        }
+        let mut records = Vec::new();
+        if context != DEFAULT_CONTEXT
+            && !self.contexts.get(context).is_some_and(|it| it.is_declared)
+        {
+            records.push(Record::new(
+                &Key::Context(context.into()),
+                context_members(context),
+            ));
+        }
+        records.push(self.within_size(version.record())?);
+        // The new version replaces deleted versions with the same id. It is written first, so the id always resolves.
+        for old in self.versions(&version.subject, Filter::Deleted) {
+            if old.schema.id == id
+                && old.number < version.number
+                && self.referrers(old, Filter::All).next().is_none()
+            {
+                records.extend(self.tombstones(&old.key()));
+            }
+        }
+        Ok(Decision {
+            records,
+            answer: version,
+        })
+    }
+}

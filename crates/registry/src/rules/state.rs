@@ -1,0 +1,372 @@
+//! The content of `_schemas` in memory, and the replay that builds it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
+
+use milena_schemas::json::Json;
+
+use super::definition::{Definition, Guid, integer};
+use super::record::{self, Key, Record, Skipped, missing};
+use super::subject::{self, GLOBAL_SCOPE};
+use super::values::{Config, Level, Mode};
+
+/// The settings that do not come from the topic.
+#[derive(Debug, Clone)]
+pub struct Options {
+    /// The level of a subject that no configuration applies to.
+    pub default_level: Level,
+    /// The limit on the key and the value of one record. It must be below the topic's `max.message.bytes`.
+    pub record_bytes_max: usize,
+    /// Returned by `/v1/metadata/id`.
+    pub cluster_id: String,
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        Options {
+            default_level: Level::Backward,
+            record_bytes_max: 1_000_000,
+            cluster_id: String::new(),
+        }
+    }
+}
+
+/// A definition with its id. All versions with that id in one context share it.
+#[derive(Debug)]
+pub struct Stored {
+    pub id: i32,
+    pub guid: Guid,
+    pub definition: Definition,
+    /// The hash of the text as this registry would print it, which differs if another registry stored it.
+    pub(super) printed: OnceLock<[u8; 16]>,
+}
+
+impl Stored {
+    pub(super) fn new(id: i32, definition: Definition) -> Arc<Stored> {
+        Arc::new(Stored {
+            id,
+            guid: definition.guid(),
+            definition,
+            printed: OnceLock::new(),
+        })
+    }
+}
+
+/// One version of a subject. Cloning it is cheap.
+#[derive(Debug, Clone)]
+pub struct Version {
+    pub subject: Arc<str>,
+    pub number: i32,
+    /// Soft deleted: hidden from lists and checks, while its id still resolves.
+    pub is_deleted: bool,
+    pub schema: Arc<Stored>,
+}
+
+/// A subject and a version number.
+pub(super) type Place = (Arc<str>, i32);
+
+#[derive(Debug, Default)]
+pub(super) struct Context {
+    /// The highest id that was ever used.
+    pub max_id: i32,
+    pub users: BTreeSet<(i32, Place)>,
+    pub ids: BTreeSet<(Guid, i32)>,
+    /// Whether the context has a `CONTEXT` record.
+    pub is_declared: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct State {
+    pub options: Options,
+    pub(super) subjects: BTreeMap<Arc<str>, BTreeMap<i32, Version>>,
+    pub(super) contexts: BTreeMap<String, Context>,
+    /// For each referenced version, the versions that refer to it.
+    pub(super) referrers: BTreeMap<Place, BTreeSet<Place>>,
+    pub(super) configs: BTreeMap<String, Config>,
+    pub(super) modes: BTreeMap<String, Mode>,
+    /// The bytes of keys that another registry spelled differently. A delete needs a tombstone for each spelling.
+    spellings: BTreeMap<Key, Vec<Box<[u8]>>>,
+}
+
+impl State {
+    pub fn new(options: Options) -> State {
+        State {
+            options,
+            ..State::default()
+        }
+    }
+
+    /// Applies the record at `offset`. An error means that the record was skipped and the state is unchanged, except
+    /// that an id in it is never assigned again.
+    pub fn replay(
+        &mut self,
+        offset: i64,
+        key_bytes: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<(), Skipped> {
+        let key_json = record::parse(key_bytes)?;
+        let key = Key::decode(&key_json)?;
+        match value.filter(|bytes| !bytes.is_empty() && key != Key::Noop) {
+            Some(value) => {
+                if let Some(meant) = key_json
+                    .get("seq")
+                    .and_then(Json::number)
+                    .filter(|seq| *seq != offset)
+                {
+                    return Err(Skipped::LostRace(meant));
+                }
+                self.put(&key, &record::parse(value)?)?;
+                if key_bytes != key.encode() {
+                    let spellings = self.spellings.entry(key).or_default();
+                    spellings.retain(|it| **it != *key_bytes);
+                    spellings.push(key_bytes.into());
+                }
+            }
+            None => {
+                self.remove(&key);
+                if let Some(spellings) = self.spellings.get_mut(&key) {
+                    spellings.retain(|it| **it != *key_bytes);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn put(&mut self, key: &Key, value: &Json) -> Result<(), Skipped> {
+        let required = |key| integer(value, key)?.ok_or_else(|| missing(key));
+        match key {
+            Key::Schema(subject, number) => {
+                return self.put_version(subject, *number, required("id")?, value);
+            }
+            Key::Config(scope) => {
+                self.configs
+                    .insert(scope.clone(), Config::from_record(value)?);
+            }
+            Key::Mode(scope) => {
+                let mode = Mode::parse(value.text("mode").ok_or_else(|| missing("mode"))?)?;
+                self.modes.insert(scope.clone(), mode);
+            }
+            Key::DeleteSubject(subject) => {
+                // Some of Redpanda's releases omit the version, and mean all versions.
+                let last = integer(value, "version")?.unwrap_or(i32::MAX);
+                if let Some(versions) = self.subjects.get_mut(subject.as_str()) {
+                    versions
+                        .range_mut(..=last)
+                        .for_each(|(_, version)| version.is_deleted = true);
+                }
+            }
+            Key::ClearSubject(scope) => {
+                let deleted: Vec<Version> = self
+                    .in_scope(scope)
+                    .filter(|it| it.is_deleted)
+                    .cloned()
+                    .collect();
+                deleted
+                    .iter()
+                    .for_each(|it| self.remove_version(&it.subject, it.number));
+            }
+            Key::Context(context) => self.context_mut(context).is_declared = true,
+            Key::MaxId(context) => self.reserve_id(context, required("maxId")?),
+            Key::Noop => {}
+        }
+        Ok(())
+    }
+
+    fn remove(&mut self, key: &Key) {
+        match key {
+            Key::Schema(subject, number) => self.remove_version(subject, *number),
+            Key::Config(scope) => {
+                self.configs.remove(scope);
+            }
+            Key::Mode(scope) => {
+                self.modes.remove(scope);
+            }
+            Key::Context(context) => self.context_mut(context).is_declared = false,
+            Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::MaxId(_) | Key::Noop => {}
+        }
+    }
+
+    fn context_mut(&mut self, context: &str) -> &mut Context {
+        self.contexts.entry(context.into()).or_default()
+    }
+
+    fn reserve_id(&mut self, context: &str, id: i32) {
+        let context = self.context_mut(context);
+        context.max_id = context.max_id.max(id);
+    }
+
+    fn put_version(
+        &mut self,
+        subject: &str,
+        number: i32,
+        id: i32,
+        value: &Json,
+    ) -> Result<(), Skipped> {
+        let context = subject::context(subject);
+        self.reserve_id(context, id);
+        value.text("schema").ok_or_else(|| missing("schema"))?;
+        let definition = Definition::from_json(value)?;
+        let is_deleted = value.get("deleted") == Some(&Json::Bool(true));
+        let is_rewrite = self
+            .version_at(subject, number)
+            .is_some_and(|it| it.schema.id == id);
+        let schema = match self.users(context, id).next().map(|it| &it.schema) {
+            Some(known) if known.definition == definition || (is_rewrite && is_deleted) => {
+                known.clone()
+            }
+            Some(_) => return Err(Skipped::IdConflict(id)),
+            None => Stored::new(id, definition),
+        };
+        self.remove_version(subject, number);
+        let subject = self
+            .subjects
+            .get_key_value(subject)
+            .map_or_else(|| subject.into(), |it| it.0.clone());
+        let version = Version {
+            subject: subject.clone(),
+            number,
+            is_deleted,
+            schema,
+        };
+        let context = self.context_mut(context);
+        context.users.insert((id, version.place()));
+        context.ids.insert((version.schema.guid, id));
+        for target in version.targets() {
+            self.referrers
+                .entry(target)
+                .or_default()
+                .insert(version.place());
+        }
+        self.subjects
+            .entry(subject)
+            .or_default()
+            .insert(number, version);
+        Ok(())
+    }
+
+    fn remove_version(&mut self, subject: &str, number: i32) {
+        let Some(versions) = self.subjects.get_mut(subject) else {
+            return;
+        };
+        let Some(version) = versions.remove(&number) else {
+            return;
+        };
+        if versions.is_empty() {
+            self.subjects.remove(subject);
+        }
+        let (context, id) = (subject::context(subject), version.schema.id);
+        self.context_mut(context)
+            .users
+            .remove(&(id, version.place()));
+        if self.users(context, id).next().is_none() {
+            self.context_mut(context)
+                .ids
+                .remove(&(version.schema.guid, id));
+        }
+        for target in version.targets() {
+            let referrers = self.referrers.entry(target.clone()).or_default();
+            referrers.remove(&version.place());
+            if referrers.is_empty() {
+                self.referrers.remove(&target);
+            }
+        }
+    }
+
+    pub(super) fn version_at(&self, subject: &str, number: i32) -> Option<&Version> {
+        self.subjects.get(subject)?.get(&number)
+    }
+
+    /// All versions that have this id in this context, including the soft-deleted ones.
+    pub fn users<'a>(
+        &'a self,
+        context: &str,
+        id: i32,
+    ) -> impl Iterator<Item = &'a Version> + use<'a> {
+        let first = (id, (Arc::default(), i32::MIN));
+        let users = self
+            .contexts
+            .get(context)
+            .map(|it| it.users.range(first..))
+            .into_iter()
+            .flatten();
+        users
+            .take_while(move |it| it.0 == id)
+            .filter_map(|(_, (subject, number))| self.version_at(subject, *number))
+    }
+
+    /// All versions of a subject, of a context, or of every context.
+    pub(super) fn in_scope<'a>(&'a self, scope: &'a str) -> impl Iterator<Item = &'a Version> {
+        let (context, name) = subject::split(scope);
+        let is_inside =
+            move |subject: &str| scope == GLOBAL_SCOPE || subject::context(subject) == context;
+        let whole = name.is_empty().then(|| {
+            self.subjects
+                .iter()
+                .filter(move |it| is_inside(it.0))
+                .map(|it| it.1)
+        });
+        let single = self.subjects.get(scope).filter(|_| !name.is_empty());
+        whole
+            .into_iter()
+            .flatten()
+            .chain(single)
+            .flat_map(BTreeMap::values)
+    }
+
+    /// The tombstones for a key, in each of its spellings.
+    pub(super) fn tombstones(&self, key: &Key) -> Vec<Record> {
+        let others = self
+            .spellings
+            .get(key)
+            .into_iter()
+            .flatten()
+            .map(|it| it.to_vec());
+        others
+            .chain([key.encode()])
+            .map(|key| Record { key, value: None })
+            .collect()
+    }
+}
+
+impl Version {
+    pub fn context(&self) -> &str {
+        subject::context(&self.subject)
+    }
+
+    pub(super) fn place(&self) -> Place {
+        (self.subject.clone(), self.number)
+    }
+
+    pub(super) fn key(&self) -> Key {
+        Key::Schema(self.subject.to_string(), self.number)
+    }
+
+    fn targets(&self) -> impl Iterator<Item = Place> {
+        let references = self.schema.definition.references.iter();
+        references.map(|it| {
+            (
+                subject::within(self.context(), &it.subject).into(),
+                it.version,
+            )
+        })
+    }
+
+    pub(super) fn record(&self) -> Record {
+        let head = [
+            ("subject", Json::from(&*self.subject)),
+            ("version", self.number.into()),
+            ("id", self.schema.id.into()),
+        ];
+        // The oldest registries know only Avro, and reject a record that names a type.
+        let is_needed =
+            |(key, value): &(&str, Json)| (*key, value.as_str()) != ("schemaType", Some("AVRO"));
+        let members = head
+            .into_iter()
+            .chain(self.schema.definition.members())
+            .filter(is_needed);
+        Record::new(
+            &self.key(),
+            members.chain([("deleted", self.is_deleted.into())]),
+        )
+    }
+}

@@ -1,0 +1,321 @@
+//! Converts between Avro's binary encoding and its JSON encoding. Logical types appear as their underlying types.
+
+use std::fmt::{Display, Write};
+
+use super::model::{Avro, Body, Named, Primitive, Type, branch_name, java_double, java_float};
+use crate::error::{Budget, Error, Limit, Result, bad_data};
+use crate::json::{Json, Quoted};
+use crate::wire::{read_long, read_size, take, write_long};
+
+pub fn decode(schema: &Avro, payload: &[u8]) -> Result<String> {
+    let mut decoder = Decoder {
+        named: &schema.named,
+        input: payload,
+        out: String::new(),
+        budget: Budget::for_conversion(),
+    };
+    if let Type::Primitive(Primitive::Bytes, _) = schema.root {
+        // Confluent's serializers write a top-level `bytes` value without its length.
+        decoder.bytes(payload.len())?;
+    } else {
+        decoder.value(&schema.root, 0)?;
+    }
+    if !decoder.input.is_empty() {
+        return Err(bad_data(format!(
+            "{} bytes follow the Avro value",
+            decoder.input.len()
+        )));
+    }
+    Ok(decoder.out)
+}
+
+pub fn encode(schema: &Avro, value: &Json) -> Result<Vec<u8>> {
+    if let Type::Primitive(Primitive::Bytes, _) = schema.root {
+        return latin1(value).ok_or_else(|| expected("bytes"));
+    }
+    let mut encoder = Encoder {
+        named: &schema.named,
+        out: Vec::new(),
+        budget: Budget::for_conversion(),
+    };
+    encoder.value(&schema.root, value, 0)?;
+    Ok(encoder.out)
+}
+
+struct Decoder<'a> {
+    named: &'a [Named],
+    input: &'a [u8],
+    out: String,
+    budget: Budget,
+}
+
+impl<'a> Decoder<'a> {
+    fn put(&mut self, text: impl Display) -> Result<()> {
+        write!(self.out, "{text}").map_err(bad_data)?;
+        Limit::RecordBytes.check(self.out.len())
+    }
+
+    fn value(&mut self, schema: &Type, depth: usize) -> Result<()> {
+        Limit::Depth.check(depth)?;
+        self.budget.spend(1)?;
+        match schema {
+            Type::Primitive(primitive, _) => self.primitive(*primitive),
+            Type::Array(items, _) => self.blocks(items, false, depth),
+            Type::Map(values, _) => self.blocks(values, true, depth),
+            Type::Named(index) => self.named(&self.named[*index].body, depth),
+            Type::Union(branches) => match self.choose(branches)? {
+                Type::Primitive(Primitive::Null, _) => self.put("null"),
+                branch => {
+                    self.put(format_args!(
+                        "{{{}:",
+                        Quoted(branch_name(self.named, branch))
+                    ))?;
+                    self.value(branch, depth)?;
+                    self.put('}')
+                }
+            },
+        }
+    }
+
+    fn choose<'b, T>(&mut self, choices: &'b [T]) -> Result<&'b T> {
+        let index = read_size(&mut self.input)?;
+        choices
+            .get(index)
+            .ok_or_else(|| bad_data(format!("the union or enum has no index {index}")))
+    }
+
+    fn named(&mut self, body: &Body, depth: usize) -> Result<()> {
+        match body {
+            Body::Record { fields, .. } => {
+                self.put('{')?;
+                for (index, field) in fields.iter().enumerate() {
+                    let comma = if index == 0 { "" } else { "," };
+                    self.put(format_args!("{comma}{}:", Quoted(&field.name)))?;
+                    self.value(&field.schema, depth + 1)?;
+                }
+                self.put('}')
+            }
+            Body::Enum { symbols, .. } => {
+                let symbol = self.choose(symbols)?;
+                self.put(Quoted(symbol))
+            }
+            Body::Fixed(size) => self.bytes(*size),
+            Body::Undefined => unreachable!("the parser rejects undefined types"),
+        }
+    }
+
+    fn blocks(&mut self, inner: &Type, is_map: bool, depth: usize) -> Result<()> {
+        self.put(if is_map { '{' } else { '[' })?;
+        let mut comma = "";
+        loop {
+            let count = read_long(&mut self.input)?;
+            if count == 0 {
+                return self.put(if is_map { '}' } else { ']' });
+            }
+            if count < 0 {
+                // A negative count is followed by the block's size in bytes.
+                read_long(&mut self.input)?;
+            }
+            for _ in 0..count.unsigned_abs() {
+                self.put(std::mem::replace(&mut comma, ","))?;
+                if is_map {
+                    self.primitive(Primitive::String)?;
+                    self.put(':')?;
+                }
+                self.value(inner, depth + 1)?;
+            }
+        }
+    }
+
+    fn primitive(&mut self, primitive: Primitive) -> Result<()> {
+        let input: &mut &'a [u8] = &mut self.input;
+        let value = match primitive {
+            Primitive::Null => Json::Null,
+            Primitive::Boolean => match take(input, 1)?[0] {
+                byte @ (0 | 1) => Json::Bool(byte == 1),
+                byte => return Err(bad_data(format!("{byte} is not a boolean"))),
+            },
+            Primitive::Int => i32::try_from(read_long(input)?)
+                .map_err(|_| bad_data("an int exceeds 32 bits"))?
+                .into(),
+            Primitive::Long => Json::Number(read_long(input)?.to_string()),
+            Primitive::Float => java_float(f32::from_le_bytes(
+                take(input, 4)?.try_into().map_err(bad_data)?,
+            )),
+            Primitive::Double => java_double(f64::from_le_bytes(
+                take(input, 8)?.try_into().map_err(bad_data)?,
+            )),
+            Primitive::Bytes => {
+                let size = read_size(input)?;
+                return self.bytes(size);
+            }
+            Primitive::String => {
+                let size = read_size(input)?;
+                let text = String::from_utf8_lossy(take(input, size)?);
+                return self.put(Quoted(&text));
+            }
+        };
+        self.put(value)
+    }
+
+    fn bytes(&mut self, size: usize) -> Result<()> {
+        let text: String = take(&mut self.input, size)?
+            .iter()
+            .map(|byte| char::from(*byte))
+            .collect();
+        self.put(Quoted(&text))
+    }
+}
+
+struct Encoder<'a> {
+    named: &'a [Named],
+    out: Vec<u8>,
+    budget: Budget,
+}
+
+fn expected(what: &str) -> Error {
+    bad_data(format!("expected a value of type {what}"))
+}
+
+/// In Avro's JSON encoding, each character of a string is one byte.
+fn latin1(value: &Json) -> Option<Vec<u8>> {
+    value
+        .as_str()?
+        .chars()
+        .map(|c| u8::try_from(c).ok())
+        .collect()
+}
+
+fn float<T: std::str::FromStr>(value: &Json) -> Option<T> {
+    match value.as_str() {
+        Some(text @ ("NaN" | "Infinity" | "-Infinity")) => text.parse().ok(),
+        _ => value.number(),
+    }
+}
+
+impl Encoder<'_> {
+    fn value(&mut self, schema: &Type, value: &Json, depth: usize) -> Result<()> {
+        Limit::Depth.check(depth)?;
+        Limit::RecordBytes.check(self.out.len())?;
+        self.budget
+            .spend(1 + value.as_str().map_or(0, str::len) / 64)?;
+        match (schema, value) {
+            (Type::Primitive(primitive, _), _) => self
+                .primitive(*primitive, value)
+                .ok_or_else(|| expected(primitive.name())),
+            (Type::Array(inner, _), Json::Array(items)) => {
+                self.block(inner, items.iter().map(|it| (None, it)), depth)
+            }
+            (Type::Map(inner, _), Json::Object(members)) => {
+                self.block(inner, members.iter().map(|it| (Some(&it.0), &it.1)), depth)
+            }
+            (Type::Union(branches), _) => self.union(branches, value, depth),
+            (Type::Named(index), _) => self.named(&self.named[*index], value, depth),
+            _ => Err(expected(branch_name(self.named, schema))),
+        }
+    }
+
+    fn block<'b>(
+        &mut self,
+        inner: &Type,
+        entries: impl ExactSizeIterator<Item = (Option<&'b String>, &'b Json)>,
+        depth: usize,
+    ) -> Result<()> {
+        if entries.len() > 0 {
+            write_long(&mut self.out, entries.len() as i64);
+        }
+        for (key, value) in entries {
+            if let Some(key) = key {
+                self.budget.spend(key.len() / 64)?;
+                self.sized(key.as_bytes());
+            }
+            self.value(inner, value, depth + 1)?;
+        }
+        self.out.push(0);
+        Ok(())
+    }
+
+    /// Uses the branch that the value names, or else the first branch that accepts it.
+    fn union(&mut self, branches: &[Type], value: &Json, depth: usize) -> Result<()> {
+        self.budget.spend(branches.len())?;
+        if let [(name, inner)] = value.members()
+            && let Some(index) = branches
+                .iter()
+                .position(|it| branch_name(self.named, it) == name)
+        {
+            write_long(&mut self.out, index as i64);
+            return self.value(&branches[index], inner, depth);
+        }
+        let start = self.out.len();
+        let mut last = bad_data("it has no branches");
+        for (index, branch) in branches.iter().enumerate() {
+            write_long(&mut self.out, index as i64);
+            match self.value(branch, value, depth) {
+                Err(error @ Error::Data(_)) => last = error,
+                done => return done,
+            }
+            self.out.truncate(start);
+        }
+        Err(bad_data(format!("no branch of the union matches: {last}")))
+    }
+
+    fn named(&mut self, named: &Named, value: &Json, depth: usize) -> Result<()> {
+        let wrong = || expected(&named.name.full);
+        match (&named.body, value) {
+            (Body::Record { fields, .. }, Json::Object(members)) => {
+                self.budget.spend(members.len() + fields.len())?;
+                let mut values: Vec<Option<&Json>> =
+                    fields.iter().map(|it| it.default.as_ref()).collect();
+                for (key, value) in members {
+                    let position = named.positions.get(key).ok_or_else(|| {
+                        bad_data(format!("{} has no field '{key}'", named.name.full))
+                    })?;
+                    values[*position] = Some(value);
+                }
+                for (field, value) in fields.iter().zip(values) {
+                    let value = value.ok_or_else(|| {
+                        bad_data(format!("the field '{}' is missing", field.name))
+                    })?;
+                    self.value(&field.schema, value, depth + 1)
+                        .map_err(|error| match error {
+                            Error::Data(reason) => bad_data(format!("{}: {reason}", field.name)),
+                            other => other,
+                        })?;
+                }
+            }
+            (Body::Enum { .. }, Json::String(symbol)) => {
+                write_long(
+                    &mut self.out,
+                    *named.positions.get(symbol).ok_or_else(wrong)? as i64,
+                );
+            }
+            (Body::Fixed(size), _) => self.out.extend(
+                latin1(value)
+                    .filter(|it| it.len() == *size)
+                    .ok_or_else(wrong)?,
+            ),
+            _ => return Err(wrong()),
+        }
+        Ok(())
+    }
+
+    fn primitive(&mut self, primitive: Primitive, value: &Json) -> Option<()> {
+        match (primitive, value) {
+            (Primitive::Null, Json::Null) => {}
+            (Primitive::Boolean, Json::Bool(value)) => self.out.push((*value).into()),
+            (Primitive::Int, _) => write_long(&mut self.out, value.number::<i32>()?.into()),
+            (Primitive::Long, _) => write_long(&mut self.out, value.number()?),
+            (Primitive::Float, _) => self.out.extend(float::<f32>(value)?.to_le_bytes()),
+            (Primitive::Double, _) => self.out.extend(float::<f64>(value)?.to_le_bytes()),
+            (Primitive::Bytes, _) => self.sized(&latin1(value)?),
+            (Primitive::String, Json::String(text)) => self.sized(text.as_bytes()),
+            _ => return None,
+        }
+        Some(())
+    }
+
+    fn sized(&mut self, bytes: &[u8]) {
+        write_long(&mut self.out, bytes.len() as i64);
+        self.out.extend_from_slice(bytes);
+    }
+}

@@ -1,0 +1,17 @@
+//! Avro, with the results of Apache Avro's Java library 1.12, which Confluent's registry calls.
+//!
+//! The crate `apache-avro` is not used. The stored text needs Java's order of properties, which that crate's model
+//! does not keep, and a check needs every reason with its path and a bound on its steps. The interop part `avro`
+//! compares this module with Java.
+
+mod compatibility;
+mod data;
+mod model;
+mod parse;
+mod print;
+
+pub use compatibility::compare;
+pub use data::{decode, encode};
+pub use model::Avro;
+pub use parse::parse;
+pub use print::{normalized, resolved};

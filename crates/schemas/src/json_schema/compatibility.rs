@@ -1,0 +1,348 @@
+//! Confluent's rules for JSON Schema. They compare keywords structurally, so they reject some changes that are safe.
+//! They also accept a few that are not: they ignore `if`, `contains` and changes to `patternProperties`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
+
+use super::model::{Bounds, Criterion, Id, JsonSchema, Kind, Number, is_multiple};
+use crate::error::{Budget, Limit, Result};
+use crate::format::Findings;
+
+pub fn compare(reader: &JsonSchema, writer: &JsonSchema, budget: &mut Budget) -> Result<Findings> {
+    let mut checker = Checker {
+        reader,
+        writer,
+        budget,
+        is_negated: false,
+        depth: 0,
+        known: BTreeMap::new(),
+        assumed: BTreeSet::new(),
+    };
+    loop {
+        let found = checker.nodes(reader.root, writer.root)?;
+        // A recursive pair is assumed to be compatible while it is being compared. If that was wrong, the results
+        // that relied on it are computed again.
+        let assumed = std::mem::take(&mut checker.assumed);
+        let is_incompatible =
+            |known: &Option<Findings>| known.as_ref().is_some_and(|it| !it.is_empty());
+        if !assumed
+            .iter()
+            .any(|pair| is_incompatible(&checker.known[pair]))
+        {
+            let mut all = Findings::default();
+            all.nest("#", found);
+            all.0
+                .iter_mut()
+                .filter(|it| it.path == "#")
+                .for_each(|it| it.path.push('/'));
+            return Ok(all);
+        }
+        checker.budget.spend(checker.known.len())?;
+        checker.known.retain(|_, known| is_incompatible(known));
+    }
+}
+
+type Pair = (bool, Id, Id);
+
+pub struct Checker<'a> {
+    pub reader: &'a JsonSchema,
+    pub writer: &'a JsonSchema,
+    pub budget: &'a mut Budget,
+    /// Inside `not`, the two schemas have exchanged their roles.
+    is_negated: bool,
+    depth: usize,
+    /// `None` while the pair is being compared.
+    known: BTreeMap<Pair, Option<Findings>>,
+    assumed: BTreeSet<Pair>,
+}
+
+impl Checker<'_> {
+    pub fn nodes(&mut self, reader: Id, writer: Id) -> Result<Findings> {
+        let (reader, writer) = (self.reader.target(reader), self.writer.target(writer));
+        let pair = (self.is_negated, reader, writer);
+        if let Some(known) = self.known.get(&pair) {
+            self.assumed.extend(known.is_none().then_some(pair));
+            let known = known.clone().unwrap_or_default();
+            self.budget.spend(known.steps())?;
+            return Ok(known);
+        }
+        self.known.insert(pair, None);
+        self.depth += 1;
+        Limit::Depth.check(self.depth)?;
+        let found = if self.fits_a_branch(reader, writer)? {
+            Findings::default()
+        } else {
+            self.kinds(reader, writer)?
+        };
+        self.depth -= 1;
+        self.budget.spend(4 * found.steps())?;
+        self.known.insert(pair, Some(found.clone()));
+        Ok(found)
+    }
+
+    /// If only one side is a combination, one of its branches can be enough.
+    fn fits_a_branch(&mut self, reader: Id, writer: Id) -> Result<bool> {
+        let pairs: Vec<(Id, Id)> = match (self.reader.kind(reader), self.writer.kind(writer)) {
+            (Kind::Combined(..), Kind::Combined(..)) => Vec::new(),
+            (Kind::Combined(criterion, parts), _)
+                if parts.len() == 1 || *criterion != Criterion::All =>
+            {
+                parts.iter().map(|it| (*it, writer)).collect()
+            }
+            (_, Kind::Combined(criterion, parts))
+                if parts.len() == 1 || *criterion == Criterion::All =>
+            {
+                parts.iter().map(|it| (reader, *it)).collect()
+            }
+            _ => Vec::new(),
+        };
+        self.budget.spend(pairs.len() / 16)?;
+        for (reader, writer) in pairs {
+            if self.nodes(reader, writer)?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn kinds(&mut self, reader: Id, writer: Id) -> Result<Findings> {
+        let (reader, writer) = (&self.reader.nodes[reader], &self.writer.nodes[writer]);
+        let mut found = Findings::default();
+        match (&reader.kind, &writer.kind) {
+            (Kind::Anything, _) | (_, Kind::Nothing) => {}
+            (
+                Kind::String { length, pattern },
+                Kind::String {
+                    length: written,
+                    pattern: other,
+                },
+            ) => {
+                bounds(&mut found, ["minLength", "maxLength"], *length, *written);
+                if let Some(own) = pattern
+                    && other.as_ref().is_none_or(|it| it.source != own.source)
+                {
+                    let kind = if other.is_some() {
+                        "PATTERN_CHANGED"
+                    } else {
+                        "PATTERN_ADDED"
+                    };
+                    found.add(
+                        kind,
+                        "/pattern",
+                        "the reader requires a pattern that the writer does not",
+                    );
+                }
+            }
+            (Kind::Number(own), Kind::Number(other)) => numbers(&mut found, own, other),
+            (Kind::Enum(own), Kind::Enum(other)) => {
+                self.budget.spend(own.len() + other.len())?;
+                if let Some(missing) = other.difference(own).next() {
+                    let kind = if own.is_subset(other) {
+                        "ENUM_ARRAY_NARROWED"
+                    } else {
+                        "ENUM_ARRAY_CHANGED"
+                    };
+                    found.add(
+                        kind,
+                        "/enum",
+                        format!("the reader's enum lacks the writer's value {missing}"),
+                    );
+                }
+            }
+            (Kind::Const(own), Kind::Const(other)) if own != other => {
+                found.add(
+                    "ENUM_ARRAY_CHANGED",
+                    "/const",
+                    "the reader's constant differs from the writer's",
+                );
+            }
+            (Kind::Object(own), Kind::Object(other)) => return self.objects(own, other),
+            (Kind::Array(own), Kind::Array(other)) => return self.arrays(own, other),
+            (Kind::Combined(own, parts), Kind::Combined(other, written)) => {
+                return self.combined((*own, parts), (*other, written));
+            }
+            (Kind::Not(own), Kind::Not(other)) => return self.negations(*own, *other),
+            (own, other) if discriminant(own) == discriminant(other) => {}
+            _ if reader.is_connect_bytes && writer.is_connect_bytes => {}
+            (own, other) => found.add(
+                "TYPE_CHANGED",
+                "",
+                format!(
+                    "the reader expects {} and the writer has {}",
+                    own.name(),
+                    other.name()
+                ),
+            ),
+        }
+        Ok(found)
+    }
+
+    fn negations(&mut self, reader: Id, writer: Id) -> Result<Findings> {
+        self.exchange_roles();
+        let inner = self.nodes(writer, reader)?;
+        self.exchange_roles();
+        let mut found = Findings::default();
+        if !inner.is_empty() {
+            found.add(
+                "NOT_TYPE_EXTENDED",
+                "/not",
+                "the reader excludes values that the writer allows",
+            );
+        }
+        Ok(found)
+    }
+
+    fn exchange_roles(&mut self) {
+        std::mem::swap(&mut self.reader, &mut self.writer);
+        self.is_negated = !self.is_negated;
+    }
+
+    fn combined(
+        &mut self,
+        (own, parts): (Criterion, &[Id]),
+        (other, written): (Criterion, &[Id]),
+    ) -> Result<Findings> {
+        let mut found = Findings::default();
+        let is_wider = own == other
+            || own == Criterion::Any
+            || (written.len() == 1 && (parts.len() == 1 || own == Criterion::One))
+            || (parts.len() == 1 && other == Criterion::All);
+        if !is_wider {
+            found.add(
+                "COMBINED_TYPE_CHANGED",
+                "",
+                format!(
+                    "the reader has {} and the writer has {}",
+                    own.keyword(),
+                    other.keyword()
+                ),
+            );
+            return Ok(found);
+        }
+        if parts.len() > written.len() && own == Criterion::All {
+            found.add(
+                "PRODUCT_TYPE_EXTENDED",
+                "",
+                "the reader's allOf has more subschemas than the writer's",
+            );
+        } else if parts.len() < written.len() && other != Criterion::All {
+            found.add(
+                "SUM_TYPE_NARROWED",
+                "",
+                "the reader has fewer alternatives than the writer",
+            );
+        }
+        let mut edges = vec![Vec::new(); written.len()];
+        for (readers, writer) in edges.iter_mut().zip(written) {
+            for (index, reader) in parts.iter().enumerate() {
+                readers.extend(self.nodes(*reader, *writer)?.is_empty().then_some(index));
+            }
+        }
+        if matching_size(&edges, parts.len(), self.budget)? < parts.len().min(written.len()) {
+            let reason = format!(
+                "a subschema of the writer's {} has no compatible counterpart in the reader",
+                other.keyword()
+            );
+            found.add("COMBINED_TYPE_SUBSCHEMAS_CHANGED", "", reason);
+        }
+        Ok(found)
+    }
+}
+
+/// The size of a maximum bipartite matching. `edges[left]` lists the right vertices that `left` can be paired with.
+fn matching_size(edges: &[Vec<usize>], right_count: usize, budget: &mut Budget) -> Result<usize> {
+    let mut left_of: Vec<Option<usize>> = vec![None; right_count];
+    let mut right_of: Vec<Option<usize>> = vec![None; edges.len()];
+    for start in 0..edges.len() {
+        let mut reached_from = vec![None; right_count];
+        let mut pending = vec![start];
+        let mut free = None;
+        while free.is_none()
+            && let Some(left) = pending.pop()
+        {
+            budget.spend(1 + edges[left].len() / 8)?;
+            for &right in &edges[left] {
+                if reached_from[right].is_none() {
+                    reached_from[right] = Some(left);
+                    pending.extend(left_of[right]);
+                    free = free.or(left_of[right].is_none().then_some(right));
+                }
+            }
+        }
+        while let Some(right) = free
+            && let Some(left) = reached_from[right]
+        {
+            left_of[right] = Some(left);
+            free = right_of[left].replace(right);
+        }
+    }
+    Ok(right_of.iter().flatten().count())
+}
+
+/// Converts a keyword such as `maxLength` to the prefix of an error type, such as `MAX_LENGTH`.
+pub fn screaming(keyword: &str) -> String {
+    let parts = keyword.chars().flat_map(|c| {
+        [
+            c.is_ascii_uppercase().then_some('_'),
+            Some(c.to_ascii_uppercase()),
+        ]
+    });
+    parts.flatten().collect()
+}
+
+pub fn bounds(found: &mut Findings, [min, max]: [&str; 2], reader: Bounds, writer: Bounds) {
+    let sides = [
+        (max, reader.max, writer.max, -1.0, "DECREASED"),
+        (min, reader.min, writer.min, 1.0, "INCREASED"),
+    ];
+    for (keyword, own, other, sign, tightened) in sides {
+        let Some(own) = own else { continue };
+        let (change, written) = match other {
+            None => ("ADDED", "absent".into()),
+            Some(other) if sign * own > sign * other => (tightened, other.to_string()),
+            Some(_) => continue,
+        };
+        let reason = format!("{keyword} is {own} in the reader and {written} in the writer");
+        found.add(
+            &format!("{}_{change}", screaming(keyword)),
+            &format!("/{keyword}"),
+            reason,
+        );
+    }
+}
+
+fn numbers(found: &mut Findings, reader: &Number, writer: &Number) {
+    bounds(
+        found,
+        ["minimum", "maximum"],
+        reader.inclusive,
+        writer.inclusive,
+    );
+    bounds(
+        found,
+        ["exclusiveMinimum", "exclusiveMaximum"],
+        reader.exclusive,
+        writer.exclusive,
+    );
+    let change = match (reader.multiple_of, writer.multiple_of) {
+        (None, _) => None,
+        (Some(_), None) => Some("MULTIPLE_OF_ADDED"),
+        (Some(own), Some(other)) if is_multiple(other, own) => None,
+        (Some(own), Some(other)) if is_multiple(own, other) => Some("MULTIPLE_OF_EXPANDED"),
+        _ => Some("MULTIPLE_OF_CHANGED"),
+    };
+    if let Some(kind) = change {
+        found.add(
+            kind,
+            "/multipleOf",
+            "the writer allows numbers that are not multiples of the reader's factor",
+        );
+    }
+    if reader.is_integer && !writer.is_integer {
+        found.add(
+            "TYPE_NARROWED",
+            "",
+            "the reader expects an integer and the writer has any number",
+        );
+    }
+}

@@ -1,0 +1,16 @@
+//! JSON Schema, drafts 4 to 2020-12.
+//!
+//! No crate implements Confluent's comparison, which is defined on a model in which each node has one kind. Validation
+//! uses the same model, so it needs no validator crate, and a `$ref` has no way to reach a file or a URL. Validation
+//! ignores `format`, and it approximates `unevaluatedProperties` and `unevaluatedItems` without looking into subschemas.
+
+mod compatibility;
+mod containers;
+mod load;
+mod model;
+mod validate;
+
+pub use compatibility::compare;
+pub use load::parse;
+pub use model::JsonSchema;
+pub use validate::validate;

@@ -1,0 +1,175 @@
+//! Converts between a Protobuf payload and JSON. The payload starts with the path of its message in the file: a count
+//! and that many indexes, or a single zero for the first message.
+
+use std::io::{self, Write};
+
+use prost_reflect::prost::Message;
+use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage, SerializeOptions, Value};
+
+use super::model::Protobuf;
+use super::names::join;
+use crate::error::{Budget, Error, Limit, Result, bad_data};
+use crate::wire::{read_size, write_long};
+
+pub fn decode(schema: &Protobuf, mut payload: &[u8]) -> Result<String> {
+    let count = read_size(&mut payload)?;
+    Limit::DeclarationDepth.check(count)?;
+    let missing = || bad_data("the message indexes do not identify a message of the schema");
+    let first = if count == 0 {
+        0
+    } else {
+        read_size(&mut payload)?
+    };
+    let mut descriptor = schema
+        .descriptor
+        .messages()
+        .nth(first)
+        .ok_or_else(missing)?;
+    for _ in 1..count {
+        let child = descriptor.child_messages().nth(read_size(&mut payload)?);
+        descriptor = child.ok_or_else(missing)?;
+    }
+    let budget = &mut Budget::for_conversion();
+    let message = decode_message(descriptor, payload, budget)?;
+    check_message(&message, 0, budget)?;
+    let mut out = Bounded {
+        bytes: Vec::new(),
+        is_full: false,
+    };
+    let result = message.serialize_with_options(
+        &mut serde_json::Serializer::new(&mut out),
+        &SerializeOptions::new(),
+    );
+    if out.is_full {
+        return Err(Error::Limit(Limit::RecordBytes));
+    }
+    result.map_err(bad_data)?;
+    String::from_utf8(out.bytes).map_err(bad_data)
+}
+
+/// Two bytes of input can become a message in memory, so the input is charged before it is decoded.
+fn decode_message(
+    descriptor: MessageDescriptor,
+    bytes: &[u8],
+    budget: &mut Budget,
+) -> Result<DynamicMessage> {
+    budget.spend(bytes.len() / 2)?;
+    DynamicMessage::decode(descriptor, bytes).map_err(bad_data)
+}
+
+/// `prost` limits the nesting of one message, but printing an `Any` decodes its content with a new limit. This walk
+/// bounds the total nesting first.
+fn check_message(message: &DynamicMessage, depth: usize, budget: &mut Budget) -> Result<()> {
+    Limit::Depth.check(depth)?;
+    let descriptor = message.descriptor();
+    if descriptor.full_name() == "google.protobuf.Any"
+        && let Some((url, bytes)) = message
+            .get_field_by_number(1)
+            .zip(message.get_field_by_number(2))
+        && let Some((name, bytes)) = url
+            .as_str()
+            .and_then(|url| url.rsplit('/').next())
+            .zip(bytes.as_bytes())
+        && let Some(inner) = descriptor.parent_pool().get_message_by_name(name)
+    {
+        return check_message(&decode_message(inner, bytes, budget)?, depth + 1, budget);
+    }
+    let mut values = message
+        .fields()
+        .map(|it| it.1)
+        .chain(message.extensions().map(|it| it.1));
+    values.try_for_each(|value| check_value(value, depth + 1, budget))
+}
+
+fn check_value(value: &Value, depth: usize, budget: &mut Budget) -> Result<()> {
+    match value {
+        Value::Message(message) => check_message(message, depth, budget),
+        Value::List(items) => items
+            .iter()
+            .try_for_each(|it| check_value(it, depth, budget)),
+        Value::Map(map) => map
+            .values()
+            .try_for_each(|it| check_value(it, depth, budget)),
+        _ => Ok(()),
+    }
+}
+
+struct Bounded {
+    bytes: Vec<u8>,
+    is_full: bool,
+}
+
+impl Write for Bounded {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.is_full |= self.bytes.len() + bytes.len() > Limit::RecordBytes.max();
+        if self.is_full {
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
+        self.bytes.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+pub fn encode(schema: &Protobuf, json: &str, name: Option<&str>) -> Result<Vec<u8>> {
+    let file = &schema.descriptor;
+    let named = |name: &str| {
+        file.parent_pool()
+            .get_message_by_name(name)
+            .filter(|it| it.parent_file() == *file)
+    };
+    let descriptor = match name {
+        Some(name) => named(name)
+            .or_else(|| named(&join(file.package_name(), name)))
+            .ok_or_else(|| bad_data(format!("the schema has no message {name}")))?,
+        None => file
+            .messages()
+            .next()
+            .ok_or_else(|| bad_data("the schema has no message"))?,
+    };
+    // A descriptor's path alternates between field numbers and indexes.
+    let indexes: Vec<i32> = descriptor
+        .path()
+        .iter()
+        .skip(1)
+        .step_by(2)
+        .copied()
+        .collect();
+    let mut out = Vec::new();
+    if indexes == [0] {
+        out.push(0);
+    } else {
+        write_long(&mut out, indexes.len() as i64);
+        indexes
+            .into_iter()
+            .for_each(|index| write_long(&mut out, index.into()));
+    }
+    let mut deserializer = serde_json::Deserializer::from_str(json);
+    let message = DynamicMessage::deserialize(descriptor, &mut deserializer).map_err(bad_data)?;
+    deserializer.end().map_err(bad_data)?;
+    check_required(&message)?;
+    out.extend(message.encode_to_vec());
+    Ok(out)
+}
+
+/// `prost-reflect` does not enforce `required`, but consumers do.
+fn check_required(message: &DynamicMessage) -> Result<()> {
+    if let Some(missing) = message
+        .descriptor()
+        .fields()
+        .find(|it| it.is_required() && !message.has_field(it))
+    {
+        return Err(bad_data(format!(
+            "the required field {} is missing",
+            missing.full_name()
+        )));
+    }
+    let check = |value: &Value| value.as_message().map_or(Ok(()), check_required);
+    message.fields().try_for_each(|(_, value)| match value {
+        Value::List(items) => items.iter().try_for_each(check),
+        Value::Map(map) => map.values().try_for_each(check),
+        single => check(single),
+    })
+}

@@ -1,0 +1,182 @@
+//! Splits a `.proto` file into tokens.
+
+use super::syntax::integer;
+use crate::error::{Error, Limit, Result, invalid};
+use crate::json::comment_length;
+
+pub struct Lexer<'a> {
+    text: &'a str,
+    /// The unread text. It never starts with white space or a comment.
+    rest: &'a str,
+}
+
+fn is_word(c: char) -> bool {
+    c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-' | '+')
+}
+
+pub fn is_identifier(word: &str) -> bool {
+    word.starts_with(|c: char| !c.is_ascii_digit())
+        && word.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+}
+
+impl<'a> Lexer<'a> {
+    pub fn new(text: &'a str) -> Lexer<'a> {
+        let mut lexer = Lexer {
+            text,
+            rest: text.trim_start_matches('\u{feff}'),
+        };
+        lexer.advance(0);
+        lexer
+    }
+
+    fn advance(&mut self, bytes: usize) {
+        self.rest = self.rest[bytes..].trim_start();
+        while let Some(length) = comment_length(self.rest) {
+            self.rest = self.rest[length..].trim_start();
+        }
+    }
+
+    pub fn expected(&self, what: &str) -> Error {
+        let line = 1 + self.text[..self.text.len() - self.rest.len()]
+            .matches('\n')
+            .count();
+        invalid(format!("syntax error in line {line}: expected {what}"))
+    }
+
+    /// The next word or punctuation character; empty at the end of the text.
+    pub fn peek(&self) -> &'a str {
+        let length = match self.rest.find(|c| !is_word(c)) {
+            Some(0) => self.rest.chars().next().map_or(0, char::len_utf8),
+            length => length.unwrap_or(self.rest.len()),
+        };
+        &self.rest[..length]
+    }
+
+    pub fn eat(&mut self, token: &str) -> bool {
+        let found = self.rest.starts_with(token) && self.peek() == token;
+        if found {
+            self.advance(token.len());
+        }
+        found
+    }
+
+    pub fn expect(&mut self, token: &str) -> Result<()> {
+        if self.eat(token) {
+            Ok(())
+        } else {
+            Err(self.expected(&format!("'{token}'")))
+        }
+    }
+
+    fn word_if(&mut self, what: &str, accept: impl Fn(&str) -> bool) -> Result<String> {
+        let word = self.peek();
+        Limit::NameBytes.check(word.len())?;
+        if !accept(word) {
+            return Err(self.expected(what));
+        }
+        self.advance(word.len());
+        Ok(word.into())
+    }
+
+    pub fn word(&mut self) -> Result<String> {
+        self.word_if("a value", |word| word.starts_with(is_word))
+    }
+
+    pub fn identifier(&mut self) -> Result<String> {
+        self.word_if("a name", is_identifier)
+    }
+
+    /// A dotted name, which can start with a dot.
+    pub fn path(&mut self) -> Result<String> {
+        self.word_if("a name", |word| {
+            word.strip_prefix('.')
+                .unwrap_or(word)
+                .split('.')
+                .all(is_identifier)
+        })
+    }
+
+    pub fn integer(&mut self) -> Result<i32> {
+        let value = integer(self.peek()).ok_or_else(|| self.expected("a 32-bit integer"))?;
+        self.advance(self.peek().len());
+        Ok(value)
+    }
+
+    pub fn at_string(&self) -> bool {
+        self.rest.starts_with(['"', '\''])
+    }
+
+    /// Reads adjacent string literals as one. A numeric escape becomes the character with that code.
+    pub fn string(&mut self) -> Result<String> {
+        if !self.at_string() {
+            return Err(self.expected("a string"));
+        }
+        let mut out = String::new();
+        while self.at_string() {
+            let mut chars = self.rest.chars();
+            let quote = chars.next();
+            loop {
+                match chars.next() {
+                    next if next == quote => break,
+                    Some('\\') => out.push(
+                        escape(&mut chars).ok_or_else(|| self.expected("an escape sequence"))?,
+                    ),
+                    Some(c) => out.push(c),
+                    None => return Err(self.expected("the end of the string")),
+                }
+            }
+            self.advance(self.rest.len() - chars.as_str().len());
+        }
+        Ok(out)
+    }
+}
+
+fn escape(chars: &mut std::str::Chars) -> Option<char> {
+    let whole = chars.as_str();
+    let (digits, radix, length_max) = match chars.next()? {
+        '0'..='7' => (whole, 8, 3),
+        'x' | 'X' => (chars.as_str(), 16, 2),
+        'u' => (chars.as_str(), 16, 4),
+        'U' => (chars.as_str(), 16, 8),
+        letter => {
+            return Some(
+                ESCAPES
+                    .iter()
+                    .find(|it| it.0 == letter)
+                    .map_or(letter, |it| it.1),
+            );
+        }
+    };
+    let length = digits
+        .chars()
+        .take(length_max)
+        .take_while(|c| c.is_digit(radix))
+        .count();
+    *chars = digits[length..].chars();
+    char::from_u32(u32::from_str_radix(&digits[..length], radix).ok()?)
+}
+
+/// The letter after a backslash, and the character that it stands for.
+const ESCAPES: [(char, char); 10] = [
+    ('a', '\x07'),
+    ('b', '\x08'),
+    ('f', '\x0c'),
+    ('n', '\n'),
+    ('r', '\r'),
+    ('t', '\t'),
+    ('v', '\x0b'),
+    ('\\', '\\'),
+    ('\'', '\''),
+    ('"', '"'),
+];
+
+pub fn quote(text: &str) -> String {
+    let mut out = String::from('"');
+    for c in text.chars() {
+        match ESCAPES.iter().find(|it| it.1 == c) {
+            Some((letter, _)) => out.extend(['\\', *letter]),
+            None => out.push(c),
+        }
+    }
+    out + "\""
+}

@@ -1,0 +1,112 @@
+//! JSON Schema.
+
+use milena_schemas::Format::Json;
+use milena_schemas::{Budget, Dependency, Error, Limit, Schema};
+
+use super::{parse, reasons};
+
+pub const ORDER: &str = r##"{"type": "object", "$id": "https://example.com/s/order.json", "required": ["id"],
+  "properties": {"id": {"type": "integer", "minimum": 1.50, "maximum": 1e3}, "next": {"$ref": "#"},
+    "tags": {"type": "array", "items": {"$ref": "#/$defs/a~1b"}, "uniqueItems": true}},
+  "$defs": {"a/b": {"oneOf": [{"enum": [1, "x"]}, {"type": "string", "pattern": "^y"}]}}}"##;
+
+#[test]
+fn keeps_order_and_prints_numbers_like_java() {
+    let schema = parse(
+        Json,
+        r#"{ "z": [1.50, 1e3, 12.5e-1, 0.0000001, -0.0], "a": "\u0041\u001f\/\ud83d\ude00" }"#,
+    );
+    assert_eq!(
+        schema.text(),
+        r#"{"z":[1.50,1E+3,1.25,1E-7,0.0],"a":"A\u001F/😀"}"#
+    );
+    assert!(schema.normalized_text().unwrap().starts_with(r#"{"a":"#));
+}
+
+#[test]
+fn validates_records() {
+    let schema = parse(Json, ORDER);
+    assert_eq!(
+        schema
+            .encode(r#"{"id": 2, "tags": [1.0, "yes"]}"#, None)
+            .unwrap(),
+        br#"{"id":2,"tags":[1.0,"yes"]}"#
+    );
+    let error = |json| schema.encode(json, None).unwrap_err().to_string();
+    assert_eq!(
+        error(r#"{"id": 2, "next": {}}"#),
+        "next: id: the value violates \"required\""
+    );
+    assert_eq!(
+        error(r#"{"id": 2, "tags": ["no"]}"#),
+        "tags: 0: the value violates \"oneOf\""
+    );
+}
+
+#[test]
+fn a_ref_resolves_only_to_references() {
+    for name in ["other.json", "https://example.com/s/other.json"] {
+        let text =
+            r#"{"$id": "https://example.com/s/main.json", "$ref": "other.json#/definitions/n"}"#;
+        assert!(
+            Schema::parse(Json, text, &[])
+                .unwrap_err()
+                .to_string()
+                .contains("nor among its references")
+        );
+        let other = Dependency {
+            name,
+            text: r#"{"definitions": {"n": {"type": "null"}}}"#,
+        };
+        let schema = Schema::parse(Json, text, &[other]).unwrap();
+        assert!(schema.encode("null", None).is_ok() && schema.encode("1", None).is_err());
+    }
+}
+
+/// The old schema, the new schema, and why the new one cannot read the old one's data.
+const CASES: &str = r##"
+{"type":"integer"} | {"type":["number","null"]} |
+{"type":"number"} | {"type":"integer"} | TYPE_NARROWED #/
+{"type":"string"} | {"type":"string","maxLength":3} | MAX_LENGTH_ADDED #/maxLength
+{"minimum":1} | {"minimum":2} | MINIMUM_INCREASED #/minimum
+{"multipleOf":0.3} | {"multipleOf":0.1} |
+{"type":"string","enum":["a"]} | {"type":"string","enum":["a","b"]} |
+{"enum":[1,2]} | {"enum":[1]} | ENUM_ARRAY_NARROWED #/enum
+{"type":["null","string"]} | {"type":["string"]} | SUM_TYPE_NARROWED #/
+{"not":{"type":"integer"}} | {"not":{"type":"number"}} | NOT_TYPE_EXTENDED #/not
+{"properties":{}} | {"properties":{"a":{"type":"null"}}} | OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL #/properties/a
+{"additionalProperties":false} | {"properties":{"a":{"type":"null"}},"additionalProperties":false} |
+{"properties":{"a":{}}} | {"properties":{}} |
+{"properties":{"a":{}}} | {"properties":{"a":{}},"required":["a"]} | REQUIRED_ATTRIBUTE_ADDED #/required/a
+{"type":"object"} | {"type":"object","additionalProperties":false} | ADDITIONAL_PROPERTIES_REMOVED #/additionalProperties
+{"items":[{}]} | {"items":[{},{"type":"null"}]} | ITEM_ADDED_TO_OPEN_CONTENT_MODEL #/items/1
+{"items":{"$ref":"#"}} | {"items":{"$ref":"#"},"title":"recursive"} |
+"##;
+
+#[test]
+fn applies_confluents_rules() {
+    for line in CASES.trim().lines() {
+        let parts: Vec<&str> = line.split('|').map(str::trim).collect();
+        assert_eq!(
+            reasons(&parse(Json, parts[1]), &parse(Json, parts[0])),
+            parts[2],
+            "{line}"
+        );
+    }
+}
+
+#[test]
+fn cycles_and_large_comparisons_hit_a_limit() {
+    assert_eq!(
+        Schema::parse(Json, r##"{"$ref":"#"}"##, &[]).unwrap_err(),
+        Error::Limit(Limit::ReferenceDepth)
+    );
+    let endless = parse(Json, r##"{"allOf":[{"$ref":"#"}]}"##);
+    assert_eq!(endless.encode("1", None), Err(Error::Limit(Limit::Depth)));
+    let check = |schema: Schema| schema.check_reads(&schema, &mut Budget::for_compatibility());
+    let deep = r#"{"properties":{"a":"#.repeat(99) + r#"{"type":["null"]}"# + &"}}".repeat(99);
+    assert_eq!(check(parse(Json, &deep)), Err(Error::Limit(Limit::Depth)));
+    let branches: Vec<String> = (0..2000).map(|it| format!(r#"{{"const":{it}}}"#)).collect();
+    let wide = parse(Json, &format!(r#"{{"oneOf":[{}]}}"#, branches.join(",")));
+    assert_eq!(check(wide), Err(Error::Limit(Limit::CompatibilitySteps)));
+}
