@@ -6,9 +6,10 @@
 //! 1. Pass every record of `_schemas` to [`rules::State::replay`], in order. Nothing else changes the state.
 //! 2. Pass each request to [`rest::handle`]. If the outcome has no records, send its response. If a read returns 404,
 //!    the state may be behind the topic: catch up and handle the request once more.
-//! 3. Handle a request for which [`rest::Request::may_write`] is true only on the single writer, one at a time, and only
-//!    after replaying to the end of the topic. Append the outcome's records in order, replay them, and then send the
-//!    response. If the append fails, send [`rest::Response::error`] with one of the store errors of [`rules::Error`].
+//! 3. Handle a request for which [`rest::Request::may_write`] is true only on the single writer, one at a time, and
+//!    only after replaying to the end of the topic. Append the outcome's records in order, replay them, and then send
+//!    the response. If the append fails, send [`rest::Response::error`] with one of the store errors of
+//!    [`rules::Error`].
 //!
 //! To decode a record, pass its schema id to [`rules::State::by_id`] and the result to [`rules::State::parse`].
 //!

@@ -2,7 +2,8 @@
 //! performs no I/O: an import or a `$ref` resolves only to a [`Dependency`] that the caller passes, or to one of
 //! Google's and Confluent's well-known Protobuf files, which are built in.
 //!
-//! - [`Schema::parse`] and [`Schema::parse_stored`] create a schema. It is `Send + Sync`, so callers can cache it by id.
+//! - [`Schema::parse`] and [`Schema::parse_stored`] create a schema. It is `Send + Sync`, so callers can cache it by
+//!   id.
 //! - [`Schema::text`] and [`Schema::normalized_text`] return the text that Confluent's registry would store.
 //! - [`Schema::check_reads`] lists the reasons why a schema cannot read the data of another schema.
 //! - [`wire::split`] returns a record's schema id and payload. [`Schema::decode`] converts the payload to JSON.

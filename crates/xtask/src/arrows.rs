@@ -7,8 +7,10 @@ use crate::floors;
 
 /// Rows from the ground up; a crate stands in one of them.
 pub const ROWS: &[&[&str]] = &[
-    &["base", "schema", "schemas"],
-    &["protocol", "records", "disk", "config", "metrics", "quota"],
+    &["base", "schema"],
+    &[
+        "protocol", "records", "disk", "config", "metrics", "quota", "schemas",
+    ],
     &[
         "log",
         "raft",

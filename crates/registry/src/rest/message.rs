@@ -8,8 +8,8 @@ pub const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// The HTTP server should stop reading a body at this size.
 pub const BODY_BYTES_MAX: usize = 8 << 20;
 
-/// Whether a request body can have this `Content-Type`. A request without the header is accepted, too. HTML forms cannot
-/// send any of these types, so the check also keeps other web sites from posting with a browser's credentials.
+/// Whether a request body can have this `Content-Type`. A request without the header is accepted, too. HTML forms
+/// cannot send any of these types, so the check also keeps other web sites from posting with a browser's credentials.
 pub fn is_supported_media_type(header: &str) -> bool {
     let name = header.split(';').next().unwrap_or_default().trim();
     let known = [

@@ -44,7 +44,8 @@ pub enum Error {
     ConfigNotFound(String),
     #[error("Subject '{0}' does not have subject-level mode configured")]
     ModeNotFound(String),
-    #[error("Schema being registered is incompatible with an earlier schema for subject \"{subject}\", details: [{}]", .messages.join(", "))]
+    #[error("Schema being registered is incompatible with an earlier schema \
+             for subject \"{subject}\", details: [{}]", .messages.join(", "))]
     Incompatible {
         subject: String,
         messages: Vec<String>,

@@ -111,7 +111,8 @@ fn inherit(definition: &mut Definition, previous: Option<&Version>, config: &Con
 fn describe(found: &Incompatibility, reader: &str, writer: &str) -> String {
     let Incompatibility { kind, path, reason } = found;
     format!(
-        "{{errorType:'{kind}', description:'At path {path}, {reason}', additionalInfo:'the reader is the {reader} schema and the writer is the {writer} schema'}}"
+        "{{errorType:'{kind}', description:'At path {path}, {reason}', \
+         additionalInfo:'the reader is the {reader} schema and the writer is the {writer} schema'}}"
     )
 }
 
@@ -455,9 +456,8 @@ impl State {
             )));
         }
         let mut records = Vec::new();
-        if context != DEFAULT_CONTEXT
-            && !self.contexts.get(context).is_some_and(|it| it.is_declared)
-        {
+        let is_declared = self.contexts.get(context).is_some_and(|it| it.is_declared);
+        if context != DEFAULT_CONTEXT && !is_declared {
             records.push(Record::new(
                 &Key::Context(context.into()),
                 context_members(context),

@@ -1,5 +1,7 @@
 //! The REST API.
 
+use milena_registry::rest::{Request, handle};
+
 use super::Registry;
 
 #[test]
@@ -199,4 +201,38 @@ fn metadata_and_rules_are_stored_and_inherited() {
         POST /subjects/s/versions {$text,"version":9} => error 42201
         POST /subjects/s/versions {$text,"version":5} => {"version":5,.."confluent:version":"5"..
     "#);
+}
+
+#[test]
+fn a_limit_is_named_in_the_response() {
+    let mut registry = Registry::default();
+    let link = |it: u32| {
+        format!(
+            r#"{{"schemaType":"JSON","schema":"true","references":[{{"name":"n{it}","subject":"s{it}","version":1}}]}}"#
+        )
+    };
+    registry.check(r#"POST /subjects/s0/versions {"schemaType":"JSON","schema":"true"} => {.."#);
+    for it in 0..64 {
+        registry.check(&format!(
+            "POST /subjects/s{}/versions {} => {{..",
+            it + 1,
+            link(it)
+        ));
+    }
+    let body = link(64);
+    let request = Request {
+        method: "POST",
+        path: "/subjects/last/versions",
+        query: "",
+        body: body.as_bytes(),
+    };
+    let response = handle(&registry.state, &request, &|_, _| true).response;
+    assert_eq!(response.status, 422);
+    assert!(
+        response
+            .body
+            .contains("64 schemas in a chain of references")
+    );
+    registry.state.options.record_bytes_max = 100;
+    registry.check("POST /subjects/large/versions {$default} => error 42209");
 }

@@ -197,3 +197,28 @@ fn mutated_records_and_requests_never_panic() {
     }
     assert!((100..1900).contains(&accepted), "{accepted}");
 }
+
+#[test]
+fn a_version_takes_little_more_memory_than_its_text() {
+    const VERSIONS: i64 = 5000;
+    let mut state = State::default();
+    let padding = r#"{\"name\":\"a_field\",\"type\":\"string\"},"#.repeat(28);
+    let used = allocation_counter::measure(|| {
+        for id in 0..VERSIONS {
+            // One subject for each version is the most expensive case. Replay does not parse the text.
+            let key = format!(
+                r#"{{"keytype":"SCHEMA","subject":"topic-{id}-value","version":1,"magic":1}}"#
+            );
+            let value = format!(r#"{{"id":{id},"schema":"{padding}{id}","deleted":false}}"#);
+            state
+                .replay(id, key.as_bytes(), Some(value.as_bytes()))
+                .unwrap();
+        }
+    });
+    // The texts have about 1,000 bytes, and 100,000 versions must fit into 200 MiB.
+    assert!(
+        used.bytes_current / VERSIONS < (200 << 20) / 100_000,
+        "{}",
+        used.bytes_current / VERSIONS
+    );
+}

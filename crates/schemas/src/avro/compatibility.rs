@@ -61,6 +61,7 @@ impl Checker<'_> {
                     // Skipping branches by name keeps wide unions cheap.
                     if let (Type::Named(own), Type::Named(other)) = (branch, writer)
                         && !names_match(&self.reader[*own], &self.writer[*other])
+                        && !self.known.contains_key(&(*own, *other))
                     {
                         self.budget.spend(1 + self.reader[*own].aliases.len())?;
                         continue;
@@ -117,7 +118,11 @@ impl Checker<'_> {
         let mut found = Findings::default();
         self.budget.spend(reader.aliases.len())?;
         if !names_match(reader, writer) {
-            found.add("NAME_MISMATCH", "/name", format!("the reader's type {own} has neither the name of the writer's {other} nor an alias for it"));
+            found.add(
+                "NAME_MISMATCH",
+                "/name",
+                format!("the reader's type {own} is not named or aliased {other}"),
+            );
         }
         match (&reader.body, &writer.body) {
             (Body::Fixed(own), Body::Fixed(other)) if own != other => {
@@ -175,7 +180,7 @@ impl Checker<'_> {
         match (sources.next(), sources.next()) {
             (None, _) if field.default.is_some() => {}
             (None, _) => found.add(
-                "READER_FIELD_MISSING_DEFAULT_VALUE",
+                missing_field_kind(self.reader, field),
                 "",
                 format!("the reader's field '{name}' has no default value and the writer lacks it"),
             ),
@@ -199,6 +204,24 @@ impl Checker<'_> {
             ),
         }
         Ok(found)
+    }
+}
+
+/// Java reports a type mismatch if the field's type is an enum that has a default symbol.
+fn missing_field_kind(named: &[Named], field: &Field) -> &'static str {
+    match field.schema {
+        Type::Named(index)
+            if matches!(
+                named[index].body,
+                Body::Enum {
+                    default: Some(_),
+                    ..
+                }
+            ) =>
+        {
+            "TYPE_MISMATCH"
+        }
+        _ => "READER_FIELD_MISSING_DEFAULT_VALUE",
     }
 }
 

@@ -25,13 +25,18 @@ const TYPE_KEYS: &[&str] = &[
 const FIELD_KEYS: &[&str] = &["default", "doc", "name", "order", "type", "aliases"];
 
 pub fn parse(text: &str, dependencies: &[Dependency], strict: bool) -> Result<Avro> {
+    let referenced: Vec<Json> = dependencies
+        .iter()
+        .map(|it| document(it.text))
+        .collect::<Result<_>>()?;
+    let own = document(text)?;
     let mut parser = Parser::default();
-    for dependency in dependencies {
-        parser.document(dependency.text)?;
+    for json in &referenced {
+        parser.schema(json, "")?;
     }
     let imported: Vec<usize> = (0..parser.named.len()).collect();
     parser.strict = strict;
-    let root = parser.document(text)?;
+    let root = parser.schema(&own, "")?;
     if let Some(missing) = parser
         .named
         .iter()
@@ -55,20 +60,22 @@ pub fn parse(text: &str, dependencies: &[Dependency], strict: bool) -> Result<Av
     Ok(schema)
 }
 
+fn document(text: &str) -> Result<Json> {
+    let double = |digits: &str| java_double(digits.parse().unwrap_or(f64::NAN));
+    Ok(Json::parse_with_comments(text)?.with_numbers(double))
+}
+
 #[derive(Default)]
-struct Parser {
+struct Parser<'a> {
+    /// The JSON that defined each named type.
+    sources: BTreeMap<usize, &'a Json>,
     named: Vec<Named>,
     by_name: BTreeMap<String, usize>,
     strict: bool,
 }
 
-impl Parser {
-    fn document(&mut self, text: &str) -> Result<Type> {
-        let double = |digits: &str| java_double(digits.parse().unwrap_or(f64::NAN));
-        self.schema(&Json::parse_with_comments(text)?.with_numbers(double), "")
-    }
-
-    fn schema(&mut self, json: &Json, space: &str) -> Result<Type> {
+impl<'a> Parser<'a> {
+    fn schema(&mut self, json: &'a Json, space: &str) -> Result<Type> {
         match json {
             Json::String(name) => self.reference(name, space),
             Json::Array(branches) => self.union(branches, space),
@@ -104,7 +111,7 @@ impl Parser {
         Ok(index)
     }
 
-    fn union(&mut self, branches: &[Json], space: &str) -> Result<Type> {
+    fn union(&mut self, branches: &'a [Json], space: &str) -> Result<Type> {
         let mut types = Vec::new();
         let mut seen = BTreeSet::new();
         for branch in branches {
@@ -121,7 +128,7 @@ impl Parser {
         Ok(Type::Union(types))
     }
 
-    fn object(&mut self, json: &Json, space: &str) -> Result<Type> {
+    fn object(&mut self, json: &'a Json, space: &str) -> Result<Type> {
         let kind = required_text(json, "type")?;
         let extra = properties(json, TYPE_KEYS);
         if let Some(primitive) = Primitive::from_name(kind) {
@@ -145,7 +152,7 @@ impl Parser {
 
     fn definition(
         &mut self,
-        json: &Json,
+        json: &'a Json,
         kind: &str,
         space: &str,
         mut properties: Properties,
@@ -158,11 +165,14 @@ impl Parser {
             return Err(invalid(format!("a type cannot be named {}", name.full)));
         }
         let index = self.slot(name.clone())?;
-        if !matches!(self.named[index].body, Body::Undefined) {
-            return Err(invalid(format!("the type {} is defined twice", name.full)));
+        if let Some(first) = self.sources.insert(index, json) {
+            // Like Java, accept a repeated definition if it is the same. Two references often share a type.
+            let keys = ["type", "fields", "symbols", "size"];
+            if keys.iter().any(|key| first.get(key) != json.get(key)) {
+                return Err(invalid(format!("the type {} is defined twice", name.full)));
+            }
+            return Ok(Type::Named(index));
         }
-        // The name counts as defined while its fields are parsed.
-        self.named[index].body = Body::Fixed(0);
         let body = match kind {
             "enum" => {
                 properties.retain(|(key, _)| key != "default");
@@ -219,7 +229,7 @@ impl Parser {
         Ok(Body::Enum { symbols, default })
     }
 
-    fn field(&mut self, json: &Json, space: &str) -> Result<Field> {
+    fn field(&mut self, json: &'a Json, space: &str) -> Result<Field> {
         let name = required_text(json, "name")?;
         self.check_identifier(name)?;
         let schema = self.schema(required(json, "type")?, space)?;

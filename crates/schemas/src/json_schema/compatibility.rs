@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
 
-use super::model::{Bounds, Criterion, Id, JsonSchema, Kind, Number, is_multiple};
+use super::model::{Bounds, Criterion, Id, JsonSchema, Kind, Number, Pattern, is_multiple};
 use crate::error::{Budget, Limit, Result};
 use crate::format::Findings;
 
@@ -118,20 +118,7 @@ impl Checker<'_> {
                 },
             ) => {
                 bounds(&mut found, ["minLength", "maxLength"], *length, *written);
-                if let Some(own) = pattern
-                    && other.as_ref().is_none_or(|it| it.source != own.source)
-                {
-                    let kind = if other.is_some() {
-                        "PATTERN_CHANGED"
-                    } else {
-                        "PATTERN_ADDED"
-                    };
-                    found.add(
-                        kind,
-                        "/pattern",
-                        "the reader requires a pattern that the writer does not",
-                    );
-                }
+                patterns(&mut found, pattern.as_ref(), other.as_ref());
             }
             (Kind::Number(own), Kind::Number(other)) => numbers(&mut found, own, other),
             (Kind::Enum(own), Kind::Enum(other)) => {
@@ -307,6 +294,23 @@ pub fn bounds(found: &mut Findings, [min, max]: [&str; 2], reader: Bounds, write
             &format!("{}_{change}", screaming(keyword)),
             &format!("/{keyword}"),
             reason,
+        );
+    }
+}
+
+fn patterns(found: &mut Findings, reader: Option<&Pattern>, writer: Option<&Pattern>) {
+    if let Some(own) = reader
+        && writer.is_none_or(|it| it.source != own.source)
+    {
+        let kind = if writer.is_some() {
+            "PATTERN_CHANGED"
+        } else {
+            "PATTERN_ADDED"
+        };
+        found.add(
+            kind,
+            "/pattern",
+            "the reader requires a pattern that the writer does not",
         );
     }
 }

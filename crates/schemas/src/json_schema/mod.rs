@@ -2,7 +2,8 @@
 //!
 //! No crate implements Confluent's comparison, which is defined on a model in which each node has one kind. Validation
 //! uses the same model, so it needs no validator crate, and a `$ref` has no way to reach a file or a URL. Validation
-//! ignores `format`, and it approximates `unevaluatedProperties` and `unevaluatedItems` without looking into subschemas.
+//! ignores `format`, and it approximates `unevaluatedProperties` and `unevaluatedItems` without looking into
+//! subschemas.
 
 mod compatibility;
 mod containers;

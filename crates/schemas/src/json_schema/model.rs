@@ -188,6 +188,10 @@ impl Pattern {
         // Counted repetitions make the compiled form much larger than the source.
         let size = if self.source.contains('{') { 512 } else { 0 } + self.source.len();
         budget.spend(size * (text.len() + 64) / 64)?;
+        if self.compiled.get().is_none() {
+            // The compiled form stays in memory.
+            budget.spend(16 * size)?;
+        }
         let compile = || {
             RegexBuilder::new(&self.source)
                 .size_limit(256 << 10)

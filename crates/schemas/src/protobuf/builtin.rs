@@ -29,7 +29,8 @@ const FILES: &[(&str, &[&str], &str)] = &[
         "enum DayOfWeek { DAY_OF_WEEK_UNSPECIFIED = 0; MONDAY = 1; TUESDAY = 2; WEDNESDAY = 3; THURSDAY = 4;
            FRIDAY = 5; SATURDAY = 6; SUNDAY = 7; }"),
     ("google/type/decimal.proto", &[], "message Decimal { string value = 1; }"),
-    ("google/type/expr.proto", &[], "message Expr { string expression = 1; string title = 2; string description = 3; string location = 4; }"),
+    ("google/type/expr.proto", &[], "message Expr { string expression = 1; string title = 2; string description = 3;
+           string location = 4; }"),
     ("google/type/fraction.proto", &[], "message Fraction { int64 numerator = 1; int64 denominator = 2; }"),
     ("google/type/interval.proto", &["timestamp"],
         "message Interval { google.protobuf.Timestamp start_time = 1; google.protobuf.Timestamp end_time = 2; }"),

@@ -4,6 +4,7 @@
 use std::io::{self, Write};
 
 use prost_reflect::prost::Message;
+use prost_reflect::prost_types::Any;
 use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage, SerializeOptions, Value};
 
 use super::model::Protobuf;
@@ -53,7 +54,7 @@ fn decode_message(
     bytes: &[u8],
     budget: &mut Budget,
 ) -> Result<DynamicMessage> {
-    budget.spend(bytes.len() / 2)?;
+    budget.spend(bytes.len())?;
     DynamicMessage::decode(descriptor, bytes).map_err(bad_data)
 }
 
@@ -63,16 +64,15 @@ fn check_message(message: &DynamicMessage, depth: usize, budget: &mut Budget) ->
     Limit::Depth.check(depth)?;
     let descriptor = message.descriptor();
     if descriptor.full_name() == "google.protobuf.Any"
-        && let Some((url, bytes)) = message
-            .get_field_by_number(1)
-            .zip(message.get_field_by_number(2))
-        && let Some((name, bytes)) = url
-            .as_str()
-            .and_then(|url| url.rsplit('/').next())
-            .zip(bytes.as_bytes())
+        && let Ok(any) = message.transcode_to::<Any>()
+        && let Some(name) = any.type_url.rsplit('/').next()
         && let Some(inner) = descriptor.parent_pool().get_message_by_name(name)
     {
-        return check_message(&decode_message(inner, bytes, budget)?, depth + 1, budget);
+        return check_message(
+            &decode_message(inner, &any.value, budget)?,
+            depth + 1,
+            budget,
+        );
     }
     let mut values = message
         .fields()
@@ -146,6 +146,7 @@ pub fn encode(schema: &Protobuf, json: &str, name: Option<&str>) -> Result<Vec<u
             .into_iter()
             .for_each(|index| write_long(&mut out, index.into()));
     }
+    Budget::for_conversion().spend(json.len() / 2)?;
     let mut deserializer = serde_json::Deserializer::from_str(json);
     let message = DynamicMessage::deserialize(descriptor, &mut deserializer).map_err(bad_data)?;
     deserializer.end().map_err(bad_data)?;

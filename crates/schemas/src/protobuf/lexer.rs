@@ -8,6 +8,8 @@ pub struct Lexer<'a> {
     text: &'a str,
     /// The unread text. It never starts with white space or a comment.
     rest: &'a str,
+    /// The number of option values so far. Each is printed on a line of its own, with indentation.
+    pub constants: usize,
 }
 
 fn is_word(c: char) -> bool {
@@ -23,6 +25,7 @@ impl<'a> Lexer<'a> {
     pub fn new(text: &'a str) -> Lexer<'a> {
         let mut lexer = Lexer {
             text,
+            constants: 0,
             rest: text.trim_start_matches('\u{feff}'),
         };
         lexer.advance(0);
@@ -34,6 +37,10 @@ impl<'a> Lexer<'a> {
         while let Some(length) = comment_length(self.rest) {
             self.rest = self.rest[length..].trim_start();
         }
+    }
+
+    pub fn unread_bytes(&self) -> usize {
+        self.rest.len()
     }
 
     pub fn expected(&self, what: &str) -> Error {

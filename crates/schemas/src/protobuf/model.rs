@@ -89,7 +89,8 @@ impl Linker<'_> {
         self.pool
             .add_file_descriptor_proto(proto)
             .map_err(|error| invalid(abridge(&error.to_string())))?;
-        // A descriptor shares the pool, so the caller must drop it before the next file is added, or the pool is copied.
+        // A descriptor shares the pool, so the caller must drop it before the next file is added, or the pool is
+        // copied.
         Ok(self
             .pool
             .get_file_by_name(path)

@@ -188,7 +188,10 @@ fn ranges(lexer: &mut Lexer) -> Result<Ranges> {
         };
         ranges.push(Range::Numbers(first, last));
     }
+    let unread = lexer.unread_bytes();
     let options = bracketed_options(lexer)?;
+    // Normalization repeats the options for each range.
+    Limit::SchemaBytes.check(ranges.len() * (unread - lexer.unread_bytes()))?;
     lexer.expect(";")?;
     Ok(Ranges { ranges, options })
 }
@@ -262,6 +265,8 @@ fn option(lexer: &mut Lexer) -> Result<Opt> {
 
 fn constant(lexer: &mut Lexer, depth: usize) -> Result<Constant> {
     Limit::DeclarationDepth.check(depth)?;
+    lexer.constants += 1;
+    Limit::Declarations.check(lexer.constants)?;
     if lexer.at_string() {
         lexer.string().map(Constant::Text)
     } else if lexer.eat("{") {

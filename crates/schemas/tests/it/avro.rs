@@ -143,3 +143,15 @@ fn deep_schemas_hit_a_limit() {
         Error::Limit(Limit::JsonDepth)
     );
 }
+
+#[test]
+fn a_type_can_be_defined_again_only_identically() {
+    let fixed = |size: u32| format!(r#"{{"type":"fixed","name":"Id","size":{size}}}"#);
+    let text = fixed(1);
+    let shared = ["first", "second"].map(|name| Dependency { name, text: &text });
+    assert_eq!(
+        Schema::parse(Avro, &fixed(1), &shared).unwrap().text(),
+        r#""Id""#
+    );
+    assert!(Schema::parse(Avro, &fixed(2), &shared).is_err());
+}

@@ -276,3 +276,35 @@ fn nesting_is_limited() {
         Err(Error::Limit(Limit::Depth))
     );
 }
+
+#[test]
+fn a_schema_cannot_evade_the_limit_by_defining_its_own_any() {
+    let text = "package google.protobuf; message Any { optional bytes url = 1; optional bytes value = 2; }";
+    let field = |tag: u8, bytes: &[u8]| {
+        [
+            &[tag, bytes.len() as u8 | 0x80, (bytes.len() >> 7) as u8],
+            bytes,
+        ]
+        .concat()
+    };
+    let wrap =
+        |inner: Vec<u8>, _| [field(10, b"t/google.protobuf.Any"), field(18, &inner)].concat();
+    let payload = [vec![0], (0..500).fold(Vec::new(), wrap)].concat();
+    assert_eq!(
+        parse(Protobuf, text).decode(&payload),
+        Err(Error::Limit(Limit::Depth))
+    );
+}
+
+#[test]
+fn options_cannot_inflate_the_printed_text() {
+    let limit = |text: String| Schema::parse(Protobuf, &text, &[]).unwrap_err();
+    let values = format!("option (a) = [{}];", "1,".repeat(100_001));
+    assert_eq!(limit(values), Error::Limit(Limit::Declarations));
+    let ranges = format!(
+        "message M {{ extensions {}1 [(a) = '{}']; }}",
+        "1,".repeat(900),
+        "x".repeat(9000)
+    );
+    assert_eq!(limit(ranges), Error::Limit(Limit::SchemaBytes));
+}
