@@ -18,7 +18,7 @@ pub(crate) type Refusal = (ErrorCode, String);
 pub const ROOT: &str = "root";
 
 /// Who says something in the log: Kafka's audit log by its name, and crates.
-const SPEAKERS: [&str; 11] = [
+const SPEAKERS: &[&str] = &[
     "kafka.authorizer.logger",
     "milena",
     "milena_auth",
