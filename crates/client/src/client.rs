@@ -11,6 +11,7 @@ use milena_protocol::{
     DescribeClusterRequest, DescribeClusterResponse, FindCoordinatorRequest, MetadataRequest,
     MetadataResponse, Request, Str,
 };
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::ports::mismatch;
@@ -174,6 +175,51 @@ impl Client {
                 self.node((false, self.controller)).await
             }
         }
+    }
+
+    /// Connections to several nodes. The missing ones are opened concurrently, so a node that does not respond delays no
+    /// other.
+    pub async fn connections(
+        &mut self,
+        ids: &[i32],
+        deadline: Instant,
+    ) -> BTreeMap<i32, Result<Arc<Connection>, Error>> {
+        self.remove_ended();
+        let mut opening = JoinSet::new();
+        for id in ids.iter().copied() {
+            let is_open = self.connections.contains_key(&(false, id));
+            let Some(node) = self.nodes.get(&id).filter(|_| !is_open) else {
+                continue;
+            };
+            let (address, named) = (node.address.clone(), self.name_of(id));
+            let config = self.config.clone();
+            opening.spawn(async move {
+                let open = Connection::open(&address, (&named, true), &config);
+                let opened = timeout_at(deadline, open).await.unwrap_or_else(|_| {
+                    Err(Error::Connect {
+                        address: address.to_string(),
+                        named,
+                        advertised: true,
+                        why: "no response in time".into(),
+                    })
+                });
+                (id, opened)
+            });
+        }
+        let mut all = BTreeMap::new();
+        for (id, opened) in opening.join_all().await {
+            match opened {
+                Ok(connection) => drop(self.connections.insert((false, id), Arc::new(connection))),
+                Err(error) => drop(all.insert(id, Err(error))),
+            }
+        }
+        for id in ids {
+            let unknown =
+                || Error::NotKnown(format!("node {id} is not in the cluster's metadata now"));
+            let open = self.connections.get(&(false, *id)).cloned();
+            all.entry(*id).or_insert_with(|| open.ok_or_else(unknown));
+        }
+        all
     }
 
     async fn any(&mut self) -> Result<Arc<Connection>, Error> {

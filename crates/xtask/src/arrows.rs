@@ -18,11 +18,12 @@ pub const ROWS: &[&[&str]] = &[
         "tls",
         "zookeeper",
     ],
-    &["auth", "replica", "controller", "coordinator"],
+    &["auth", "replica", "balancer", "controller", "coordinator"],
     &["group", "share", "storage", "txn"],
     &["broker"],
     &["errands", "kerberos", "web"],
     &["node", "sim", "client"],
+    &["admin"],
     &["tools", "console"],
     &["milena"],
 ];

@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use milena_admin::reassignments::{self, Reassignments};
+use milena_admin::throttles::{
+    self, DIR_RATE, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS, Move,
+};
 use milena_client::{Client, Error};
 use milena_image::ConfigResource;
 use tokio::time::{Instant, sleep};
 
 use super::Failure;
-use super::moves::{self, AllOngoing, Move};
 use super::placement::{self, Candidate, Start};
 use super::plan::{
     self, Assignment, Plan, Replica, TopicPartition, joined, named, named_replica, plural,
@@ -16,12 +19,6 @@ use super::plan::{
 use super::{cluster, states};
 use crate::configs::resources;
 use crate::say::out;
-
-const LEADER_RATE: &str = "leader.replication.throttled.rate";
-const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
-const DIR_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
-const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
-const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
 
 const BUSY: &str = "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create a new partition assignment in addition to the existing one. The --additional flag can also be used to change the throttle by resubmitting the current reassignment.";
 const VERIFY_LATER: &str = "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.";
@@ -47,7 +44,7 @@ type Done = Result<(), Failure>;
 
 impl At {
     pub async fn list(&mut self) -> Done {
-        let all = cluster::ongoing(&mut self.client, None).await?;
+        let all = reassignments::list(&mut self.client, None).await?;
         out(states::ongoing(&all) + "\n");
         Ok(())
     }
@@ -91,7 +88,7 @@ impl At {
     }
 
     pub async fn execute(&mut self, plan: &Plan, execution: &Execution) -> Done {
-        let ongoing = cluster::ongoing(&mut self.client, None).await?;
+        let ongoing = reassignments::list(&mut self.client, None).await?;
         if !execution.additional && !ongoing.is_empty() {
             return Err(Failure::Terse(BUSY.into()));
         }
@@ -112,7 +109,7 @@ impl At {
         let targets = proposed.into_iter().map(|(tp, to)| (tp, Some(to)));
         let targets: BTreeMap<TopicPartition, Option<Vec<i32>>> = targets.collect();
         let allow = execution.allow_factor_change;
-        let refused = cluster::reassign(&mut self.client, &targets, allow).await?;
+        let refused = reassignments::alter(&mut self.client, &targets, allow).await?;
         if !refused.is_empty() {
             let text = format!("Error reassigning partition(s):\n{}", lines(&refused));
             return Err(Failure::Terse(text));
@@ -142,7 +139,7 @@ impl At {
         &mut self,
         plan: &Plan,
         execution: &Execution,
-        ongoing: &AllOngoing,
+        ongoing: &Reassignments,
         proposed: &Assignment,
         current: &Assignment,
     ) -> Done {
@@ -152,10 +149,10 @@ impl At {
         }
         out(format_args!("{VERIFY_LATER}\n"));
         if between >= 0 {
-            let moves = moves::moves(ongoing, proposed, current);
+            let moves = throttles::moves(ongoing, proposed, current);
             let gives: fn(&Move) -> &BTreeSet<i32> = |m| &m.sources;
-            let leaders = moves::throttled(&moves, gives);
-            let followers = moves::throttled(&moves, |m| &m.destinations);
+            let leaders = throttles::throttled(&moves, gives);
+            let followers = throttles::throttled(&moves, |m| &m.destinations);
             for (topic, leaders) in &leaders {
                 let followers = followers.get(topic).map_or("", String::as_str);
                 let set = [
@@ -166,7 +163,7 @@ impl At {
             }
             let rate = between.to_string();
             let set = [(LEADER_RATE, rate.as_str()), (FOLLOWER_RATE, rate.as_str())];
-            for broker in moves::brokers(&moves) {
+            for broker in throttles::brokers(&moves) {
                 let broker = broker.to_string();
                 self.set(ConfigResource::BROKER, &broker, &set).await?;
             }
@@ -203,7 +200,7 @@ impl At {
         let timeout = Duration::from_millis(timeout_ms.max(0) as u64);
         let until = Instant::now() + timeout;
         while !pending.is_empty() {
-            for replica in cluster::move_dirs(&mut self.client, &pending).await? {
+            for replica in reassignments::move_dirs(&mut self.client, &pending).await? {
                 let Some(dir) = pending.remove(&replica) else {
                     continue;
                 };
@@ -233,7 +230,7 @@ impl At {
     }
 
     pub async fn verify(&mut self, plan: &Plan, preserve: bool) -> Done {
-        let ongoing = cluster::ongoing(&mut self.client, None).await?;
+        let ongoing = reassignments::list(&mut self.client, None).await?;
         let settled = plan.targets.iter().map(|(tp, _)| tp);
         let settled = settled.filter(|tp| !ongoing.contains_key(*tp));
         let topics = settled.map(|(topic, _)| topic.as_str()).collect();
@@ -251,13 +248,13 @@ impl At {
     pub async fn cancel(&mut self, plan: &Plan, preserve: bool, timeout_ms: i64) -> Done {
         let partitions: Vec<TopicPartition> =
             plan.targets.iter().map(|(tp, _)| tp.clone()).collect();
-        let ongoing = cluster::ongoing(&mut self.client, Some(&partitions)).await?;
+        let ongoing = reassignments::list(&mut self.client, Some(&partitions)).await?;
         let targets: BTreeMap<TopicPartition, Option<Vec<i32>>> =
             ongoing.into_keys().map(|tp| (tp, None)).collect();
         if targets.is_empty() {
             out("None of the specified partition reassignments are active.\n");
         } else {
-            let refused = cluster::reassign(&mut self.client, &targets, true).await?;
+            let refused = reassignments::alter(&mut self.client, &targets, true).await?;
             if !refused.is_empty() {
                 return Err(Failure::Terse(format!(
                     "Error cancelling partition reassignment{} for:\n{}",
@@ -317,8 +314,8 @@ impl At {
     }
 }
 
-fn lines(refused: &BTreeMap<TopicPartition, String>) -> String {
-    let line = |(tp, why): (&TopicPartition, &String)| format!("{}: {why}", named(tp));
+fn lines(refused: &BTreeMap<TopicPartition, Error>) -> String {
+    let line = |(tp, why): (&TopicPartition, &Error)| format!("{}: {why}", named(tp));
     refused.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 

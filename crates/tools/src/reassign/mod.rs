@@ -3,11 +3,11 @@
 
 mod actions;
 mod cluster;
-pub(crate) mod moves;
 pub(crate) mod placement;
 pub(crate) mod plan;
 mod states;
 
+use milena_admin::reassignments::DirMoveError;
 use milena_client::Error;
 
 use crate::connect::{self, Properties};
@@ -157,6 +157,15 @@ pub(crate) enum Failure {
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
         Failure::Cluster(error)
+    }
+}
+
+impl From<DirMoveError> for Failure {
+    fn from(error: DirMoveError) -> Failure {
+        match error {
+            DirMoveError::Request(error) => Failure::Cluster(error),
+            refused => Failure::Command(refused.to_string()),
+        }
     }
 }
 

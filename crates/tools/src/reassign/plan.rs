@@ -3,21 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+pub use milena_admin::reassignments::Assignment;
+pub use milena_admin::{Replica, TopicPartition};
 use serde_json::Value;
 
 use super::Failure;
 
 /// In a plan: the broker chooses the log directory.
 pub const ANY_DIR: &str = "any";
-
-/// Topic and partition; printed as Kafka prints it.
-pub type TopicPartition = (String, i32);
-
-/// Broker, topic and partition: the order in which Kafka lists replicas.
-pub type Replica = (i32, String, i32);
-
-/// Replicas of partitions.
-pub type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
 
 pub fn named(tp: &TopicPartition) -> String {
     format!("{}-{}", tp.0, tp.1)

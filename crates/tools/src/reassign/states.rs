@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::moves::AllOngoing;
+use milena_admin::reassignments::Reassignments;
+
 use super::plan::{Assignment, Replica, TopicPartition, joined, named, named_replica};
 
 /// For each replica: its log directory, and the one to which it is being moved.
@@ -11,7 +12,7 @@ pub type Dirs = BTreeMap<Replica, (Option<String>, Option<String>)>;
 /// One line for each partition of a plan. `current` has those without an ongoing reassignment.
 pub fn partitions(
     targets: &[(TopicPartition, Vec<i32>)],
-    ongoing: &AllOngoing,
+    ongoing: &Reassignments,
     current: &Assignment,
 ) -> String {
     let mut lines = vec!["Status of partition reassignment:".to_owned()];
@@ -75,7 +76,7 @@ pub fn any_moving(targets: &BTreeMap<Replica, String>, found: &Dirs) -> bool {
 }
 
 /// The list of all ongoing reassignments.
-pub fn ongoing(all: &AllOngoing) -> String {
+pub fn ongoing(all: &Reassignments) -> String {
     if all.is_empty() {
         return "No partition reassignments found.".to_owned();
     }
@@ -93,18 +94,19 @@ pub fn ongoing(all: &AllOngoing) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::moves::Ongoing;
+    use milena_admin::reassignments::Reassignment;
+
     use super::*;
 
     #[test]
     fn states_have_kafkas_words() {
         let tp = |p| ("t".to_owned(), p);
-        let one = Ongoing {
+        let one = Reassignment {
             replicas: vec![1, 2, 3],
             adding: vec![3],
             removing: vec![1],
         };
-        let all = AllOngoing::from([(tp(0), one)]);
+        let all = Reassignments::from([(tp(0), one)]);
         let text =
             "Current partition reassignments:\nt-0: replicas: 1,2,3. adding: 3. removing: 1.";
         assert_eq!(ongoing(&all), text);

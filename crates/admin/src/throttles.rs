@@ -1,18 +1,17 @@
-//! The moves of replicas between brokers, and their throttles.
+//! Replication throttles (KIP-73): their keys, and the replicas that a set of moves must throttle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::plan::{Assignment, TopicPartition};
+use crate::TopicPartition;
+use crate::reassignments::{Assignment, Reassignments};
 
-/// A reassignment that is under way.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Ongoing {
-    pub replicas: Vec<i32>,
-    pub adding: Vec<i32>,
-    pub removing: Vec<i32>,
-}
-
-pub type AllOngoing = BTreeMap<TopicPartition, Ongoing>;
+/// Broker keys, in bytes per second.
+pub const LEADER_RATE: &str = "leader.replication.throttled.rate";
+pub const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
+pub const DIR_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+/// Topic keys: lists of `partition:broker`, or `*`.
+pub const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
+pub const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Move {
@@ -23,7 +22,7 @@ pub struct Move {
 pub type Moves = BTreeMap<TopicPartition, Move>;
 
 /// The ongoing moves, and those that a plan adds.
-pub fn moves(ongoing: &AllOngoing, proposed: &Assignment, current: &Assignment) -> Moves {
+pub fn moves(ongoing: &Reassignments, proposed: &Assignment, current: &Assignment) -> Moves {
     let mut moves = Moves::new();
     for (tp, ongoing) in ongoing {
         let destinations: BTreeSet<i32> = ongoing.adding.iter().copied().collect();
@@ -80,16 +79,17 @@ pub fn brokers(moves: &Moves) -> BTreeSet<i32> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::reassignments::Reassignment;
 
     #[test]
     fn what_is_copied_is_throttled_at_both_ends() {
         let tp = |p| ("t".to_owned(), p);
-        let ongoing = Ongoing {
+        let ongoing = Reassignment {
             replicas: vec![1, 2, 3],
             adding: vec![3],
             removing: vec![1],
         };
-        let ongoing = AllOngoing::from([(tp(0), ongoing)]);
+        let ongoing = Reassignments::from([(tp(0), ongoing)]);
         let proposed = Assignment::from([(tp(0), vec![2, 4]), (tp(1), vec![2, 5])]);
         let current = Assignment::from([(tp(1), vec![1, 2])]);
         let moves = moves(&ongoing, &proposed, &current);

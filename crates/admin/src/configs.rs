@@ -1,0 +1,136 @@
+//! The configs of brokers and topics: their described values, and changes to them.
+
+use std::collections::BTreeMap;
+
+use milena_base::ErrorCode;
+use milena_client::{Client, Error, Target};
+use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
+use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use milena_protocol::{IncrementalAlterConfigsRequest, Str};
+
+pub(crate) const TOPIC: i8 = 2;
+pub(crate) const BROKER: i8 = 4;
+
+/// Where a dynamic value is set. The numbers are those of DescribeConfigs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Level {
+    Topic = 1,
+    Broker = 2,
+    Cluster = 3,
+}
+
+/// The configs of one resource, by name.
+#[derive(Clone, Debug, Default)]
+pub struct Configs(pub BTreeMap<String, DescribeConfigsResourceResult>);
+
+impl Configs {
+    /// The effective value.
+    pub fn value(&self, key: &str) -> Option<&str> {
+        self.0.get(key)?.value.as_deref()
+    }
+
+    pub fn number(&self, key: &str) -> Option<i64> {
+        self.value(key)?.trim().parse().ok()
+    }
+
+    /// The value that is set at a level, spelled as it was set.
+    pub fn set_at(&self, level: Level, key: &str) -> Option<&str> {
+        let entry = self.0.get(key)?;
+        let mut synonyms = entry.synonyms.iter();
+        match synonyms.find(|synonym| synonym.source == level as i8 && *synonym.name == *key) {
+            Some(synonym) => synonym.value.as_deref(),
+            None => entry
+                .value
+                .as_deref()
+                .filter(|_| entry.config_source == level as i8),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Resource {
+    /// The defaults of all brokers. Any broker accepts changes to them.
+    Cluster,
+    /// Only this broker accepts changes, so it must be running.
+    Broker(i32),
+    Topic(String),
+}
+
+/// A change of one key. The controller applies `Append` and `Subtract` to the current list, so concurrent changes of
+/// other items are not lost.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    Set(String),
+    Delete,
+    Append(String),
+    Subtract(String),
+}
+
+/// At most one change for each key of each resource.
+pub type Changes = BTreeMap<Resource, BTreeMap<&'static str, Change>>;
+
+/// Changes one key.
+pub async fn alter_one(
+    client: &mut Client,
+    resource: Resource,
+    key: &'static str,
+    change: Change,
+) -> Result<(), Error> {
+    alter(
+        client,
+        &Changes::from([(resource, BTreeMap::from([(key, change)]))]),
+    )
+    .await
+}
+
+/// Applies changes, with one request for all topics. A topic that was deleted meanwhile is ignored.
+pub async fn alter(client: &mut Client, changes: &Changes) -> Result<(), Error> {
+    let mut requests: BTreeMap<Option<i32>, IncrementalAlterConfigsRequest> = BTreeMap::new();
+    for (resource, changes) in changes {
+        let (broker, resource_type, name) = match resource {
+            Resource::Cluster => (None, BROKER, String::new()),
+            Resource::Broker(id) => (Some(*id), BROKER, id.to_string()),
+            Resource::Topic(name) => (None, TOPIC, name.clone()),
+        };
+        requests
+            .entry(broker)
+            .or_default()
+            .resources
+            .push(AlterConfigsResource {
+                resource_type,
+                resource_name: Str::copy(&name),
+                configs: changes
+                    .iter()
+                    .map(|(key, change)| operation(key, change))
+                    .collect(),
+            });
+    }
+    for (broker, request) in requests {
+        let target = broker.map_or(Target::Any, Target::Node);
+        let attempt = async |client: &mut Client| {
+            let response = client.connection(target).await?.call(&request).await?;
+            let results = response.responses.iter();
+            results
+                .filter(|result| result.error_code != ErrorCode::UnknownTopicOrPartition.code())
+                .try_for_each(|result| {
+                    Error::check(result.error_code, result.error_message.as_deref())
+                })
+        };
+        client.retry("incrementalAlterConfigs", attempt).await?;
+    }
+    Ok(())
+}
+
+fn operation(key: &str, change: &Change) -> AlterableConfig {
+    let (config_operation, value) = match change {
+        Change::Set(value) => (0, Some(value)),
+        Change::Delete => (1, None),
+        Change::Append(items) => (2, Some(items)),
+        Change::Subtract(items) => (3, Some(items)),
+    };
+    AlterableConfig {
+        name: Str::copy(key),
+        config_operation,
+        value: value.map(|value| Str::copy(value)),
+    }
+}

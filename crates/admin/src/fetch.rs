@@ -1,0 +1,313 @@
+//! Takes a [`Snapshot`]. All brokers are queried concurrently, and nothing is awaited beyond the deadline.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use milena_client::{Address, Client, Connection, Error, Target, now_millis};
+use milena_protocol::describe_cluster_response::DescribeClusterBroker;
+use milena_protocol::describe_configs_request::DescribeConfigsResource;
+use milena_protocol::describe_configs_response::DescribeConfigsResult;
+use milena_protocol::describe_log_dirs_response::DescribeLogDirsResult;
+use milena_protocol::describe_quorum_request::{PartitionData, TopicData};
+use milena_protocol::metadata_response::MetadataResponseTopic;
+use milena_protocol::{
+    ApiKey, DescribeClusterResponse, DescribeConfigsRequest, DescribeLogDirsRequest,
+    DescribeQuorumRequest, ListPartitionReassignmentsRequest, MetadataResponse, Request, Str,
+};
+use tokio::task::JoinSet;
+use tokio::time::{Duration, Instant};
+
+use crate::configs::{BROKER, Configs, TOPIC};
+use crate::reassignments::{self, Reassignments};
+use crate::snapshot::{
+    Broker, Fetched, LogDir, Partition, Quorum, Snapshot, StoredReplica, TOPIC_KEYS, Topic,
+};
+
+/// The first version of DescribeCluster that lists fenced brokers.
+const FENCED_BROKERS_SINCE: i16 = 2;
+
+impl Snapshot {
+    /// Fetches the state of a cluster through its brokers. Each of the two rounds of requests takes at most `timeout`.
+    ///
+    /// # Errors
+    /// If no broker returns the list of brokers and topics. Every other failure is recorded in the snapshot.
+    pub async fn take(client: &mut Client, timeout: Duration) -> Result<Snapshot, Error> {
+        let (entry, cluster, metadata) = client
+            .retry_within("describeCluster", timeout, enter)
+            .await?;
+        let deadline = Instant::now() + timeout;
+        // Responses come in order, so requests that wait for a controller must not share the connection yet.
+        let names: Vec<Str> = metadata
+            .topics
+            .iter()
+            .filter_map(|topic| topic.name.clone())
+            .collect();
+        let early = Instant::now() + timeout / 2;
+        let (default_configs, topic_configs, brokers) = tokio::join!(
+            broker_configs(&entry, String::new(), early),
+            topic_configs(&entry, names, early),
+            brokers(client, cluster.brokers, early),
+        );
+        let (reassignments, quorum) =
+            tokio::join!(ongoing(&entry, deadline), quorum(&entry, deadline));
+        let features = entry.api_versions().finalized_features.iter();
+        Ok(Snapshot {
+            cluster_id: cluster.cluster_id.to_string(),
+            taken_ms: now_millis(),
+            brokers,
+            lists_fenced_brokers: lists_fenced_brokers(&entry),
+            topics: topics(metadata.topics, topic_configs),
+            default_configs,
+            reassignments,
+            quorum,
+            features: features
+                .map(|feature| (feature.name.to_string(), feature.max_version_level))
+                .collect(),
+        })
+    }
+}
+
+fn lists_fenced_brokers(connection: &Connection) -> bool {
+    connection.version(ApiKey::DescribeCluster) >= Some(FENCED_BROKERS_SINCE)
+}
+
+async fn enter(
+    client: &mut Client,
+) -> Result<(Arc<Connection>, DescribeClusterResponse, MetadataResponse), Error> {
+    let entry = client.connection(Target::Any).await?;
+    let cluster = client
+        .describe_cluster(lists_fenced_brokers(&entry))
+        .await?;
+    // This comes second because it leaves only live brokers in the client's list of nodes.
+    let metadata = client.metadata_once(None, false).await?;
+    Ok((entry, cluster, metadata))
+}
+
+async fn call<R: Request>(
+    connection: &Connection,
+    request: &R,
+    deadline: Instant,
+) -> Fetched<R::Response> {
+    connection
+        .send(request)?
+        .within(deadline - Instant::now())
+        .response()
+        .await
+}
+
+async fn brokers(
+    client: &mut Client,
+    members: Vec<DescribeClusterBroker>,
+    deadline: Instant,
+) -> BTreeMap<i32, Broker> {
+    let live = members.iter().filter(|member| !member.is_fenced);
+    let live: Vec<i32> = live.map(|member| member.broker_id).collect();
+    // A broker that does not accept connections leaves the others half of the time for their responses.
+    let halfway = deadline - (deadline - Instant::now()) / 2;
+    let mut connections = client.connections(&live, halfway).await;
+    let mut fetching = JoinSet::new();
+    for member in members {
+        let id = member.broker_id;
+        let fenced = || Err(Error::NotKnown(format!("broker {id} is fenced")));
+        fetching.spawn(broker(
+            member,
+            connections.remove(&id).unwrap_or_else(fenced),
+            deadline,
+        ));
+    }
+    let fetched = fetching.join_all().await;
+    fetched
+        .into_iter()
+        .map(|broker| (broker.id, broker))
+        .collect()
+}
+
+async fn broker(
+    member: DescribeClusterBroker,
+    connection: Fetched<Arc<Connection>>,
+    deadline: Instant,
+) -> Broker {
+    let id = member.broker_id;
+    let (configs, log_dirs) = match &connection {
+        Ok(connection) => tokio::join!(
+            broker_configs(connection, id.to_string(), deadline),
+            log_dirs(connection, deadline)
+        ),
+        Err(error) => (Err(error.clone()), Err(error.clone())),
+    };
+    Broker {
+        id,
+        address: Address::new(member.host.as_str(), member.port as u16),
+        rack: member.rack.map(|rack| rack.to_string()),
+        is_fenced: member.is_fenced,
+        reached: connection.map(drop),
+        configs,
+        log_dirs,
+    }
+}
+
+async fn log_dirs(connection: &Connection, deadline: Instant) -> Fetched<Vec<LogDir>> {
+    let response = call(
+        connection,
+        &DescribeLogDirsRequest { topics: None },
+        deadline,
+    )
+    .await?;
+    Error::check(response.error_code, None)?;
+    Ok(response.results.into_iter().map(log_dir).collect())
+}
+
+fn log_dir(dir: DescribeLogDirsResult) -> LogDir {
+    let replicas = dir.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| StoredReplica {
+            partition: (topic.name.to_string(), partition.partition_index),
+            bytes: partition.partition_size.max(0) as u64,
+            is_future: partition.is_future_key,
+        })
+    });
+    LogDir {
+        path: dir.log_dir.to_string(),
+        error: Error::check(dir.error_code, None).err(),
+        total_bytes: dir.total_bytes.try_into().ok(),
+        usable_bytes: dir.usable_bytes.try_into().ok(),
+        is_cordoned: dir.is_cordoned,
+        replicas: replicas.collect(),
+    }
+}
+
+async fn describe(
+    connection: &Connection,
+    resources: Vec<DescribeConfigsResource>,
+    deadline: Instant,
+) -> Fetched<Vec<DescribeConfigsResult>> {
+    let request = DescribeConfigsRequest {
+        resources,
+        include_synonyms: true,
+        include_documentation: false,
+    };
+    Ok(call(connection, &request, deadline).await?.results)
+}
+
+fn configs(result: DescribeConfigsResult) -> Fetched<Configs> {
+    let message = result
+        .error_message
+        .as_deref()
+        .filter(|message| !message.is_empty());
+    Error::check(result.error_code, message)?;
+    let entries = result.configs.into_iter();
+    Ok(Configs(
+        entries
+            .map(|entry| (entry.name.to_string(), entry))
+            .collect(),
+    ))
+}
+
+fn missing(what: &str) -> Error {
+    Error::NotKnown(format!("the response does not describe {what}"))
+}
+
+/// The empty name stands for the cluster-wide defaults.
+async fn broker_configs(
+    connection: &Connection,
+    name: String,
+    deadline: Instant,
+) -> Fetched<Configs> {
+    let resource = DescribeConfigsResource {
+        resource_type: BROKER,
+        resource_name: Str::copy(&name),
+        configuration_keys: None,
+    };
+    let result = describe(connection, vec![resource], deadline).await?.pop();
+    configs(result.ok_or_else(|| missing("the broker's configs"))?)
+}
+
+type TopicConfigs = Fetched<BTreeMap<Str, Fetched<Configs>>>;
+
+async fn topic_configs(
+    connection: &Connection,
+    names: Vec<Str>,
+    deadline: Instant,
+) -> TopicConfigs {
+    let resource = |resource_name| DescribeConfigsResource {
+        resource_type: TOPIC,
+        resource_name,
+        configuration_keys: Some(TOPIC_KEYS.map(Str::from).into()),
+    };
+    let results = describe(
+        connection,
+        names.into_iter().map(resource).collect(),
+        deadline,
+    )
+    .await?;
+    Ok(results
+        .into_iter()
+        .map(|result| (result.resource_name.clone(), configs(result)))
+        .collect())
+}
+
+fn topics(
+    listed: Vec<MetadataResponseTopic>,
+    mut configs: TopicConfigs,
+) -> BTreeMap<String, Topic> {
+    let topic = |topic: MetadataResponseTopic| {
+        let name = topic.name?;
+        let partitions = topic.partitions.into_iter().map(|listed| {
+            let partition = Partition {
+                leader: Some(listed.leader_id).filter(|id| *id >= 0),
+                replicas: listed.replica_nodes,
+                isr: listed.isr_nodes,
+                offline_replicas: listed.offline_replicas,
+            };
+            (listed.partition_index, partition)
+        });
+        let configs = match &mut configs {
+            Ok(all) => all
+                .remove(&name)
+                .unwrap_or_else(|| Err(missing("the topic's configs"))),
+            Err(error) => Err(error.clone()),
+        };
+        let topic = Topic {
+            is_internal: topic.is_internal,
+            error: Error::check_topic(&name, topic.error_code).err(),
+            partitions: partitions.collect(),
+            configs,
+        };
+        Some((name.to_string(), topic))
+    };
+    listed.into_iter().filter_map(topic).collect()
+}
+
+async fn ongoing(connection: &Connection, deadline: Instant) -> Fetched<Reassignments> {
+    let request = ListPartitionReassignmentsRequest {
+        timeout_ms: (deadline - Instant::now()).as_millis() as i32,
+        topics: None,
+    };
+    reassignments::listed(call(connection, &request, deadline).await?)
+}
+
+async fn quorum(connection: &Connection, deadline: Instant) -> Fetched<Quorum> {
+    let request = DescribeQuorumRequest {
+        topics: vec![TopicData {
+            topic_name: "__cluster_metadata".into(),
+            partitions: vec![PartitionData::default()],
+        }],
+    };
+    let response = call(connection, &request, deadline).await?;
+    Error::check(response.error_code, response.error_message.as_deref())?;
+    let mut partitions = response
+        .topics
+        .into_iter()
+        .flat_map(|topic| topic.partitions);
+    let partition = partitions
+        .next()
+        .ok_or_else(|| missing("the metadata log"))?;
+    Error::check(partition.error_code, partition.error_message.as_deref())?;
+    Ok(Quorum {
+        leader: partition.leader_id,
+        leader_epoch: partition.leader_epoch,
+        high_watermark: partition.high_watermark,
+        voters: partition.current_voters,
+        observers: partition.observers,
+        nodes: response.nodes,
+    })
+}

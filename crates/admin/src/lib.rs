@@ -1,0 +1,19 @@
+//! `admin` holds the cluster administration that the tools, the doctor and the console share. It uses only Kafka's own
+//! APIs, so it also works on Apache Kafka and on mixed clusters. It prints nothing and parses no command line.
+//!
+//! Start at [`Snapshot::take`].
+#![forbid(unsafe_code)]
+
+pub mod configs;
+mod fetch;
+pub mod reassignments;
+pub mod snapshot;
+pub mod throttles;
+
+pub use snapshot::{Fetched, Snapshot};
+
+/// A topic's name and a partition's index.
+pub type TopicPartition = (String, i32);
+
+/// Broker, topic and partition: the order in which Kafka lists replicas.
+pub type Replica = (i32, String, i32);

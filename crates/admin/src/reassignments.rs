@@ -1,0 +1,213 @@
+//! Lists, starts and cancels moves of replicas between brokers (KIP-455) and between log directories (KIP-113).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_base::ErrorCode;
+use milena_client::{Client, Error, Target};
+use milena_protocol::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use milena_protocol::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic,
+};
+use milena_protocol::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
+use milena_protocol::{
+    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, Str,
+};
+
+use crate::{Replica, TopicPartition};
+
+/// A reassignment in progress.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Reassignment {
+    /// The old and the new replicas together.
+    pub replicas: Vec<i32>,
+    pub adding: Vec<i32>,
+    pub removing: Vec<i32>,
+}
+
+impl Reassignment {
+    /// The replicas after the reassignment.
+    pub fn target(&self) -> Vec<i32> {
+        self.replicas
+            .iter()
+            .copied()
+            .filter(|id| !self.removing.contains(id))
+            .collect()
+    }
+}
+
+pub type Reassignments = BTreeMap<TopicPartition, Reassignment>;
+
+/// The replicas of partitions.
+pub type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
+
+#[derive(Debug, thiserror::Error)]
+pub enum DirMoveError {
+    #[error(transparent)]
+    Request(#[from] Error),
+    #[error("Failed to alter dir for {topic}-{partition}-{broker}: {error}")]
+    Refused {
+        broker: i32,
+        topic: String,
+        partition: i32,
+        error: Error,
+    },
+}
+
+fn timeout_ms(client: &Client) -> i32 {
+    client.config().request_timeout.as_millis() as i32
+}
+
+/// The ongoing reassignments of these partitions, or of all.
+pub async fn list(
+    client: &mut Client,
+    of: Option<&[TopicPartition]>,
+) -> Result<Reassignments, Error> {
+    let topics = of.map(|partitions| {
+        let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+        for (topic, partition) in partitions {
+            topics.entry(topic).or_default().push(*partition);
+        }
+        let one = |(name, partition_indexes)| ListPartitionReassignmentsTopics {
+            name: Str::copy(name),
+            partition_indexes,
+        };
+        topics.into_iter().map(one).collect()
+    });
+    let request = ListPartitionReassignmentsRequest {
+        timeout_ms: timeout_ms(client),
+        topics,
+    };
+    let attempt = async |client: &mut Client| {
+        listed(
+            client
+                .connection(Target::Controller)
+                .await?
+                .call(&request)
+                .await?,
+        )
+    };
+    client.retry("listPartitionReassignments", attempt).await
+}
+
+pub(crate) fn listed(response: ListPartitionReassignmentsResponse) -> Result<Reassignments, Error> {
+    Error::check(response.error_code, response.error_message.as_deref())?;
+    let mut all = Reassignments::new();
+    for topic in response.topics {
+        for partition in topic.partitions {
+            let ongoing = Reassignment {
+                replicas: partition.replicas,
+                adding: partition.adding_replicas,
+                removing: partition.removing_replicas,
+            };
+            all.insert((topic.name.to_string(), partition.partition_index), ongoing);
+        }
+    }
+    Ok(all)
+}
+
+/// Starts reassignments, or cancels them (`None`). Returns the errors by partition.
+pub async fn alter(
+    client: &mut Client,
+    targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
+    allow_replication_factor_change: bool,
+) -> Result<BTreeMap<TopicPartition, Error>, Error> {
+    let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
+    for ((topic, partition_index), replicas) in targets {
+        topics
+            .entry(topic)
+            .or_default()
+            .push(ReassignablePartition {
+                partition_index: *partition_index,
+                replicas: replicas.clone(),
+            });
+    }
+    let topic = |(name, partitions)| ReassignableTopic {
+        name: Str::copy(name),
+        partitions,
+    };
+    let request = AlterPartitionReassignmentsRequest {
+        timeout_ms: timeout_ms(client),
+        allow_replication_factor_change,
+        topics: topics.into_iter().map(topic).collect(),
+    };
+    let response = client
+        .retry(
+            "alterPartitionReassignments",
+            async |client: &mut Client| {
+                let connection = client.connection(Target::Controller).await?;
+                let response = connection.call(&request).await?;
+                Error::check(response.error_code, response.error_message.as_deref())?;
+                Ok(response)
+            },
+        )
+        .await?;
+    let mut refused = BTreeMap::new();
+    for topic in response.responses {
+        for partition in topic.partitions {
+            let message = partition.error_message.as_deref();
+            if let Err(error) = Error::check(partition.error_code, message) {
+                let tp = (topic.name.to_string(), partition.partition_index);
+                refused.insert(tp, error);
+            }
+        }
+    }
+    Ok(refused)
+}
+
+fn dir_topic((name, partitions): (&str, Vec<i32>)) -> AlterReplicaLogDirTopic {
+    AlterReplicaLogDirTopic {
+        name: Str::copy(name),
+        partitions,
+    }
+}
+
+/// Starts moves between log directories. Returns those that have begun.
+pub async fn move_dirs(
+    client: &mut Client,
+    targets: &BTreeMap<Replica, String>,
+) -> Result<BTreeSet<Replica>, DirMoveError> {
+    let mut by_broker: BTreeMap<i32, BTreeMap<&str, BTreeMap<&str, Vec<i32>>>> = BTreeMap::new();
+    for ((broker, topic, partition), dir) in targets {
+        let dirs = by_broker.entry(*broker).or_default();
+        let topics = dirs.entry(dir).or_default();
+        topics.entry(topic).or_default().push(*partition);
+    }
+    let mut started = BTreeSet::new();
+    for (broker, dirs) in by_broker {
+        let dir = |(path, topics): (&str, BTreeMap<&str, Vec<i32>>)| AlterReplicaLogDir {
+            path: Str::copy(path),
+            topics: topics.into_iter().map(dir_topic).collect(),
+        };
+        let request = AlterReplicaLogDirsRequest {
+            dirs: dirs.into_iter().map(dir).collect(),
+        };
+        let target = Target::Node(broker);
+        let response = client.call("alterReplicaLogDirs", target, &request).await?;
+        for topic in response.results {
+            for partition in topic.partitions {
+                let replica = (
+                    broker,
+                    topic.topic_name.to_string(),
+                    partition.partition_index,
+                );
+                if partition.error_code == ErrorCode::ReplicaNotAvailable.code() {
+                    continue; // The broker has not created the replica yet; the caller retries.
+                }
+                if let Err(error) = Error::check(partition.error_code, None) {
+                    let (broker, topic, partition) = replica;
+                    return Err(DirMoveError::Refused {
+                        broker,
+                        topic,
+                        partition,
+                        error,
+                    });
+                }
+                started.insert(replica);
+            }
+        }
+    }
+    Ok(started)
+}

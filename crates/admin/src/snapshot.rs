@@ -1,0 +1,188 @@
+//! The state of a cluster at one moment.
+//!
+//! A part that could not be fetched holds the reason. It is never left empty, because "no reassignments" and
+//! "reassignments unknown" must not look alike. The parts come from different nodes, so they can disagree briefly.
+
+use std::collections::BTreeMap;
+
+use milena_client::{Address, Error};
+pub use milena_protocol::describe_quorum_response::{Node as QuorumNode, ReplicaState};
+
+use crate::TopicPartition;
+use crate::configs::Configs;
+use crate::reassignments::Reassignments;
+
+/// A part of a snapshot, or why it could not be fetched.
+pub type Fetched<T> = Result<T, Error>;
+
+/// The topic configs that a snapshot contains. All of them would be too large for a cluster with many topics.
+pub const TOPIC_KEYS: [&str; 7] = [
+    "min.insync.replicas",
+    "cleanup.policy",
+    "retention.bytes",
+    "retention.ms",
+    "unclean.leader.election.enable",
+    crate::throttles::LEADER_REPLICAS,
+    crate::throttles::FOLLOWER_REPLICAS,
+];
+
+#[derive(Clone, Debug)]
+pub struct Snapshot {
+    pub cluster_id: String,
+    /// When the quorum's description arrived, in milliseconds since 1970 on the local clock.
+    pub taken_ms: i64,
+    /// The registered brokers, according to the broker that responded. Without a quorum its view can be outdated.
+    pub brokers: BTreeMap<i32, Broker>,
+    /// Whether `brokers` includes the fenced ones. Apache Kafka lists them since 4.0.
+    pub lists_fenced_brokers: bool,
+    /// The topics that the client's principal may describe.
+    pub topics: BTreeMap<String, Topic>,
+    /// The cluster-wide dynamic broker configs.
+    pub default_configs: Fetched<Configs>,
+    pub reassignments: Fetched<Reassignments>,
+    pub quorum: Fetched<Quorum>,
+    /// The finalized feature levels, such as `metadata.version`, when the connection was opened.
+    pub features: BTreeMap<String, i16>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Broker {
+    pub id: i32,
+    pub address: Address,
+    pub rack: Option<String>,
+    /// A fenced broker is registered but does not serve. No request is sent to it.
+    pub is_fenced: bool,
+    /// Whether a connection to the advertised address could be opened.
+    pub reached: Fetched<()>,
+    pub configs: Fetched<Configs>,
+    pub log_dirs: Fetched<Vec<LogDir>>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct LogDir {
+    pub path: String,
+    /// Set if the directory is offline.
+    pub error: Option<Error>,
+    /// The size of the volume, if the broker reports it.
+    pub total_bytes: Option<u64>,
+    pub usable_bytes: Option<u64>,
+    /// A cordoned directory gets no new replicas (KIP-1066).
+    pub is_cordoned: bool,
+    pub replicas: Vec<StoredReplica>,
+}
+
+/// A replica in a log directory.
+#[derive(Clone, Debug, Default)]
+pub struct StoredReplica {
+    pub partition: TopicPartition,
+    pub bytes: u64,
+    /// Whether this is the copy that a move between log directories is writing.
+    pub is_future: bool,
+}
+
+#[derive(Clone, Debug)]
+pub struct Topic {
+    pub is_internal: bool,
+    /// The topic's error in the Metadata response. If it is set, `partitions` can be incomplete.
+    pub error: Option<Error>,
+    pub partitions: BTreeMap<i32, Partition>,
+    /// The values of [`TOPIC_KEYS`].
+    pub configs: Fetched<Configs>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Partition {
+    pub leader: Option<i32>,
+    /// During a reassignment this includes the replicas that are being added and removed.
+    pub replicas: Vec<i32>,
+    pub isr: Vec<i32>,
+    pub offline_replicas: Vec<i32>,
+}
+
+/// The metadata quorum, as its leader describes it.
+#[derive(Clone, Debug, Default)]
+pub struct Quorum {
+    pub leader: i32,
+    pub leader_epoch: i32,
+    pub high_watermark: i64,
+    pub voters: Vec<ReplicaState>,
+    pub observers: Vec<ReplicaState>,
+    /// The voters' endpoints.
+    pub nodes: Vec<QuorumNode>,
+}
+
+impl Snapshot {
+    /// All partitions with their topic's name and their index.
+    pub fn partitions(&self) -> impl Iterator<Item = (&str, i32, &Partition)> {
+        self.topics.iter().flat_map(|(name, topic)| {
+            let partitions = topic.partitions.iter();
+            partitions.map(move |(index, partition)| (name.as_str(), *index, partition))
+        })
+    }
+
+    pub fn partition(&self, (topic, index): &TopicPartition) -> Option<&Partition> {
+        self.topics.get(topic)?.partitions.get(index)
+    }
+
+    /// The brokers that are registered and not fenced.
+    pub fn live_brokers(&self) -> impl Iterator<Item = &Broker> {
+        self.brokers.values().filter(|broker| !broker.is_fenced)
+    }
+
+    pub fn is_live(&self, broker: i32) -> bool {
+        self.brokers
+            .get(&broker)
+            .is_some_and(|broker| !broker.is_fenced)
+    }
+
+    /// The replicas in all log directories that could be fetched.
+    pub fn stored_replicas(&self) -> impl Iterator<Item = (i32, &LogDir, &StoredReplica)> {
+        self.brokers.values().flat_map(|broker| {
+            let dirs = broker.log_dirs.iter().flatten();
+            dirs.flat_map(move |dir| {
+                dir.replicas
+                    .iter()
+                    .map(move |replica| (broker.id, dir, replica))
+            })
+        })
+    }
+
+    /// The size of each partition's largest replica. A partition that no broker reported is missing.
+    pub fn partition_bytes(&self) -> BTreeMap<&TopicPartition, u64> {
+        let mut sizes = BTreeMap::new();
+        for (_, _, replica) in self.stored_replicas() {
+            let size = sizes.entry(&replica.partition).or_default();
+            *size = replica.bytes.max(*size);
+        }
+        sizes
+    }
+
+    /// A feature's finalized level; 0 if it is disabled.
+    pub fn feature(&self, name: &str) -> i16 {
+        self.features.get(name).copied().unwrap_or(0)
+    }
+}
+
+impl Broker {
+    /// Whether all log directories that are online are cordoned. False if they could not be fetched.
+    pub fn is_cordoned(&self) -> bool {
+        let mut online = self
+            .log_dirs
+            .iter()
+            .flatten()
+            .filter(|dir| dir.error.is_none())
+            .peekable();
+        online.peek().is_some() && online.all(|dir| dir.is_cordoned)
+    }
+}
+
+impl Topic {
+    /// The configured `min.insync.replicas`. Brokers cap it at a partition's replication factor.
+    pub fn min_insync_replicas(&self) -> Fetched<usize> {
+        let configs = self.configs.as_ref().map_err(Error::clone)?;
+        let value = configs
+            .number("min.insync.replicas")
+            .and_then(|value| value.try_into().ok());
+        value.ok_or_else(|| Error::NotKnown("the broker did not return min.insync.replicas".into()))
+    }
+}
