@@ -20,12 +20,13 @@ pub const ROWS: &[&[&str]] = &[
         "tls",
         "zookeeper",
     ],
-    &["auth", "replica", "controller", "coordinator"],
+    &["auth", "replica", "balancer", "controller", "coordinator"],
     &["group", "share", "storage", "txn"],
     &["broker"],
     &["errands", "kerberos", "web"],
     &["node", "sim", "client"],
-    &["tools", "console", "registry"],
+    &["admin", "registry"],
+    &["tools", "console"],
     &["milena"],
 ];
 /// Crates for developers: they may use any, and none may use them but in its tests.
