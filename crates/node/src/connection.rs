@@ -4,7 +4,7 @@
 use std::future::Future;
 use std::future::poll_fn;
 use std::io;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -15,7 +15,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 
@@ -24,8 +23,8 @@ use crate::connections::Traffic;
 use crate::edge::Edge;
 use crate::handshake::LOGIN_MAX;
 use crate::memory::{Claim, RequestMemory};
+use crate::network_threads;
 use crate::request_times::RequestTimes;
-use crate::standby_threads::Busy;
 use crate::tls::Tls;
 use crate::transmit::{Sent, Transmit};
 
@@ -109,7 +108,7 @@ enum Wait {
     Nothing,
     Socket,
     /// Another thread reads bytes into the page cache.
-    Disk(JoinHandle<()>),
+    Disk(Pin<Box<dyn Future<Output = io::Result<()>> + Send>>),
 }
 
 impl Wait {
@@ -118,7 +117,7 @@ impl Wait {
         match self {
             Wait::Nothing => std::future::pending().await,
             Wait::Socket => writing.writable().await,
-            Wait::Disk(read) => read.await.map_err(io::Error::other),
+            Wait::Disk(read) => read.await,
         }
     }
 }
@@ -160,7 +159,7 @@ impl Task {
         let login_takes = self.peer.login_ends.map(|ends| ends - Instant::now());
         let mut idle = pin!(sleep(login_takes.or(idle_after).unwrap_or(NEVER)));
         loop {
-            self.execute();
+            self.execute().await;
             if !matches!(wait, Wait::Disk(_)) {
                 wait = self.send(&writing)?;
             }
@@ -307,19 +306,27 @@ impl Task {
     }
 
     /// Executes every request that has arrived and may run.
-    fn execute(&mut self) {
-        let (edge, end) = (self.edge.clone(), self.peer.end.clone());
+    async fn execute(&mut self) {
+        let Some(first) = self.next_request() else {
+            return;
+        };
+        network_threads::execute(move || {
+            self.execute_one(first);
+            while let Some(incoming) = self.next_request() {
+                self.execute_one(incoming);
+            }
+        })
+        .await;
+    }
+
+    fn next_request(&mut self) -> Option<Incoming> {
+        let (edge, end) = (&self.edge, &self.peer.end);
         let serves = |api, version| {
             serves(&edge.broker.view, end.listener, api, version)
                 && end.session.takes(api, || edge.clock.now().mono)
         };
-        loop {
-            self.connection.expect(end.session.expects());
-            let Some(incoming) = self.connection.next_request(serves) else {
-                return;
-            };
-            self.execute_one(incoming);
-        }
+        self.connection.expect(end.session.expects());
+        self.connection.next_request(serves)
     }
 
     fn execute_one(&mut self, incoming: Incoming) {
@@ -337,7 +344,6 @@ impl Task {
                 .edge
                 .run_aside(aside, Work::Request(Box::new((caller, incoming))));
         }
-        let _busy = Busy::begin();
         let reply = self.edge.handle(&caller, incoming, &mut self.outbox);
         own.settle(sequence, reply);
         self.edge
@@ -406,7 +412,8 @@ impl Task {
                 Sent::All => {}
                 Sent::Full => return Ok(Wait::Socket),
                 Sent::NotCached(slice) => {
-                    return Ok(Wait::Disk(spawn_blocking(move || slice.read_into_cache())));
+                    let read = network_threads::read_cold(move || slice.read_into_cache());
+                    return Ok(Wait::Disk(Box::pin(read)));
                 }
             }
         }

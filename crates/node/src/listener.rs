@@ -21,6 +21,7 @@ use crate::connections::Opened;
 use crate::edge::Edge;
 use crate::excess::is_protected;
 use crate::handshake::{self, Accepted, LOGIN_MAX, Refused};
+use crate::network_threads;
 
 /// After a failed accept (no descriptors left), and between two looks for a place, so that neither is tried in a tight loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -162,7 +163,7 @@ async fn start(stream: TcpStream, address: SocketAddr, listener: usize, edge: &A
         }
     };
     let edge = edge.clone();
-    tokio::spawn(async move {
+    network_threads::spawn(async move {
         let login_ends = Instant::now() + LOGIN_MAX;
         if let Some(accepted) = accept_tls(stream, address, listener, &edge).await {
             serve_accepted(accepted, address, listener, login_ends, edge).await;

@@ -16,7 +16,6 @@ use milena_broker::{
 use milena_config::NodeConfig;
 use milena_disk::OsDisk;
 use milena_net::Limits;
-use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tracing::{info, warn};
@@ -27,20 +26,17 @@ use crate::edge::{Edge, Life, Process, Senders};
 use crate::limits::OpenFiles;
 use crate::listener::SocketOptions;
 use crate::mailbox_threads::MailboxThreads;
+use crate::network_threads::Network;
 use crate::peers::{self, Calls};
-use crate::standby_threads::{StandbyThreads, Stop, wait_for_device};
 use crate::stopping::Stopping;
 use crate::{errands, excess, limits, listener, metrics, otlp, threads, zookeeper};
 
 /// The controller may take this long to move the leaderships of a stopping broker.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
-const THREAD_STACK_BYTES: usize = 1024 * 1024;
 /// On a single core, too, one long request must not keep all connections waiting.
 pub const NETWORK_THREADS_MIN: usize = 2;
 /// Their name.
 pub const NETWORK_THREADS: &str = "network";
-/// As many answers may read from a disk at once, also with few cores.
-const COLD_READS_MAX: usize = 8;
 
 /// Why a node did not start, or ended badly.
 #[derive(Debug)]
@@ -241,35 +237,22 @@ impl Node {
         stop: Option<tokio::sync::oneshot::Receiver<()>>,
     ) -> Result<(), ServerError> {
         let at_once = limits::cores().max(NETWORK_THREADS_MIN);
-        let standby = StandbyThreads::default();
-        let watched = standby.clone();
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(2 * at_once)
-            .max_blocking_threads(at_once.max(COLD_READS_MAX))
-            .thread_name(NETWORK_THREADS)
-            .thread_stack_size(THREAD_STACK_BYTES)
-            .on_thread_start(move || {
-                watched.add_this_thread();
-                // While a handler waits for a device, another thread serves the other connections.
-                milena_disk::wait_by(wait_for_device);
-            })
-            .enable_all()
-            .build()
-            .map_err(no_thread)?;
-        let stop_standby = Stop(standby.clone());
-        standby.stand_by(runtime.handle(), at_once);
-        threads::watch(self.edge.clone(), standby, runtime.handle().clone());
-        runtime.spawn(certificates::watch(self.edge.clone()));
-        runtime.spawn(otlp::watch(self.edge.clone()));
-        runtime.spawn(errands::watch(self.edge.clone()));
-        runtime.spawn(excess::watch(self.edge.clone()));
-        let peers = self.start_peers(&runtime, listeners)?;
-        let halted = runtime.block_on(self.until_left(ready, stop))?;
+        let network = Network::start(NETWORK_THREADS, at_once).map_err(no_thread)?;
+        threads::watch(
+            self.edge.clone(),
+            network.threads.clone(),
+            network.runtime.handle().clone(),
+        );
+        network.spawn(certificates::watch(self.edge.clone()));
+        network.spawn(otlp::watch(self.edge.clone()));
+        network.spawn(errands::watch(self.edge.clone()));
+        network.spawn(excess::watch(self.edge.clone()));
+        let peers = self.start_peers(&network, listeners)?;
+        let halted = network.runtime.block_on(self.until_left(ready, stop))?;
         let stopping = Stopping::begin("connections to end");
         self.edge.broker.partitions.begin_stop();
         self.edge.connections.close_all();
-        drop(stop_standby);
-        runtime.shutdown_timeout(Duration::from_secs(1));
+        network.stop(Duration::from_secs(1));
         if halted {
             self.edge.stop_peers();
             // Memory may be wrong: nothing more is written to the disk.
@@ -286,14 +269,14 @@ impl Node {
     /// that never waits for a disk.
     fn start_peers(
         &mut self,
-        network: &Runtime,
+        network: &Network,
         listeners: Vec<StdListener>,
     ) -> Result<JoinHandle<()>, ServerError> {
         let mut controllers = Vec::new();
         for (index, listener) in listeners.into_iter().enumerate() {
             let accept = listener::accept(listener, index, self.edge.clone());
             match self.edge.broker.view.listener_kind(index) {
-                ListenerKind::Broker => drop(network.spawn(accept)),
+                ListenerKind::Broker => network.spawn(accept),
                 ListenerKind::Controller => controllers.push(accept),
             }
         }

@@ -15,9 +15,9 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::edge::{Edge, Senders};
+use crate::network_threads::NetworkThreads;
 use crate::peers::sleep_until;
 use crate::shared_mailbox::SharedMailbox;
-use crate::standby_threads::StandbyThreads;
 
 const STACK_BYTES: usize = 1024 * 1024;
 /// A request takes microseconds: one that is still executed at the next look blocks its thread.
@@ -214,18 +214,19 @@ impl Workers for LogThreads {
 }
 
 /// Watches the network threads and the devices of the log directories. It looks often while requests are executed.
-pub fn watch(edge: Arc<Edge>, standby: StandbyThreads, network: Handle) -> JoinHandle<()> {
+pub fn watch(edge: Arc<Edge>, network: Arc<NetworkThreads>, runtime: Handle) -> JoinHandle<()> {
     spawn("watch", move || {
         let mut paces = PaceWatch::new(edge.broker.partitions.clone());
         let mut out = Outbox::default();
         let mut idle_looks = 0;
         loop {
             let rests = idle_looks >= LOOKS_IDLE_MAX;
-            if !standby.pause(if rests { REST_MAX } else { LOOK_EVERY }, rests) {
+            if !network.pause(if rests { REST_MAX } else { LOOK_EVERY }, rests) {
                 return;
             }
-            let is_busy = standby.look(&network).is_busy;
+            // A slow directory is marked first, so that the requests that may run next keep away from it.
             let is_awaited = paces.look(edge.clock.now(), &mut out);
+            let is_busy = network.look(&runtime).is_busy;
             idle_looks = match is_busy || is_awaited {
                 true => 0,
                 false => idle_looks + 1,

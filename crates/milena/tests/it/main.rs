@@ -34,6 +34,7 @@ mod refusals;
 mod replication;
 mod secure;
 mod share_groups;
+mod slow_requests;
 mod soak;
 mod telemetry;
 mod terminal;

@@ -1,0 +1,76 @@
+//! Slow requests among quick ones, on real threads. The simulator has no scheduler, so it cannot find a connection
+//! that a thread has left behind.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use milena_records::{Codec, Compression};
+
+use crate::node::Home;
+use crate::wire::{ANSWER_WITHIN, Wire, api_versions, batch};
+
+const CLIENTS: usize = 6;
+const ROUNDS_MAX: usize = 200;
+/// On a slow machine, fewer rounds are run.
+const DURATION_MAX: Duration = Duration::from_secs(10);
+/// Long enough for the node to notice that the slow request has ended.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// Sends requests until the test ends. A request without a response ends the loop, so that the count stays.
+fn keep_asking(address: &str, responses: &AtomicU64, has_ended: &AtomicBool) {
+    let mut wire = Wire::connect(address);
+    while !has_ended.load(Ordering::Relaxed) && wire.try_call(&api_versions(), 3).is_some() {
+        responses.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// The watchdog: whether every client receives a further response. No slow request is sent meanwhile, since that could
+/// free a connection again.
+fn all_advance(responses: &[AtomicU64]) -> bool {
+    let deadline = Instant::now() + ANSWER_WITHIN;
+    responses.iter().all(|count| {
+        // The first response may have been on its way already.
+        let expected = count.load(Ordering::Relaxed) + 2;
+        while count.load(Ordering::Relaxed) < expected && Instant::now() < deadline {
+            thread::sleep(Duration::from_millis(1));
+        }
+        count.load(Ordering::Relaxed) >= expected
+    })
+}
+
+struct EndsClients<'a>(&'a AtomicBool);
+
+impl Drop for EndsClients<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+#[test]
+fn every_connection_is_served_after_slow_requests() {
+    let home = Home::new();
+    let node = home.start();
+    let mut writer = Wire::connect(&node.address);
+    writer.create_topic("t", 1, &[]);
+    // The node decompresses 100 MB to validate this batch.
+    let zeros = vec![0; 500_000];
+    let slow = batch(&[&zeros[..]; 200], 0, Codec::of(Compression::Gzip));
+    let responses = [(); CLIENTS].map(|()| AtomicU64::new(0));
+    let has_ended = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let _ends = EndsClients(&has_ended);
+        for count in &responses {
+            scope.spawn(|| keep_asking(&node.address, count, &has_ended));
+        }
+        let deadline = Instant::now() + DURATION_MAX;
+        for round in (0..ROUNDS_MAX).take_while(|_| Instant::now() < deadline) {
+            assert_eq!(writer.produce("t", slow.clone(), 1).error_code, 0);
+            thread::sleep(PAUSE);
+            assert!(
+                all_advance(&responses),
+                "a connection stalled in round {round}"
+            );
+        }
+    });
+}

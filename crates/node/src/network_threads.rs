@@ -1,0 +1,469 @@
+//! The threads that serve clients. A request is executed on the thread that has read it, and may block that thread
+//! without warning: an append waits for a device that hangs, or a batch takes long to decompress. Three rules keep the
+//! other connections served, and they rely only on tokio's documented behavior.
+//!
+//! 1. Executing requests takes a permit. There is one for each core, and the runtime has one worker more. So one worker
+//!    is always free to poll sockets and timers.
+//! 2. The thread `watch` adds a permit for each blocked thread. If all workers but one are executing requests, further
+//!    requests run in [`block_in_place`], which moves the worker to another thread.
+//! 3. If a thread stays blocked, all tasks are spawned again, since one may be stuck in its worker ([`crate::respawn`]).
+
+use std::cell::{Cell, OnceCell};
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::sync::Semaphore;
+use tokio::task::{block_in_place, spawn_blocking};
+
+use crate::respawn::Tasks;
+
+const STACK_BYTES: usize = 1024 * 1024;
+/// Even with few cores, this many blocked threads are replaced, and this many responses may read from a device at once.
+const SPARE_THREADS_MIN: usize = 8;
+/// Tasks are spawned again when a thread is blocked for this many looks, which is half a second. It costs a poll of
+/// each connection, so requests that are only slow should not cause it.
+const RESPAWN_AFTER_LOOKS: u32 = 25;
+
+thread_local! {
+    /// Empty on threads of other runtimes.
+    static THIS_THREAD: OnceCell<Arc<Activity>> = const { OnceCell::new() };
+    static HAS_PERMIT: Cell<bool> = const { Cell::new(false) };
+}
+
+/// The runtime of the network threads.
+pub struct Network {
+    pub runtime: Runtime,
+    pub threads: Arc<NetworkThreads>,
+    _ends_watch: EndsWatch,
+}
+
+struct EndsWatch(Arc<NetworkThreads>);
+
+impl Drop for EndsWatch {
+    fn drop(&mut self) {
+        self.0.state().has_stopped = true;
+        self.0.wakes_watch.notify_all();
+    }
+}
+
+impl Network {
+    /// Starts a runtime that executes the requests of `at_once` connections at a time.
+    pub fn start(name: &str, at_once: usize) -> io::Result<Network> {
+        let spare = at_once.max(SPARE_THREADS_MIN);
+        let threads = Arc::new(NetworkThreads {
+            at_once,
+            spare,
+            permits: Semaphore::new(at_once),
+            revoked: AtomicUsize::new(0),
+            on_workers: AtomicUsize::new(0),
+            cold_reads: Arc::new(Semaphore::new(spare)),
+            tasks: Tasks::default(),
+            state: Mutex::default(),
+            watch_sleeps: AtomicBool::new(false),
+            wakes_watch: Condvar::new(),
+        });
+        let watched = threads.clone();
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(at_once + 1)
+            // For blocked requests, for cold reads of responses, and for handlers that wait for a device.
+            .max_blocking_threads(3 * spare)
+            .thread_name(name)
+            .thread_stack_size(STACK_BYTES)
+            .on_thread_start(move || {
+                watched.add_this_thread();
+                milena_disk::wait_by(wait_for_device);
+            })
+            .enable_all()
+            .build()?;
+        Ok(Network {
+            runtime,
+            _ends_watch: EndsWatch(threads.clone()),
+            threads,
+        })
+    }
+
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.threads.tasks.spawn(self.runtime.handle(), task);
+    }
+
+    /// Drops all tasks, and waits at most `timeout` for requests that are being executed.
+    pub fn stop(self, timeout: Duration) {
+        self.runtime.shutdown_timeout(timeout);
+    }
+}
+
+fn current() -> Option<Arc<NetworkThreads>> {
+    THIS_THREAD.with(|own| own.get().map(|own| own.threads.clone()))
+}
+
+/// Spawns a task on the current runtime. On a network thread, it is one that can be spawned again.
+pub fn spawn(task: impl Future<Output = ()> + Send + 'static) {
+    match current() {
+        Some(threads) => threads.tasks.spawn(&Handle::current(), task),
+        None => drop(tokio::spawn(task)),
+    }
+}
+
+/// Runs `requests`, which may block the thread. On a network thread, this waits for a permit first.
+pub async fn execute(requests: impl FnOnce()) {
+    let exhausted = THIS_THREAD.with(|own| {
+        let threads = &own.get()?.threads;
+        let taken = threads.permits.try_acquire().map(|permit| permit.forget());
+        taken.is_err().then(|| threads.clone())
+    });
+    if let Some(threads) = exhausted {
+        let permit = threads.permits.acquire().await;
+        permit.expect("the semaphore is never closed").forget();
+    }
+    THIS_THREAD.with(|own| match own.get() {
+        Some(activity) => activity.run(requests),
+        None => requests(),
+    });
+}
+
+/// Runs `read`, which waits for a device, on another thread.
+pub async fn read_cold(read: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    let permit = match current() {
+        Some(threads) => threads.cold_reads.clone().acquire_owned().await.ok(),
+        None => None,
+    };
+    let reading = spawn_blocking(move || {
+        read();
+        drop(permit);
+    });
+    reading.await.map_err(io::Error::other)
+}
+
+/// Waits for a device. The permit and the worker go to other connections at once.
+fn wait_for_device(wait: &mut dyn FnMut()) {
+    THIS_THREAD.with(|own| {
+        let Some(activity) = own.get().filter(|activity| activity.is_busy()) else {
+            return block_in_place(wait);
+        };
+        activity.return_permit();
+        activity.step();
+        block_in_place(wait);
+        activity.step();
+    });
+}
+
+/// Whether a network thread executes requests.
+struct Activity {
+    /// Grows by one when an execution begins and when it ends, so it is odd while the thread is busy.
+    count: AtomicU64,
+    threads: Arc<NetworkThreads>,
+}
+
+/// Ends an execution when it is dropped, also after a panic.
+struct Execution<'a> {
+    activity: &'a Activity,
+    is_on_worker: bool,
+}
+
+impl Drop for Execution<'_> {
+    fn drop(&mut self) {
+        if self.is_on_worker {
+            let on_workers = &self.activity.threads.on_workers;
+            on_workers.fetch_sub(1, Ordering::Release);
+        }
+        if self.activity.is_busy() {
+            self.activity.step();
+        }
+        self.activity.return_permit();
+    }
+}
+
+impl Activity {
+    /// The caller has taken a permit, which this returns.
+    fn run(&self, requests: impl FnOnce()) {
+        let threads = &self.threads;
+        HAS_PERMIT.set(true);
+        self.step();
+        let one_more = |count| (count < threads.at_once).then_some(count + 1);
+        let counted =
+            (threads.on_workers).fetch_update(Ordering::AcqRel, Ordering::Acquire, one_more);
+        let execution = Execution {
+            activity: self,
+            is_on_worker: counted.is_ok(),
+        };
+        if execution.is_on_worker {
+            requests();
+        } else {
+            block_in_place(requests);
+        }
+    }
+
+    fn return_permit(&self) {
+        let one_less = |count: usize| count.checked_sub(1);
+        let revoked = &self.threads.revoked;
+        if HAS_PERMIT.replace(false)
+            && (revoked.fetch_update(Ordering::AcqRel, Ordering::Acquire, one_less)).is_err()
+        {
+            self.threads.permits.add_permits(1);
+        }
+    }
+
+    /// Only the thread itself calls this.
+    fn step(&self) {
+        let next = self.count.load(Ordering::Relaxed) + 1;
+        self.count.store(next, Ordering::Relaxed);
+        if self.threads.watch_sleeps.load(Ordering::Relaxed) {
+            self.threads.wake_watch();
+        }
+    }
+
+    fn is_busy(&self) -> bool {
+        self.count.load(Ordering::Relaxed) % 2 == 1
+    }
+}
+
+struct Watched {
+    activity: Weak<Activity>,
+    last_count: u64,
+    /// Number of consecutive looks that found the thread in the same execution.
+    blocked_looks: u32,
+}
+
+#[derive(Default)]
+struct State {
+    threads: Vec<Watched>,
+    /// Permits that were added for blocked threads.
+    added: usize,
+    has_stopped: bool,
+}
+
+/// The state that the network threads share with the thread `watch`.
+pub struct NetworkThreads {
+    at_once: usize,
+    /// At most this many permits are added.
+    spare: usize,
+    permits: Semaphore,
+    /// Added permits that are no longer needed, but still in use. They are not returned to the semaphore.
+    revoked: AtomicUsize,
+    /// Number of workers that execute requests outside of `block_in_place`; at most `at_once`.
+    on_workers: AtomicUsize,
+    cold_reads: Arc<Semaphore>,
+    tasks: Tasks,
+    state: Mutex<State>,
+    /// The thread `watch` sleeps until a request begins.
+    watch_sleeps: AtomicBool,
+    wakes_watch: Condvar,
+}
+
+/// The state of the network threads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Look {
+    /// A request was executed since the last look, or is being executed.
+    pub is_busy: bool,
+    /// Threads that are in the same execution as at the last look.
+    pub blocked: usize,
+}
+
+impl NetworkThreads {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn add_this_thread(self: &Arc<NetworkThreads>) {
+        let activity = Arc::new(Activity {
+            count: AtomicU64::new(0),
+            threads: self.clone(),
+        });
+        self.state().threads.push(Watched {
+            activity: Arc::downgrade(&activity),
+            last_count: 0,
+            blocked_looks: 0,
+        });
+        THIS_THREAD.with(|own| _ = own.set(activity));
+    }
+
+    /// Finds the blocked threads, and lets other threads do their work. Call this from outside of the runtime.
+    pub fn look(&self, runtime: &Handle) -> Look {
+        let (mut look, mut respawns) = (Look::default(), false);
+        let mut state = self.state();
+        state.threads.retain_mut(|watched| {
+            let Some(activity) = watched.activity.upgrade() else {
+                return false;
+            };
+            let count = activity.count.load(Ordering::Relaxed);
+            let (is_busy, has_moved) = (count % 2 == 1, count != watched.last_count);
+            watched.last_count = count;
+            look.is_busy |= is_busy || has_moved;
+            if is_busy && !has_moved {
+                look.blocked += 1;
+                watched.blocked_looks = watched.blocked_looks.saturating_add(1);
+                respawns |= watched.blocked_looks == RESPAWN_AFTER_LOOKS;
+            } else {
+                watched.blocked_looks = 0;
+            }
+            true
+        });
+        let needed = look.blocked.min(self.spare);
+        let added = std::mem::replace(&mut state.added, needed);
+        drop(state);
+        if needed > added {
+            self.permits.add_permits(needed - added);
+        } else if needed < added {
+            let in_use = added - needed - self.permits.forget_permits(added - needed);
+            self.revoked.fetch_add(in_use, Ordering::AcqRel);
+        }
+        if look.blocked > 0 {
+            // The blocked worker may have been the one that polled the sockets. A new task wakes an idle one.
+            runtime.spawn(async {});
+        }
+        if respawns {
+            self.tasks.respawn_all(runtime);
+        }
+        look
+    }
+
+    /// Sleeps between two looks. With `until_request`, the sleep also ends when a thread begins a request. Returns
+    /// `false` if the node stops.
+    pub fn pause(&self, pause: Duration, until_request: bool) -> bool {
+        let state = self.state();
+        self.watch_sleeps.store(until_request, Ordering::Relaxed);
+        let goes_on = |state: &mut State| {
+            !state.has_stopped && (!until_request || self.watch_sleeps.load(Ordering::Relaxed))
+        };
+        let woken = self.wakes_watch.wait_timeout_while(state, pause, goes_on);
+        let (state, _) = woken.unwrap_or_else(PoisonError::into_inner);
+        self.watch_sleeps.store(false, Ordering::Relaxed);
+        !state.has_stopped
+    }
+
+    fn wake_watch(&self) {
+        let _state = self.state();
+        self.watch_sleeps.store(false, Ordering::Relaxed);
+        self.wakes_watch.notify_all();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::{Receiver, Sender, channel};
+    use std::time::Instant;
+
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    const WATCHDOG: Duration = Duration::from_secs(20);
+    const AT_ONCE: usize = 2;
+
+    fn network() -> Network {
+        Network::start("test", AT_ONCE).expect("a runtime")
+    }
+
+    /// Acts as the thread `watch` until `holds` is true.
+    fn watch_until(network: &Network, what: &str, mut holds: impl FnMut(Look) -> bool) {
+        let deadline = Instant::now() + WATCHDOG;
+        while !holds(network.threads.look(network.runtime.handle())) {
+            assert!(Instant::now() < deadline, "timed out: {what}");
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    fn is_received(network: &Network, what: &str, receiver: &Receiver<()>) {
+        watch_until(network, what, |_| receiver.try_recv().is_ok());
+    }
+
+    /// Executes a request that blocks its thread until the returned sender is dropped.
+    fn block_a_thread(network: &Network) -> Sender<()> {
+        let ((begun, has_begun), (holds, released)) = (channel(), channel());
+        network.spawn(execute(move || {
+            begun.send(()).expect("the test waits");
+            let _ = released.recv();
+        }));
+        is_received(network, "a request begins", &has_begun);
+        holds
+    }
+
+    fn permits(network: &Network) -> usize {
+        let threads = &network.threads;
+        let revoked = threads.revoked.load(Ordering::Acquire);
+        threads.permits.available_permits().saturating_sub(revoked)
+    }
+
+    #[test]
+    fn requests_run_while_more_threads_are_blocked_than_there_are_workers() {
+        let network = network();
+        for _ in 0..20 {
+            let holds: Vec<_> = (0..SPARE_THREADS_MIN)
+                .map(|_| block_a_thread(&network))
+                .collect();
+            let (done, is_done) = channel();
+            network.spawn(async move {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+                execute(move || _ = done.send(())).await;
+            });
+            is_received(&network, "a timer fires and a request runs", &is_done);
+            drop(holds);
+            watch_until(&network, "the added permits are gone", |look| {
+                !look.is_busy && permits(&network) == AT_ONCE
+            });
+        }
+    }
+
+    #[test]
+    fn a_task_that_a_blocked_thread_has_woken_runs() {
+        let network = network();
+        let ((waiting, is_waiting), (done, is_done)) = (channel(), channel());
+        let ((wake, woken), (_holds, released)) = (oneshot::channel(), channel::<()>());
+        network.spawn(async move {
+            waiting.send(()).expect("the test waits");
+            let _ = woken.await;
+            let _ = done.send(());
+        });
+        is_received(&network, "the task begins", &is_waiting);
+        network.spawn(execute(move || {
+            let _ = wake.send(());
+            let _ = released.recv();
+        }));
+        is_received(&network, "the woken task runs", &is_done);
+    }
+
+    #[test]
+    fn a_thread_that_waits_for_a_device_returns_its_permit_at_once() {
+        let network = network();
+        let (begun, has_begun) = channel();
+        let mut holds = Vec::new();
+        for _ in 0..2 * AT_ONCE + 1 {
+            let (begun, (hold, released)) = (begun.clone(), channel::<()>());
+            holds.push(hold);
+            network.spawn(execute(move || {
+                milena_disk::wait(|| {
+                    begun.send(()).expect("the test waits");
+                    let _ = released.recv();
+                });
+            }));
+            has_begun.recv_timeout(WATCHDOG).expect("a permit is free");
+        }
+        network.threads.look(network.runtime.handle());
+        assert_eq!(
+            network.threads.look(network.runtime.handle()),
+            Look::default()
+        );
+        drop(holds);
+        watch_until(&network, "all workers are free", |look| {
+            let on_workers = network.threads.on_workers.load(Ordering::Acquire);
+            !look.is_busy && on_workers == 0 && permits(&network) == AT_ONCE
+        });
+    }
+
+    #[test]
+    fn a_panic_returns_the_permit() {
+        let network = network();
+        for _ in 0..2 * AT_ONCE {
+            let (alive, is_alive) = channel::<()>();
+            network.spawn(execute(move || {
+                let _alive = alive;
+                panic!("a handler has failed");
+            }));
+            let ended = is_alive.recv_timeout(WATCHDOG);
+            assert_eq!(ended, Err(std::sync::mpsc::RecvTimeoutError::Disconnected));
+        }
+    }
+}
