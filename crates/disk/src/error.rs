@@ -52,6 +52,10 @@ impl Op {
         Op::Lock,
     ];
 
+    fn is_sync(self) -> bool {
+        matches!(self, Op::Sync | Op::SyncAll | Op::SyncDir)
+    }
+
     fn words(self) -> &'static str {
         match self {
             Op::Open => "open",
@@ -77,7 +81,7 @@ impl Op {
 }
 
 /// The inner error of each `io::Error` of this crate. Its text is, for example, `cannot write /data/x/0.log: No space
-/// left on device`. `io::Error::kind` is the kind of `source`.
+/// left on device`. `io::Error::kind` is the kind of `source`, except for a sync that ran out of space ([`is_full`]).
 #[derive(Debug)]
 pub struct DiskError {
     pub op: Op,
@@ -89,7 +93,13 @@ impl DiskError {
     pub(crate) fn wrap(op: Op, path: &Path, source: impl Into<io::Error>) -> io::Error {
         let source = source.into();
         let path = path.to_path_buf();
-        io::Error::new(source.kind(), DiskError { op, path, source })
+        // Callers retry after a full disk. A failed sync may have dropped pages, and a retry would report success.
+        let kind = if op.is_sync() && is_full(&source) {
+            io::ErrorKind::Other
+        } else {
+            source.kind()
+        };
+        io::Error::new(kind, DiskError { op, path, source })
     }
 
     /// The path and the operation of an error, if it comes from this crate.
@@ -112,7 +122,8 @@ impl std::error::Error for DiskError {
 }
 
 /// Whether the disk or a quota is full (ENOSPC, EDQUOT). Files can still be read and truncated. After any other failed
-/// write, and after any failed sync, the directory cannot be trusted any more.
+/// write, and after any failed sync, the directory cannot be trusted any more. So this is false for a sync that
+/// failed with ENOSPC.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -134,13 +145,23 @@ pub fn is_exhausted(error: &io::Error) -> bool {
         source.kind(),
         io::ErrorKind::OutOfMemory | io::ErrorKind::WouldBlock
     );
-    let is_sync = matches!(op, Op::Sync | Op::SyncAll | Op::SyncDir);
-    is_out_of_files || is_out_of_memory && !is_sync
+    is_out_of_files || is_out_of_memory && !op.is_sync()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_sync_that_runs_out_of_space_is_a_failure_of_the_disk() {
+        for errno in [Errno::NOSPC, Errno::DQUOT] {
+            for &op in Op::ALL {
+                let error = DiskError::wrap(op, Path::new("/f"), errno);
+                assert_eq!(is_full(&error), !op.is_sync(), "{error}");
+                assert!(!is_exhausted(&error), "{error}");
+            }
+        }
+    }
 
     #[test]
     fn a_lack_of_files_or_memory_does_not_mean_that_the_disk_has_failed() {

@@ -22,6 +22,9 @@ pub fn set_open_files_max(files: usize) {
     OF_PROCESS.set_max(files);
 }
 
+/// A shorter list of files is not searched for dropped ones.
+const PURGE_LEN_MIN: usize = 64;
+
 /// The files of a disk that are kept open.
 #[derive(Debug)]
 pub struct OpenFiles {
@@ -29,6 +32,8 @@ pub struct OpenFiles {
     open: Arc<AtomicUsize>,
     /// The files that can be closed, in the order of the next checks. Empty if there is no limit.
     slots: Mutex<VecDeque<Weak<Slot>>>,
+    /// The length of `slots` at which dropped files are removed from it.
+    purge_len: AtomicUsize,
 }
 
 impl Default for OpenFiles {
@@ -37,6 +42,7 @@ impl Default for OpenFiles {
             max: AtomicUsize::new(usize::MAX),
             open: Arc::default(),
             slots: Mutex::default(),
+            purge_len: AtomicUsize::new(PURGE_LEN_MIN),
         }
     }
 }
@@ -78,9 +84,19 @@ impl OpenFiles {
     }
 
     fn list(&self, slot: &Arc<Slot>) {
-        if self.max.load(Ordering::Relaxed) != usize::MAX {
-            self.slots().push_back(Arc::downgrade(slot));
+        if self.max.load(Ordering::Relaxed) == usize::MAX {
+            return;
         }
+        let mut slots = self.slots();
+        // A weak reference keeps the memory of a dropped file allocated. Purging only after the list has doubled keeps
+        // the cost per file constant.
+        if slots.len() >= self.purge_len.load(Ordering::Relaxed) {
+            slots.retain(|slot| slot.strong_count() > 0);
+            let purge_len = PURGE_LEN_MIN.max(2 * slots.len());
+            slots.shrink_to(purge_len);
+            self.purge_len.store(purge_len, Ordering::Relaxed);
+        }
+        slots.push_back(Arc::downgrade(slot));
     }
 }
 
@@ -295,5 +311,34 @@ impl KeptFile {
                 state.open = None;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::{Disk, OpenMode, SimDisk};
+
+    #[test]
+    fn dropped_files_leave_the_list_and_others_can_still_be_closed() {
+        let (disk, files) = (SimDisk::new(1), OpenFiles::default());
+        files.set_max(1000);
+        let open = || {
+            let kept = KeptFile::default();
+            let file = kept.get(&files, || disk.open(Path::new("/f"), OpenMode::Create));
+            file.unwrap();
+            kept
+        };
+        let _alive: Vec<KeptFile> = (0..10).map(|_| open()).collect();
+        for _ in 0..10_000 {
+            drop(open());
+            assert!(files.slots().len() <= PURGE_LEN_MIN);
+        }
+        assert_eq!(files.count(), 10);
+        files.set_max(1);
+        let _last = open();
+        assert_eq!(files.count(), 1);
     }
 }
