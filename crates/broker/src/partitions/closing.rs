@@ -103,6 +103,7 @@ impl Partitions {
             -1 => dir.log_dir.clean_broker_epoch().unwrap_or(-1),
             epoch => epoch,
         };
+        let closed = closed.and_then(|()| dir.check_syncs());
         let left = closed.and_then(|()| dir.log_dir.write_clean_shutdown(epoch));
         if let Err(fault) = left {
             reached("a clean stop leaves a directory unclean");

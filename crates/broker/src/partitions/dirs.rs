@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use milena_base::{
     ErrorCode, Now, Offset, Plant, TopicIdPartition, TopicPartition, Uuid, planted, reached,
 };
-use milena_disk::Disk;
+use milena_disk::{Disk, DiskError, Op};
 use milena_image::MetadataVersion;
 use milena_log::names::DirectoryKind;
 use milena_log::{Fault, Log, LogDir, LogOptions};
@@ -22,7 +22,9 @@ use crate::events::mailbox::Post;
 use crate::events::metadata::LifecycleEvent;
 use crate::events::reply::Outbox;
 use crate::events::upkeep::MovesEvent;
+use crate::partitions::make_room::Freeing;
 use crate::partitions::pace::Pace;
+use crate::partitions::reserve::{Reserve, ReservingDisk};
 
 /// A log that so much of was checked after a crash has a line of its own; thousands that were hardly written to have none.
 const RECOVERED_BYTES_SAID: u64 = 64 << 20;
@@ -48,6 +50,12 @@ pub struct Dir {
     pub pace: Pace,
     /// Held by the thread that writes the directory's checkpoints.
     writing: Mutex<()>,
+    pub(super) reserve: Arc<Reserve>,
+    /// Held by the thread that makes room for `retention.on.full`.
+    pub(super) freeing: Mutex<Freeing>,
+    /// The error of a sync that failed while a log was opened. Some callers only try again later, and then the
+    /// operating system would report success for the pages that it has dropped.
+    failed_sync: OnceLock<String>,
 }
 
 impl Dir {
@@ -55,6 +63,21 @@ impl Dir {
     /// written over by one that is older.
     pub(crate) fn write_checkpoints_alone(&self) -> MutexGuard<'_, ()> {
         self.writing.lock().expect("no panic while held")
+    }
+
+    /// Fails if a sync has failed while a log was opened.
+    pub(super) fn check_syncs(&self) -> Result<(), Fault> {
+        self.failed_sync.get().map_or(Ok(()), |why| {
+            let error = std::io::Error::other(format!("an earlier sync failed: {why}"));
+            Err(Fault::new(self.log_dir.path(), error))
+        })
+    }
+
+    fn note_if_sync(&self, fault: &Fault) {
+        let op = DiskError::of(&fault.source).map(|error| error.op);
+        if matches!(op, Some(Op::Sync | Op::SyncDir)) && !fault.may_pass() {
+            self.failed_sync.get_or_init(|| fault.source.to_string());
+        }
     }
 
     pub fn is_offline(&self) -> bool {
@@ -83,18 +106,28 @@ pub struct Dirs {
 
 impl Dirs {
     /// Directories that are locked and loaded, and one of the metadata log's own.
-    pub fn new(disk: Arc<dyn Disk>, loaded: Vec<(Uuid, LogDir)>, metadata: Option<LogDir>) -> Dirs {
+    pub(crate) fn new(
+        disk: Arc<ReservingDisk>,
+        loaded: Vec<(Uuid, LogDir)>,
+        metadata: Option<LogDir>,
+    ) -> Dirs {
         let dirs = loaded.into_iter().map(|(id, log_dir)| Dir {
             id,
             offline: AtomicBool::new(log_dir.is_failed()),
+            reserve: Arc::clone(
+                disk.of(log_dir.path())
+                    .expect("every log directory has a reserve"),
+            ),
+            freeing: Mutex::default(),
+            failed_sync: OnceLock::new(),
             log_dir,
             cordoned: AtomicBool::new(false),
             pace: Pace::default(),
             writing: Mutex::default(),
         });
         Dirs {
-            disk,
             dirs: dirs.collect(),
+            disk,
             _metadata: metadata,
             preferred: Mutex::default(),
             in_use: AtomicBool::new(false),
@@ -182,6 +215,19 @@ impl Dirs {
 
     /// Opens a partition's log, or makes it.
     pub fn open(
+        &self,
+        index: usize,
+        partition: &TopicPartition,
+        options: LogOptions,
+        now: Now,
+    ) -> Result<OpenLog, Fault> {
+        let dir = &self.dirs[index];
+        dir.check_syncs()?;
+        let opened = self.open_log(index, partition, options, now);
+        opened.inspect_err(|fault| dir.note_if_sync(fault))
+    }
+
+    fn open_log(
         &self,
         index: usize,
         partition: &TopicPartition,
@@ -365,7 +411,7 @@ impl Partitions {
     }
 
     /// A disk failed under a partition: its directory goes offline, unless it was only full, or this process has too few files
-    /// or too little memory.
+    /// or too little memory. A failed sync always takes it offline, even for a lack of space.
     pub(crate) fn on_fault(&self, fault: Fault, out: &mut Outbox) {
         if fault.is_full() {
             return; // told where it was met (`reserve`)

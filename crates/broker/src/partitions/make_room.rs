@@ -1,8 +1,13 @@
 //! `retention.on.full`: where a topic's records find no room, the oldest segments of the topics with this key make some. They lie in the same log
 //! directory.
+//!
+//! Removing a file does not always free its space at once. Btrfs frees it at its next commit, and a file with a hard
+//! link or a reader keeps it. So the removed bytes are counted, and no further segment is dropped while they would be
+//! enough. Appends are refused until the space appears.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use milena_base::{Instant, Now, Timestamp, TopicIdPartition, Uuid};
 use milena_log::{Dropped, Fault, remove_files};
@@ -10,8 +15,83 @@ use milena_replica::AppendRefused;
 use tracing::warn;
 
 use super::Partitions;
+use super::dirs::Dir;
 use super::hosted::Hosted;
+use super::reserve::Usage;
 use crate::view::topics;
+
+/// If the space has not appeared after this time, the file system is synced, which makes Btrfs commit.
+const SYNC_AFTER: Duration = Duration::from_millis(200);
+/// If the space has not appeared after this time, another process may have used it, and segments are dropped again.
+/// The time doubles while no record can be written, so files that are never freed cost only a few segments.
+const TIMEOUT_MIN: Duration = Duration::from_secs(60);
+
+/// The files that were removed from a log directory, and whose space has not appeared yet.
+#[derive(Debug, Default)]
+pub(super) struct Freeing {
+    bytes: u64,
+    /// The time and the directory's space before the first of these files was removed.
+    since: Instant,
+    before: Usage,
+    is_synced: bool,
+    /// Number of timeouts since the last record was written.
+    timeouts: u32,
+}
+
+impl Freeing {
+    fn add(&mut self, bytes: u64, before: Usage, now: Instant) {
+        if self.bytes == 0 {
+            (self.since, self.before, self.is_synced) = (now, before, false);
+        }
+        self.bytes += bytes;
+    }
+
+    /// Forgets the removed files if their space has appeared or the timeout has expired.
+    fn update(&mut self, usage: Usage, now: Instant) {
+        let written = usage.written - self.before.written;
+        if written > 0 {
+            self.timeouts = 0;
+        }
+        let appeared = (usage.available + written).saturating_sub(self.before.available);
+        // Indexes, metadata and internal topics use some of the space without being counted.
+        if 2 * appeared >= self.bytes {
+            self.bytes = 0;
+        } else if now.since(self.since) >= TIMEOUT_MIN * 2u32.saturating_pow(self.timeouts) {
+            self.bytes = 0;
+            self.timeouts += 1;
+        }
+    }
+
+    /// Whether the removed files will free enough space. A write can fail although the file system reports enough.
+    fn is_enough(&self, usage: Usage) -> bool {
+        self.bytes >= usage.shortfall.max(1)
+    }
+
+    /// Syncs the file system, once, if the space is late. Returns whether the space has appeared.
+    fn sync_if_late(&mut self, dir: &Dir, now: Instant) -> Result<bool, Fault> {
+        if now.since(self.since) < SYNC_AFTER || std::mem::replace(&mut self.is_synced, true) {
+            return Ok(false);
+        }
+        if dir.log_dir.can_sync_file_system() {
+            milena_disk::wait(|| dir.log_dir.sync())?;
+        }
+        self.update(usage(dir)?, now);
+        if self.bytes > 0 {
+            warn!(
+                bytes = self.bytes,
+                "the space of removed segments in {} is not free yet; records are refused until it is. Snapshots, \
+                 hard links and open files keep it in use (retention.on.full)",
+                dir.log_dir.path().display()
+            );
+        }
+        Ok(self.bytes == 0)
+    }
+}
+
+fn usage(dir: &Dir) -> Result<Usage, Fault> {
+    let usage = dir.reserve.usage();
+    usage.map_err(|error| Fault::new(dir.log_dir.path(), error))
+}
 
 impl Partitions {
     /// Appends to a partition, and tries again as long as room can be made for it.
@@ -22,64 +102,100 @@ impl Partitions {
         now: Now,
         append: impl Fn() -> Result<T, AppendRefused>,
     ) -> Result<T, AppendRefused> {
-        // Which topics may lose segments is looked up where a disk is full, and once for all that have to go.
-        let mut told = None;
+        let is_full = |appended: &Result<T, AppendRefused>| matches!(appended, Err(AppendRefused::Fault(fault)) if fault.is_full());
+        let appended = append();
+        if !is_full(&appended) {
+            return appended;
+        }
+        let droppable = self.view.topics_to_drop_from();
+        if !droppable.contains(&id.topic_id) {
+            return appended;
+        }
+        let index = hosted.dir();
+        // One thread makes room at a time. The others try their append again first, since there may be room by then.
+        let freeing = &self.dirs.get(index).freeing;
+        let mut freeing = milena_disk::wait(|| freeing.lock().expect("no panic while held"));
         loop {
             let appended = append();
-            match &appended {
-                Err(AppendRefused::Fault(fault)) if fault.is_full() => {}
-                _ => return appended,
+            if !is_full(&appended) {
+                return appended;
             }
-            let told = told.get_or_insert_with(|| self.view.topics_to_drop_from());
-            if !told.contains(&id.topic_id) || !self.make_room(told, hosted.dir(), now) {
+            let made = self.make_room(&droppable, index, &mut freeing, now);
+            if !made.map_err(AppendRefused::Fault)? {
                 return appended;
             }
         }
     }
 
-    /// Whether anything could go.
-    fn make_room(&self, told: &BTreeSet<Uuid>, dir: usize, now: Now) -> bool {
-        let mut theirs = self.open_where(|hosted| hosted.dir() == dir);
+    /// Returns whether the append is worth another try.
+    fn make_room(
+        &self,
+        droppable: &BTreeSet<Uuid>,
+        index: usize,
+        freeing: &mut Freeing,
+        now: Now,
+    ) -> Result<bool, Fault> {
+        let dir = self.dirs.get(index);
+        let before = usage(dir)?;
+        freeing.update(before, now.mono);
+        if freeing.is_enough(before) {
+            return freeing.sync_if_late(dir, now.mono);
+        }
+        let Some(bytes) = self.remove_oldest(droppable, index, now)? else {
+            return Ok(false);
+        };
+        freeing.add(bytes, before, now.mono);
+        // Most file systems free the space at once. This is noted before other writers can use it.
+        freeing.update(usage(dir)?, now.mono);
+        Ok(true)
+    }
+
+    /// Removes the files of some segments and returns their size, or `None` if no segment can be dropped.
+    fn remove_oldest(
+        &self,
+        droppable: &BTreeSet<Uuid>,
+        index: usize,
+        now: Now,
+    ) -> Result<Option<u64>, Fault> {
+        let mut theirs = self.open_where(|hosted| hosted.dir() == index);
         theirs.retain(|(id, hosted)| {
-            told.contains(&id.topic_id) && !topics::is_internal(&hosted.partition.name.topic)
+            droppable.contains(&id.topic_id) && !topics::is_internal(&hosted.partition.name.topic)
         });
         // What was deleted already, and waits for `file.delete.delay.ms`, goes first.
-        if theirs.iter().any(|(_, hosted)| self.remove_deleted(hosted)) {
-            return true;
+        if let Some(bytes) = theirs.iter().find_map(|(_, it)| self.remove_deleted(it)) {
+            return Ok(Some(bytes));
         }
         let aged = theirs.into_iter().filter_map(|(_, hosted)| {
             let age = oldest(&hosted)?;
             Some((age, hosted))
         });
-        let oldest = aged.min_by_key(|(age, _)| *age);
-        oldest.is_some_and(|(_, hosted)| self.drop_oldest(&hosted, now))
-    }
-
-    fn drop_oldest(&self, hosted: &Hosted, now: Now) -> bool {
+        let Some((_, hosted)) = aged.min_by_key(|(age, _)| *age) else {
+            return Ok(None);
+        };
         let high_watermark = hosted.partition.high_watermark();
         let dropped = hosted
             .partition
             .with_log(|log| log.drop_oldest_segment(now, high_watermark));
-        match dropped {
-            Some(Ok(Some(dropped))) => {
-                tell(hosted, dropped);
-                self.remove_deleted(hosted)
-            }
-            // Whoever writes to this log next meets the fault, too.
-            Some(Ok(None) | Err(_)) | None => false,
-        }
+        Ok(dropped.transpose()?.flatten().and_then(|dropped| {
+            tell(&hosted, dropped);
+            self.remove_deleted(&hosted)
+        }))
     }
 
-    /// Removes the files of deleted segments at once; whether there were any. Whoever reads them has them open.
-    fn remove_deleted(&self, hosted: &Hosted) -> bool {
+    /// Removes the files of deleted segments at once and returns their size, or `None` if there are none. Their readers
+    /// have them open.
+    fn remove_deleted(&self, hosted: &Hosted) -> Option<u64> {
         let deleted = hosted
             .partition
             .with_log(|log| log.take_due_deletions(Instant::NEVER));
-        let deleted = deleted.unwrap_or_default();
-        if let Err(error) = remove_files(&*self.dirs.disk, &deleted) {
+        let deleted = deleted.filter(|deleted| !deleted.is_empty())?;
+        let disk = &*self.dirs.disk;
+        let sizes = deleted.iter().filter_map(|path| disk.stat(path).ok()?);
+        let bytes = sizes.map(|stat| stat.len).sum();
+        if let Err(error) = remove_files(disk, &deleted) {
             warn!("a deleted segment's file stays: {error}");
         }
-        !deleted.is_empty()
+        Some(bytes)
     }
 }
 

@@ -35,7 +35,7 @@ const PIECES: u64 = 16;
 
 /// What is kept in one log directory.
 #[derive(Debug)]
-struct Reserve {
+pub(super) struct Reserve {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     bytes: u64,
@@ -43,6 +43,8 @@ struct Reserve {
     is_full: AtomicBool,
     /// Bytes of the largest write that found no room.
     wanted: AtomicU64,
+    /// Bytes of all records that were written.
+    written: AtomicU64,
     /// Length of the file; `None` before anybody looked.
     kept: Mutex<Option<u64>>,
 }
@@ -150,19 +152,36 @@ impl Reserve {
             return Err(io::Error::new(ErrorKind::StorageFull, why));
         }
         let done = write();
-        if let Err(why) = &done
-            && is_full(why)
-        {
-            self.wanted.fetch_max(len, Ordering::AcqRel);
-            self.note_full(why);
+        match &done {
+            Ok(()) => _ = self.written.fetch_add(len, Ordering::Relaxed),
+            Err(why) if is_full(why) => {
+                self.wanted.fetch_max(len, Ordering::AcqRel);
+                self.note_full(why);
+            }
+            Err(_) => {}
         }
         done
     }
 
+    /// The free space that must be left beside the reserve before records are accepted again.
+    fn room_needed(&self) -> u64 {
+        ROOM_MIN.max(2 * self.wanted.load(Ordering::Acquire))
+    }
+
+    /// Measures the space for records in this directory.
+    pub(super) fn usage(&self) -> io::Result<Usage> {
+        let (kept, _guard) = self.kept();
+        let available = self.disk.space(&self.dir)?.free + kept;
+        Ok(Usage {
+            available,
+            shortfall: (self.bytes + self.room_needed()).saturating_sub(available),
+            written: self.written.load(Ordering::Relaxed),
+        })
+    }
+
     /// Whether somebody made room since. The reserve comes first.
     fn has_room(&self) -> bool {
-        let wanted = self.wanted.load(Ordering::Acquire);
-        if !self.restore(ROOM_MIN.max(2 * wanted)) {
+        if !self.restore(self.room_needed()) {
             return false;
         }
         self.wanted.store(0, Ordering::Release);
@@ -172,6 +191,17 @@ impl Reserve {
         }
         true
     }
+}
+
+/// The space of a log directory at one moment, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Usage {
+    /// The free space and the reserve together.
+    pub available: u64,
+    /// How much more must be available before records are accepted.
+    pub shortfall: u64,
+    /// All records that were written since the start of the node.
+    pub written: u64,
 }
 
 /// The disk, with a reserve in each log directory.
@@ -191,6 +221,7 @@ impl ReservingDisk {
                 bytes,
                 is_full: AtomicBool::new(false),
                 wanted: AtomicU64::new(0),
+                written: AtomicU64::new(0),
                 kept: Mutex::new(None),
             })
         });
@@ -205,7 +236,7 @@ impl ReservingDisk {
         }
     }
 
-    fn of(&self, path: &Path) -> Option<&Arc<Reserve>> {
+    pub(super) fn of(&self, path: &Path) -> Option<&Arc<Reserve>> {
         let mut all = self.reserves.iter();
         all.find(|reserve| path.starts_with(&reserve.dir))
     }

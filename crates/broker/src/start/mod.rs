@@ -126,7 +126,8 @@ pub fn start(
     let peer_logins = PeerLogins::of(&config, bound.random, &bound.kerberos);
     let peer_logins = peer_logins.map_err(StartError)?;
     let mut prng = Prng::new(seed);
-    let (disk, owned) = own_dirs_with_reserves(&config, disk, &mut prng, now)?;
+    let (reserving, owned) = own_dirs_with_reserves(&config, disk, &mut prng, now)?;
+    let disk: Arc<dyn Disk> = reserving.clone();
     let previous_broker_epoch = owned.clean_epoch;
     let mut settings = settings(&config, bound, &owned.cluster_id, peer_logins);
     for (listener, logins) in settings.listeners.iter_mut().zip(taken) {
@@ -137,7 +138,7 @@ pub fn start(
     let bootstrap = bootstrap_records(&*disk, config.metadata_log_dir())?;
     let controller = controller(&config, &owned.cluster_id, bootstrap, &mut prng);
     let raft = raft_config(&config, &settings, &owned);
-    let dirs = Dirs::new(disk.clone(), owned.dirs, owned.metadata_only);
+    let dirs = Dirs::new(reserving, owned.dirs, owned.metadata_only);
     if settings.listeners.iter().any(|l| l.tells_arrival) {
         unmounted::check_alone(&config, &disk, now)?;
     }
@@ -225,7 +226,7 @@ fn own_dirs_with_reserves(
     disk: Arc<dyn Disk>,
     prng: &mut Prng,
     now: Now,
-) -> Result<(Arc<dyn Disk>, Owned), StartError> {
+) -> Result<(Arc<ReservingDisk>, Owned), StartError> {
     let mut paths = config.log_dirs().to_vec();
     paths.push(config.metadata_log_dir().to_path_buf());
     let bytes = config.long("log.dir.reserve.bytes").max(0) as u64;
@@ -238,7 +239,7 @@ fn own_dirs_with_reserves(
             reserving.take(dir.path());
         }
     }
-    Ok((disk, owned))
+    Ok((reserving, owned))
 }
 
 fn snapshot_policy(config: &NodeConfig, now: Now) -> SnapshotPolicy {
@@ -483,6 +484,7 @@ fn raft_config(config: &NodeConfig, settings: &Settings, owned: &Owned) -> RaftC
     raft.auto_join = config.boolean("controller.quorum.auto.join.enable");
     raft.auto_join_voters_max =
         config.int("controller.quorum.auto.join.voters.max").max(1) as usize;
+    raft.auto_join_voters_odd = config.boolean("controller.quorum.auto.join.voters.odd");
     raft.election_timeout = config.millis("controller.quorum.election.timeout.ms");
     raft.fetch_timeout = config.millis("controller.quorum.fetch.timeout.ms");
     raft.election_backoff_max = config.millis("controller.quorum.election.backoff.max.ms");

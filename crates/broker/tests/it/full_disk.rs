@@ -1,10 +1,11 @@
 //! A disk that is full: which topics lose their oldest records, and which refuse new ones.
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
 use milena_base::ErrorCode;
-use milena_disk::{Disk, SimDisk};
+use milena_disk::{Disk, File, Op, OpenMode, SimDisk};
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use milena_protocol::*;
 use milena_records::{BatchBuilder, Codec, NewRecord};
@@ -161,6 +162,116 @@ fn a_topic_that_is_told_so_drops_its_oldest_segments_and_no_other_does() {
     assert!(!write(&mut lone, "ring", 500), "it refuses like others now");
     assert!(!write(&mut lone, "kept", 1));
     assert_eq!(begin(&mut lone, "kept"), 0);
+}
+
+/// Opens all segments of the topic `ring`. Like a hard link, this keeps their space in use after they are removed.
+fn hold_segments(sim: &SimDisk) -> Vec<Arc<dyn File>> {
+    let dir = Path::new("/data/ring-0");
+    let files = sim.list(dir).unwrap().into_iter();
+    let open = |name: String| sim.open(&dir.join(name), OpenMode::Read).unwrap();
+    files.map(|file| open(file.name)).collect()
+}
+
+#[test]
+fn space_that_is_freed_late_costs_no_further_segments() {
+    let (sim, mut lone) = crowded();
+    assert!(write(&mut lone, "ring", 50));
+    assert_eq!(begin(&mut lone, "ring"), 0);
+    let held = hold_segments(&sim);
+    assert!(!write(&mut lone, "ring", 100));
+    // Records are accepted again from 256 KiB of free space, and a segment has three records.
+    let first = begin(&mut lone, "ring");
+    assert!((1..=30).contains(&first), "{first}");
+    for _ in 0..10 {
+        lone.pass(3_000);
+        assert!(!write(&mut lone, "ring", 1));
+    }
+    assert_eq!(begin(&mut lone, "ring"), first);
+    drop(held);
+    assert!(write(&mut lone, "ring", 1));
+    assert_eq!(begin(&mut lone, "ring"), first);
+    assert!(write(&mut lone, "ring", 200));
+}
+
+#[test]
+fn segments_are_dropped_again_after_a_timeout_that_doubles() {
+    let (sim, mut lone) = crowded();
+    assert!(write(&mut lone, "ring", 85));
+    let _held = hold_segments(&sim);
+    assert!(!write(&mut lone, "ring", 100));
+    let drops = [61_000, 61_000, 61_000].map(|millis| {
+        let before = begin(&mut lone, "ring");
+        lone.pass(millis);
+        assert!(!write(&mut lone, "ring", 1));
+        begin(&mut lone, "ring") > before
+    });
+    assert_eq!(drops, [true, false, true]);
+}
+
+/// A node with two log directories. The second one does not hold the metadata log.
+fn with_two_directories(sim: &SimDisk) -> Lone {
+    let dirs = "log.dirs=/first,/second\n";
+    Lone::on(Arc::new(sim.clone()), Path::new("/first"), dirs)
+}
+
+fn is_marked_clean(sim: &SimDisk, dir: &str) -> bool {
+    let marker = Path::new(dir).join(".kafka_cleanshutdown");
+    sim.stat(&marker).unwrap().is_some()
+}
+
+#[test]
+fn a_sync_without_space_takes_the_directory_offline_and_leaves_it_unclean() {
+    for op in [Op::SyncAll, Op::Sync, Op::SyncDir] {
+        let sim = SimDisk::new(1);
+        let mut lone = with_two_directories(&sim);
+        sim.fail(op, "/second", ErrorKind::StorageFull, 1);
+        // Many new logs are made durable together, with a sync of the file system.
+        let request = CreateTopicsRequest {
+            topics: vec![CreatableTopic {
+                name: "wide".into(),
+                num_partitions: 100,
+                replication_factor: 1,
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let on = lone.connect();
+        assert_eq!(lone.ask(on, 7, &request).topics[0].error_code, 0);
+        lone.pass(61_000);
+        let partitions = &lone.parts.broker.partitions;
+        assert!(partitions.dirs.get(1).is_offline(), "{op:?}");
+        partitions.close(lone.now);
+        assert!(!is_marked_clean(&sim, "/second"), "{op:?}");
+    }
+}
+
+#[test]
+fn a_sync_that_fails_during_recovery_is_not_repeated() {
+    let sim = SimDisk::new(1);
+    let mut lone = with_two_directories(&sim);
+    for topic in ["a", "b"] {
+        assert_eq!(create(&mut lone, topic, &[]), 0);
+        assert!(write(&mut lone, topic, 5));
+    }
+    lone.parts.broker.partitions.close(lone.now);
+    drop(lone);
+    sim.kill();
+    // Without the marker and the producer snapshots, recovery rebuilds and syncs the indexes.
+    let second = Path::new("/second");
+    for name in sim.files(second).keys() {
+        if name.ends_with(".snapshot") || name.ends_with(".kafka_cleanshutdown") {
+            sim.remove_file(&second.join(name.trim_start_matches('/')))
+                .unwrap();
+        }
+    }
+    for log in ["/second/a-0", "/second/b-0"] {
+        sim.fail(Op::Sync, log, ErrorKind::Other, 1);
+    }
+    let lone = with_two_directories(&sim);
+    let partitions = &lone.parts.broker.partitions;
+    assert!(partitions.dirs.get(1).is_offline());
+    partitions.close(lone.now);
+    assert!(is_marked_clean(&sim, "/first") && !is_marked_clean(&sim, "/second"));
 }
 
 #[test]
