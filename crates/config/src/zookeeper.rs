@@ -280,6 +280,7 @@ impl ZooKeeperStart {
                 "controller.quorum.auto.join.voters.max",
                 VOTERS_MAX.to_owned(),
             ),
+            ("controller.quorum.auto.join.voters.odd", "true".to_owned()),
         ] {
             keys.insert(key.to_owned(), value);
         }

@@ -31,6 +31,8 @@ pub(crate) struct ReplicaState {
     last_fetch_mono: Instant,
     /// Whether the replica has answered BeginQuorumEpoch, or has fetched, in this epoch.
     pub acknowledged: bool,
+    /// When this observer last requested to become a voter.
+    asked_to_join: Option<Instant>,
 }
 
 impl ReplicaState {
@@ -43,6 +45,7 @@ impl ReplicaState {
             leader_end_at_fetch: None,
             last_fetch_mono: Instant::ZERO,
             acknowledged: false,
+            asked_to_join: None,
         }
     }
 
@@ -250,6 +253,19 @@ impl Leader {
         })
     }
 
+    /// Records that an observer requests to become a voter. Returns whether another node that has caught up requested
+    /// the same within `window`.
+    pub fn pair_candidate(&mut self, replica: ReplicaKey, window: Duration, now: Instant) -> bool {
+        if let Some(state) = self.observers.get_mut(&replica) {
+            state.asked_to_join = Some(now);
+        }
+        self.observers.values().any(|other| {
+            other.key.id != replica.id
+                && other.asked_to_join.is_some_and(|at| now.since(at) < window)
+                && self.is_caught_up(other.key, now)
+        })
+    }
+
     pub fn take_voters(&mut self, voters: &VoterSet) {
         let mut before = std::mem::take(&mut self.voters);
         for voter in voters.iter() {
@@ -262,6 +278,7 @@ impl Leader {
                 .or_else(|| self.observers.remove(&voter.key))
                 .unwrap_or_else(|| ReplicaState::new(voter.key));
             state.key = voter.key;
+            state.asked_to_join = None;
             self.voters.insert(voter.key.id, state);
         }
         for (_, state) in before {

@@ -39,6 +39,9 @@ pub struct RaftConfig {
     pub auto_join: bool,
     /// It does so only while there are fewer voters (`controller.quorum.auto.join.voters.max`).
     pub auto_join_voters_max: usize,
+    /// Whether the leader accepts such observers only in pairs while the number of voters is odd
+    /// (`controller.quorum.auto.join.voters.odd`).
+    pub auto_join_voters_odd: bool,
     /// `controller.quorum.election.timeout.ms`.
     pub election_timeout: Duration,
     /// `controller.quorum.fetch.timeout.ms`.
@@ -71,6 +74,7 @@ impl RaftConfig {
             bootstrap: Vec::new(),
             auto_join: false,
             auto_join_voters_max: usize::MAX,
+            auto_join_voters_odd: false,
             election_timeout: Duration::from_millis(1000),
             fetch_timeout: Duration::from_millis(2000),
             election_backoff_max: Duration::from_millis(1000),

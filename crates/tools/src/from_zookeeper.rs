@@ -46,6 +46,7 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     if parsed.has("dry-run") {
         if is_old_file {
             tell_port(&*cluster);
+            out(format_args!("{}\n", quorum_limit(&look)));
         }
         out("Nothing was changed.\n".to_owned());
         return Ok(0);
@@ -70,6 +71,16 @@ fn tell_port(cluster: &dyn OldCluster) {
         out(format_args!(
             "Port {wanted} would be taken if it were free. If a broker of this machine has it, add zookeeper.controller.port={port}\n"
         ));
+    }
+}
+
+/// Describes which failures the cluster survives after the takeover.
+fn quorum_limit(look: &Look) -> &'static str {
+    if look.found.brokers.len().max(look.running.len()) < 3 {
+        "Metadata quorum: with fewer than three nodes, only the node that starts first is a voter. While it is down, no \
+         leader is elected and metadata cannot change. Add a third node to survive the failure of any one node."
+    } else {
+        "Metadata quorum: three nodes become voters. Two of them must run to elect leaders and change metadata."
     }
 }
 

@@ -76,6 +76,10 @@ const UNTESTED: &[(&str, &str)] = &[
         "only the value 3 has tests, which a start with a ZooKeeper sets",
     ),
     (
+        "controller.quorum.auto.join.voters.odd",
+        "only a start with a ZooKeeper, which sets it, has tests",
+    ),
+    (
         "group.share.assignors",
         "`simple` is the only assignor, and another name refuses the start",
     ),

@@ -82,6 +82,7 @@ const OWN: &[&str] = &[
     "allow.everyone.if.no.acl.found",
     "super.users",
     "controller.quorum.auto.join.voters.max",
+    "controller.quorum.auto.join.voters.odd",
     "log.dir.reserve.bytes",
     "console.listener",
     "console.token",

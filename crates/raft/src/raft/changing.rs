@@ -50,7 +50,10 @@ impl Raft {
         now: Now,
         out: &mut Vec<Effect>,
     ) {
-        let checked = self.voter_to_add(&request);
+        let checked = self.voter_to_add(&request).and_then(|(voter, peer)| {
+            self.check_stays_odd(&request, voter.key, now)?;
+            Ok((voter, peer))
+        });
         let (voter, peer) = match checked {
             Ok(checked) => checked,
             Err((code, why)) => {
@@ -111,6 +114,30 @@ impl Raft {
             return Err(because(ErrorCode::DuplicateVoter, why));
         }
         Ok((voter, peer))
+    }
+
+    /// Two voters stop if either one fails, so they are less available than one. With `auto_join_voters_odd`, a node
+    /// that adds itself to an odd number of voters therefore waits for a second one. An operator's request, which
+    /// waits for the commit, is not restricted.
+    fn check_stays_odd(
+        &mut self,
+        request: &AddRaftVoterRequest,
+        key: ReplicaKey,
+        now: Now,
+    ) -> Result<(), VoterRefusal> {
+        let is_odd = self.control.voters().len() % 2 == 1;
+        // A candidate repeats its request once in each fetch timeout.
+        let window = 2 * self.config.fetch_timeout;
+        if self.config.auto_join_voters_odd
+            && is_odd
+            && !request.ack_when_committed
+            && let Role::Leader(leader) = &mut self.role
+            && !leader.pair_candidate(key, window, now.mono)
+        {
+            let why = "The number of voters stays odd until a second controller requests to join";
+            return Err(because(ErrorCode::RequestTimedOut, why));
+        }
+        Ok(())
     }
 
     /// Checks that the request is for this cluster, and that this node leads.

@@ -59,6 +59,8 @@ pub struct World {
     moved: BTreeSet<i32>,
     /// Whether a connection to a dead node is refused, and not just unanswered.
     refuses: bool,
+    /// `controller.quorum.auto.join.voters.odd`.
+    keeps_odd: bool,
     /// Nodes that get a refused connection where others get no answer.
     refused: BTreeSet<i32>,
     /// How long a leader collects records, for nodes that start from now on.
@@ -103,6 +105,7 @@ impl World {
             held: BTreeSet::new(),
             moved: BTreeSet::new(),
             refuses: false,
+            keeps_odd: false,
             refused: BTreeSet::new(),
             linger: Duration::ZERO,
             disks: BTreeMap::new(),
@@ -143,6 +146,7 @@ impl World {
             "clean" => self.clean(command.word(0)),
             "resign" => self.resign(command.word(0)),
             "dynamic" => self.become_dynamic(command.word(0)),
+            "keep-odd" => self.keeps_odd = true,
             "refuse" => self.refuses = true,
             "refuse-to" => {
                 self.refused.insert(command.word(0));
@@ -248,6 +252,7 @@ impl World {
         }
         config.auto_join = auto_join;
         config.auto_join_voters_max = 3;
+        config.auto_join_voters_odd = self.keeps_odd;
         config.append_linger = self.linger;
         if !self.dynamic {
             config.static_voters = self.voters.clone();
