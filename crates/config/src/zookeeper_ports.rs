@@ -8,6 +8,22 @@ use crate::zookeeper::ZooKeeperStart;
 /// So many ports may be in others' hands.
 const TRIES_MAX: usize = 100;
 
+/// The distance between a broker's port and its controller's. Brokers that are added to a machine later usually count
+/// up in steps of 1, 1,000 or 10,000, so the distance is none of these.
+const PORT_DISTANCE: u16 = 10_100;
+
+/// Linux assigns ports from here on to outgoing connections.
+const EPHEMERAL_PORT_MIN: u16 = 32_768;
+
+/// The preferred controller port for a broker that listens on `port`.
+fn far_from(port: u16) -> u16 {
+    if port < EPHEMERAL_PORT_MIN - PORT_DISTANCE {
+        port + PORT_DISTANCE
+    } else {
+        port - PORT_DISTANCE
+    }
+}
+
 impl ZooKeeperStart {
     /// Keeps the ports of another broker in mind whose properties file lies beside this one: it runs on the same machine. A file that is
     /// no such broker's is passed over.
@@ -23,8 +39,8 @@ impl ZooKeeperStart {
         }
     }
 
-    /// The ports that the controller may take, the best first: as a rule 9093, behind the broker's 9092. Each broker of a machine comes to
-    /// others, in whatever order they start. None where the broker itself takes any.
+    /// The ports that the controller of a new node may use, in order of preference: 19192 for a broker on 9092. The
+    /// brokers of one machine get different ports, in whatever order they start. Empty if the broker's port is 0.
     pub fn controller_ports(&self) -> Vec<u16> {
         if let Some(port) = self.controller_port {
             return vec![port];
@@ -35,8 +51,8 @@ impl ZooKeeperStart {
         let mut taken: BTreeSet<u16> = brokers.iter().flatten().copied().collect();
         for ports in &brokers {
             let last = ports.iter().copied().max().unwrap_or(0);
-            let behind = (last..=u16::MAX).skip(1);
-            let mut free = behind.filter(|port| last > 0 && !taken.contains(port));
+            let candidates = far_from(last)..=u16::MAX;
+            let mut free = candidates.filter(|port| last > 0 && !taken.contains(port));
             if *ports == own {
                 return free.take(TRIES_MAX).collect();
             }
@@ -70,19 +86,22 @@ mod tests {
             format!("zookeeper.connect=z broker.id={port} listeners=PLAINTEXT://:{port}")
         });
         let files = files.each_ref().map(String::as_str);
-        assert_eq!(port(files[0], &[]), Some(9093));
-        assert_eq!(
-            files.map(|own| port(own, &files)),
-            [Some(9095), Some(9096), Some(9097)]
-        );
+        let expected = [Some(19192), Some(19193), Some(19194)];
+        // Kafka 2's quickstart writes each file only after the earlier brokers have started.
+        assert_eq!(files.map(|own| port(own, &[])), expected);
+        assert_eq!(files.map(|own| port(own, &files)), expected);
+        let in_the_way = "zookeeper.connect=z broker.id=4 port=19192";
+        assert_eq!(port(files[0], &[in_the_way]), Some(19193));
+        assert_eq!(port("zookeeper.connect=z port=29092", &[]), Some(18992));
+        assert_eq!(port("zookeeper.connect=z port=65535", &[]), Some(55435));
         // Others' files, and a copy of the own one.
         let strangers = [
-            "zookeeper.connect=other broker.id=2 port=9093",
-            "zookeeper.connect=z group.id=g port=9093",
+            "zookeeper.connect=other broker.id=2 port=19192",
+            "zookeeper.connect=z group.id=g port=19192",
             "log.dirs=/a process.roles=broker",
             files[0],
         ];
-        assert_eq!(port(files[0], &strangers), Some(9093));
+        assert_eq!(port(files[0], &strangers), Some(19192));
         let named = format!("{} zookeeper.controller.port=9193", files[0]);
         assert_eq!(port(&named, &files), Some(9193));
         assert_eq!(port("zookeeper.connect=z port=0", &[]), None);
