@@ -1,7 +1,7 @@
-//! The texts in the tree: what Apache Kafka's brokers and tools write and read there, and two kinds of nodes of our own under
+//! The texts in the tree: what Apache Kafka's brokers and tools write and read there, and three kinds of nodes of our own under
 //! [`CLUSTER`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::Uuid;
 use serde_json::{Value, json};
@@ -10,6 +10,8 @@ use serde_json::{Value, json};
 pub const CLUSTER: &str = "/milena";
 /// Below it each node that runs has one, under its id.
 pub const RUNNING: &str = "/milena/nodes";
+/// The broker ids that the cluster has used. It has no data while a tree that was lost is being restored.
+pub const USED_IDS: &str = "/milena/ids";
 pub const CLUSTER_ID: &str = "/cluster/id";
 pub const CONTROLLER: &str = "/controller";
 pub const CONTROLLER_EPOCH: &str = "/controller_epoch";
@@ -137,6 +139,17 @@ impl Running {
             port: value["port"].as_u64()?.try_into().ok()?,
         })
     }
+}
+
+/// The content of [`USED_IDS`].
+pub fn used_ids(ids: &BTreeSet<i32>) -> Vec<u8> {
+    json!({ "version": 1, "ids": ids }).to_string().into_bytes()
+}
+
+pub fn read_used_ids(data: &[u8]) -> Option<BTreeSet<i32>> {
+    let value: Value = serde_json::from_slice(data).ok()?;
+    let ids = value["ids"].as_array()?.iter();
+    ids.map(|id| id.as_i64()?.try_into().ok()).collect()
 }
 
 /// The content of [`CLUSTER_ID`].

@@ -7,11 +7,13 @@
 //!
 //! So there is no count of nodes and no order of starts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use milena_zookeeper::nodes::{self, Cluster, Running, State};
 use milena_zookeeper::{ANY_VERSION, Answer, Code, Mode, Request, Tree};
+
+use super::used_ids;
 
 /// How often somebody else may be quicker.
 pub(super) const TRIES_MAX: u32 = 10;
@@ -107,7 +109,10 @@ pub fn enter(
                  zookeeper.connect=HOST:2181/milena"
             )));
         }
-        let node = id_of(tree, newcomer)?;
+        let node = match newcomer.node {
+            Some(node) => node,
+            None => generate_id(tree, newcomer, &BTreeSet::new())?,
+        };
         let member = newcomer.member(node, &newcomer.cluster_id);
         let version = known.map(|(_, version)| version);
         if member.establish(tree, State::Founding, version, now_ms)? {
@@ -221,7 +226,13 @@ pub(super) fn join(
             )),
         });
     }
-    let node = id_of(tree, newcomer)?;
+    let node = match newcomer.node {
+        Some(node) => node,
+        None => {
+            let used = used_ids::read(tree)?;
+            generate_id(tree, newcomer, &used)?
+        }
+    };
     let member = newcomer.member(node, id);
     member.claim(tree)?;
     Ok(Entered {
@@ -231,23 +242,32 @@ pub(super) fn join(
     })
 }
 
-/// The next one above `reserved.broker.max.id`, as Apache Kafka's brokers take it.
-fn id_of(tree: &mut dyn Tree, newcomer: &mut Newcomer) -> Result<i32, Trouble> {
-    if let Some(node) = newcomer.node {
-        return Ok(node);
-    }
+/// Takes the next id above `reserved.broker.max.id` from the counter that Apache Kafka's brokers use, and skips the
+/// ids in `used`.
+fn generate_id(
+    tree: &mut dyn Tree,
+    newcomer: &mut Newcomer,
+    used: &BTreeSet<i32>,
+) -> Result<i32, Trouble> {
     tree.make(nodes::BROKER_SEQUENCE)?;
-    let next = Request::Set {
-        path: nodes::BROKER_SEQUENCE.to_owned(),
-        data: None,
-        version: ANY_VERSION,
-    };
-    let Answer::Stat(stat) = tree.ask(next)? else {
-        return Err(Trouble::Unheard(Code::NoNode));
-    };
-    let node = newcomer.reserved_id_max.saturating_add(stat.version);
-    newcomer.node = Some(node);
-    Ok(node)
+    for _ in 0..=used.len() {
+        let next = Request::Set {
+            path: nodes::BROKER_SEQUENCE.to_owned(),
+            data: None,
+            version: ANY_VERSION,
+        };
+        let Answer::Stat(stat) = tree.ask(next)? else {
+            return Err(Trouble::Unheard(Code::NoNode));
+        };
+        let node = newcomer.reserved_id_max.saturating_add(stat.version);
+        if !used.contains(&node) {
+            newcomer.node = Some(node);
+            return Ok(node);
+        }
+    }
+    Err(Trouble::Refused(
+        "there is no unused broker id above reserved.broker.max.id: set broker.id".into(),
+    ))
 }
 
 fn running_path(node: i32) -> String {
@@ -391,6 +411,10 @@ impl Member {
         }
         if tree.get(nodes::RUNNING)?.is_none() {
             requests.push(create(nodes::RUNNING, None, Mode::Persistent));
+        }
+        if state == State::Running {
+            // The cluster is older than this tree. New nodes wait until its ids are restored (`used_ids`).
+            requests.push(create(nodes::USED_IDS, None, Mode::Persistent));
         }
         requests.extend(self.claims(tree)?);
         decided(tree.ask(Request::Multi(requests)))

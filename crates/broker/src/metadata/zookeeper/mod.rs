@@ -12,6 +12,7 @@ mod register;
 mod takeover;
 #[cfg(test)]
 mod tests;
+mod used_ids;
 mod way_back;
 
 pub use by_hand::{cluster_id, format_by_hand};

@@ -1,6 +1,7 @@
 //! Keeps a running node in ZooKeeper: its place, what old tools look for, and where the other controllers are. It is asked to look
 //! after that again and again; ZooKeeper may be away for as long as it likes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::Now;
@@ -14,6 +15,7 @@ use tracing::info;
 
 use super::entry::{Member, Trouble, read_running};
 use super::mirror::{Mirror, put};
+use super::used_ids;
 use super::way_back::raise_epoch;
 use crate::broker::Broker;
 use crate::view::settings::ListenerKind;
@@ -35,6 +37,8 @@ pub struct Register {
     session: i64,
     /// What this broker told of itself.
     told: Option<Vec<u8>>,
+    /// The broker ids that this node has published in this session.
+    published_ids: BTreeSet<i32>,
     /// On the active controller alone.
     mirror: Option<Mirror>,
     /// That another broker advertises the same address.
@@ -48,6 +52,7 @@ impl Register {
             member,
             session: 0,
             told: None,
+            published_ids: BTreeSet::new(),
             mirror: None,
             is_said: false,
         }
@@ -62,18 +67,35 @@ impl Register {
         let has_changed = tree.has_changed();
         if self.session == 0 || self.session != tree.session() {
             (self.told, self.mirror) = (None, None);
+            self.published_ids.clear();
             let controllers = self.member.appear(tree, now.wall.0)?;
             self.session = tree.session();
             view.set_controllers(controllers);
         } else if has_changed {
             view.set_controllers(read_running(tree)?);
         }
+        self.publish_ids(tree)?;
         self.tell_broker(tree, now)?;
         self.say_if_same_address();
         match self.tell_cluster(tree, has_changed, now)? {
             Visit::Later if self.told.is_none() => Ok(Visit::Soon),
             visit => Ok(visit),
         }
+    }
+
+    /// Publishes the ids of all brokers. Metadata from before this process's registration may lack some of them.
+    fn publish_ids(&mut self, tree: &mut dyn Tree) -> Result<(), Trouble> {
+        let view = &self.broker.view;
+        let image = view.image();
+        let own = image.cluster.broker(self.member.node);
+        let is_current = own.is_some_and(|own| own.epoch == view.broker_epoch());
+        let mut registered = image.cluster.brokers.keys();
+        if is_current && !registered.all(|id| self.published_ids.contains(id)) {
+            let ids = used_ids::of(&image);
+            used_ids::add(tree, &ids)?;
+            self.published_ids = ids;
+        }
+        Ok(())
     }
 
     /// `/brokers/ids/N`, once this broker serves.

@@ -14,7 +14,7 @@ use milena_zookeeper::nodes;
 use milena_zookeeper::simulated::{Shared, Visitor, ZooKeeper};
 use milena_zookeeper::{Answer, Code, Mode, Request, Tree};
 
-use super::{Home, Member, Trouble};
+use super::{Home, Member, Trouble, used_ids};
 
 mod back;
 mod old;
@@ -252,7 +252,33 @@ fn a_node_of_another_cluster_is_not_let_in() {
     // A ZooKeeper that has lost everything is told again by whoever knows.
     here.borrow_mut().forget();
     assert_eq!(first.run(&here).cluster_id, known);
+    used_ids::add(&mut Visitor::new(&here), &BTreeSet::from([1001])).expect("it is written");
     assert_eq!(Machine::new(3).run(&here).cluster_id, known);
+}
+
+#[test]
+fn a_new_node_skips_used_ids_after_zookeeper_has_lost_its_data() {
+    let zookeeper = zookeeper();
+    let machines = [1, 2, 3].map(Machine::new);
+    let ids = machines.each_ref().map(|it| it.run(&zookeeper).node);
+    zookeeper.borrow_mut().forget();
+    machines[1].run(&zookeeper);
+    let newcomer = Machine::new(4);
+    let early = newcomer.boot(&mut Visitor::new(&zookeeper));
+    assert!(
+        matches!(&early, Err(Trouble::Waits(why)) if why.contains("list of broker ids")),
+        "{early:?}"
+    );
+    let with_id = Machine {
+        more: "broker.id=1004\n",
+        ..Machine::new(5)
+    };
+    assert_eq!(with_id.run(&zookeeper).node, 1004);
+    let mut visitor = Visitor::new(&zookeeper);
+    used_ids::add(&mut visitor, &BTreeSet::from(ids)).expect("it is written");
+    // A node with older metadata removes no id.
+    used_ids::add(&mut visitor, &BTreeSet::from([7, 1002])).expect("it is written");
+    assert_eq!(newcomer.run(&zookeeper).node, 1005);
 }
 
 /// A newcomer without data waits for those who have it.
