@@ -128,13 +128,12 @@ pub fn start(
     let mut prng = Prng::new(seed);
     let (reserving, owned) = own_dirs_with_reserves(&config, disk, &mut prng, now)?;
     let disk: Arc<dyn Disk> = reserving.clone();
-    let previous_broker_epoch = owned.clean_epoch;
     let mut settings = settings(&config, bound, &owned.cluster_id, peer_logins);
     for (listener, logins) in settings.listeners.iter_mut().zip(taken) {
         listener.logins = logins;
     }
     let metadata_dir = settings.metadata_dir.clone();
-    let registration = registration(&config, &settings, &owned, &mut prng, previous_broker_epoch);
+    let registration = registration(&config, &settings, &owned, &mut prng, owned.clean_epoch);
     let bootstrap = bootstrap_records(&*disk, config.metadata_log_dir())?;
     let controller = controller(&config, &owned.cluster_id, bootstrap, &mut prng);
     let raft = raft_config(&config, &settings, &owned);

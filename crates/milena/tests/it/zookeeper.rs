@@ -14,7 +14,7 @@ use milena_protocol::{DescribeUserScramCredentialsRequest, MetadataRequest, Meta
 use milena_zookeeper::simulated::{Connection, ZooKeeper};
 use milena_zookeeper::{Mode, Request};
 
-use crate::cluster::{create, until};
+use crate::cluster::{all_caught_up, create, describe, until};
 use crate::node::{Home, PATIENCE};
 use crate::replication::network::Spaces;
 use crate::wire::Wire;
@@ -184,6 +184,92 @@ fn a_zookeeper_is_a_phone_book() {
     let late = home(port);
     assert_eq!(metadata(&late.start().address).topics.len(), 2);
     println!("zookeeper: 4 nodes, 2 topics, 1 absence");
+}
+
+#[test]
+fn a_second_node_becomes_a_voter_only_with_a_third() {
+    let tree = Tree::default();
+    let zookeeper = Server::start(&tree, 0);
+    let homes = [(); 3].map(|()| home(zookeeper.port));
+    let first = homes[0].start();
+    let second = homes[1].start();
+    until("both have the metadata", || {
+        all_caught_up(&first.address, 2)
+    });
+    // A node requests to become a voter every two seconds.
+    thread::sleep(Duration::from_secs(5));
+    assert_eq!(describe(&first.address).current_voters.len(), 1);
+    second.kill();
+    assert_eq!(create(&first.address, "alone"), 0);
+    let _others = [&homes[1], &homes[2]].map(Home::start);
+    until("there are three voters", || {
+        (describe(&first.address).current_voters.len() == 3).then_some(())
+    });
+}
+
+#[test]
+fn a_new_node_does_not_get_the_id_of_a_stopped_broker() {
+    let tree = Tree::default();
+    let zookeeper = Server::start(&tree, 0);
+    let homes = [(); 3].map(|()| home(zookeeper.port));
+    let first = homes[0].start();
+    homes[1].start().stop();
+    first.stop();
+    tree.lock().expect("no panic while held").forget();
+    let _first = homes[0].start();
+    let _new = homes[2].start();
+    let meta = std::fs::read_to_string(homes[2].data().join("meta.properties"));
+    let meta = meta.expect("the directory is formatted");
+    assert!(meta.contains("node.id=1003"), "{meta}");
+}
+
+#[test]
+fn a_controller_keeps_its_stored_port() {
+    let tree = Tree::default();
+    let zookeeper = Server::start(&tree, 0);
+    let [broker, stored] = milena_testkit::free_ports();
+    let home = home(zookeeper.port).with("listeners", &format!("PLAINTEXT://127.0.0.1:{broker}"));
+    let own = format!("identity=264ArAIOSASfhPoEOzGEVA\ncontroller.port={stored}\n");
+    std::fs::write(home.data().join("zookeeper.properties"), own).expect("it is written");
+    let _node = home.start();
+    assert!(Wire::connect(&format!("127.0.0.1:{stored}")).is_served());
+}
+
+#[test]
+fn a_dry_run_states_the_limit_of_a_small_cluster() {
+    let tree = Tree::default();
+    let zookeeper = Server::start(&tree, 0);
+    let id = "264ArAIOSASfhPoEOzGEVA";
+    let mut old = tree.lock().expect("no panic while held");
+    let session = old.begin_session();
+    let cluster_id = Some(milena_zookeeper::nodes::cluster_id(id));
+    for (path, data) in [("/cluster", None), ("/cluster/id", cluster_id)] {
+        let (path, mode) = (path.to_owned(), Mode::Persistent);
+        let request = Request::Create { path, data, mode };
+        old.ask(session, &request).expect("it is created");
+    }
+    drop(old);
+    let home = Home::unformatted();
+    let meta = format!("version=0\nbroker.id=1\ncluster.id={id}\n");
+    std::fs::write(home.data().join("meta.properties"), meta).expect("it is written");
+    let file = home.path().join("old.properties");
+    let text = format!(
+        "zookeeper.connect=127.0.0.1:{}\nlisteners=PLAINTEXT://127.0.0.1:0\nlog.dirs={}\n",
+        zookeeper.port,
+        home.data().display()
+    );
+    std::fs::write(&file, text).expect("it is written");
+    let mut tool = Command::new(env!("CARGO_BIN_EXE_milena"));
+    tool.args([
+        "kafka-storage",
+        "format",
+        "--from-zookeeper",
+        "--dry-run",
+        "-c",
+    ]);
+    let output = tool.arg(file).output().expect("it runs");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(printed.contains("Add a third node"), "{output:?}");
 }
 
 #[test]

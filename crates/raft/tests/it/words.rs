@@ -1,7 +1,16 @@
 //! Messages between replicas, as text.
 
 use milena_protocol::{ApiVersionsResponse, api_versions_response};
-use milena_raft::RaftRequest;
+use milena_raft::{Endpoint, RaftRequest};
+
+/// The controller listener of a node.
+pub fn endpoint(id: i32) -> Endpoint {
+    Endpoint {
+        name: "CONTROLLER".into(),
+        host: format!("n{id}"),
+        port: 9093,
+    }
+}
 
 /// The ApiVersions answer of this release.
 pub fn supports_reconfiguration() -> ApiVersionsResponse {

@@ -9,14 +9,13 @@ use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Offset, Prng, Timest
 use milena_protocol::{AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest};
 use milena_protocol::{add_raft_voter_request, describe_quorum_request};
 use milena_raft::{
-    BOOTSTRAP_SNAPSHOT, Effect, Endpoint, Event, METADATA_TOPIC, QuorumState, Raft, RaftConfig,
-    RaftRequest, RaftResponse, ReplicaKey, SnapshotBuilder, SnapshotId, Unanswered, Voter,
-    VoterSet,
+    BOOTSTRAP_SNAPSHOT, Effect, Event, METADATA_TOPIC, QuorumState, Raft, RaftConfig, RaftRequest,
+    RaftResponse, ReplicaKey, SnapshotBuilder, SnapshotId, Unanswered, Voter, VoterSet,
 };
 use milena_testkit::Command;
 
 use crate::memory_log::{Disk, MemoryLog};
-use crate::words::{request_text, supports_reconfiguration};
+use crate::words::{endpoint, request_text, supports_reconfiguration};
 
 const LATENCY: Duration = Duration::from_millis(1);
 const STEPS_MAX: usize = 200_000;
@@ -75,14 +74,6 @@ pub struct World {
     /// The longest committed log that any replica had. Committed batches never change.
     committed: Vec<Bytes>,
     leaders: BTreeMap<Epoch, i32>,
-}
-
-fn endpoint(id: i32) -> Endpoint {
-    Endpoint {
-        name: "CONTROLLER".into(),
-        host: format!("n{id}"),
-        port: 9093,
-    }
 }
 
 fn directory(id: i32) -> Uuid {
