@@ -21,6 +21,10 @@ pub enum Plant {
     Kafka10778,
     /// A directory is not synced after files were made in it.
     Kafka3968,
+    /// An election by log comparison waits forever for a replica whose log directory has failed.
+    OfflineReplicaBlocks,
+    /// In an election by log comparison, a stale replica beats a log that was emptied by retention.
+    EmptiedLogLoses,
     /// A broker that came back without its page cache is still eligible to lead.
     Kip966,
     /// A broker that stops before it has recovered its logs from a crash has stopped cleanly.
@@ -65,7 +69,7 @@ pub enum Plant {
 
 impl Plant {
     /// What every change is tested with comes first (`.ci/run`).
-    pub const ALL: [Plant; 28] = [
+    pub const ALL: [Plant; 30] = [
         Plant::Kip101,
         Plant::Kip279,
         Plant::Kafka7128,
@@ -74,6 +78,8 @@ impl Plant {
         Plant::Kafka14402,
         Plant::Kafka10778,
         Plant::Kafka3968,
+        Plant::OfflineReplicaBlocks,
+        Plant::EmptiedLogLoses,
         Plant::Kip966,
         Plant::Kafka10471,
         Plant::Kafka12153,
@@ -107,6 +113,8 @@ impl Plant {
             Plant::Kafka14402 => "KAFKA-14402",
             Plant::Kafka10778 => "KAFKA-10778",
             Plant::Kafka3968 => "KAFKA-3968",
+            Plant::OfflineReplicaBlocks => "offline-replica-blocks",
+            Plant::EmptiedLogLoses => "emptied-log-loses",
             Plant::Kip966 => "KIP-966",
             Plant::Kafka10471 => "KAFKA-10471",
             Plant::Kafka12153 => "KAFKA-12153",

@@ -56,7 +56,7 @@ impl Controller {
             let clean = known || planted(Plant::Kip966);
             let in_sync = !self.state.index.in_isr(request.broker_id).is_empty();
             self.comparing
-                .came_back(request, existing.as_deref(), known, in_sync);
+                .on_registration(request, existing.as_deref(), known, in_sync);
             if !clean {
                 self.note_doubtful_isrs(request.broker_id);
             }

@@ -1,72 +1,100 @@
 //! Elects a leader by comparing logs, if no replica is known to have all committed records.
 //!
-//! Usually, a replica in the ISR or ELR becomes the leader, since it has all committed records. But there may be none.
-//! For example, all nodes lost power, or the last in-sync replica came back with an empty disk. Then the controller
-//! asks each replica where its log ends:
+//! Usually, a replica in the ISR or ELR becomes the leader, since it has all committed records. But there may be none,
+//! for example if all nodes lost power, or if the last in-sync replica restarted with an empty disk. In that case the
+//! controller queries the log of each replica:
 //!
-//! | Replica | Last leader epoch | Log end offset |
-//! |---|---|---|
-//! | 1 | 4 | 900 |
-//! | 2 | 5 | 700 |
-//! | 3 | no answer | |
+//! | Replica | Log start offset | Log end offset | Last leader epoch |
+//! |---|---|---|---|
+//! | 1 | 0 | 900 | 4 |
+//! | 2 | 0 | 700 | 5 |
+//! | 3 | no response | | |
 //!
-//! Replica 2 has the longest log. The leader epoch counts first: the records that were committed in epoch 5 are not in
-//! the log of replica 1, although its offset is higher.
+//! Replica 2 has the most complete log. The leader epoch is compared first: the records that were committed in epoch 5
+//! are not in the log of replica 1, although its end offset is higher.
 //!
-//! Replica 3 may have still more, so the controller waits for it up to [`COME_BACK_MAX`]. There are two cases without a
-//! limit: replica 3 was the last leader, which Kafka waits for, too; or replica 2 has another disk than before. An
-//! operator can end the wait with `kafka-leader-election`.
+//! A log that was emptied by retention or DeleteRecords may have no leader epoch, but its start offset proves that all
+//! earlier offsets were committed. A replica that ends below that offset is stale. If it became the leader, deleted
+//! records would return and offsets would be used twice, so only an unclean election can elect it.
 //!
-//! This state is in memory only, and the next active controller begins again. The metadata has only records that Kafka
-//! would write, too.
+//! Replica 3 may have more records than replica 2, so the controller waits for it:
+//!
+//! | Condition | Timeout |
+//! |---|---|
+//! | Replica 3 was the last leader (Kafka waits for it, too) | none |
+//! | The disk of replica 2 was replaced | none |
+//! | The broker of replica 3 is starting | [`STARTUP_TIMEOUT`] |
+//! | The broker of replica 3 is down, or its log directory has failed | [`REPLICA_TIMEOUT`] |
+//!
+//! An operator can end any wait with `kafka-leader-election`.
+//!
+//! This state is in memory only, and the next active controller starts over. The metadata log contains only records
+//! that Kafka would also write.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::{Instant, Now, TopicIdPartition, Uuid, reached};
+use milena_base::{Instant, Now, Plant, TopicIdPartition, Uuid, planted, reached};
 use milena_image::{Broker, Partition};
+use milena_protocol::elect_leaders_request::TopicPartitions;
 use milena_protocol::{BrokerRegistrationRequest, ElectLeadersRequest, MetadataRecord, Str};
 
 use crate::decision::RecordList;
 use crate::elections::{ELECTIONS_PER_TICK_MAX, UNCLEAN};
 use crate::{Controller, ControllerRequest};
 
-/// How long to wait for a lost replica before another one leads, which may have fewer records.
-const COME_BACK_MAX: Duration = Duration::from_secs(30);
-/// How long an unclean election waits for the answers of live brokers.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
-/// Pause before a broker is asked again for log ends that it did not report.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(250);
+/// How long to wait for an unavailable replica before electing another one, which may have fewer records.
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long to wait for a broker that sends heartbeats but is not active yet. Log recovery can take minutes.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(300);
+/// How long an unclean election waits for the responses of live brokers.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The delay before a broker is queried again for logs that it did not report.
+const QUERY_BACKOFF: Duration = Duration::from_millis(250);
 /// A partition that waits for a shorter time is not reported to the operator.
 const NOTICE_AFTER: Duration = Duration::from_secs(5);
 
-/// The end of a log. The order is by leader epoch first: the later epoch has the committed records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The state of a replica's log, as its broker reports it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogEnd {
-    /// Leader epoch of the last record; −1 for an empty log.
+    /// The leader epoch of the last record. If the log is empty, the latest epoch that it knows, or −1.
     pub epoch: i32,
+    /// The log end offset.
     pub offset: i64,
+    /// The log start offset.
+    pub start_offset: i64,
 }
 
-/// One partition of a [`LogEndQuestion`].
+impl LogEnd {
+    /// Whether this log ends below the start of `other`, and therefore lacks offsets that were committed.
+    ///
+    /// If this log has a later epoch than `other`, an earlier unclean election has discarded those offsets already.
+    /// The records that were acknowledged since then take precedence.
+    fn is_stale_against(&self, other: &LogEnd) -> bool {
+        let is_other_discarded = (0..self.epoch).contains(&other.epoch);
+        self.offset < other.start_offset && !is_other_discarded
+    }
+}
+
+/// One partition of a [`LogEndQuery`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AskedPartition {
+pub struct QueriedPartition {
     pub id: TopicIdPartition,
     pub topic: Str,
-    /// The leader epoch of the partition, in which there is no leader.
+    /// The current leader epoch of the partition, which has no leader.
     pub leader_epoch: i32,
 }
 
-/// A question to a broker: where do its logs of these partitions end?
+/// A query for the state of a broker's logs of these partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogEndQuestion {
+pub struct LogEndQuery {
     pub broker: i32,
     pub broker_epoch: i64,
-    pub partitions: Vec<AskedPartition>,
+    pub partitions: Vec<QueriedPartition>,
 }
 
-/// Whether a broker came back with the disk that it had before.
+/// Whether a broker restarted with the disk that it had before.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum DiskState {
     /// The broker registered before this controller was elected, or its last clean stop was not confirmed.
@@ -74,15 +102,15 @@ enum DiskState {
     Unknown,
     Same,
     /// The disk is an older copy, or empty.
-    Other,
+    Replaced,
 }
 
 #[derive(Clone, Debug, Default)]
 struct BrokerHistory {
-    is_there: bool,
-    lost_at: Option<Instant>,
-    /// The time of the next question. It is [`Instant::NEVER`] while a question is in flight.
-    ask_from: Instant,
+    is_unfenced: bool,
+    fenced_at: Option<Instant>,
+    /// The earliest time of the next query. It is [`Instant::NEVER`] while a query is in flight.
+    query_at: Instant,
     disk: DiskState,
     /// Log directories that the broker did not have before.
     new_directories: BTreeSet<Uuid>,
@@ -92,11 +120,11 @@ struct BrokerHistory {
 #[derive(Clone, Debug, Default)]
 struct Leaderless {
     leader_epoch: i32,
-    /// Since when there is a live replica that could lead.
+    /// The time since which a live replica has been available for election.
     since: Option<Instant>,
-    /// The live replica with the longest log, and since when it is the same one.
+    /// The live replica with the longest log, and the time since which it has been the longest.
     longest: Option<(i32, Instant)>,
-    /// The log ends by broker, each with the broker epoch of the answer.
+    /// The log ends by broker, each with the broker epoch of the response.
     log_ends: BTreeMap<i32, (i64, LogEnd)>,
 }
 
@@ -107,14 +135,14 @@ pub(crate) struct LogComparison {
     /// partitions have had no leader since the crash.
     isr_in_doubt: BTreeSet<TopicIdPartition>,
     brokers: BTreeMap<i32, BrokerHistory>,
-    questions: Vec<LogEndQuestion>,
+    queries: Vec<LogEndQuery>,
     /// When to check the partitions again.
-    pub next_look: Instant,
+    pub next_check: Instant,
     waiting: Waiting,
     reported: BTreeSet<i32>,
 }
 
-/// Partitions that could have a leader if these brokers came back.
+/// Partitions that could have a leader if these brokers were available.
 #[derive(Clone, Debug, Default)]
 struct Waiting {
     /// Whether any partition waits, even if it was not reported yet.
@@ -125,8 +153,8 @@ struct Waiting {
 }
 
 enum Outcome {
-    Leads(i32),
-    WaitsUntil(Instant),
+    Elect(i32),
+    WaitUntil(Instant),
 }
 
 impl LogComparison {
@@ -134,8 +162,8 @@ impl LogComparison {
         !self.partitions.is_empty()
     }
 
-    /// Takes the new state of a partition. Returns whether it has no leader.
-    pub fn note(&mut self, key: TopicIdPartition, partition: Option<&Partition>) -> bool {
+    /// Records the new state of a partition. Returns whether it has no leader.
+    pub fn track(&mut self, key: TopicIdPartition, partition: Option<&Partition>) -> bool {
         let leaderless = partition.filter(|p| !p.has_leader() && p.replicas.len() > 1);
         let Some(partition) = leaderless else {
             self.partitions.remove(&key);
@@ -152,15 +180,15 @@ impl LogComparison {
 
     fn forget(&mut self, topic_id: Uuid) {
         let all = TopicIdPartition::new(topic_id, 0)..=TopicIdPartition::new(topic_id, i32::MAX);
-        let gone: Vec<_> = self.partitions.range(all).map(|(key, _)| *key).collect();
-        for key in gone {
-            self.note(key, None);
+        let removed: Vec<_> = self.partitions.range(all).map(|(key, _)| *key).collect();
+        for key in removed {
+            self.track(key, None);
         }
     }
 
-    /// Takes the registration of a broker's new process. What is known about its disk stays until the broker is in sync
-    /// somewhere.
-    pub fn came_back(
+    /// Records the registration of a restarted broker. A replaced disk is remembered until the broker is in the ISR of
+    /// some partition.
+    pub fn on_registration(
         &mut self,
         request: &BrokerRegistrationRequest,
         before: Option<&Broker>,
@@ -168,21 +196,21 @@ impl LogComparison {
         is_in_sync: bool,
     ) {
         let history = self.brokers.entry(request.broker_id).or_default();
-        let had = before.map_or(&[][..], |b| &b.directories[..]);
+        let previous = before.map_or(&[][..], |b| &b.directories[..]);
         let is_new = |id: &&Uuid| {
             let still_new = history.new_directories.contains(*id) && !is_in_sync;
-            still_new || !had.is_empty() && !had.contains(*id)
+            still_new || !previous.is_empty() && !previous.contains(*id)
         };
         history.new_directories = request.log_dirs.iter().filter(is_new).copied().collect();
-        let left_cleanly = before.is_some_and(|b| b.in_controlled_shutdown);
+        let was_shutting_down = before.is_some_and(|b| b.in_controlled_shutdown);
         history.disk = match history.disk {
             _ if is_clean => DiskState::Same,
-            DiskState::Other if !is_in_sync => DiskState::Other,
-            _ if before.is_some() && request.previous_broker_epoch > 0 => DiskState::Other,
-            _ if left_cleanly => DiskState::Unknown,
+            DiskState::Replaced if !is_in_sync => DiskState::Replaced,
+            _ if before.is_some() && request.previous_broker_epoch > 0 => DiskState::Replaced,
+            _ if was_shutting_down => DiskState::Unknown,
             _ => DiskState::Same,
         };
-        if history.disk == DiskState::Other || !history.new_directories.is_empty() {
+        if history.disk == DiskState::Replaced || !history.new_directories.is_empty() {
             reached("a broker came back with another disk");
         }
     }
@@ -201,9 +229,10 @@ impl LogComparison {
             return DiskState::Unknown;
         };
         let directory = partition.directory(replica);
-        match directory.is_some_and(|id| history.new_directories.contains(&id)) {
-            true => DiskState::Other,
-            false => history.disk,
+        if directory.is_some_and(|id| history.new_directories.contains(&id)) {
+            DiskState::Replaced
+        } else {
+            history.disk
         }
     }
 }
@@ -214,7 +243,7 @@ struct ComparisonRound {
     /// When the next check is due.
     next: Instant,
     waiting: Waiting,
-    asked: BTreeMap<i32, Vec<AskedPartition>>,
+    to_query: BTreeMap<i32, Vec<QueriedPartition>>,
 }
 
 impl ComparisonRound {
@@ -223,13 +252,13 @@ impl ComparisonRound {
             now,
             next: Instant::NEVER,
             waiting: Waiting::default(),
-            asked: BTreeMap::new(),
+            to_query: BTreeMap::new(),
         }
     }
 
-    /// Notes a partition that waits for brokers.
-    fn wait(&mut self, key: TopicIdPartition, since: Instant, away: &BTreeSet<i32>) {
-        if away.is_empty() {
+    /// Records a partition that waits for brokers.
+    fn wait(&mut self, key: TopicIdPartition, since: Instant, missing: &BTreeSet<i32>) {
+        if missing.is_empty() {
             return;
         }
         self.waiting.any = true;
@@ -239,21 +268,21 @@ impl ComparisonRound {
         }
         self.waiting.partitions += 1;
         self.waiting.first.get_or_insert(key);
-        self.waiting.brokers.extend(away);
+        self.waiting.brokers.extend(missing);
     }
 }
 
 impl Controller {
-    /// Begins with all partitions that have no leader, after this controller was elected.
+    /// Starts tracking all partitions that have no leader, after this controller was elected.
     pub(crate) fn begin_comparing(&mut self) {
         self.comparing = LogComparison::default();
         for key in self.state.index.leaderless() {
             let partition = self.state.partition(key);
-            self.comparing.note(key, partition.map(|p| &**p));
+            self.comparing.track(key, partition.map(|p| &**p));
         }
         for broker in self.state.image.cluster.brokers.values() {
             let history = self.comparing.brokers.entry(broker.id).or_default();
-            history.is_there = !broker.fenced;
+            history.is_unfenced = !broker.fenced;
         }
     }
 
@@ -261,8 +290,8 @@ impl Controller {
     pub(crate) fn compare_again_after(&mut self, record: &MetadataRecord) {
         use MetadataRecord as R;
         let may_allow_election = match record {
-            R::Partition(r) => self.note_partition(r.topic_id, r.partition_id),
-            R::PartitionChange(r) => self.note_partition(r.topic_id, r.partition_id),
+            R::Partition(r) => self.track_partition(r.topic_id, r.partition_id),
+            R::PartitionChange(r) => self.track_partition(r.topic_id, r.partition_id),
             R::RemoveTopic(r) => {
                 self.comparing.forget(r.topic_id);
                 false
@@ -278,16 +307,16 @@ impl Controller {
         }
     }
 
-    fn note_partition(&mut self, topic_id: Uuid, partition: i32) -> bool {
+    fn track_partition(&mut self, topic_id: Uuid, partition: i32) -> bool {
         let key = TopicIdPartition::new(topic_id, partition);
         let partition = self.state.partition(key);
-        self.comparing.note(key, partition.map(|p| &**p))
+        self.comparing.track(key, partition.map(|p| &**p))
     }
 
-    /// Elects leaders where the logs were compared, and finds out which brokers to ask and to wait for. Returns `true`
-    /// if there may be more to do.
+    /// Elects leaders for partitions whose logs were compared, and determines which brokers to query and to wait for.
+    /// Returns `true` if there may be more to do.
     pub(crate) fn compare_logs(&mut self, now: Instant) -> (RecordList, bool) {
-        self.note_lost_brokers(now);
+        self.track_fenced_brokers(now);
         let mut records = RecordList::default();
         let mut round = ComparisonRound::new(now);
         let mut partitions = std::mem::take(&mut self.comparing.partitions);
@@ -296,31 +325,31 @@ impl Controller {
                 continue;
             };
             match self.outcome_for(&mut round, *key, partition, compared) {
-                Outcome::Leads(replica) if records.len() < ELECTIONS_PER_TICK_MAX => {
+                Outcome::Elect(replica) if records.len() < ELECTIONS_PER_TICK_MAX => {
                     let change = self.change(*key, partition, |c| c.longest = Some(replica));
                     if let Some((record, version)) = change {
                         records.push(record, version);
                     }
                 }
-                Outcome::Leads(_) => round.next = now,
-                Outcome::WaitsUntil(at) => {
+                Outcome::Elect(_) => round.next = now,
+                Outcome::WaitUntil(at) => {
                     round.next = round.next.min(at);
-                    self.collect_questions(*key, partition, compared, &mut round.asked);
+                    self.collect_queries(*key, partition, compared, &mut round.to_query);
                 }
             }
         }
         self.comparing.partitions = partitions;
-        self.add_questions(&mut round);
+        self.add_queries(&mut round);
         self.comparing.waiting = round.waiting;
-        self.comparing.next_look = round.next;
+        self.comparing.next_check = round.next;
         (records, round.next <= now)
     }
 
-    fn note_lost_brokers(&mut self, now: Instant) {
+    fn track_fenced_brokers(&mut self, now: Instant) {
         for broker in self.state.image.cluster.brokers.values() {
             let history = self.comparing.brokers.entry(broker.id).or_default();
-            if std::mem::replace(&mut history.is_there, !broker.fenced) && broker.fenced {
-                history.lost_at = Some(now);
+            if std::mem::replace(&mut history.is_unfenced, !broker.fenced) && broker.fenced {
+                history.fenced_at = Some(now);
             }
         }
     }
@@ -335,41 +364,42 @@ impl Controller {
         let now = round.now;
         let Some(first) = self.live_replicas(partition).next() else {
             (compared.since, compared.longest) = (None, None);
-            return Outcome::WaitsUntil(Instant::NEVER);
+            return Outcome::WaitUntil(Instant::NEVER);
         };
         let since = *compared.since.get_or_insert(now);
         let longest = self.longest_log(partition, compared);
         let topic = self.state.topic(key.topic_id);
         if topic.is_some_and(|t| self.unclean_enabled(&t.name)) {
-            let all_told = self.silent_replicas(partition, compared).next().is_none();
+            let all_reported = self.unreported(partition, compared).next().is_none();
             reached("a topic allows leaders that are not in sync");
-            return match all_told || since + ANSWER_MAX <= now {
-                true => Outcome::Leads(longest.unwrap_or(first)),
-                false => Outcome::WaitsUntil(since + ANSWER_MAX),
+            return if all_reported || since + RESPONSE_TIMEOUT <= now {
+                Outcome::Elect(longest.unwrap_or(first))
+            } else {
+                Outcome::WaitUntil(since + RESPONSE_TIMEOUT)
             };
         }
         if longest != compared.longest.map(|(replica, _)| replica) {
             compared.longest = longest.map(|replica| (replica, now));
         }
         let since = compared.longest.map_or(since, |(_, since)| since);
-        let (until, away) = self.wait_for_others(key, partition, compared, since, now);
+        let (until, missing) = self.wait_for_others(key, partition, compared, since, now);
         if until > now {
-            if !away.is_empty() {
+            if !missing.is_empty() {
                 reached("a partition waits for a replica that may have more");
             }
-            round.wait(key, since, &away);
-            return Outcome::WaitsUntil(until);
+            round.wait(key, since, &missing);
+            return Outcome::WaitUntil(until);
         }
-        // If the last leader is live but does not report its log end, it leads, as in Kafka.
-        let mut silent = self.silent_replicas(partition, compared);
-        let last = silent.find(|r| self.led_last(key, partition) == Some(*r));
+        // If the last leader is live but does not report its log end, it is elected, as in Kafka.
+        let mut unreported = self.unreported(partition, compared);
+        let last = unreported.find(|r| self.last_leader(key, partition) == Some(*r));
         if last.is_some() {
             reached("the last leader leads without reporting its log end");
         }
-        Outcome::Leads(last.or(longest).unwrap_or(first))
+        Outcome::Elect(last.or(longest).unwrap_or(first))
     }
 
-    /// How long to wait for replicas that may have more records, and which of them are not live.
+    /// Returns how long to wait for replicas that may have more records, and which of them are not live.
     fn wait_for_others(
         &self,
         key: TopicIdPartition,
@@ -379,64 +409,72 @@ impl Controller {
         now: Instant,
     ) -> (Instant, BTreeSet<i32>) {
         let eligible = self.eligible(key, partition);
-        let led_last = self.led_last(key, partition);
-        let disk = self.disk_of_the_best(partition, compared, led_last);
-        let (mut until, mut away) = (Instant::ZERO, BTreeSet::new());
+        let last_leader = self.last_leader(key, partition);
+        let disk = self.disk_of_longest(partition, compared, last_leader);
+        let longest = compared.longest;
+        let longest = longest.and_then(|(replica, _)| self.log_end(partition, compared, replica));
+        // A report still proves that offsets were committed after its broker has become unavailable.
+        let starts_after_longest = |replica| {
+            let logs = longest.zip(compared.log_ends.get(&replica));
+            logs.is_some_and(|(longest, (_, log))| longest.is_stale_against(log))
+        };
+        let (mut until, mut missing) = (Instant::ZERO, BTreeSet::new());
         for replica in partition.replicas.iter().copied() {
-            let lives = self.may_lead(partition, replica);
-            let wait = match eligible.is_empty() {
-                false if eligible.contains(&replica) => Instant::NEVER,
-                false => continue,
-                true if self.log_end(partition, compared, replica).is_some() => continue,
-                true if lives => since + COME_BACK_MAX,
-                true if led_last == Some(replica) => Instant::NEVER,
-                true => self.wait_for(replica, disk, since, now),
+            let is_live = self.may_lead(partition, replica);
+            let deadline = if eligible.contains(&replica) {
+                Instant::NEVER
+            } else if !eligible.is_empty() || self.log_end(partition, compared, replica).is_some() {
+                continue;
+            } else if starts_after_longest(replica) {
+                Instant::NEVER
+            } else if is_live {
+                since + REPLICA_TIMEOUT
+            } else if last_leader == Some(replica) {
+                Instant::NEVER
+            } else {
+                self.deadline_for(replica, disk, since, now)
             };
-            if wait > now && !lives {
-                away.insert(replica);
+            if deadline > now && !is_live {
+                missing.insert(replica);
             }
-            until = until.max(wait);
+            until = until.max(deadline);
         }
-        (until, away)
+        (until, missing)
     }
 
     /// Whether the longest log is complete, as far as the disks show. It may lack records that the last leader had and
     /// lost.
-    fn disk_of_the_best(
+    fn disk_of_longest(
         &self,
         partition: &Partition,
         compared: &Leaderless,
-        led_last: Option<i32>,
+        last_leader: Option<i32>,
     ) -> DiskState {
         let disk = |replica| self.comparing.disk_of(partition, replica);
         match (
-            compared.longest.map(|(best, _)| disk(best)),
-            led_last.map(disk),
+            compared.longest.map(|(longest, _)| disk(longest)),
+            last_leader.map(disk),
         ) {
-            (Some(DiskState::Other), _) => DiskState::Other,
+            (Some(DiskState::Replaced), _) => DiskState::Replaced,
             (Some(DiskState::Same), Some(DiskState::Same)) => DiskState::Same,
             _ => DiskState::Unknown,
         }
     }
 
-    /// Replicas that have all committed records.
+    /// The replicas that are known to have all committed records.
     fn eligible(&self, key: TopicIdPartition, partition: &Partition) -> Vec<i32> {
-        match self.comparing.doubts_isr_of(key) {
-            true => Vec::new(),
-            false => partition
-                .isr
-                .iter()
-                .chain(&partition.elr)
-                .copied()
-                .collect(),
+        if self.comparing.doubts_isr_of(key) {
+            return Vec::new();
         }
+        [&partition.isr[..], &partition.elr[..]].concat()
     }
 
     /// The last leader, as far as the metadata shows. Only an operator can elect another replica without it.
-    fn led_last(&self, key: TopicIdPartition, partition: &Partition) -> Option<i32> {
-        let last = match self.comparing.doubts_isr_of(key) {
-            true => &partition.isr,
-            false => &partition.last_known_elr,
+    fn last_leader(&self, key: TopicIdPartition, partition: &Partition) -> Option<i32> {
+        let last = if self.comparing.doubts_isr_of(key) {
+            &partition.isr
+        } else {
+            &partition.last_known_elr
         };
         match last[..] {
             [only] => Some(only).filter(|r| partition.replicas.contains(r)),
@@ -444,19 +482,27 @@ impl Controller {
         }
     }
 
-    /// How long to wait for a lost replica. If it was lost long before the last leader, it has missed the later
-    /// records.
-    fn wait_for(&self, replica: i32, best: DiskState, since: Instant, now: Instant) -> Instant {
+    /// When to stop waiting for an unavailable replica. `disk` is the state of the disk with the longest log. If that
+    /// disk is intact, a replica that was fenced long ago has missed the later records and is not worth waiting for.
+    fn deadline_for(&self, replica: i32, disk: DiskState, since: Instant, now: Instant) -> Instant {
         let Some(broker) = self.state.broker(replica) else {
             return Instant::ZERO;
         };
-        let is_starting = self.heartbeats.has_session(broker.id, broker.epoch, now);
+        let has_session = self.heartbeats.has_session(broker.id, broker.epoch, now);
+        if has_session && planted(Plant::OfflineReplicaBlocks) {
+            return Instant::NEVER;
+        }
+        if broker.is_active() {
+            reached("logs are compared while a replica's log directory is offline");
+        }
+        // An active broker has finished starting: its replica is unavailable because the log directory has failed.
+        let is_starting = has_session && !broker.is_active();
         let history = self.comparing.brokers.get(&replica);
-        match (best, history.and_then(|broker| broker.lost_at)) {
-            _ if is_starting => Instant::NEVER,
-            (DiskState::Other, _) => Instant::NEVER,
-            (DiskState::Unknown, _) => since + COME_BACK_MAX,
-            (DiskState::Same, Some(lost_at)) => lost_at + COME_BACK_MAX,
+        match (disk, history.and_then(|broker| broker.fenced_at)) {
+            (DiskState::Replaced, _) => Instant::NEVER,
+            _ if is_starting => since + STARTUP_TIMEOUT,
+            (DiskState::Unknown, _) => since + REPLICA_TIMEOUT,
+            (DiskState::Same, Some(fenced_at)) => fenced_at + REPLICA_TIMEOUT,
             (DiskState::Same, None) => Instant::ZERO,
         }
     }
@@ -472,7 +518,7 @@ impl Controller {
     }
 
     /// Live replicas that have not reported their log end.
-    fn silent_replicas<'a>(
+    fn unreported<'a>(
         &'a self,
         partition: &'a Partition,
         compared: &'a Leaderless,
@@ -490,21 +536,33 @@ impl Controller {
     ) -> Option<LogEnd> {
         let (epoch, end) = compared.log_ends.get(&replica)?;
         let broker = self.state.broker(replica)?;
-        let holds = broker.epoch == *epoch && self.may_lead(partition, replica);
-        holds.then_some(*end)
+        let is_current = broker.epoch == *epoch && self.may_lead(partition, replica);
+        is_current.then_some(*end)
     }
 
-    /// The live replica with the longest log. If several are equal, the first one in the replica list.
+    /// The live replica with the most complete log. Among equal logs, the one with the highest start offset is chosen,
+    /// so that deleted records do not return, and then the first one in the replica list.
     fn longest_log(&self, partition: &Partition, compared: &Leaderless) -> Option<i32> {
-        let replicas = partition.replicas.iter().copied().enumerate();
-        let reported = replicas.filter_map(|(at, r)| {
-            let end = self.log_end(partition, compared, r)?;
-            Some(((end, Reverse(at)), r))
-        });
-        reported.max().map(|(_, replica)| replica)
+        let reported = |r: &i32| Some((*r, self.log_end(partition, compared, *r)?));
+        let logs: Vec<(i32, LogEnd)> = partition.replicas.iter().filter_map(reported).collect();
+        let is_stale = |log: &LogEnd| logs.iter().any(|(_, other)| log.is_stale_against(other));
+        if logs.iter().any(|(_, log)| is_stale(log)) {
+            reached("a replica ends below the log start of another");
+        }
+        let (replica, longest) = logs
+            .iter()
+            .filter(|(_, log)| !is_stale(log))
+            .min_by_key(|(_, log)| Reverse((log.epoch, log.offset, log.start_offset)))?;
+        // An emptied log may have no epoch to compare. If it has the same end, all records of the longest log were
+        // deleted.
+        let is_emptied = |log: &LogEnd| log.start_offset == log.offset && log.epoch < 0;
+        let emptied = logs
+            .iter()
+            .find(|(_, log)| is_emptied(log) && log.offset == longest.offset && !is_stale(log));
+        Some(emptied.map_or(*replica, |(replica, _)| *replica))
     }
 
-    /// The replica that leads if an operator asks for an unclean election.
+    /// The replica to elect if an operator requests an unclean election.
     pub(crate) fn longest_live_log(
         &self,
         key: TopicIdPartition,
@@ -515,18 +573,18 @@ impl Controller {
         longest.or_else(|| self.live_replicas(partition).next())
     }
 
-    fn collect_questions(
+    fn collect_queries(
         &self,
         key: TopicIdPartition,
         partition: &Partition,
         compared: &Leaderless,
-        asked: &mut BTreeMap<i32, Vec<AskedPartition>>,
+        to_query: &mut BTreeMap<i32, Vec<QueriedPartition>>,
     ) {
         let Some(topic) = self.state.topic(key.topic_id) else {
             return;
         };
-        for replica in self.silent_replicas(partition, compared) {
-            asked.entry(replica).or_default().push(AskedPartition {
+        for replica in self.unreported(partition, compared) {
+            to_query.entry(replica).or_default().push(QueriedPartition {
                 id: key,
                 topic: topic.name.clone(),
                 leader_epoch: partition.leader_epoch,
@@ -534,17 +592,17 @@ impl Controller {
         }
     }
 
-    /// Puts all partitions of a broker into one question. There is one question for each broker at a time.
-    fn add_questions(&mut self, round: &mut ComparisonRound) {
-        for (broker, partitions) in std::mem::take(&mut round.asked) {
+    /// Combines all partitions of a broker into one query. At most one query per broker is in flight.
+    fn add_queries(&mut self, round: &mut ComparisonRound) {
+        for (broker, partitions) in std::mem::take(&mut round.to_query) {
             let history = self.comparing.brokers.entry(broker).or_default();
             let epoch = self.state.broker(broker).map(|b| b.epoch);
-            let (true, Some(broker_epoch)) = (history.ask_from <= round.now, epoch) else {
-                round.next = round.next.min(history.ask_from);
+            let (true, Some(broker_epoch)) = (history.query_at <= round.now, epoch) else {
+                round.next = round.next.min(history.query_at);
                 continue;
             };
-            history.ask_from = Instant::NEVER;
-            self.comparing.questions.push(LogEndQuestion {
+            history.query_at = Instant::NEVER;
+            self.comparing.queries.push(LogEndQuery {
                 broker,
                 broker_epoch,
                 partitions,
@@ -552,35 +610,35 @@ impl Controller {
         }
     }
 
-    /// Takes the questions for brokers. The owner calls [`Controller::on_log_ends`] after each of them, even if there
-    /// was no answer.
-    pub fn take_log_end_questions(&mut self) -> Vec<LogEndQuestion> {
-        std::mem::take(&mut self.comparing.questions)
+    /// Returns the queries to send to brokers. The caller must call [`Controller::on_log_ends`] for each of them, even
+    /// if there was no response.
+    pub fn take_log_end_queries(&mut self) -> Vec<LogEndQuery> {
+        std::mem::take(&mut self.comparing.queries)
     }
 
-    /// Takes the log ends that a broker has reported.
+    /// Records the log ends that a broker has reported.
     pub fn on_log_ends(
         &mut self,
-        question: &LogEndQuestion,
+        query: &LogEndQuery,
         ends: &BTreeMap<TopicIdPartition, LogEnd>,
         now: Now,
     ) {
-        if let Some(history) = self.comparing.brokers.get_mut(&question.broker) {
-            history.ask_from = now.mono + ASK_AGAIN_AFTER;
+        if let Some(history) = self.comparing.brokers.get_mut(&query.broker) {
+            history.query_at = now.mono + QUERY_BACKOFF;
         }
-        for asked in &question.partitions {
-            let compared = self.comparing.partitions.get_mut(&asked.id);
-            let compared = compared.filter(|c| c.leader_epoch == asked.leader_epoch);
-            if let (Some(compared), Some(end)) = (compared, ends.get(&asked.id)) {
-                let reported = (question.broker_epoch, *end);
-                compared.log_ends.insert(question.broker, reported);
+        for queried in &query.partitions {
+            let compared = self.comparing.partitions.get_mut(&queried.id);
+            let compared = compared.filter(|c| c.leader_epoch == queried.leader_epoch);
+            if let (Some(compared), Some(end)) = (compared, ends.get(&queried.id)) {
+                let reported = (query.broker_epoch, *end);
+                compared.log_ends.insert(query.broker, reported);
             }
         }
         self.timers.compare_logs_at(now.mono);
     }
 
-    /// Takes a message for the operator: which nodes keep partitions from having a leader. It comes once for each set
-    /// of nodes.
+    /// Returns a message for the operator that names the nodes for which partitions wait. It is returned once for each
+    /// set of nodes.
     pub fn take_notice(&mut self) -> Option<String> {
         let LogComparison {
             waiting, reported, ..
@@ -607,9 +665,9 @@ impl Controller {
         ))
     }
 
-    /// Whether a request should wait for a moment. An unclean election can choose better when the live replicas have
+    /// Whether a request should be delayed briefly. An unclean election makes a better choice once the live replicas have
     /// reported their log ends.
-    pub fn has_to_compare_for(&self, request: &ControllerRequest, now: Now) -> bool {
+    pub fn must_wait_for_log_ends(&self, request: &ControllerRequest, now: Now) -> bool {
         let ControllerRequest::ElectLeaders(request) = request else {
             return false;
         };
@@ -619,27 +677,24 @@ impl Controller {
                 let partition = self.state.partition(*key);
                 let partition = partition.filter(|_| self.is_named(request, *key));
                 partition.is_some_and(|p| {
-                    let mut silent = self.silent_replicas(p, compared);
-                    silent.any(|replica| self.is_being_asked(replica, now.mono))
+                    let mut unreported = self.unreported(p, compared);
+                    unreported.any(|replica| self.is_being_queried(replica, now.mono))
                 })
             })
     }
 
-    fn is_being_asked(&self, broker: i32, now: Instant) -> bool {
-        let ask_from = self.comparing.brokers.get(&broker).map(|b| b.ask_from);
-        ask_from.is_none_or(|at| at == Instant::NEVER || at <= now)
+    fn is_being_queried(&self, broker: i32, now: Instant) -> bool {
+        let query_at = self.comparing.brokers.get(&broker).map(|b| b.query_at);
+        query_at.is_none_or(|at| at == Instant::NEVER || at <= now)
     }
 
     fn is_named(&self, request: &ElectLeadersRequest, key: TopicIdPartition) -> bool {
         let topic = self.state.topic(key.topic_id);
-        let named = |topics: &Vec<_>| {
-            let mut topics = topics.iter();
-            topics.any(
-                |t: &milena_protocol::elect_leaders_request::TopicPartitions| {
-                    topic.is_some_and(|known| known.name == t.topic)
-                        && t.partitions.contains(&key.partition)
-                },
-            )
+        let named = |topics: &Vec<TopicPartitions>| {
+            topics.iter().any(|t| {
+                topic.is_some_and(|known| known.name == t.topic)
+                    && t.partitions.contains(&key.partition)
+            })
         };
         request.topic_partitions.as_ref().is_none_or(named)
     }

@@ -41,7 +41,7 @@ mod state;
 mod timers;
 mod tokens;
 
-pub use comparing::{AskedPartition, LogEnd, LogEndQuestion};
+pub use comparing::{LogEnd, LogEndQuery, QueriedPartition};
 pub use controller::{Controller, Options};
 pub use decision::{Decision, RECORDS_PER_BATCH_MAX};
 pub use log_lines::{LogLine, named_of};

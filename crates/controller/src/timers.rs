@@ -127,7 +127,7 @@ impl Controller {
             let wait = match task {
                 _ if more => AGAIN,
                 Task::FenceStaleBroker => self.heartbeats.until_next_end(now),
-                Task::CompareLogs => self.comparing.next_look.since(now),
+                Task::CompareLogs => self.comparing.next_check.since(now),
                 _ => interval,
             };
             self.timers.0[due].2 = now + wait;

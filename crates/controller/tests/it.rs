@@ -1,6 +1,7 @@
 //! Tests of the controller through its public functions: transcripts and random requests.
 
 mod it {
+    pub mod comparing;
     pub mod harness;
     pub mod random;
     pub mod restart;

@@ -1,16 +1,21 @@
-//! Where brokers' logs end, for the active controller that has to know which replica has the most: the leader epoch of the last
-//! record, and the end offset.
+//! Queries brokers for the state of their logs, so that the active controller can elect the most complete replica.
 //!
-//! No request asks a replica that does not lead for both, so two are needed, which Apache Kafka's brokers answer as ours do.
-//! ListOffsets with the replica id of debugging tools tells the end offset. A fetch that names an epoch is told where that epoch ends,
-//! or that the log has none so late (KIP-595): a few of them, which read nothing, find the last one. Each carries all partitions
-//! that a broker is asked for.
+//! No single request returns the start offset, the end offset and the last leader epoch of a replica that is not the
+//! leader. A query therefore has three steps, which Apache Kafka's brokers support as well:
+//!
+//! 1. ListOffsets with the debugging replica id returns the log end offset.
+//! 2. A second ListOffsets returns the log start offset.
+//! 3. A Fetch that names a leader epoch returns the end offset of that epoch, or an error if the log has no such epoch
+//!    or a later one (KIP-595). A few of these fetches, which read no records, find the last epoch by binary search.
+//!
+//! Each request contains all partitions of the query that are not complete yet.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::time::Duration;
 
-use milena_base::{BrokerId, ErrorCode, Now, TopicIdPartition};
-use milena_controller::{AskedPartition, LogEnd, LogEndQuestion};
+use milena_base::{BrokerId, ErrorCode, Now, Plant, TopicIdPartition, planted};
+use milena_controller::{LogEnd, LogEndQuery, QueriedPartition};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use milena_protocol::{FetchRequest, ListOffsetsRequest, Request, Str};
@@ -18,235 +23,308 @@ use milena_protocol::{FetchRequest, ListOffsetsRequest, Request, Str};
 use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall, Unanswered};
 use crate::events::reply::Outbox;
 
-/// Set in the tags of these calls alone.
-const LOG_ENDS: u64 = 1 << 62;
-/// How long one answer is waited for.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// The highest version in which a fetch names topics, and the first that names the last fetched epoch.
+/// This bit distinguishes the tags of these calls from those of the quorum's other calls.
+const TAG_BIT: u64 = 1 << 62;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// The last version of Fetch with topic names, and the first one with the last fetched epoch.
 const FETCH_VERSION: i16 = 12;
-/// The replica id of Kafka's debugging tools: any replica answers it, up to the log's end. These questions use it, too.
+/// The replica id of Kafka's debugging tools. Any replica responds to it, up to the log end offset.
 pub(crate) const DEBUGGING_REPLICA: i32 = -2;
 const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
 
-/// What one broker has answered so far.
-#[derive(Debug)]
-struct Survey {
-    question: LogEndQuestion,
-    found: BTreeMap<TopicIdPartition, LogEnd>,
-    /// Where the end offset is known: the search for its epoch.
-    searches: BTreeMap<TopicIdPartition, Search>,
-}
-
-/// Looks for the epoch of a log's last record: the earliest one that ends where the log does. A leader that wrote nothing leaves an
-/// epoch behind it that does not say which replica has more.
+/// The request that a query has in flight.
 #[derive(Clone, Copy, Debug)]
-struct Search {
-    end: i64,
-    /// This epoch, and all before it, end earlier than the log; −1 while none is known to.
-    earlier: i32,
-    /// This one does not.
-    below: i32,
-    /// What was told of `below`, if the log knows it.
-    found: Option<i32>,
-    /// It is mostly one of the latest: the search goes down from there, in growing steps.
-    step: i32,
-    asked: i32,
+enum Step {
+    EndOffsets,
+    StartOffsets,
+    Epochs,
 }
 
-impl Search {
-    fn new(end: i64, leader_epoch: i32) -> Search {
-        let search = Search {
-            end,
-            earlier: -1,
-            below: leader_epoch.saturating_add(1).max(1),
+/// A query that is in progress. A partition for which the broker returns an error is dropped from the query, and the
+/// controller retries it later.
+#[derive(Debug)]
+struct PendingQuery {
+    query: LogEndQuery,
+    step: Step,
+    /// The end offsets of the logs whose start offsets are not known yet.
+    end_offsets: BTreeMap<TopicIdPartition, i64>,
+    searches: BTreeMap<TopicIdPartition, EpochSearch>,
+    complete: BTreeMap<TopicIdPartition, LogEnd>,
+}
+
+/// Searches for the epoch of a log's last record, which is the earliest epoch that ends at the log end offset. Later
+/// epochs belong to leaders that wrote nothing, and do not show which replica has more records.
+///
+/// In an emptied log, every epoch ends at the log end offset. In that case the result is the latest epoch that the log
+/// knows, or −1.
+#[derive(Clone, Copy, Debug)]
+struct EpochSearch {
+    start_offset: i64,
+    end_offset: i64,
+    /// This epoch and all earlier ones end before the log does, or are known to an emptied log. Initially −1.
+    lower: i32,
+    /// The earliest probed epoch for which that is not true.
+    upper: i32,
+    /// The epoch that the broker returned for `upper`, if the log knows it.
+    found: Option<i32>,
+    /// The result is usually one of the latest epochs, so the search descends from there in growing steps.
+    step: i32,
+    /// The epoch to name in the next fetch.
+    probe: i32,
+}
+
+impl EpochSearch {
+    fn new(start_offset: i64, end_offset: i64, leader_epoch: i32) -> EpochSearch {
+        let search = EpochSearch {
+            start_offset,
+            end_offset,
+            lower: -1,
+            upper: leader_epoch.saturating_add(1).max(1),
             found: None,
             step: 1,
-            asked: 0,
+            probe: 0,
         };
-        search.next()
+        search.with_next_probe()
     }
 
-    fn next(mut self) -> Search {
-        let middle = self.earlier + (self.below - self.earlier) / 2;
-        self.asked = middle.max(self.below.saturating_sub(self.step));
+    fn with_next_probe(mut self) -> EpochSearch {
+        let middle = self.lower + (self.upper - self.lower) / 2;
+        self.probe = middle.max(self.upper.saturating_sub(self.step));
         self.step = self.step.saturating_mul(2);
         self
     }
 
-    /// `told`: the last epoch up to the asked one, and where it ends; `None` where the log has none so late. `Ok`: the search is over.
-    fn take(mut self, told: Option<(i32, i64)>) -> Result<i32, Search> {
-        match told {
-            Some((_, end)) if end < self.end => self.earlier = self.asked,
+    /// `response` is the last epoch up to the probed one and its end offset, or `None` if the probed epoch is later than
+    /// all epochs of the log.
+    fn advance(mut self, response: Option<(i32, i64)>) -> ControlFlow<LogEnd, EpochSearch> {
+        let is_emptied = self.start_offset >= self.end_offset;
+        match response {
+            Some((_, end)) if end < self.end_offset || is_emptied => self.lower = self.probe,
             _ => {
-                self.below = self.asked;
-                self.found = told.map(|(epoch, _)| epoch);
+                self.upper = self.probe;
+                self.found = response.map(|(epoch, _)| epoch);
             }
         }
-        match self.earlier + 1 >= self.below {
-            true => Ok(self.found.unwrap_or(self.earlier)),
-            false => Err(self.next()),
+        if self.lower + 1 < self.upper {
+            return ControlFlow::Continue(self.with_next_probe());
         }
+        ControlFlow::Break(LogEnd {
+            epoch: self.found.unwrap_or(self.lower),
+            offset: self.end_offset,
+            start_offset: self.start_offset,
+        })
     }
 }
 
-/// The questions that are under way.
+/// The queries that are in progress, by the tag of the request in flight.
 #[derive(Debug, Default)]
 pub(crate) struct LogEnds {
-    surveys: BTreeMap<u64, Survey>,
-    next: u64,
+    pending: BTreeMap<u64, PendingQuery>,
+    next_tag: u64,
 }
 
-/// An answered question.
-pub(crate) type LogEndAnswer = (LogEndQuestion, BTreeMap<TopicIdPartition, LogEnd>);
+/// A finished query, and the logs that the broker reported.
+pub(crate) type QueryResult = (LogEndQuery, BTreeMap<TopicIdPartition, LogEnd>);
 
 impl LogEnds {
-    pub fn ask(&mut self, question: LogEndQuestion, now: Now, out: &mut Outbox) {
-        let topics = by_topic(&question.partitions, |asked| ListOffsetsPartition {
-            partition_index: asked.id.partition,
-            current_leader_epoch: asked.leader_epoch,
-            timestamp: LATEST,
-        });
-        let topic = |(name, partitions)| ListOffsetsTopic { name, partitions };
-        let request = ListOffsetsRequest {
-            replica_id: DEBUGGING_REPLICA,
-            topics: topics.into_iter().map(topic).collect(),
-            ..ListOffsetsRequest::default()
-        };
-        let survey = Survey {
-            question,
-            found: BTreeMap::new(),
+    pub fn start(&mut self, query: LogEndQuery, now: Now, out: &mut Outbox) {
+        let request = list_offsets(query.partitions.iter(), LATEST);
+        let pending = PendingQuery {
+            query,
+            step: Step::EndOffsets,
+            end_offsets: BTreeMap::new(),
             searches: BTreeMap::new(),
+            complete: BTreeMap::new(),
         };
-        self.call(survey, request, i16::MAX, now, out);
+        self.send(pending, request, i16::MAX, now, out);
     }
 
-    fn call(
+    fn send(
         &mut self,
-        survey: Survey,
+        pending: PendingQuery,
         request: impl Request,
         version_max: i16,
         now: Now,
         out: &mut Outbox,
     ) {
-        let to = PeerAddress::Broker(BrokerId(survey.question.broker));
-        let tag = LOG_ENDS | self.next;
-        let deadline = now.mono + PATIENCE;
+        let to = PeerAddress::Broker(BrokerId(pending.query.broker));
+        let tag = TAG_BIT | self.next_tag;
+        let deadline = now.mono + REQUEST_TIMEOUT;
         let call = PeerCall::new(to, Lane::LogEnds, request, deadline, Asker::QUORUM, tag);
         out.call(PeerCall {
             version_max,
             ..call
         });
-        self.surveys.insert(tag, survey);
-        self.next += 1;
+        self.pending.insert(tag, pending);
+        self.next_tag += 1;
     }
 
-    /// Gives the answer back where it is to no question of these.
-    pub fn answered(
+    /// Returns the result if the response finishes its query. A response that belongs to no query is returned as `Err`.
+    pub fn on_response(
         &mut self,
-        answer: PeerAnswer,
+        response: PeerAnswer,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<Option<LogEndAnswer>, PeerAnswer> {
-        let Some(mut survey) = self.surveys.remove(&answer.tag) else {
-            return Err(answer);
+    ) -> Result<Option<QueryResult>, PeerAnswer> {
+        let Some(mut pending) = self.pending.remove(&response.tag) else {
+            return Err(response);
         };
-        let taken = match survey.searches.is_empty() {
-            true => survey.take_ends(answer),
-            false => survey.take_epochs(answer),
+        let handled = match pending.step {
+            Step::EndOffsets => pending.on_end_offsets(response),
+            Step::StartOffsets => pending.on_start_offsets(response),
+            Step::Epochs => pending.on_epochs(response),
         };
-        if taken.is_err() || survey.searches.is_empty() {
-            return Ok(Some((survey.question, survey.found)));
+        if handled.is_ok() && !pending.end_offsets.is_empty() {
+            pending.step = Step::StartOffsets;
+            let request = list_offsets(pending.partitions_in(&pending.end_offsets), EARLIEST);
+            self.send(pending, request, i16::MAX, now, out);
+        } else if handled.is_ok() && !pending.searches.is_empty() {
+            pending.step = Step::Epochs;
+            let request = pending.fetch();
+            self.send(pending, request, FETCH_VERSION, now, out);
+        } else {
+            return Ok(Some((pending.query, pending.complete)));
         }
-        let request = survey.fetch();
-        self.call(survey, request, FETCH_VERSION, now, out);
         Ok(None)
     }
 }
 
-/// Partitions of one topic come together.
-fn by_topic<P>(asked: &[AskedPartition], one: impl Fn(&AskedPartition) -> P) -> Vec<(Str, Vec<P>)> {
+fn list_offsets<'a>(
+    partitions: impl Iterator<Item = &'a QueriedPartition>,
+    timestamp: i64,
+) -> ListOffsetsRequest {
+    let topics = by_topic(partitions, |queried| ListOffsetsPartition {
+        partition_index: queried.id.partition,
+        current_leader_epoch: queried.leader_epoch,
+        timestamp,
+    });
+    let topic = |(name, partitions)| ListOffsetsTopic { name, partitions };
+    ListOffsetsRequest {
+        replica_id: DEBUGGING_REPLICA,
+        topics: topics.into_iter().map(topic).collect(),
+        ..ListOffsetsRequest::default()
+    }
+}
+
+/// Groups consecutive partitions of the same topic.
+fn by_topic<'a, P>(
+    partitions: impl Iterator<Item = &'a QueriedPartition>,
+    convert: impl Fn(&QueriedPartition) -> P,
+) -> Vec<(Str, Vec<P>)> {
     let mut topics: Vec<(Str, Vec<P>)> = Vec::new();
-    for asked in asked {
-        match topics.last_mut().filter(|(name, _)| *name == asked.topic) {
-            Some((_, partitions)) => partitions.push(one(asked)),
-            None => topics.push((asked.topic.clone(), vec![one(asked)])),
+    for queried in partitions {
+        match topics.last_mut().filter(|(name, _)| *name == queried.topic) {
+            Some((_, partitions)) => partitions.push(convert(queried)),
+            None => topics.push((queried.topic.clone(), vec![convert(queried)])),
         }
     }
     topics
 }
 
-impl Survey {
-    /// By what requests without topic ids call it.
-    fn asked(&self) -> BTreeMap<(Str, i32), (TopicIdPartition, i32)> {
-        let asked = self.question.partitions.iter();
-        asked
-            .map(|a| ((a.topic.clone(), a.id.partition), (a.id, a.leader_epoch)))
+impl PendingQuery {
+    fn partitions_in<'a, T>(
+        &'a self,
+        map: &'a BTreeMap<TopicIdPartition, T>,
+    ) -> impl Iterator<Item = &'a QueriedPartition> {
+        let partitions = self.query.partitions.iter();
+        partitions.filter(|queried| map.contains_key(&queried.id))
+    }
+
+    /// The ids of the partitions by topic name and index, since the responses have no topic ids.
+    fn ids_by_name(&self) -> BTreeMap<(Str, i32), TopicIdPartition> {
+        let partitions = self.query.partitions.iter();
+        partitions
+            .map(|p| ((p.topic.clone(), p.id.partition), p.id))
             .collect()
     }
 
-    /// A partition that is refused is left out: the controller asks again.
-    fn take_ends(&mut self, answer: PeerAnswer) -> Result<(), Unanswered> {
-        let response = answer.decode::<ListOffsetsRequest>()?;
-        let asked = self.asked();
-        for topic in response.topics {
-            for partition in topic.partitions {
-                let key = (topic.name.clone(), partition.partition_index);
-                let known = asked.get(&key).filter(|_| partition.error_code == 0);
-                let Some((id, leader_epoch)) = known else {
-                    continue;
-                };
-                let (epoch, offset) = (-1, partition.offset);
-                match offset {
-                    ..=0 => drop(self.found.insert(*id, LogEnd { epoch, offset })),
-                    _ => drop(
-                        self.searches
-                            .insert(*id, Search::new(offset, *leader_epoch)),
-                    ),
+    /// The offsets of a ListOffsets response, without the partitions that have an error.
+    fn offsets(&self, response: PeerAnswer) -> Result<BTreeMap<TopicIdPartition, i64>, Unanswered> {
+        let ids = self.ids_by_name();
+        let mut offsets = BTreeMap::new();
+        for topic in response.decode::<ListOffsetsRequest>()?.topics {
+            for partition in topic.partitions.iter().filter(|p| p.error_code == 0) {
+                if let Some(id) = ids.get(&(topic.name.clone(), partition.partition_index)) {
+                    offsets.insert(*id, partition.offset);
                 }
+            }
+        }
+        Ok(offsets)
+    }
+
+    fn on_end_offsets(&mut self, response: PeerAnswer) -> Result<(), Unanswered> {
+        for (id, offset) in self.offsets(response)? {
+            if offset > 0 {
+                self.end_offsets.insert(id, offset);
+            } else {
+                let unused = LogEnd {
+                    epoch: -1,
+                    offset,
+                    start_offset: offset,
+                };
+                self.complete.insert(id, unused);
             }
         }
         Ok(())
     }
 
-    fn take_epochs(&mut self, answer: PeerAnswer) -> Result<(), Unanswered> {
-        let response = answer.decode::<FetchRequest>()?;
-        let asked = self.asked();
+    fn on_start_offsets(&mut self, response: PeerAnswer) -> Result<(), Unanswered> {
+        let starts = self.offsets(response)?;
+        let ends = std::mem::take(&mut self.end_offsets);
+        for queried in &self.query.partitions {
+            if let Some((start, end)) = starts.get(&queried.id).zip(ends.get(&queried.id)) {
+                let start = if planted(Plant::EmptiedLogLoses) {
+                    0
+                } else {
+                    *start.min(end)
+                };
+                let search = EpochSearch::new(start, *end, queried.leader_epoch);
+                self.searches.insert(queried.id, search);
+            }
+        }
+        Ok(())
+    }
+
+    fn on_epochs(&mut self, response: PeerAnswer) -> Result<(), Unanswered> {
+        let response = response.decode::<FetchRequest>()?;
+        let ids = self.ids_by_name();
         let mut searches = std::mem::take(&mut self.searches);
         for topic in response.responses {
             for partition in topic.partitions {
-                let key = (topic.topic.clone(), partition.partition_index);
-                let id = asked.get(&key).map(|(id, _)| *id);
-                let Some((id, search)) = id.and_then(|id| searches.remove_entry(&id)) else {
+                let id = ids.get(&(topic.topic.clone(), partition.partition_index));
+                let Some((id, search)) = id.and_then(|id| searches.remove_entry(id)) else {
                     continue;
                 };
                 let diverging = partition.diverging_epoch;
-                let result = match ErrorCode::from_code(partition.error_code) {
-                    Some(ErrorCode::OffsetOutOfRange) => search.take(None),
+                let next = match ErrorCode::from_code(partition.error_code) {
+                    Some(ErrorCode::OffsetOutOfRange) => search.advance(None),
                     Some(ErrorCode::None) if diverging.epoch >= 0 => {
-                        search.take(Some((diverging.epoch, diverging.end_offset)))
+                        search.advance(Some((diverging.epoch, diverging.end_offset)))
                     }
                     _ => continue,
                 };
-                let offset = search.end;
-                match result {
-                    Ok(epoch) => drop(self.found.insert(id, LogEnd { epoch, offset })),
-                    Err(goes_on) => drop(self.searches.insert(id, goes_on)),
+                match next {
+                    ControlFlow::Break(log) => {
+                        self.complete.insert(id, log);
+                    }
+                    ControlFlow::Continue(search) => {
+                        self.searches.insert(id, search);
+                    }
                 }
             }
         }
         Ok(())
     }
 
-    /// From behind every log's end, so that each answer is where an epoch ends.
+    /// The fetch offset is beyond the end of every log, so that the broker always responds with a diverging epoch.
     fn fetch(&self) -> FetchRequest {
-        let asked = self.question.partitions.iter();
-        let asked = asked.filter(|asked| self.searches.contains_key(&asked.id));
-        let asked: Vec<AskedPartition> = asked.cloned().collect();
-        let topics = by_topic(&asked, |asked| FetchPartition {
-            partition: asked.id.partition,
-            current_leader_epoch: asked.leader_epoch,
+        let partitions = self.partitions_in(&self.searches);
+        let topics = by_topic(partitions, |queried| FetchPartition {
+            partition: queried.id.partition,
+            current_leader_epoch: queried.leader_epoch,
             fetch_offset: i64::MAX,
-            last_fetched_epoch: self.searches[&asked.id].asked,
+            last_fetched_epoch: self.searches[&queried.id].probe,
             ..FetchPartition::default()
         });
         let topic = |(topic, partitions)| FetchTopic {
@@ -276,9 +354,10 @@ mod tests {
     use crate::events::mailbox::Post;
     use crate::events::peers::Answered;
 
-    /// A log as replicas know it: where each leader epoch begins, and the end.
+    /// A log: the start offset of each leader epoch, and the log start and end offsets.
     struct Log {
         epochs: Vec<(i32, i64)>,
+        start: i64,
         end: i64,
     }
 
@@ -286,6 +365,7 @@ mod tests {
         fn random(prng: &mut Prng) -> Log {
             let mut log = Log {
                 epochs: Vec::new(),
+                start: 0,
                 end: 0,
             };
             let mut epoch = prng.below(3) as i32;
@@ -298,36 +378,60 @@ mod tests {
             if prng.chance(1, 3) {
                 log.epochs.push((epoch, log.end));
             }
+            match prng.below(4) {
+                0 => log.delete_before(prng.below(log.end as u64 + 1) as i64),
+                1 => log.delete_before(log.end),
+                _ => {}
+            }
+            // A restart removes the epochs that have no records.
+            if prng.chance(1, 3) {
+                log.epochs.retain(|(_, start)| *start < log.end);
+            }
             log
         }
 
-        /// As Kafka's `LeaderEpochFileCache.endOffsetFor` answers.
-        fn end_of(&self, asked: i32) -> Option<(i32, i64)> {
-            let later = self.epochs.iter().position(|(epoch, _)| *epoch > asked);
-            let known = self.epochs.iter().rev().find(|(epoch, _)| *epoch <= asked);
+        fn delete_before(&mut self, offset: i64) {
+            self.start = offset;
+            if let Some(first) = self.epochs.iter().rposition(|(_, start)| *start <= offset) {
+                self.epochs.drain(..first);
+                self.epochs[0].1 = offset;
+            }
+        }
+
+        /// The same as Kafka's `LeaderEpochFileCache.endOffsetFor`.
+        fn end_of(&self, requested: i32) -> Option<(i32, i64)> {
+            let later = self.epochs.iter().position(|(epoch, _)| *epoch > requested);
+            let known = self
+                .epochs
+                .iter()
+                .rev()
+                .find(|(epoch, _)| *epoch <= requested);
             match (later, known) {
-                (None, Some((epoch, _))) if *epoch == asked => Some((asked, self.end)),
+                (None, Some((epoch, _))) if *epoch == requested => Some((requested, self.end)),
                 (None, _) => None,
                 (Some(later), known) => {
-                    let epoch = known.map_or(asked, |(epoch, _)| *epoch);
+                    let epoch = known.map_or(requested, |(epoch, _)| *epoch);
                     Some((epoch, self.epochs[later].1))
                 }
             }
         }
 
         fn last(&self) -> LogEnd {
-            let mut written = self.epochs.iter().filter(|(_, start)| *start < self.end);
+            let is_emptied = self.start == self.end && self.end > 0;
+            let epochs = self.epochs.iter();
+            let mut written = epochs.filter(|(_, start)| *start < self.end || is_emptied);
             LogEnd {
                 epoch: written.next_back().map_or(-1, |(epoch, _)| *epoch),
                 offset: self.end,
+                start_offset: self.start,
             }
         }
     }
 
-    fn answer(call: &PeerCall, body: &impl Message, version: i16, flexible: bool) -> PeerAnswer {
+    fn respond(call: &PeerCall, body: &impl Message, version: i16) -> PeerAnswer {
         let mut w = Writer::new();
         let header = ResponseHeader { correlation_id: 0 };
-        header.encode(&mut w, i16::from(flexible)).unwrap();
+        header.encode(&mut w, 1).unwrap();
         body.encode(&mut w, version).unwrap();
         call.end(Ok(Answered::new(version, w.into_bytes().unwrap())))
     }
@@ -339,23 +443,23 @@ mod tests {
         }
     }
 
-    fn question(logs: &[Log]) -> LogEndQuestion {
-        let asked = |partition| AskedPartition {
+    fn query(logs: &[Log]) -> LogEndQuery {
+        let queried = |partition| QueriedPartition {
             id: TopicIdPartition::new(Uuid::ONE, partition),
             topic: Str::from_static("t"),
             leader_epoch: 130,
         };
-        LogEndQuestion {
+        LogEndQuery {
             broker: 2,
             broker_epoch: 5,
-            partitions: (0..logs.len() as i32).map(asked).collect(),
+            partitions: (0..logs.len() as i32).map(queried).collect(),
         }
     }
 
-    fn ends(logs: &[Log]) -> ListOffsetsResponse {
+    fn offsets(logs: &[Log], offset: fn(&Log) -> i64) -> ListOffsetsResponse {
         let partition = |(at, log): (usize, &Log)| ListOffsetsPartitionResponse {
             partition_index: at as i32,
-            offset: log.end,
+            offset: offset(log),
             ..ListOffsetsPartitionResponse::default()
         };
         ListOffsetsResponse {
@@ -367,13 +471,13 @@ mod tests {
         }
     }
 
-    fn epochs(logs: &[Log], survey: &Survey) -> FetchResponse {
-        let partition = |(id, search): (&TopicIdPartition, &Search)| {
+    fn epochs(logs: &[Log], pending: &PendingQuery) -> FetchResponse {
+        let partition = |(id, search): (&TopicIdPartition, &EpochSearch)| {
             let mut data = PartitionData {
                 partition_index: id.partition,
                 ..PartitionData::default()
             };
-            match logs[id.partition as usize].end_of(search.asked) {
+            match logs[id.partition as usize].end_of(search.probe) {
                 None => data.error_code = ErrorCode::OffsetOutOfRange.code(),
                 Some((epoch, end_offset)) => {
                     data.diverging_epoch = EpochEndOffset { epoch, end_offset };
@@ -384,7 +488,7 @@ mod tests {
         FetchResponse {
             responses: vec![FetchableTopicResponse {
                 topic: Str::from_static("t"),
-                partitions: survey.searches.iter().map(partition).collect(),
+                partitions: pending.searches.iter().map(partition).collect(),
                 ..FetchableTopicResponse::default()
             }],
             ..FetchResponse::default()
@@ -392,47 +496,46 @@ mod tests {
     }
 
     #[test]
-    fn the_last_epoch_and_the_end_of_every_log_are_found_by_a_few_requests() {
+    fn a_few_requests_find_the_offsets_and_the_last_epoch_of_every_log() {
         let (now, mut out) = (Now::default(), Outbox::default());
         for seed in 0..200 {
             let mut prng = Prng::new(seed);
             let logs: Vec<Log> = (0..5).map(|_| Log::random(&mut prng)).collect();
             let mut log_ends = LogEnds::default();
-            log_ends.ask(question(&logs), now, &mut out);
-            let call = sent(&mut out);
-            let mut told = log_ends.answered(answer(&call, &ends(&logs), 9, true), now, &mut out);
-            let mut rounds = 0;
-            while let Ok(None) = told {
-                rounds += 1;
-                assert!(rounds < 16, "130 epochs are halved a few times");
+            log_ends.start(query(&logs), now, &mut out);
+            let result = (0..18).find_map(|_| {
                 let call = sent(&mut out);
-                let response = epochs(&logs, &log_ends.surveys[&call.tag]);
-                let response = answer(&call, &response, FETCH_VERSION, true);
-                told = log_ends.answered(response, now, &mut out);
-            }
-            let (_, found) = told.unwrap().unwrap();
+                let pending = &log_ends.pending[&call.tag];
+                let response = match pending.step {
+                    Step::EndOffsets => respond(&call, &offsets(&logs, |log| log.end), 9),
+                    Step::StartOffsets => respond(&call, &offsets(&logs, |log| log.start), 9),
+                    Step::Epochs => respond(&call, &epochs(&logs, pending), FETCH_VERSION),
+                };
+                log_ends.on_response(response, now, &mut out).unwrap()
+            });
+            let (_, found) = result.expect("a binary search over 130 epochs is short");
             let found: Vec<LogEnd> = found.into_values().collect();
-            let last: Vec<LogEnd> = logs.iter().map(Log::last).collect();
-            assert_eq!(found, last, "seed {seed}");
+            let expected: Vec<LogEnd> = logs.iter().map(Log::last).collect();
+            assert_eq!(found, expected, "seed {seed}");
         }
     }
 
     #[test]
-    fn a_broker_that_does_not_answer_has_told_nothing() {
+    fn a_log_is_not_reported_if_the_request_for_its_start_offset_times_out() {
         let (now, mut out) = (Now::default(), Outbox::default());
         let mut log_ends = LogEnds::default();
         let logs = [Log {
             epochs: vec![(0, 0)],
+            start: 0,
             end: 7,
         }];
-        log_ends.ask(question(&logs), now, &mut out);
+        log_ends.start(query(&logs), now, &mut out);
+        let ends = respond(&sent(&mut out), &offsets(&logs, |log| log.end), 9);
+        assert_eq!(log_ends.on_response(ends, now, &mut out).unwrap(), None);
         let call = sent(&mut out);
-        let (asked, found) = log_ends
-            .answered(call.end(Err(Unanswered::TimedOut)), now, &mut out)
-            .unwrap()
-            .unwrap();
-        assert_eq!((asked, found.len()), (question(&logs), 0));
-        let other = call.end(Err(Unanswered::TimedOut));
-        assert!(log_ends.answered(other, now, &mut out).is_err());
+        let timeout = || call.end(Err(Unanswered::TimedOut));
+        let result = log_ends.on_response(timeout(), now, &mut out).unwrap();
+        assert_eq!(result, Some((query(&logs), BTreeMap::new())));
+        assert!(log_ends.on_response(timeout(), now, &mut out).is_err());
     }
 }

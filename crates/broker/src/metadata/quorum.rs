@@ -436,7 +436,7 @@ impl Quorum {
         match &mut ask.wanted {
             QuorumRequest::Controller(request, _)
                 if self.held.len() < HELD_MAX
-                    && self.controller.has_to_compare_for(request, now) =>
+                    && self.controller.must_wait_for_log_ends(request, now) =>
             {
                 self.held.push(*ask);
                 Ok(())
@@ -603,9 +603,9 @@ impl Quorum {
         now: Now,
         out: &mut Outbox,
     ) -> Option<PeerAnswer> {
-        match self.log_ends.answered(answer, now, out) {
+        match self.log_ends.on_response(answer, now, out) {
             Err(other) => return Some(other),
-            Ok(Some((question, ends))) => self.controller.on_log_ends(&question, &ends, now),
+            Ok(Some((query, ends))) => self.controller.on_log_ends(&query, &ends, now),
             Ok(None) => {}
         }
         None
@@ -613,8 +613,8 @@ impl Quorum {
 
     /// Asks brokers where their logs end, and carries out the elections that waited for it.
     fn compare_logs(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
-        for question in self.controller.take_log_end_questions() {
-            self.log_ends.ask(question, now, out);
+        for query in self.controller.take_log_end_queries() {
+            self.log_ends.start(query, now, out);
         }
         if let Some(text) = self.controller.take_notice() {
             warn!("{text}");

@@ -17,6 +17,7 @@ pub const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
 pub const EMPTY: LogEnd = LogEnd {
     epoch: -1,
     offset: 0,
+    start_offset: 0,
 };
 
 pub struct Harness {
@@ -124,7 +125,7 @@ impl Harness {
             ..RequestContext::default()
         };
         let request = request.into();
-        if self.controller.has_to_compare_for(&request, self.now) {
+        if self.controller.must_wait_for_log_ends(&request, self.now) {
             self.pass(Duration::ZERO);
         }
         let decision = self.controller.handle(&request, &ctx, self.now);
@@ -157,7 +158,7 @@ impl Harness {
 
     /// Answers the controller's questions for brokers. Returns whether there were any.
     fn answer_questions(&mut self) -> bool {
-        let questions = self.controller.take_log_end_questions();
+        let questions = self.controller.take_log_end_queries();
         for question in &questions {
             let asked = question.partitions.iter();
             let asked = asked.filter(|_| !self.mute.contains(&question.broker));
@@ -177,6 +178,7 @@ impl Harness {
         let any = LogEnd {
             epoch: (seed % 3) as i32,
             offset: seed % 101,
+            start_offset: 0,
         };
         let told = self.log_ends.get(&(broker, id)).copied();
         told.unwrap_or(if self.logs_differ { any } else { EMPTY })
@@ -201,7 +203,8 @@ impl Harness {
             if online.is_some_and(|(b, directory)| b.is_active() && b.has_online_dir(directory)) {
                 let (most, other) = (self.log_end(change.leader, id), self.log_end(*replica, id));
                 assert!(
-                    most >= other,
+                    (most.epoch, most.offset) >= (other.epoch, other.offset)
+                        || most.start_offset >= other.offset,
                     "{replica} has more than {change:?}: {before:?}"
                 );
             }

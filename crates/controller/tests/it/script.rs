@@ -672,15 +672,21 @@ impl Script {
         self.decision_text(&facts, &decision)
     }
 
-    /// `t-0 1=5/1000 2=4/700`: the last leader epoch and the log end offset of each broker.
+    /// `t-0 1=5/1000 2=4/200..700`: the last leader epoch and the log end offset of each broker, optionally with the
+    /// log start offset.
     fn logs(&mut self, words: &Words) -> String {
         let (topic, partition) = topic_partition(words.plain[0]);
         let id = TopicIdPartition::new(self.topic_id(topic), partition);
         for (broker, end) in &words.keyed {
-            let (epoch, offset) = end.split_once('/').unwrap();
-            let (epoch, offset) = (epoch.parse().unwrap(), offset.parse().unwrap());
+            let (epoch, offsets) = end.split_once('/').unwrap();
+            let (start, end) = offsets.split_once("..").unwrap_or(("0", offsets));
+            let log = LogEnd {
+                epoch: epoch.parse().unwrap(),
+                offset: end.parse().unwrap(),
+                start_offset: start.parse().unwrap(),
+            };
             let key = (broker.parse().unwrap(), id);
-            self.harness.log_ends.insert(key, LogEnd { epoch, offset });
+            self.harness.log_ends.insert(key, log);
         }
         String::new()
     }

@@ -1,0 +1,107 @@
+//! Elections by log comparison with emptied logs, failed log directories and brokers that do not finish starting.
+
+use super::script::Script;
+
+/// A partition `t-0` on the brokers 1, 2 and 3. All of them have crashed, and broker 3 was the last leader.
+struct Cluster(Script);
+
+impl Cluster {
+    /// Restarts all brokers with these logs. The brokers stay fenced until they send a heartbeat.
+    fn after_crash(logs: &str) -> Cluster {
+        let mut cluster = Cluster(Script::new());
+        cluster.run("elect; register 1 dirs=A; register 2 dirs=B,X; register 3 dirs=C");
+        cluster.run("heartbeat 1; heartbeat 2; heartbeat 3; create t assign=1:2:3");
+        cluster.run("assign-dir broker=2 dir=B t-0; elect; tick 60s");
+        cluster.run("register 1 dirs=A incarnation=i2; register 2 dirs=B,X incarnation=i2");
+        cluster.run(&format!(
+            "register 3 dirs=C incarnation=i2; logs t-0 {logs}"
+        ));
+        cluster
+    }
+
+    /// Runs commands that are separated by semicolons, and returns their output.
+    fn run(&mut self, commands: &str) -> String {
+        commands.split("; ").map(|line| self.0.say(line)).collect()
+    }
+
+    /// Lets time pass, with these heartbeats every five seconds.
+    fn wait(&mut self, seconds: u32, heartbeats: &str) -> String {
+        let round = format!("{heartbeats}; tick 5s");
+        (0..seconds / 5).map(|_| self.run(&round)).collect()
+    }
+
+    fn leader(&mut self) -> i32 {
+        let description = self.run("describe t");
+        let (_, rest) = description.split_once("leader=").unwrap();
+        rest.split(' ').next().unwrap().parse().unwrap()
+    }
+}
+
+const ALL: &str = "heartbeat 1; heartbeat 2; heartbeat 3";
+
+fn elected_among(logs: &str) -> i32 {
+    let mut cluster = Cluster::after_crash(logs);
+    cluster.wait(5, ALL);
+    cluster.leader()
+}
+
+#[test]
+fn a_replica_that_ends_below_the_start_of_another_is_not_elected() {
+    assert_eq!(elected_among("1=2/500 2=2/999 3=-1/1000..1000"), 3);
+    assert_eq!(elected_among("1=2/500 2=-1/1000..1000 3=2/700"), 2);
+}
+
+#[test]
+fn an_emptied_log_loses_to_later_records_but_not_to_deleted_ones() {
+    assert_eq!(elected_among("1=2/500 2=2/1001 3=-1/1000..1000"), 2);
+    assert_eq!(elected_among("1=2/1000 2=2/1000 3=-1/1000..1000"), 3);
+    assert_eq!(elected_among("1=2/1000 2=2/400..1000 3=2/1000"), 2);
+}
+
+#[test]
+fn offsets_that_an_earlier_unclean_election_discarded_do_not_count() {
+    assert_eq!(elected_among("1=0/1000..1200 2=2/600 3=2/700"), 3);
+}
+
+#[test]
+fn only_an_operator_elects_a_stale_replica_after_the_emptied_one_fails() {
+    let mut cluster = Cluster::after_crash("1=-1/1000..1000 2=2/400 3=2/500");
+    cluster.wait(5, "heartbeat 1");
+    let output = cluster.wait(600, "heartbeat 2; heartbeat 3");
+    assert_eq!(cluster.leader(), -1);
+    assert!(output.contains("it waits for node 1,"), "{output}");
+    cluster.run("elect-leaders unclean t-0");
+    assert_eq!(cluster.leader(), 3);
+}
+
+#[test]
+fn a_replica_in_a_failed_directory_is_awaited_no_longer_than_a_stopped_broker() {
+    let mut cluster = Cluster::after_crash("1=2/500 3=2/1000");
+    cluster.wait(35, "heartbeat 1; heartbeat 2 offline=B; heartbeat 3");
+    assert_eq!(cluster.leader(), 3);
+}
+
+#[test]
+fn a_starting_broker_is_awaited_for_five_minutes() {
+    let mut cluster = Cluster::after_crash("1=2/500 3=2/1000");
+    let heartbeats = "heartbeat 1; heartbeat 2 fence; heartbeat 3";
+    cluster.wait(295, heartbeats);
+    assert_eq!(cluster.leader(), -1);
+    cluster.wait(10, heartbeats);
+    assert_eq!(cluster.leader(), 3);
+}
+
+#[test]
+fn the_last_leader_is_awaited_without_a_limit() {
+    let mut cluster = Cluster::after_crash("1=2/500 2=2/500");
+    cluster.wait(600, "heartbeat 1; heartbeat 2; heartbeat 3 fence");
+    assert_eq!(cluster.leader(), -1);
+}
+
+#[test]
+fn all_replicas_are_awaited_without_a_limit_if_the_longest_log_is_on_a_replaced_disk() {
+    let mut cluster = Cluster::after_crash("1=2/400 3=2/500");
+    cluster.run("tick 20s; register 3 dirs=C incarnation=i3 previous=1");
+    cluster.wait(600, "heartbeat 1; heartbeat 2 fence; heartbeat 3");
+    assert_eq!(cluster.leader(), -1);
+}
