@@ -105,8 +105,8 @@ fn refuse_strays(ensemble: &Ensemble) -> Result<(), String> {
     match strays.map_err(|fault| fault.to_string())?.first() {
         None => Ok(()),
         Some(first) => Err(format!(
-            "old brokers do not start beside folders whose names end in -stray, such as {}: they belong to no topic, so remove them or \
-             move them out of the log directories first",
+            "old brokers do not start beside folders whose names end in -stray, such as {}: move them out of the log directories \
+             first, and keep them if they may hold the only copy of a topic",
             first.path.display()
         )),
     }

@@ -69,6 +69,8 @@ pub struct Publisher {
     unopened: again::Unopened,
     /// Directories that were set aside since the last log line about them.
     strays: Vec<PathBuf>,
+    /// Replicas that a snapshot no longer assigns to this broker, until their logs are set aside.
+    missing_from_snapshot: BTreeSet<TopicIdPartition>,
     stopped: bool,
 }
 
@@ -86,6 +88,7 @@ impl Publisher {
             topic: None,
             unopened: again::Unopened::default(),
             strays: Vec::new(),
+            missing_from_snapshot: BTreeSet::new(),
             stopped: false,
         }
     }
@@ -225,6 +228,11 @@ impl Publisher {
         if self.broker.partitions.hosted_open(id).is_some_and(silent) {
             return self.unopened.leave(id, now);
         }
+        let kind = if self.missing_from_snapshot.remove(&id) {
+            DirectoryKind::Stray
+        } else {
+            DirectoryKind::Deleted
+        };
         let Some(hosted) = self.broker.partitions.unhost(id) else {
             return;
         };
@@ -237,13 +245,13 @@ impl Publisher {
             out.post(MovesEvent::Look);
         }
         let unique = Uuid::random(&mut self.prng);
-        let kind = DirectoryKind::Deleted;
         match self
             .broker
             .partitions
             .dirs
             .retire(hosted.dir(), name, kind, unique)
         {
+            Ok(path) if kind == DirectoryKind::Stray => self.strays.push(path),
             Ok(path) => out.post(Chore::RemoveDir {
                 dir: hosted.dir(),
                 path,
@@ -253,6 +261,21 @@ impl Publisher {
         }
         drop(begun);
         self.broker.waiting.wake(id, out);
+    }
+
+    /// Only a metadata record proves that a replica was deleted or reassigned. A snapshot may also lack it because the
+    /// controllers have lost metadata, so its log is set aside instead of deleted.
+    fn track_missing_from_snapshot(&mut self, delta: &Delta) {
+        if !self.published_once {
+            return;
+        }
+        for change in delta.partitions() {
+            let is_mine = |p: Option<&Arc<Assigned>>| p.is_some_and(|p| self.is_mine(p));
+            if is_mine(change.old) && !is_mine(change.new) {
+                let id = TopicIdPartition::new(change.topic_id, change.partition);
+                self.missing_from_snapshot.insert(id);
+            }
+        }
     }
 
     /// Hands changed topic configurations to their logs.
@@ -424,11 +447,12 @@ impl Mailbox for Publisher {
             MetadataEvent::Snapshot { records, last } => self
                 .loader
                 .load_snapshot(records, last)
+                .inspect(|delta| self.track_missing_from_snapshot(delta))
                 .map(|delta| vec![delta]),
             MetadataEvent::CaughtUp => {
                 self.caught_up = true;
                 self.begin(now, out);
-                return self.tell_of_strays();
+                return self.warn_of_strays();
             }
             MetadataEvent::Answers(answers) => {
                 out.replies.extend(answers);
@@ -452,12 +476,12 @@ impl Mailbox for Publisher {
                 .for_each(|delta| self.publish(delta, now, out)),
             Err(why) => self.halt(format!("committed metadata can't be applied: {why}"), out),
         }
-        self.tell_of_strays();
+        self.warn_of_strays();
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
         self.open_again(now, out);
-        self.tell_of_strays();
+        self.warn_of_strays();
     }
 
     fn deadline(&self) -> Instant {

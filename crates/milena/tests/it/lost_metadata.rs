@@ -106,6 +106,10 @@ fn a_broker_goes_on_with_a_controller_that_has_an_older_log() {
     );
     let log = homes[1].log();
     assert!(log.contains("no longer have the metadata records"), "{log}");
+    let warning = log.lines().find(|line| line.contains("-stray"));
+    let warning = warning.expect("the logs of the lost topics are named");
+    assert!(warning.contains("may be the only copy"), "{warning}");
+    assert!(!warning.contains("may be removed"), "{warning}");
 }
 
 #[test]

@@ -173,23 +173,26 @@ impl Publisher {
         }
     }
 
-    /// One line for all of them: a deleted topic may have left thousands.
-    pub(super) fn tell_of_strays(&mut self) {
+    /// Logs one warning for all directories that were set aside, since a deleted topic may leave thousands.
+    ///
+    /// A broker cannot distinguish a deletion that it missed from metadata that the controllers have lost, not even by
+    /// its own metadata log, which may have been truncated before a restart. So the warning never advises removal.
+    pub(super) fn warn_of_strays(&mut self) {
         let strays = std::mem::take(&mut self.strays);
-        let named = strays.iter().take(STRAYS_NAMED_MAX);
-        let named: Vec<_> = named.map(|path| path.display().to_string()).collect();
-        let named = named.join(", ");
-        match strays.len() {
-            0 => {}
-            1 => warn!(
-                "{named} is of a topic that was deleted, or of a replica that left, while this node was down: nothing uses it, \
-                 and it may be removed"
-            ),
-            all => warn!(
-                "{all} directories are of topics that were deleted, or of replicas that left, while this node was down: nothing \
-                 uses them, and all whose names end in -stray may be removed; among them {named}"
-            ),
+        if strays.is_empty() {
+            return;
         }
+        let named = strays.iter().take(STRAYS_NAMED_MAX);
+        let mut named: Vec<_> = named.map(|path| path.display().to_string()).collect();
+        if strays.len() > STRAYS_NAMED_MAX {
+            named.push(format!("and {} more", strays.len() - STRAYS_NAMED_MAX));
+        }
+        warn!(
+            "logs that the cluster metadata does not assign to this node were set aside: {}. This is expected if the node \
+             missed a topic deletion or a reassignment. If the controllers have lost metadata, for example in a restore \
+             from a backup, such a log may be the only copy of its records: keep it until you have ruled that out",
+            named.join(", ")
+        );
     }
 }
 

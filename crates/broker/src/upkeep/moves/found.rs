@@ -3,18 +3,21 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use milena_base::{ErrorCode, Now, Offset, TopicIdPartition, TopicPartition, reached};
+use milena_base::{ErrorCode, Now, Offset, TopicIdPartition, TopicPartition, Uuid, reached};
+use milena_log::names::{DirectoryKind, directory_as};
 use milena_log::{AppendError, Log, OpenHints};
 use milena_replica::CopyError;
 use tracing::{info, warn};
 
 use super::Moves;
 use crate::events::reply::Outbox;
+use crate::events::upkeep::Chore;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::recovery_points::Lowered;
 
 impl Moves {
-    /// Goes on with a copy whose replica is here, in another directory. A copy without a replica is deleted.
+    /// Goes on with a copy whose replica is here, in another directory. A redundant copy is deleted, and the copy of
+    /// an unknown topic is set aside.
     pub(super) fn found(
         &mut self,
         name: &TopicPartition,
@@ -45,7 +48,10 @@ impl Moves {
             Err(_) => return, // the partition went meanwhile: the next start looks again
         };
         let is_of_topic = log.topic_id() == Some(id.topic_id);
-        if is_of_topic && hosted.dir() != dir && hosted.future().is_none() {
+        if !is_of_topic {
+            return self.set_aside(name, dir, log, out);
+        }
+        if hosted.dir() != dir && hosted.future().is_none() {
             // The log may have been compacted while its copy was offline: a record of the copy would be back whose
             // tombstone is gone.
             let is_cleaned = hosted.is_compacted() || hosted.cleaned_to().is_some();
@@ -64,6 +70,27 @@ impl Moves {
         match log.rename_dir(&aside) {
             Ok(()) => self.remove_later(dir, aside, &log, now, out),
             Err(fault) => partitions.on_fault(fault, out),
+        }
+    }
+
+    /// Keeps the copy of a topic that the metadata does not know. A move may have stopped after it deleted the original.
+    fn set_aside(&mut self, name: &TopicPartition, dir: usize, mut log: Log, out: &mut Outbox) {
+        let stray = directory_as(name, DirectoryKind::Stray, Uuid::random(&mut self.prng));
+        let stray = self.partitions.dirs.get(dir).log_dir.path().join(stray);
+        match log.rename_dir(&stray) {
+            Ok(()) => {
+                self.partitions
+                    .dirs
+                    .get(dir)
+                    .log_dir
+                    .partition_removed(name);
+                out.post(Chore::Checkpoint);
+                warn!(
+                    "{} was set aside: it belongs to an unknown topic with the same name, and may be the only copy of its records",
+                    stray.display()
+                );
+            }
+            Err(fault) => self.partitions.on_fault(fault, out),
         }
     }
 
