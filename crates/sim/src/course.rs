@@ -21,6 +21,8 @@ impl World {
         self.recover();
         let checked = self.nodes.iter().try_for_each(transaction_checks::are_kept);
         self.check(checked);
+        let checked = self.elections_end();
+        self.check(checked);
         match self.phase {
             Phase::Starting => self.starting(),
             Phase::Creating => self.creating(),

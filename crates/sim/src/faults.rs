@@ -144,7 +144,7 @@ impl World {
         let durable = self.plan.shape.flushed && sound;
         let risks_all = matches!(
             kind,
-            Kind::Replace { .. } | Kind::NoRoom { .. } | Kind::Rot { .. }
+            Kind::Replace { .. } | Kind::NoRoom { .. } | Kind::Rot { .. } | Kind::LyingDisk { .. }
         );
         if durable && !risks_all {
             return None;
@@ -154,6 +154,7 @@ impl World {
             | Kind::Replace { .. }
             | Kind::Io { sync: true }
             | Kind::BadDir { .. }
+            | Kind::LyingDisk { .. }
             | Kind::NoRoom { .. }
             | Kind::Rot { .. } => {
                 // What rots is chosen so that another replica has it.
@@ -246,6 +247,7 @@ impl World {
     fn take_or_change(&mut self, node: usize, kind: Kind) {
         match kind {
             Kind::Copy => self.copy_disk(node),
+            Kind::LyingDisk { time } => self.lie_about_sync(node, time),
             Kind::Blackout {
                 loss,
                 order,

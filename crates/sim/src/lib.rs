@@ -16,6 +16,7 @@ mod calls;
 mod changes;
 mod clients;
 mod course;
+mod election_checks;
 mod faults;
 pub mod hunt;
 mod last_batches;

@@ -72,6 +72,7 @@ pub fn machines(plan: &Plan) -> Result<Vec<Node>, String> {
             unrecovered: false,
             bad_dir_until: 0,
             rot: Rot::Sound,
+            has_lied: false,
             disk_failed: false,
             lacks_room: false,
             armed: None,
@@ -170,6 +171,9 @@ fn storage(id: usize, shape: &Shape) -> Vec<(&'static str, String)> {
             "2000".into(),
         ));
         settings.push(("log.retention.check.interval.ms", "1000".into()));
+    }
+    if shape.expires_early {
+        settings.push(("log.initial.task.delay.ms", "0".into()));
     }
     if shape.forgets_deletes {
         settings.push(("log.cleaner.delete.retention.ms", "500".into()));
@@ -272,6 +276,8 @@ impl Node {
         for dir in self.config.log_dirs() {
             let found = self.disk.list(dir).expect("the directory was formatted");
             let kept = ["__cluster_metadata-0", "meta.properties"];
+            // A disk that has lied may have damaged the metadata log, too.
+            let kept = &kept[usize::from(self.has_lied)..];
             for entry in found.iter().filter(|entry| !kept.contains(&&*entry.name)) {
                 let path = dir.join(&entry.name);
                 let removed = match entry.is_dir {
@@ -320,6 +326,7 @@ impl World {
         }
         if std::mem::take(&mut at.loses_logs) {
             at.lose_logs();
+            at.has_lied = false;
             if std::mem::take(&mut at.restores) {
                 at.restore();
             }
@@ -350,6 +357,7 @@ impl World {
         }
         match started {
             Ok(Ok(parts)) => self.begin(node, Live::new(parts, self.now), out),
+            Ok(Err(_)) if self.nodes[node].has_lied => self.kill(node, SECOND),
             Ok(Err(why)) => {
                 let how = format!("n{}: {why}", node + 1);
                 self.check(broken("it-starts", how));

@@ -10,11 +10,13 @@ use std::path::Path;
 use milena_base::Prng;
 use milena_disk::{Disk, OpenMode};
 
-use crate::node::{Ended, Node};
-use crate::plan::{Loss, Time};
-use crate::world::World;
+use crate::node::{Ended, Node, Rot};
+use crate::plan::{Loss, SECOND, Time};
+use crate::world::{Event, World};
 
 const DATA: &str = "/data";
+/// The time from the power failure of a lying disk to its replacement.
+const REPLACED_AFTER: Time = 5 * SECOND;
 
 /// What lay in the first log directory at some time, by path.
 #[derive(Clone, Debug, Default)]
@@ -44,6 +46,21 @@ impl World {
         let at = &mut self.nodes[node];
         let files = at.disk.files(Path::new(DATA));
         at.copied = Some(Copied { files, remade });
+    }
+
+    /// The disk ignores fsync from now on, and the power fails after `time`. Any file may be damaged then, even below the
+    /// recovery point, so the disk counts as rotten. The node runs on it for a while, and then it is replaced.
+    pub fn lie_about_sync(&mut self, node: usize, time: Time) {
+        let at = &mut self.nodes[node];
+        at.disk.lie_about_sync();
+        at.armed = Some((Ended::Powerless, SECOND));
+        at.has_lied = true;
+        at.rot = Rot::Rotten;
+        at.unrecovered = true;
+        self.has_rotted = true;
+        let life = at.life;
+        self.at(self.now + time + REPLACED_AFTER, Event::Mend(node));
+        self.at(self.now + time, Event::Fail { node, life });
     }
 
     /// All stop, and this one loses something.

@@ -321,6 +321,8 @@ pub struct Node {
     /// Its second log directory can't be used until it starts anew after that; zero: it can.
     pub bad_dir_until: Time,
     pub rot: Rot,
+    /// Its disk has ignored fsync and was not replaced yet. The node may refuse to start, or halt.
+    pub has_lied: bool,
     /// A fault of its disk: a halt is no surprise.
     pub disk_failed: bool,
     /// Some write finds no room in this life: it may die of it, or lose a log directory.

@@ -5,6 +5,7 @@ mod changes;
 mod extras;
 mod losses;
 mod scenes;
+mod standalone;
 
 use std::fmt;
 
@@ -80,6 +81,8 @@ pub struct Shape {
     pub forgets_deletes: bool,
     /// There is a topic that is trimmed, deleted and made anew while it is written and read.
     pub has_passing_topic: bool,
+    /// Retention runs from the start of a node, without `log.initial.task.delay.ms`.
+    pub expires_early: bool,
     /// Nodes and clients log in, again and again on one connection. One client needs ACLs.
     pub logs_in: bool,
 }
@@ -194,6 +197,8 @@ pub enum Kind {
     Io { sync: bool },
     /// Every call in the node's second log directory fails, until the node starts anew afterwards.
     BadDir { time: Time },
+    /// Its disk confirms every fsync without storing anything. After `time`, the power fails.
+    LyingDisk { time: Time },
     /// A bit turns over in a closed segment. The disk is replaced after a while.
     Rot { which: u64, time: Time },
     /// A replica on the node, of this place among all, moves to its other log directory.
@@ -273,6 +278,9 @@ impl Plan {
     pub fn of_seed(seed: u64) -> Plan {
         let mut prng = Prng::new(seed ^ 0x706c_616e);
         let mut shape = shape(&mut prng);
+        if let Some(plan) = standalone::plan(seed, &shape) {
+            return plan;
+        }
         let mut faults = match prng.chance(1, 2) {
             true => scenes::draw(&mut shape, &mut prng),
             false => Vec::new(),
@@ -294,8 +302,12 @@ impl Plan {
     /// When the last fault is over: everything is healed then.
     pub fn heals_at(&self) -> Time {
         let waits = |f: &Fault| if f.on.is_some() { SIGN_WITHIN } else { 0 };
-        let ends = self.faults.iter().map(|f| f.at + waits(f) + f.kind.time());
-        ends.max().unwrap_or(0).min(FAULTY + 15 * SECOND) + 2 * SECOND
+        let end = |f: &Fault| match f.kind {
+            // A failed directory may have to outlast the controller's wait for its replicas.
+            Kind::BadDir { time } => f.at + waits(f) + time,
+            _ => (f.at + waits(f) + f.kind.time()).min(FAULTY + 15 * SECOND),
+        };
+        self.faults.iter().map(end).max().unwrap_or(0) + 2 * SECOND
     }
 }
 
@@ -318,6 +330,7 @@ impl Kind {
             | Kind::Slow { time, .. }
             | Kind::Full { time }
             | Kind::BadDir { time }
+            | Kind::LyingDisk { time }
             | Kind::Rot { time, .. } => *time,
             Kind::Reset
             | Kind::Jump { .. }
@@ -378,6 +391,7 @@ fn shape(prng: &mut Prng) -> Shape {
         compacts: false,
         forgets_deletes: false,
         has_passing_topic: false,
+        expires_early: false,
         logs_in: false,
     }
 }

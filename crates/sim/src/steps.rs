@@ -290,7 +290,7 @@ impl World {
     /// The node said that it can't go on.
     fn halt(&mut self, node: usize, why: &str) {
         self.note_node(node, format!("halts: {why}"));
-        if !self.nodes[node].disk_failed {
+        if !self.nodes[node].disk_failed && !self.nodes[node].has_lied {
             self.check(broken("no-halt", format!("n{}: {why}", node + 1)));
         }
         match self.nodes[node].armed {

@@ -9,6 +9,7 @@ use milena_broker::{Post, Reply, ReplyTo};
 
 use crate::clients::Client;
 use crate::clients::guest::Rights;
+use crate::election_checks::PendingElections;
 use crate::net::{ConnId, Departure, Host, Net, Opener, Parcel};
 use crate::node::Node;
 use crate::partition_checks::{Broken, Check, PartitionChecks};
@@ -166,6 +167,7 @@ pub struct World {
     pub has_rotted: bool,
     /// Topics that were deleted and made anew.
     pub remade: usize,
+    pub pending_elections: PendingElections,
     pub digest: Digest,
     pub transcript: Transcript,
     pub failure: Option<Failure>,
@@ -199,6 +201,7 @@ impl World {
             signs: Signs::default(),
             has_rotted: false,
             remade: 0,
+            pending_elections: PendingElections::new(),
             digest: Digest::default(),
             transcript,
             failure: None,

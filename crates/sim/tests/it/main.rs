@@ -44,6 +44,22 @@ fn each_record_of_a_share_group_has_one_end_whatever_happens() {
 }
 
 #[test]
+fn the_election_scenes_reach_their_conditions() {
+    let scenes = [
+        (
+            11,
+            "logs are compared while a replica's log directory is offline",
+        ),
+        (12, "a replica ends below the log start of another"),
+    ];
+    for (seed, branch) in scenes {
+        let outcome = run_seed(seed);
+        assert_eq!(outcome.failure, None, "seed {seed}");
+        assert!(outcome.reached.contains(branch), "seed {seed}: {branch}");
+    }
+}
+
+#[test]
 fn one_seed_is_one_run() {
     let plan = Plan::of_seed(3);
     let first = run(&plan, Transcript::default());
