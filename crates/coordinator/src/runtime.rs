@@ -205,10 +205,7 @@ impl<S: Shard> Runtime<S> {
             return;
         };
         if let Err(reason) = slot.load(records, high_watermark) {
-            tracing::error!(
-                shard,
-                "a coordinator's partition could not be loaded: {reason}"
-            );
+            tracing::error!(shard, "failed to load a coordinator partition: {reason}");
             led.stage = Stage::Failed;
         }
     }
@@ -237,10 +234,7 @@ impl<S: Shard> Runtime<S> {
                 });
             }
             Err(reason) => {
-                tracing::error!(
-                    shard,
-                    "a coordinator's partition could not be read: {reason}"
-                );
+                tracing::error!(shard, "failed to read a coordinator partition: {reason}");
             }
         }
     }

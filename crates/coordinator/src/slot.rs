@@ -150,7 +150,7 @@ impl<S: Shard> Slot<S> {
                         Ok(None) => {
                             tracing::warn!(
                                 offset = record.offset.0,
-                                "unknown kind of record passed over"
+                                "ignoring a record of an unknown type"
                             );
                         }
                         Err(reason) => {
@@ -372,7 +372,7 @@ impl<S: Shard> Slot<S> {
         let mut to_follow = match divide(&self.shard, write.records, limit) {
             Ok(batches) => batches,
             Err(reason) => {
-                tracing::error!("a record has no bytes: {reason}");
+                tracing::error!("failed to serialize a record: {reason}");
                 let error = Err(ErrorCode::UnknownServerError);
                 self.settle(write.answer, write.after, error, context);
                 return None;

@@ -70,10 +70,10 @@ fn parse(words: impl Iterator<Item = String>) -> Result<Options, String> {
                 options.names.push(word);
                 continue;
             }
-            _ => return Err(format!("there is no target {word}")),
+            _ => return Err(format!("unknown target {word}")),
         };
         let value = words.next().and_then(|text| text.parse().ok());
-        *number = value.ok_or_else(|| format!("{word} takes a number"))?;
+        *number = value.ok_or_else(|| format!("{word} requires a number"))?;
     }
     Ok(options)
 }

@@ -21,7 +21,7 @@ pub mod streams;
 mod topics;
 mod turn;
 
-pub use api::{StatesTold, TopicsChanged, TopicsDeleted, join_refusal};
+pub use api::{StateTaskResults, TopicsChanged, TopicsDeleted, join_refusal};
 pub use config::{
     ConsumerGroupConfig, ConsumerGroupSettings, GroupConfig, MigrationPolicy, ShareGroupConfig,
     StreamsGroupConfig, StreamsGroupSettings,
@@ -37,10 +37,10 @@ pub use record::{
     TargetTasks, Task,
 };
 pub use shard::{Committed, Group, GroupShard, GroupShared, SeenGroup};
-pub use share::StateLook;
+pub use share::ShareProgress;
 pub use streams::StreamsHeartbeat;
 pub use topics::{DeletedTopic, Topics};
-pub use turn::{AskedStates, StateTask, StateWish};
+pub use turn::{StateOperation, StateTask, StateTaskId};
 
 /// The group coordinator of a node: all partitions of `__consumer_offsets` that it leads.
 pub type GroupCoordinator<To> = milena_coordinator::Front<GroupShard, To>;

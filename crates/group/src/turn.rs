@@ -8,26 +8,26 @@ use milena_protocol::Str;
 pub(crate) type Turn<'a> = milena_coordinator::Turn<'a, Timer, StateTask>;
 
 /// What a share group wants of the share coordinator, for each of some partitions. The owner answers with
-/// [`crate::StatesTold`].
+/// [`crate::StateTaskResults`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateTask {
     /// The partition of `__consumer_offsets` that the group is in.
     pub shard: i32,
-    pub asked: AskedStates,
+    pub asked: StateTaskId,
     pub group: Str,
-    pub partitions: Vec<(TopicIdPartition, StateWish)>,
+    pub partitions: Vec<(TopicIdPartition, StateOperation)>,
 }
 
 /// Names a [`StateTask`] in its answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct AskedStates {
+pub struct StateTaskId {
     pub epoch: Epoch,
     pub number: u64,
 }
 
 /// What is wanted of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StateWish {
+pub enum StateOperation {
     /// It begins at `start_offset`; −1 leaves that to the partition's leader.
     Initialize {
         state_epoch: i32,

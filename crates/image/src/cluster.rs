@@ -330,7 +330,7 @@ impl Cluster {
 }
 
 fn strange(id: i32, field: &str, value: i8) -> ReplayError {
-    ReplayError::new(format!("broker {id}: {value} is no value of {field}"))
+    ReplayError::new(format!("broker {id}: invalid value {value} for {field}"))
 }
 
 /// Directory ids in Kafka's order, which compares two signed numbers.

@@ -207,11 +207,11 @@ impl Features {
 fn unsupported(record: &FeatureLevelRecord) -> ReplayError {
     let supported = supported_features()
         .get(record.name.as_str())
-        .map_or("not at all".to_owned(), |r| {
+        .map_or("no level of it".to_owned(), |r| {
             format!("{} to {}", r.min, r.max)
         });
     ReplayError::new(format!(
-        "the log finalises {} at level {}, which this release supports {supported}",
+        "the log finalizes {} at level {}, but this release supports {supported}",
         record.name, record.feature_level
     ))
 }

@@ -106,7 +106,7 @@ impl Loader {
             }
             (R::BeginTransaction(_), Transaction::Open) => {
                 return Err(ReplayError::new(
-                    "a metadata transaction begins inside another",
+                    "a metadata transaction began while another was in progress",
                 ));
             }
             (R::EndTransaction(_), Transaction::Open) => self.transaction = Transaction::None,
@@ -116,7 +116,7 @@ impl Loader {
             }
             (R::EndTransaction(_) | R::AbortTransaction(_), Transaction::None) => {
                 return Err(ReplayError::new(
-                    "a metadata transaction ends that never began",
+                    "a metadata transaction ended, but none was in progress",
                 ));
             }
             (record, _) => self.pending.replay(record)?,

@@ -180,7 +180,7 @@ impl Partition {
 
 fn recovery_state(value: i8) -> Result<LeaderRecoveryState, ReplayError> {
     LeaderRecoveryState::from_value(value)
-        .ok_or_else(|| ReplayError::new(format!("{value} is no leader recovery state")))
+        .ok_or_else(|| ReplayError::new(format!("invalid leader recovery state {value}")))
 }
 
 /// The log directory of each replica. If none are named, as before 3.7-IV2, all are `MIGRATING`.

@@ -75,11 +75,11 @@ impl Topics {
 
     pub(crate) fn replay_topic(&mut self, record: &TopicRecord) -> Result<(), ReplayError> {
         if let Some(id) = self.id(&record.name) {
-            let text = format!("topic {} exists already, as {id}", record.name);
+            let text = format!("topic {} already exists with id {id}", record.name);
             return Err(ReplayError::new(text));
         }
         if self.by_id.contains_key(&record.topic_id) {
-            let text = format!("topic id {} exists already", record.topic_id);
+            let text = format!("topic id {} already exists", record.topic_id);
             return Err(ReplayError::new(text));
         }
         let name = record.name.detached();

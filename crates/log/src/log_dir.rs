@@ -160,7 +160,7 @@ impl LogDir {
             Err(error) => return Err(error),
         };
         Ok(parsed.unwrap_or_else(|malformed| {
-            let text = format!("{} is taken as empty: {malformed}", path.display());
+            let text = format!("treating {} as empty: {malformed}", path.display());
             self.warnings.push(text);
             BTreeMap::new()
         }))

@@ -31,7 +31,7 @@ impl fmt::Display for Refused {
             Refused::FrameLength { announced, max } => {
                 write!(
                     f,
-                    "a frame of {announced} bytes was announced; 0 to {max} are taken"
+                    "invalid frame size of {announced} bytes; the allowed range is 0 to {max}"
                 )
             }
             Refused::Header(why) => write!(f, "the request header can't be read: {why}"),

@@ -129,11 +129,11 @@ pub enum Closed {
 impl fmt::Display for Closed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Closed::Unused => f.write_str("it was not used for long"),
-            Closed::Silent => f.write_str("it did not answer in time"),
-            Closed::Refused(api, code) => write!(f, "it answered {api} with error {code}"),
+            Closed::Unused => f.write_str("the connection was idle for too long"),
+            Closed::Silent => f.write_str("it did not respond in time"),
+            Closed::Refused(api, code) => write!(f, "it responded to {api} with error {code}"),
             Closed::Malformed(api, why) => {
-                write!(f, "it sent an answer to {api} that can't be read: {why}")
+                write!(f, "it sent a malformed {api} response: {why}")
             }
             Closed::Unexpected(why) | Closed::Login(why) => f.write_str(why),
         }
@@ -498,9 +498,15 @@ impl<W> Link<W> {
             Some(first) if first.correlation_id == got => {}
             Some(first) => {
                 let expected = first.correlation_id;
-                return wrong(format!("it answered {got} where {expected} was to come"));
+                return wrong(format!(
+                    "it sent correlation id {got}, but {expected} was expected"
+                ));
             }
-            None => return wrong(format!("it answered {got}, which nobody asked")),
+            None => {
+                return wrong(format!(
+                    "it sent correlation id {got}, but no request was in flight"
+                ));
+            }
         }
         self.taken -= 1;
         let asked = self.asked.pop_front().expect("it was just looked at");
@@ -589,7 +595,9 @@ impl<W> Link<W> {
         let version = versions.common(ApiKey::SaslAuthenticate, i16::MAX);
         match next(session).map_err(Closed::Login)? {
             NextStep::Ask(request) => {
-                let version = version.ok_or_else(|| Closed::Login("it takes no login".into()))?;
+                let version = version.ok_or_else(|| {
+                    Closed::Login("it does not support SASL authentication".into())
+                })?;
                 self.step(&request, version, By::Authenticate, now);
             }
             NextStep::Wait(work) => {

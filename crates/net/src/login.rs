@@ -123,7 +123,7 @@ impl Session {
         if answer.error_code != ErrorCode::None.code() {
             let (ours, theirs) = (self.login.mechanism(), answer.mechanisms.join(", "));
             return Err(format!(
-                "it takes no login by {ours}, only by these mechanisms: {theirs}"
+                "it does not support the SASL mechanism {ours}; enabled mechanisms: {theirs}"
             ));
         }
         self.step(None, now)

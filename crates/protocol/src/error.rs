@@ -42,9 +42,9 @@ impl fmt::Display for DecodeError {
                 f,
                 "at byte {at}: {wanted} bytes are needed, {remaining} remain"
             ),
-            DecodeError::Null { at } => write!(f, "at byte {at}: null in a field that has none"),
+            DecodeError::Null { at } => write!(f, "at byte {at}: null in a non-nullable field"),
             DecodeError::Length { at, length } => {
-                write!(f, "at byte {at}: {length} is no valid length")
+                write!(f, "at byte {at}: invalid length {length}")
             }
             DecodeError::Varint { at } => write!(f, "at byte {at}: a varint exceeds 32 bits"),
             DecodeError::Tag { at, tag } => {
@@ -53,7 +53,7 @@ impl fmt::Display for DecodeError {
             DecodeError::TagSize { at, tag } => {
                 write!(
                     f,
-                    "at byte {at}: tagged field {tag} has another size than stated"
+                    "at byte {at}: tagged field {tag} does not match its declared size"
                 )
             }
             DecodeError::Version { name, version } => {

@@ -73,7 +73,7 @@ impl QuorumState {
         let version = number(&value, "data_version")?;
         if !(0..=1).contains(&version) {
             return Err(QuorumStateError(format!(
-                "data_version {version} is none of 0 and 1"
+                "unsupported data_version {version}; expected 0 or 1"
             )));
         }
         let epoch = number(&value, "leaderEpoch")?;
@@ -84,7 +84,7 @@ impl QuorumState {
         let directory = match value.get("votedDirectoryId").and_then(Value::as_str) {
             Some(text) => text
                 .parse()
-                .map_err(|_| refuse("votedDirectoryId is no id"))?,
+                .map_err(|_| refuse("votedDirectoryId is not a valid UUID"))?,
             None => Uuid::ZERO,
         };
         Ok(QuorumState {
@@ -100,7 +100,7 @@ fn number(value: &Value, name: &str) -> Result<i32, QuorumStateError> {
         .get(name)
         .and_then(Value::as_i64)
         .and_then(|number| i32::try_from(number).ok())
-        .ok_or_else(|| QuorumStateError(format!("{name} is no 32-bit number")))
+        .ok_or_else(|| QuorumStateError(format!("{name} is not a 32-bit integer")))
 }
 
 #[cfg(test)]

@@ -44,7 +44,7 @@ impl fmt::Display for BatchError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             BatchError::Length(length) => write!(f, "a batch cannot be {length} bytes long"),
-            BatchError::Magic(magic) => write!(f, "there is no batch format {magic}"),
+            BatchError::Magic(magic) => write!(f, "unknown batch format {magic}"),
             BatchError::OldFormat(magic) => {
                 write!(
                     f,
@@ -52,12 +52,12 @@ impl fmt::Display for BatchError {
                 )
             }
             BatchError::Short { bytes } => {
-                write!(f, "{bytes} bytes are fewer than a batch's header")
+                write!(f, "{bytes} bytes are too few for a batch header")
             }
             BatchError::Crc { stored, computed } => {
                 write!(
                     f,
-                    "the batch is corrupt: its CRC is {stored}, its bytes have {computed}"
+                    "the batch is corrupt: the stored CRC is {stored}, but the computed CRC is {computed}"
                 )
             }
             BatchError::OffsetOrder { last, next } => {

@@ -141,7 +141,7 @@ pub fn check(
     }
     if !summary.contiguous {
         return Err(Rejected::invalid(
-            "the offsets in the batch do not count up",
+            "the offsets in the batch are not consecutive",
         ));
     }
     let mut header = *batch.header();
@@ -158,7 +158,7 @@ pub fn check(
 /// Checks that there is one batch, in a format that the Produce version allows.
 fn single_batch(records: Bytes, options: &CheckOptions) -> Result<Batch, Rejected> {
     let Some((size, magic)) = split_first(&records)? else {
-        return Err(Rejected::invalid("there is no whole record batch"));
+        return Err(Rejected::invalid("there is no complete record batch"));
     };
     if magic != 2 {
         return Err(BatchError::OldFormat(magic).into());
@@ -295,7 +295,10 @@ impl<'a> RecordRules<'a> {
             self.check_record(index, &record, timestamp);
         }
         if !source.at_end()? {
-            return Err(RecordError::Malformed("bytes after the last of its batch").into());
+            return Err(RecordError::Malformed(
+                "trailing bytes after the last record of the batch",
+            )
+            .into());
         }
         self.finish().map(|()| summary)
     }

@@ -90,7 +90,7 @@ impl fmt::Display for RecordError {
             RecordError::BatchTooLarge { max } => {
                 write!(f, "the batch decompresses to more than {max} bytes")
             }
-            RecordError::UnknownCodec(id) => write!(f, "there is no compression type {id}"),
+            RecordError::UnknownCodec(id) => write!(f, "unknown compression type {id}"),
             RecordError::Undecodable(why) => write!(f, "the records do not decompress: {why}"),
         }
     }
@@ -169,7 +169,9 @@ impl<'a> Records<'a> {
     fn next_record(&mut self) -> Result<Record, RecordError> {
         let (body, size) = self.next_body()?;
         if self.left == 0 && !self.at_end()? {
-            return Err(RecordError::Malformed("bytes after the last of its batch"));
+            return Err(RecordError::Malformed(
+                "trailing bytes after the last record of the batch",
+            ));
         }
         parse_body(&self.header, &body, size)
     }
@@ -239,7 +241,7 @@ fn parse_body(header: &BatchHeader, body: &Bytes, size: u32) -> Result<Record, R
     let headers = take_headers(body, &mut source)?;
     if !source.at_end()? {
         return Err(RecordError::Malformed(
-            "a length that its parts do not fill",
+            "a length that does not match its fields",
         ));
     }
     Ok(Record {

@@ -90,7 +90,7 @@ pub(crate) fn walk_record(
     let headers = walk_headers(source, end)?;
     if source.position() != end {
         return Err(RecordError::Malformed(
-            "a length that its parts do not fill",
+            "a length that does not match its fields",
         ));
     }
     Ok(RecordHead {

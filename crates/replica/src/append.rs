@@ -116,7 +116,7 @@ impl Partition {
             reached("too few replicas are in sync for an append");
             let (have, want) = (leader.isr.len(), leader.min_isr(min_insync));
             let why = format!(
-                "{have} replicas of {} are in sync, {want} are wanted",
+                "{have} replicas of {} are in sync, but {want} are required",
                 self.name
             );
             return Err(AppendRefused::Refused(ErrorCode::NotEnoughReplicas, why));

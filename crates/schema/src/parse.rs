@@ -187,7 +187,7 @@ fn fields(message: &mut Message, lines: &[Line<'_>], depth: usize) -> Result<Vec
         if head.depth != depth {
             return Err(ParseError::at(
                 head.number,
-                "a level is left out, or fields stand under a scalar",
+                "an indentation level is skipped, or fields are nested under a scalar",
             ));
         }
         if let Some(rest) = head.text.strip_prefix("struct ") {

@@ -81,7 +81,11 @@ fn what_is_not_understood_is_an_error_with_its_line() {
         (&format!("{head}  A: int8 | 0+ | default x"), 2, "default x"),
         (&format!("{head}  A: bool | 0+ | default 1"), 2, "default 1"),
         (&format!("{head}   A: int8 | 0+"), 2, "two blanks"),
-        (&format!("{head}    A: int8 | 0+"), 2, "a level is left out"),
+        (
+            &format!("{head}    A: int8 | 0+"),
+            2,
+            "an indentation level is skipped",
+        ),
         (
             &format!("{head}  A: int8 | 0+\n    B: int8 | 0+"),
             2,

@@ -50,7 +50,7 @@ impl Command {
     /// The word at this place after the name.
     pub fn word<T: FromStr<Err: Debug>>(&self, at: usize) -> T {
         let word = self.words.get(at);
-        self.value(word.unwrap_or_else(|| panic!("word {at} is missing in {:?}", self.line)))
+        self.value(word.unwrap_or_else(|| panic!("argument {at} is missing in {:?}", self.line)))
     }
 
     /// The value of a key that must be there.
@@ -96,7 +96,11 @@ impl Drop for Command {
     fn drop(&mut self) {
         if !std::thread::panicking() {
             let left: Vec<String> = self.pairs.borrow().keys().cloned().collect();
-            assert!(left.is_empty(), "nobody reads {left:?} of {:?}", self.line);
+            assert!(
+                left.is_empty(),
+                "unused arguments {left:?} in {:?}",
+                self.line
+            );
         }
     }
 }

@@ -55,7 +55,7 @@ impl Process {
             let left = deadline.saturating_duration_since(Instant::now());
             if output.streams_ended == 2 || left.is_zero() {
                 let said = output.lines.join("\n");
-                panic!("no line with {text:?} within {limit:?}; it said:\n{said}");
+                panic!("no line with {text:?} within {limit:?}; output:\n{said}");
             }
             let waited = changed.wait_timeout(output, left);
             output = waited.unwrap_or_else(PoisonError::into_inner).0;
@@ -103,7 +103,11 @@ impl Process {
                 return status;
             }
             let hangs = Instant::now() > deadline;
-            assert!(!hangs, "it does not end; it said:\n{}", self.output());
+            assert!(
+                !hangs,
+                "the process did not exit; output:\n{}",
+                self.output()
+            );
             thread::sleep(Duration::from_millis(5));
         }
     }

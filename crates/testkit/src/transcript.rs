@@ -74,7 +74,7 @@ fn replay(text: &str, mut answer: impl FnMut(&str) -> String) -> Result<String, 
             in_answer = false;
             let _ = writeln!(out, "{line}");
         } else if !in_answer {
-            return Err(format!("{line:?} answers no command"));
+            return Err(format!("the output {line:?} follows no command"));
         }
     }
     match said {
@@ -86,7 +86,9 @@ fn replay(text: &str, mut answer: impl FnMut(&str) -> String) -> Result<String, 
 fn write_answer(out: &mut String, answer: &str) -> Result<(), String> {
     for line in answer.lines().filter(|line| !line.is_empty()) {
         if line.starts_with(['>', '#']) {
-            return Err(format!("an answer may not open with > or #: {line:?}"));
+            return Err(format!(
+                "an output line must not start with > or #: {line:?}"
+            ));
         }
         let _ = writeln!(out, "{}", line.trim_end());
     }

@@ -70,7 +70,7 @@ impl TxnShard {
             // If there is no new producer id now, the next check tries again.
             if let Ok(next) = self.abort(transaction, now_ms) {
                 reached("a transaction has timed out");
-                tracing::info!(%id, "a transaction has timed out and is aborted");
+                tracing::info!(%id, "aborting a transaction that has timed out");
                 records.push(self.record(id.clone(), next));
                 ids.push(id.clone());
             }

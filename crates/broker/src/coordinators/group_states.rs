@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::{BrokerId, ErrorCode, Now, Offset, TopicIdPartition};
-use milena_group::{AskedStates, StateLook, StateTask, StateWish, StatesTold};
+use milena_group::{ShareProgress, StateOperation, StateTask, StateTaskId, StateTaskResults};
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use milena_protocol::read_share_group_state_summary_response::PartitionResult as Summary;
 use milena_protocol::{
@@ -34,9 +34,9 @@ type Result<T> = std::result::Result<T, ErrorCode>;
 /// The answers to a group's wishes so far.
 struct Gather {
     shard: i32,
-    asked: AskedStates,
+    asked: StateTaskId,
     missing: usize,
-    results: BTreeMap<TopicIdPartition, Result<Option<StateLook>>>,
+    results: BTreeMap<TopicIdPartition, Result<Option<ShareProgress>>>,
 }
 
 pub(crate) struct GroupStates {
@@ -81,7 +81,7 @@ impl GroupStates {
         gather: u64,
         partition: TopicIdPartition,
         of: SharePartition,
-        wish: StateWish,
+        wish: StateOperation,
         now: Now,
         out: &mut Outbox,
     ) {
@@ -94,7 +94,7 @@ impl GroupStates {
             });
         };
         match wish {
-            StateWish::Initialize {
+            StateOperation::Initialize {
                 state_epoch,
                 start_offset,
             } => {
@@ -109,7 +109,7 @@ impl GroupStates {
                 };
                 ask_state::<InitializeShareGroupStateRequest>(of, asked, until, then, out);
             }
-            StateWish::Delete => {
+            StateOperation::Delete => {
                 let asked = delete::PartitionData {
                     partition: of.partition,
                 };
@@ -118,7 +118,7 @@ impl GroupStates {
                 };
                 ask_state::<DeleteShareGroupStateRequest>(of, asked, until, then, out);
             }
-            StateWish::Look => {
+            StateOperation::Look => {
                 let asked = look::PartitionData {
                     partition: of.partition,
                     leader_epoch: -1,
@@ -142,7 +142,7 @@ impl GroupStates {
         said: Result<StateSaid>,
         now: Now,
         out: &mut Outbox,
-    ) -> Option<(i32, StatesTold)> {
+    ) -> Option<(i32, StateTaskResults)> {
         let result = match said {
             Err(error) => Err(error),
             Ok(StateSaid::Done) => Ok(None),
@@ -178,7 +178,7 @@ impl GroupStates {
         asked: (u64, TopicIdPartition, Summary),
         now: Now,
         out: &mut Outbox,
-    ) -> Option<(i32, StatesTold)> {
+    ) -> Option<(i32, StateTaskResults)> {
         let (gather, partition, _) = asked;
         let Some(name) = self.broker.view.topic_name(partition.topic_id) else {
             return self.gathered(gather, partition, Err(ErrorCode::UnknownTopicOrPartition));
@@ -205,7 +205,7 @@ impl GroupStates {
     }
 
     /// Another broker has said where a partition ends, or has not.
-    pub(crate) fn end_said(&mut self, answer: PeerAnswer) -> Option<(i32, StatesTold)> {
+    pub(crate) fn end_said(&mut self, answer: PeerAnswer) -> Option<(i32, StateTaskResults)> {
         let (gather, partition, summary) = self.ends.remove(&answer.tag)?;
         let answer = answer.decode::<ListOffsetsRequest>().ok();
         let found = answer.and_then(|answer| {
@@ -229,8 +229,8 @@ impl GroupStates {
         &mut self,
         number: u64,
         partition: TopicIdPartition,
-        result: Result<Option<StateLook>>,
-    ) -> Option<(i32, StatesTold)> {
+        result: Result<Option<ShareProgress>>,
+    ) -> Option<(i32, StateTaskResults)> {
         let gather = self.gathers.get_mut(&number)?;
         gather.results.insert(partition, result);
         gather.missing -= 1;
@@ -238,7 +238,7 @@ impl GroupStates {
             return None;
         }
         let gather = self.gathers.remove(&number)?;
-        let told = StatesTold {
+        let told = StateTaskResults {
             asked: gather.asked,
             results: gather.results,
         };
@@ -247,9 +247,9 @@ impl GroupStates {
 }
 
 /// `end`: where the partition ends, if it is to be counted.
-fn looked(summary: &Summary, end: Option<Offset>) -> StateLook {
+fn looked(summary: &Summary, end: Option<Offset>) -> ShareProgress {
     let dealt_with = summary.start_offset + i64::from(summary.delivery_complete_count);
-    StateLook {
+    ShareProgress {
         start_offset: summary.start_offset,
         leader_epoch: summary.leader_epoch,
         lag: end.map_or(-1, |end| end.0 - dealt_with),

@@ -19,7 +19,7 @@ use crate::record::NamedPartitions;
 use crate::shard::{After, GroupShard, Write};
 use crate::share::{Then, with_initializing};
 use crate::topics::Topics;
-use crate::turn::StateWish;
+use crate::turn::StateOperation;
 
 impl Request<GroupShard> for AlterShareGroupOffsetsRequest {
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
@@ -55,7 +55,7 @@ impl ChangesOffsets for AlterShareGroupOffsetsRequest {
             let mut of_topic = BTreeSet::new();
             for (partition, _) in accepted {
                 let of = TopicIdPartition::new(id, partition.partition_index);
-                let wish = StateWish::Initialize {
+                let wish = StateOperation::Initialize {
                     state_epoch: group.epoch,
                     start_offset: partition.start_offset,
                 };

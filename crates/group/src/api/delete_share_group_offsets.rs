@@ -13,7 +13,7 @@ use crate::kind::{GroupKind, Refusal};
 use crate::record::ShareTopics;
 use crate::shard::{After, GroupShard, Write};
 use crate::share::Then;
-use crate::turn::StateWish;
+use crate::turn::StateOperation;
 
 impl Request<GroupShard> for DeleteShareGroupOffsetsRequest {
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
@@ -55,7 +55,7 @@ impl ChangesOffsets for DeleteShareGroupOffsetsRequest {
             };
             // What was begun before is done again, as a whole.
             let count = shard.topics.partitions(&name).unwrap_or(0);
-            let all = (0..count).map(|p| (TopicIdPartition::new(id, p), StateWish::Delete));
+            let all = (0..count).map(|p| (TopicIdPartition::new(id, p), StateOperation::Delete));
             partitions.extend(all);
             topics.deleting.insert(id, name);
         }

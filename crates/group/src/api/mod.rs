@@ -28,5 +28,5 @@ mod topics;
 mod txn_offset_commit;
 
 pub use join_group::join_refusal;
-pub use states::StatesTold;
+pub use states::StateTaskResults;
 pub use topics::{TopicsChanged, TopicsDeleted};

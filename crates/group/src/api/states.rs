@@ -6,18 +6,18 @@ use milena_base::{ErrorCode, TopicIdPartition};
 use milena_coordinator::{Question, Ticket};
 
 use crate::shard::{After, GroupShard, Write};
-use crate::share::{StateLook, StateResults};
-use crate::turn::{AskedStates, Turn};
+use crate::share::{ShareProgress, StateResults};
+use crate::turn::{StateTaskId, Turn};
 
 /// The answers to a [`crate::StateTask`], of all its partitions.
 #[derive(Clone, Debug)]
-pub struct StatesTold {
-    pub asked: AskedStates,
-    /// Those to [`crate::StateWish::Look`] have something to tell.
-    pub results: BTreeMap<TopicIdPartition, Result<Option<StateLook>, ErrorCode>>,
+pub struct StateTaskResults {
+    pub asked: StateTaskId,
+    /// Those to [`crate::StateOperation::Look`] have something to tell.
+    pub results: BTreeMap<TopicIdPartition, Result<Option<ShareProgress>, ErrorCode>>,
 }
 
-impl Question<GroupShard> for StatesTold {
+impl Question<GroupShard> for StateTaskResults {
     type Answer = Result<(), ErrorCode>;
 
     fn decide(

@@ -80,7 +80,7 @@ impl<'a> Builder<'a> {
                     continue;
                 }
                 self.sizes[member] += partitions.len();
-                let topic = self.topics.get_mut(id).expect("somebody subscribes to it");
+                let topic = self.topics.get_mut(id).expect("the topic has a subscriber");
                 for &partition in partitions {
                     if let Some(owner) = topic.owners.get_mut(partition as usize) {
                         *owner = Some(member);
@@ -175,7 +175,10 @@ impl<'a> Builder<'a> {
     }
 
     fn give(&mut self, id: Uuid, partition: usize, member: usize) {
-        let topic = self.topics.get_mut(&id).expect("somebody subscribes to it");
+        let topic = self
+            .topics
+            .get_mut(&id)
+            .expect("the topic has a subscriber");
         let old = topic.owners[partition].replace(member);
         let number = partition as i32;
         if let Some(old) = old {

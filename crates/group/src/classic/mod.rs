@@ -63,7 +63,8 @@ impl ClassicGroup {
             After::StaticReplaced(change) => self.static_replaced(*change, result, turn),
             After::Emptied => {
                 if let Err(error) = result {
-                    tracing::warn!(group = %self.id, %error, "an empty generation was not recorded; the group may come back with its old members, whose sessions then end");
+                    tracing::warn!(group = %self.id, %error, "failed to write the empty generation; the group may be reloaded with its old members, whose \
+                     sessions will then expire");
                 }
             }
         }

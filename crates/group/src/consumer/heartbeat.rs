@@ -216,7 +216,7 @@ impl ConsumerGroups {
         if bump || hash != group.metadata_hash {
             epoch += 1;
             change.records.push(group.epoch_record(epoch, hash));
-            tracing::debug!(group = %group.id, epoch, "group epoch goes up");
+            tracing::debug!(group = %group.id, epoch, "bumped the group epoch");
         }
         self.mark_fresh(&group.id, epoch, turn.now);
         if group.has_partition_metadata {

@@ -156,7 +156,7 @@ fn matching(regex: &str, names: &[Str]) -> BTreeSet<Str> {
             matching.cloned().collect()
         }
         Err(why) => {
-            tracing::error!(regex, "a regular expression cannot be read: {why}");
+            tracing::error!(regex, "failed to parse a regular expression: {why}");
             BTreeSet::new()
         }
     }

@@ -97,7 +97,12 @@ impl GroupShard {
         match holds {
             true => {
                 reached("a member does not give back its partitions in time");
-                self.member_timer(group_id, member_id, "it keeps what was revoked", turn)
+                self.member_timer(
+                    group_id,
+                    member_id,
+                    "it did not release its revoked partitions in time",
+                    turn,
+                )
             }
             false => None,
         }

@@ -152,7 +152,7 @@ impl GroupShard {
     /// group stays, and its timers go on.
     pub(crate) fn announce_upgrade(&mut self, group: &ConsumerGroup, turn: &mut Turn<'_>) {
         reached("a classic group becomes a consumer group");
-        tracing::info!(group = %group.id, "a classic group becomes a consumer group");
+        tracing::info!(group = %group.id, "converting a classic group to a consumer group");
         if let Some(classic) = self.classic_mut(&group.id) {
             classic.turn_away(ErrorCode::RebalanceInProgress, turn);
         }
@@ -186,7 +186,7 @@ impl GroupShard {
         let fits = after <= usize::try_from(self.config.members_max).unwrap_or(0);
         let may = fits && self.config.consumer.migration.downgrades();
         if after > 0 && !may {
-            tracing::info!(group = %group.id, after, "a consumer group without members of its protocol cannot become a classic group");
+            tracing::info!(group = %group.id, after, "cannot downgrade a consumer group that has only classic members");
         }
         after > 0 && may
     }
@@ -209,7 +209,7 @@ impl GroupShard {
             return refuse(ErrorCode::GroupIdNotFound, why);
         };
         reached("a consumer group becomes a classic group");
-        tracing::info!(group = %group.id, "a consumer group becomes a classic group");
+        tracing::info!(group = %group.id, "converting a consumer group to a classic group");
         let leaving = change.leaving.first();
         let renamed = change.joining.zip(leaving);
         group.end(renamed.map(|(new, old)| (&old.id, &new.id)), &mut records);

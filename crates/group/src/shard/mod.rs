@@ -400,10 +400,10 @@ impl Shard for GroupShard {
             }
             Timer::Rebalance(id, member_id) => self.rebalance_timer(&id, &member_id, turn),
             Timer::ClassicJoin(id, member_id) => {
-                self.member_timer(&id, &member_id, "it did not join again in time", turn)
+                self.member_timer(&id, &member_id, "it did not rejoin in time", turn)
             }
             Timer::ClassicSync(id, member_id) => {
-                self.member_timer(&id, &member_id, "it did not synchronise in time", turn)
+                self.member_timer(&id, &member_id, "it did not send SyncGroup in time", turn)
             }
             Timer::Session(id, member_id) => self.classic(id, |group, config| {
                 group.session_timer(&member_id, config, turn)

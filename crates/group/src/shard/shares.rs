@@ -12,7 +12,7 @@ use crate::record::{GroupRecord, ShareTopics};
 use crate::shard::{After, GroupShard, Write};
 use crate::share::{ShareGroup, Then, each};
 use crate::topics::DeletedTopic;
-use crate::turn::{StateWish, Turn};
+use crate::turn::{StateOperation, Turn};
 
 impl GroupShard {
     /// A share group as it is now.
@@ -81,7 +81,9 @@ impl GroupShard {
             deleting,
             ..ShareTopics::default()
         })];
-        let wishes = partitions.into_iter().map(|of| (of, StateWish::Delete));
+        let wishes = partitions
+            .into_iter()
+            .map(|of| (of, StateOperation::Delete));
         let then = Then::GroupDeleted(ticket, id.clone());
         let write = self.share.ask_after(id, records, wishes.collect(), then);
         Some(write.map_after(After::Share))

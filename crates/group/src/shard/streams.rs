@@ -36,7 +36,7 @@ impl GroupShard {
             }),
             None if joins => Ok(new(Vec::new())),
             Some(Group::Classic(group)) if joins && group.is_empty() => {
-                tracing::info!(group = %id, "an empty classic group becomes a streams group");
+                tracing::info!(group = %id, "converting an empty classic group to a streams group");
                 Ok(new(vec![GroupRecord::classic_tombstone(&id.detached())]))
             }
             None => refuse(

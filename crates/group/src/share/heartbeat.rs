@@ -144,7 +144,7 @@ impl ShareGroups {
         if bump || hash != group.metadata_hash {
             epoch += 1;
             records.push(group.epoch_record(epoch, hash));
-            tracing::debug!(group = %group.id, epoch, "share group's epoch goes up");
+            tracing::debug!(group = %group.id, epoch, "bumped the share group epoch");
         }
         seen.mark_fresh(&group.id, epoch, now);
         (epoch, subscriptions)

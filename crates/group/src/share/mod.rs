@@ -14,7 +14,7 @@ mod target;
 
 pub use group::ShareGroup;
 pub use member::ShareMember;
-pub use states::{After, StateLook};
+pub use states::{After, ShareProgress};
 pub(crate) use states::{StateResults, Then, Waiting, each, with_initializing};
 
 use std::collections::BTreeMap;

@@ -20,7 +20,7 @@ use crate::kind::GroupKind;
 use crate::record::{GroupRecord, NamedPartitions, ShareTopics};
 use crate::share::group::{ShareGroup, Subscriptions};
 use crate::share::{ShareGroups, Write};
-use crate::turn::{AskedStates, StateTask, StateWish, Turn};
+use crate::turn::{StateOperation, StateTask, StateTaskId, Turn};
 
 /// The records are committed: the share coordinator is to be asked what has this number.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ pub(crate) struct Waiting {
     group: Str,
     /// In which the share coordinator was asked.
     epoch: Option<Epoch>,
-    partitions: Vec<(TopicIdPartition, StateWish)>,
+    partitions: Vec<(TopicIdPartition, StateOperation)>,
     then: Then,
 }
 
@@ -58,17 +58,17 @@ pub(crate) enum Then {
 
 /// What is known of a partition that was asked for. `lag`: records that are not dealt with yet, −1 where that is not known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StateLook {
+pub struct ShareProgress {
     pub start_offset: i64,
     pub leader_epoch: i32,
     pub lag: i64,
 }
 
-/// The answers to a [`StateTask`]. Those to [`StateWish::Look`] have something to tell.
+/// The answers to a [`StateTask`]. Those to [`StateOperation::Look`] have something to tell.
 #[derive(Clone, Debug)]
 pub(crate) struct StateResults {
-    pub(crate) asked: AskedStates,
-    pub(crate) results: BTreeMap<TopicIdPartition, Result<Option<StateLook>, ErrorCode>>,
+    pub(crate) asked: StateTaskId,
+    pub(crate) results: BTreeMap<TopicIdPartition, Result<Option<ShareProgress>, ErrorCode>>,
 }
 
 impl ShareGroups {
@@ -85,7 +85,7 @@ impl ShareGroups {
             return Write::new(records);
         }
         let topics = &group.topics;
-        let wish = |id: &Uuid| StateWish::Initialize {
+        let wish = |id: &Uuid| StateOperation::Initialize {
             state_epoch: epoch,
             // Partitions that were added to a topic are read from their beginning.
             start_offset: match topics.initialized.contains_key(id) {
@@ -137,7 +137,7 @@ impl ShareGroups {
     fn wait(
         &mut self,
         group: &Str,
-        partitions: Vec<(TopicIdPartition, StateWish)>,
+        partitions: Vec<(TopicIdPartition, StateOperation)>,
         then: Then,
     ) -> u64 {
         self.last += 1;
@@ -156,7 +156,7 @@ impl ShareGroups {
         &mut self,
         group: &Str,
         records: Vec<GroupRecord>,
-        partitions: Vec<(TopicIdPartition, StateWish)>,
+        partitions: Vec<(TopicIdPartition, StateOperation)>,
         then: Then,
     ) -> Write {
         let number = self.wait(group, partitions, then);
@@ -182,14 +182,14 @@ impl ShareGroups {
         waiting.epoch = Some(epoch);
         turn.task(StateTask {
             shard: self.shard,
-            asked: AskedStates { epoch, number },
+            asked: StateTaskId { epoch, number },
             group: waiting.group.clone(),
             partitions: waiting.partitions.clone(),
         });
     }
 
     /// The group that an answer is for. `None`: nobody waits for it any more.
-    pub(crate) fn group_of(&self, asked: AskedStates) -> Option<&Str> {
+    pub(crate) fn group_of(&self, asked: StateTaskId) -> Option<&Str> {
         let waiting = self.waiting.get(&asked.number)?;
         (waiting.epoch == Some(asked.epoch)).then_some(&waiting.group)
     }
@@ -268,7 +268,7 @@ impl ShareGroups {
         let partitions = known.flat_map(|topic| {
             let of = |partition: &DescribeShareGroupOffsetsResponsePartition| {
                 let of = TopicIdPartition::new(topic.topic_id, partition.partition_index);
-                (of, StateWish::Look)
+                (of, StateOperation::Look)
             };
             topic.partitions.iter().map(of)
         });
@@ -418,7 +418,7 @@ fn described(
 /// A partition that does not exist is as one that nobody has read.
 fn describe(
     partition: &mut DescribeShareGroupOffsetsResponsePartition,
-    result: Result<Option<StateLook>, ErrorCode>,
+    result: Result<Option<ShareProgress>, ErrorCode>,
 ) {
     match result {
         Ok(Some(look)) => {

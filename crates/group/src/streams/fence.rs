@@ -113,7 +113,7 @@ impl StreamsGroups {
             return None;
         }
         reached("a member does not give back its tasks in time");
-        tracing::info!(group = %group.id, member = %member.id, "member is fenced: it keeps what was revoked");
+        tracing::info!(group = %group.id, member = %member.id, "member is fenced: it did not release its revoked tasks in time");
         Some(self.remove(group, member_id, turn))
     }
 

@@ -215,7 +215,7 @@ impl StreamsGroups {
             let record = StreamsRecord::Metadata(Some(metadata));
             beat.change.records.push(group.record(record));
             self.seen.mark_fresh(&group.id, epoch, turn.now);
-            tracing::debug!(group = %group.id, epoch, "streams group's epoch goes up");
+            tracing::debug!(group = %group.id, epoch, "bumped the streams group epoch");
         }
         let delay = beat.settings.initial_rebalance_delay_ms;
         let timer = Timer::Join(group.id.clone());

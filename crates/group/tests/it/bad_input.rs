@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use milena_base::{ErrorCode, Prng, Uuid};
-use milena_group::{GroupConfig, KeyValue, Payload, StatesTold};
+use milena_group::{GroupConfig, KeyValue, Payload, StateTaskResults};
 use milena_protocol::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -65,7 +65,7 @@ fn requests_of_nonsense_are_answered_in_their_version() {
                     false => Ok(None),
                 };
                 let results = task.partitions.iter().map(|(of, _)| (*of, result));
-                seen.extend(world.states_told(StatesTold {
+                seen.extend(world.states_told(StateTaskResults {
                     asked: task.asked,
                     results: results.collect(),
                 }));

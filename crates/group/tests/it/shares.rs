@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use milena_base::{ErrorCode, TopicIdPartition, Uuid};
-use milena_group::{GroupConfig, StateLook, StateTask, StateWish, StatesTold};
+use milena_group::{GroupConfig, ShareProgress, StateOperation, StateTask, StateTaskResults};
 use milena_protocol::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -73,12 +73,12 @@ impl Player {
                 for (of, wish) in &task.partitions {
                     let of = format!("{}-{}", topic(of.topic_id), of.partition);
                     let _ = match wish {
-                        StateWish::Initialize {
+                        StateOperation::Initialize {
                             state_epoch,
                             start_offset,
                         } => write!(line, " {of} from {start_offset} in {state_epoch}"),
-                        StateWish::Delete => write!(line, " {of} deleted"),
-                        StateWish::Look => write!(line, " {of}?"),
+                        StateOperation::Delete => write!(line, " {of} deleted"),
+                        StateOperation::Look => write!(line, " {of}?"),
                     };
                 }
                 self.asked = Some(task);
@@ -94,10 +94,10 @@ fn topic(id: Uuid) -> u8 {
 }
 
 /// `fail=1-0`: that partition has no answer in time.
-fn answer(c: &Command, asked: &StateTask) -> StatesTold {
+fn answer(c: &Command, asked: &StateTask) -> StateTaskResults {
     let failed: String = c.find("fail").unwrap_or_default();
-    let result = |(of, wish): &(TopicIdPartition, StateWish)| {
-        let look = StateLook {
+    let result = |(of, wish): &(TopicIdPartition, StateOperation)| {
+        let look = ShareProgress {
             start_offset: 5,
             leader_epoch: 1,
             lag: 7,
@@ -105,11 +105,11 @@ fn answer(c: &Command, asked: &StateTask) -> StatesTold {
         let failed = format!("{}-{}", topic(of.topic_id), of.partition) == failed;
         let result = match failed {
             true => Err(ErrorCode::CoordinatorNotAvailable),
-            false => Ok((*wish == StateWish::Look).then_some(look)),
+            false => Ok((*wish == StateOperation::Look).then_some(look)),
         };
         (*of, result)
     };
-    StatesTold {
+    StateTaskResults {
         asked: asked.asked,
         results: asked
             .partitions

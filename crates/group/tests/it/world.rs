@@ -8,8 +8,8 @@ use milena_base::{Epoch, ErrorCode, Now, Prng, Uuid};
 use milena_coordinator::{FakeLogs, any_request};
 use milena_group::{
     Batch, ConsumerGroupSettings, DeletedTopic, Effect, Event, GroupConfig, GroupCoordinator,
-    GroupShard, GroupShared, KeyValue, Marker, Payload, RequestContext, StateTask, StatesTold,
-    StreamsGroupSettings, StreamsHeartbeat, Topics, TopicsChanged, TopicsDeleted,
+    GroupShard, GroupShared, KeyValue, Marker, Payload, RequestContext, StateTask,
+    StateTaskResults, StreamsGroupSettings, StreamsHeartbeat, Topics, TopicsChanged, TopicsDeleted,
 };
 use milena_protocol::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ConsumerGroupDescribeRequest,
@@ -262,7 +262,7 @@ impl World {
     }
 
     /// The share coordinator has answered.
-    pub fn states_told(&mut self, told: StatesTold) -> Vec<Seen> {
+    pub fn states_told(&mut self, told: StateTaskResults) -> Vec<Seen> {
         self.coordinator.tell(0, told, self.now());
         self.carry_out()
     }

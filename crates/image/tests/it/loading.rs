@@ -101,7 +101,7 @@ fn a_feature_level_of_a_later_release_is_refused() {
             .load_batch(&[metadata_version(level)], at(0))
             .unwrap_err();
         let text = format!(
-            "the log finalises metadata.version at level {level}, which this release supports 7 to 33"
+            "the log finalizes metadata.version at level {level}, but this release supports 7 to 33"
         );
         assert_eq!(error.to_string(), text);
     }

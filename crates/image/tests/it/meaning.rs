@@ -122,7 +122,7 @@ fn records_that_do_not_fit_the_metadata_are_errors() {
     };
     assert_eq!(
         refused(&[topic()], topic()),
-        format!("topic t exists already, as {ID}")
+        format!("topic t already exists with id {ID}")
     );
     assert_eq!(
         refused(&[], partition().into()),

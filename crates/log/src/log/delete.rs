@@ -78,7 +78,7 @@ impl Log {
         self.check_writable()?;
         let mut done = Retained::default();
         let start = self.log_start();
-        let why = || format!("they lie before the log start offset {start}");
+        let why = || format!("they are below the log start offset {start}");
         self.drop_while(&mut done, now, high_watermark, why, |_, next| {
             Ok(next.is_some_and(|next| next <= start))
         })?;

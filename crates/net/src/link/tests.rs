@@ -162,7 +162,7 @@ fn an_answer_out_of_turn_ends_the_connection() {
     let (_first, second) = (talk.asked(), talk.asked());
     talk.answers(&second, &HeartbeatResponse::default(), at(1));
     let said = [
-        "close: it answered 2 where 1 was to come",
+        "close: it sent correlation id 2, but 1 was expected",
         "1 Unreachable",
         "2 Unreachable",
     ];
@@ -177,7 +177,7 @@ fn a_late_answer_ends_the_connection() {
     assert_eq!(talk.0.deadline(), at(5));
     assert_eq!(talk.says(at(4)), [""; 0]);
     let said = [
-        "close: it did not answer in time",
+        "close: it did not respond in time",
         "1 TimedOut",
         "2 Unreachable",
     ];
@@ -281,7 +281,10 @@ fn a_connection_that_nobody_uses_is_closed() {
     assert_eq!(talk.says(at(200)), [""; 0], "an answer is awaited");
     talk.answers(&asked, &HeartbeatResponse::default(), at(200));
     assert_eq!(talk.says(at(259)), ["1 answered"]);
-    assert_eq!(talk.says(at(260)), ["close: it was not used for long"]);
+    assert_eq!(
+        talk.says(at(260)),
+        ["close: the connection was idle for too long"]
+    );
     assert_eq!(talk.0.deadline(), Instant::NEVER);
     talk.0.call(heartbeat(2, at(300)), at(260));
     assert_eq!(talk.says(at(260)), ["connect"], "without a pause");
@@ -371,7 +374,7 @@ fn a_login_that_is_refused_ends_the_connection_with_its_reason() {
     };
     talk.answers(&asked, &refusal, at(0));
     let said = [
-        "close: it takes no login by COLOUR, only by these mechanisms: PLAIN, SCRAM-SHA-512",
+        "close: it does not support the SASL mechanism COLOUR; enabled mechanisms: PLAIN, SCRAM-SHA-512",
         "1 Unreachable",
     ];
     assert_eq!(talk.says(at(0)), said);
@@ -418,7 +421,7 @@ fn a_login_may_wait_for_somebody_else_but_not_for_ever() {
         panic!("there is something to wait for");
     };
     let end = talk.0.deadline();
-    assert_eq!(talk.says(end), ["close: it did not answer in time"]);
+    assert_eq!(talk.says(end), ["close: it did not respond in time"]);
     talk.0.go_on(work.carry_out(), end);
     assert!(talk.request().is_none(), "it comes too late");
 }

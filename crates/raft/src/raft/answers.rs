@@ -126,7 +126,8 @@ impl Raft {
                 "{at} is not the voter that the quorum knows by its id: it has another directory.id"
             ),
             ErrorCode::ClusterAuthorizationFailed => format!(
-                "{at} does not let this node take part: its name there has to be among super.users, or needs an ACL for CLUSTER_ACTION"
+                "{at} did not authorize this node: its principal must be in super.users there, or have an ACL for \
+                 CLUSTER_ACTION"
             ),
             _ => return,
         };

@@ -34,7 +34,7 @@ impl<'a> Unlz4<'a> {
         let (reader, is_intact) = Unlz4::open(compressed)?;
         match is_intact {
             true => Ok(reader),
-            false => Err(corrupt("checksum of an LZ4 frame's head")),
+            false => Err(corrupt("invalid LZ4 frame header checksum")),
         }
     }
 
@@ -118,7 +118,7 @@ impl<'a> Unlz4<'a> {
             self.block.truncate(size);
         }
         if self.block_checksums && self.take_u32()? != xxh32(block) {
-            return Err(corrupt("checksum of an LZ4 block"));
+            return Err(corrupt("invalid LZ4 block checksum"));
         }
         Ok(())
     }
