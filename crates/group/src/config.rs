@@ -1,4 +1,4 @@
-//! What the broker's configuration says about groups.
+//! The broker's group coordinator configuration.
 
 use milena_protocol::Str;
 
@@ -60,7 +60,7 @@ impl Default for GroupConfig {
 pub struct ConsumerGroupConfig {
     /// `group.consumer.max.size`: members of one group.
     pub members_max: i32,
-    /// `group.consumer.assignors`: of these the first is that of groups whose members want none.
+    /// `group.consumer.assignors`: the first is the default for groups whose members request none.
     pub assignors: Vec<Assignor>,
     /// `group.consumer.migration.policy`.
     pub migration: MigrationPolicy,
@@ -80,7 +80,7 @@ pub enum MigrationPolicy {
 }
 
 impl MigrationPolicy {
-    /// By its name; upper and lower case are the same.
+    /// Parses the name, ignoring case.
     pub fn named(name: &str) -> Option<MigrationPolicy> {
         match name.to_ascii_lowercase().as_str() {
             "disabled" => Some(MigrationPolicy::Disabled),
@@ -135,7 +135,7 @@ pub struct StreamsGroupConfig {
     pub defaults: StreamsGroupSettings,
 }
 
-/// The settings that a streams group may have as configs of its own, under `streams.`.
+/// The settings that a streams group can override with group configs, under `streams.`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamsGroupSettings {
     pub session_timeout_ms: i32,
@@ -177,7 +177,7 @@ impl Default for StreamsGroupConfig {
     }
 }
 
-/// The settings that a consumer group may have as configs of its own; a share group has the same, under `share.`.
+/// The settings that a consumer group can override with group configs. A share group has the same under `share.`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupSettings {
     /// `consumer.session.timeout.ms`, or `group.consumer.session.timeout.ms`.

@@ -1,4 +1,4 @@
-//! The classic protocol, as far as groups of several kinds speak it: a JoinGroup with what goes with it, and refusals.
+//! The parts of the classic protocol that several group types share: a JoinGroup with its context, and error responses.
 
 use milena_base::ErrorCode;
 use milena_coordinator::{RequestContext, Ticket};

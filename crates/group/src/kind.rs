@@ -1,4 +1,4 @@
-//! What a group of any kind can be asked. ListGroups, DeleteGroups and all APIs about offsets need no more.
+//! The interface common to all group types. It is sufficient for ListGroups, DeleteGroups and the offset APIs.
 
 use milena_base::{ErrorCode, Instant};
 use milena_protocol::offset_commit_request::OffsetCommitRequestPartition;
@@ -15,7 +15,7 @@ pub const LEAVE_EPOCH: i32 = -1;
 /// The epoch of a static member that leaves and means to come back.
 pub const LEAVE_STATIC_EPOCH: i32 = -2;
 
-/// Since when the retention of a group's offsets counts.
+/// When the retention period of a group's offsets starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ExpiresSince {
     /// Each offset since it was committed: the group has no members, or none that subscribes to the topic.
@@ -27,7 +27,7 @@ pub(crate) enum ExpiresSince {
 /// First version of OffsetCommit whose generation may be a member epoch.
 const MEMBER_EPOCH_FROM: i16 = 9;
 
-/// An OffsetCommit or TxnOffsetCommit, as a group looks at it.
+/// The parts of an OffsetCommit or TxnOffsetCommit that a group validates.
 pub(crate) struct Committing<'a> {
     pub(crate) request: &'a OffsetCommitRequest,
     /// The version of the OffsetCommit; `None` within a transaction.
@@ -43,8 +43,8 @@ impl Committing<'_> {
         metadata.map_or(0, |text| text.encode_utf16().count()) > self.metadata_max
     }
 
-    /// Whether a group with member epochs need not know who commits. Transactional commits without member come from producers that say
-    /// nothing about the group.
+    /// Whether a group with member epochs skips member validation. Transactional commits without a member come from
+    /// producers that send no group metadata.
     pub(crate) fn needs_no_member(&self, group_is_empty: bool) -> bool {
         let (request, epoch) = (self.request, self.request.generation_id_or_member_epoch);
         let names_nobody = request.member_id.is_empty() && request.group_instance_id.is_none();
@@ -81,7 +81,7 @@ pub(crate) trait GroupKind {
     /// `None`: offsets do not expire now.
     fn offsets_expire_since(&self) -> Option<ExpiresSince>;
 
-    /// Whether the group may go once it has no offsets.
+    /// Whether the group may be deleted once it has no offsets.
     fn may_be_forgotten(&self) -> bool;
 
     fn validate_delete(&self) -> Result<(), ErrorCode>;
@@ -90,17 +90,17 @@ pub(crate) trait GroupKind {
         Ok(())
     }
 
-    /// Whether the group takes these offsets from this member.
+    /// Checks that this member may commit these offsets.
     fn validate_offset_commit(&self, commit: &Committing<'_>) -> Result<(), ErrorCode>;
 
     /// Whether the member may read offsets.
     fn validate_offset_fetch(&self, request: &OffsetFetchRequestGroup) -> Result<(), ErrorCode>;
 
-    /// The records that end the group.
+    /// The tombstones that delete the group.
     fn tombstones(&self, id: &Str, records: &mut Vec<GroupRecord>);
 }
 
-/// A refusal, with a sentence for the client.
+/// An error code with a message for the client.
 #[derive(Debug)]
 pub(crate) struct Refusal {
     pub(crate) code: ErrorCode,
@@ -114,9 +114,9 @@ pub(crate) fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T
     })
 }
 
-// What members of groups with member epochs are refused, in the same words for all kinds.
+// Errors shared by all group types that have member epochs.
 
-/// A full group takes no new member. `is_known`: the member has its place already.
+/// A full group rejects new members. `is_known`: the member is already in the group.
 pub(crate) fn check_room(
     kind: &str,
     members: usize,
@@ -138,7 +138,7 @@ pub(crate) fn unknown_member<T>(member_id: &str, group_id: &str) -> Result<T, Re
     refuse(ErrorCode::UnknownMemberId, why)
 }
 
-/// `has`: what the member is to give up.
+/// `has`: the resources that the member must give up.
 pub(crate) fn wrong_epoch<T>(epoch: i32, known: i32, has: &str) -> Result<T, Refusal> {
     let why = format!(
         "Member epoch {epoch} is not the known one, {known}; the member must give up its {has} and rejoin."
@@ -146,7 +146,7 @@ pub(crate) fn wrong_epoch<T>(epoch: i32, known: i32, has: &str) -> Result<T, Ref
     refuse(ErrorCode::FencedMemberEpoch, why)
 }
 
-/// The instance id belongs to another member, or to nobody.
+/// The instance id is unknown or belongs to another member.
 pub(crate) fn wrong_instance<T>(instance_id: &str, owner: Option<&Str>) -> Result<T, Refusal> {
     let Some(owner) = owner else {
         let why = format!("Instance id {instance_id} is unknown.");

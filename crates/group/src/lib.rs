@@ -1,9 +1,10 @@
-//! `group` is the group coordinator: which members a group has, which of them leads it, what each has been assigned, and which
-//! offsets have been committed. It decides what a request about groups is answered and which records are written to
-//! `__consumer_offsets`. It appends nothing itself, knows no topic but by what it is told, and reads no clock.
+//! The group coordinator. It tracks each group's members, leader, assignments and committed offsets, and determines the
+//! responses to group requests and the records to write to `__consumer_offsets`. It performs no I/O and reads no clock;
+//! the caller supplies topic metadata.
 //!
-//! Start at [`GroupCoordinator`] and at a file of `api/`, one an API. One partition's state machine is [`GroupShard`], driven by
-//! `coordinator`. Each kind of group has a folder: [`classic`], [`consumer`], [`share`] and [`streams`]. A new kind is a folder whose group is a `kind::GroupKind`, and a line in [`Group`].
+//! Start at [`GroupCoordinator`] and at `api/`, which has one file per API. [`GroupShard`] is the state machine of one
+//! partition, driven by `coordinator`. Each group type has a folder: [`classic`], [`consumer`], [`share`] and
+//! [`streams`]. To add a type, add a folder whose group implements `kind::GroupKind`, and a variant of [`Group`].
 #![forbid(unsafe_code)]
 
 mod api;
@@ -26,7 +27,7 @@ pub use config::{
     ConsumerGroupConfig, ConsumerGroupSettings, GroupConfig, MigrationPolicy, ShareGroupConfig,
     StreamsGroupConfig, StreamsGroupSettings,
 };
-/// What the owner of a [`GroupCoordinator`] deals in.
+/// The types that the owner of a [`GroupCoordinator`] uses.
 pub use milena_coordinator::{
     Batch, Effect, Event, KeyValue, LoadedRecord, LogEnd, Marker, Payload, Producer, Request,
     RequestContext, Response, build_batch, partition_for, read_batches,

@@ -1,4 +1,4 @@
-//! Timers of groups and members, what groups want done outside, and the turn in which they say so.
+//! Timers of groups and members, the tasks that groups emit, and the turn that collects them.
 
 use std::time::Duration;
 
@@ -18,14 +18,14 @@ pub struct StateTask {
     pub partitions: Vec<(TopicIdPartition, StateOperation)>,
 }
 
-/// Names a [`StateTask`] in its answer.
+/// Identifies a [`StateTask`] in its results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct StateTaskId {
     pub epoch: Epoch,
     pub number: u64,
 }
 
-/// What is wanted of one partition.
+/// The operation on one partition's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StateOperation {
     /// It begins at `start_offset`; −1 leaves that to the partition's leader.
@@ -34,26 +34,26 @@ pub enum StateOperation {
         start_offset: i64,
     },
     Delete,
-    /// How far the group is, and how much there is to come.
+    /// Reads the group's start offset and lag.
     Look,
 }
 
 /// Names of timers: a group, and a member where it is one's.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// A member's session, or the time that a member that was told its id has to join.
+    /// A member's session timeout, or a pending member's deadline to join.
     Session(Str, Str),
-    /// The end of the time to join.
+    /// The JoinGroup deadline.
     Join(Str),
-    /// The end of the time to ask for the assignment.
+    /// The SyncGroup deadline.
     Sync(Str),
-    /// The time of a consumer group's member to give back what it is not to have.
+    /// A consumer group member's deadline to revoke partitions.
     Rebalance(Str, Str),
-    /// The time of a classic member of a consumer group to join again.
+    /// The deadline for a classic member of a consumer group to rejoin.
     ClassicJoin(Str, Str),
-    /// The time of a classic member of a consumer group to ask for its assignment.
+    /// The deadline for a classic member of a consumer group to send SyncGroup.
     ClassicSync(Str, Str),
-    /// The next look at what has expired.
+    /// The next check for expired offsets.
     Expire,
 }
 

@@ -1,4 +1,4 @@
-//! AlterShareGroupOffsets: a share group without members begins anew, at other offsets. A group that is not there is made.
+//! AlterShareGroupOffsets: resets the offsets of an empty share group. Creates the group if it does not exist.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe: consumer groups as they are committed. v1: what protocol a member uses.
+//! ConsumerGroupDescribe: returns the committed state of consumer groups. v1: each member's protocol.
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Request, RequestContext};
@@ -26,7 +26,7 @@ impl Request<GroupShard> for ConsumerGroupDescribeRequest {
             groups,
             ..Default::default()
         };
-        // A request may name all groups: their answer is written aside, so that heartbeats do not wait for that.
+        // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
         front.ask_each_large(to, questions, answer, now);
     }
 }

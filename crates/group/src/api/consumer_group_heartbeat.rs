@@ -1,5 +1,5 @@
-//! ConsumerGroupHeartbeat: a member of a consumer group joins, stays, tells what it has, and leaves. v1: regular expressions;
-//! the member brings an id from the start.
+//! ConsumerGroupHeartbeat: a member joins a consumer group, reports its owned partitions, or leaves. v1: regular
+//! expressions and client-generated member ids.
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};
@@ -144,7 +144,7 @@ fn what_is_wrong(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Optio
     }
 }
 
-/// A member that joins has to say everything: returns the sentence for what is missing.
+/// Returns the error message if a joining member omits a required field.
 fn what_is_missing(request: &ConsumerGroupHeartbeatRequest) -> Option<&'static str> {
     if request.rebalance_timeout_ms == -1 {
         return Some("RebalanceTimeoutMs must be provided in first request.");

@@ -1,4 +1,4 @@
-//! DeleteGroups: ends empty groups and all their offsets.
+//! DeleteGroups: deletes empty groups and all their offsets.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! DeleteShareGroupOffsets: a share group without members forgets how far it is in topics.
+//! DeleteShareGroupOffsets: deletes the offsets of an empty share group for the given topics.
 
 use milena_base::{ErrorCode, Now, TopicIdPartition};
 use milena_coordinator::{Request, RequestContext, Ticket};
@@ -53,7 +53,7 @@ impl ChangesOffsets for DeleteShareGroupOffsetsRequest {
                 answer.responses.push(unknown(name, id.is_some()));
                 continue;
             };
-            // What was begun before is done again, as a whole.
+            // An unfinished deletion is repeated in full.
             let count = shard.topics.partitions(&name).unwrap_or(0);
             let all = (0..count).map(|p| (TopicIdPartition::new(id, p), StateOperation::Delete));
             partitions.extend(all);

@@ -10,7 +10,7 @@ use crate::classic::{ClassicGroup, ClassicState};
 use crate::shard::{Group, GroupShard, Write};
 use crate::turn::Turn;
 
-/// First version that tells an unknown group from a dead one.
+/// The first version that distinguishes an unknown group from a dead one.
 const GROUP_ID_NOT_FOUND_FROM: i16 = 6;
 /// The state of a group that is not there.
 const DEAD: &str = "Dead";
@@ -29,7 +29,7 @@ impl Request<GroupShard> for DescribeGroupsRequest {
             groups,
             ..Default::default()
         };
-        // A request may name all groups: their answer is written aside, so that heartbeats do not wait for that.
+        // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
         front.ask_each_large(to, questions, answer, now);
     }
 }

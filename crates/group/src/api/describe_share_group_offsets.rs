@@ -1,4 +1,4 @@
-//! DescribeShareGroupOffsets: how far share groups are. v1: how much there is to come.
+//! DescribeShareGroupOffsets: returns the start offsets of share groups. v1: lag.
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};
@@ -38,7 +38,7 @@ struct Describe(DescribeShareGroupOffsetsRequestGroup);
 impl Question<GroupShard> for Describe {
     type Answer = DescribeShareGroupOffsetsResponseGroup;
 
-    /// Topics that are named need no group. Without any, all that the group has read are meant.
+    /// If topics are named, the group need not exist. Otherwise all topics that the group has read are described.
     fn decide(
         self,
         shard: &mut GroupShard,

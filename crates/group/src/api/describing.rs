@@ -1,4 +1,4 @@
-//! What the descriptions of all kinds of groups have in common: how a group is asked for, and what is said where there is none.
+//! Code shared by the describe APIs of all group types: the lookup, and the error for a missing group.
 
 use milena_base::ErrorCode;
 use milena_coordinator::{Question, Ticket};
@@ -15,7 +15,7 @@ pub(super) struct Describe<F> {
     pub id: Str,
     /// As in "is not a share group".
     pub kind: &'static str,
-    /// The group as it is committed; `None` where there is none of this kind.
+    /// Returns the committed group, or `None` if there is no group of this type.
     pub find: F,
 }
 
@@ -67,7 +67,7 @@ where
     }
 
     fn refused(self, error: ErrorCode) -> D {
-        // An empty id is wrong wherever it is asked for.
+        // An empty group id is invalid in every describe API.
         let error = match self.id.is_empty() {
             true => ErrorCode::InvalidGroupId,
             false => error,

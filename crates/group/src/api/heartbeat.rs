@@ -1,4 +1,4 @@
-//! Heartbeat: a member that uses the classic protocol says that it is alive. v3: group instance id.
+//! Heartbeat: keeps the session of a classic protocol member alive. v3: group instance id.
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};
@@ -39,7 +39,7 @@ impl Question<GroupShard> for HeartbeatRequest {
 
     fn refused(self, error: ErrorCode) -> HeartbeatResponse {
         match error {
-            // The member may well be there; it shall go on until that is known.
+            // The member may still be in the group, so it continues until loading has finished.
             ErrorCode::CoordinatorLoadInProgress => self.refusal(ErrorCode::None),
             error => self.refusal(error),
         }

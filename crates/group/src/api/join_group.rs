@@ -102,7 +102,7 @@ impl Question<GroupShard> for Join {
         join_error(Str::EMPTY, error)
     }
 
-    /// The member has its id, and comes again with it.
+    /// The member keeps its id for the retry.
     fn failed(answer: JoinGroupResponse, error: ErrorCode) -> JoinGroupResponse {
         join_error(answer.member_id, error)
     }

@@ -1,6 +1,6 @@
-//! ListGroups: all groups that this node coordinates. v4: by states. v5: by types.
+//! ListGroups: lists all groups that this node coordinates. v4: state filter. v5: type filter.
 //!
-//! A shard only names its groups. They are chosen, sorted and written aside, so that heartbeats do not wait for that.
+//! A shard only lists its groups. Filtering, sorting and encoding run off the mailbox to avoid delaying heartbeats.
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};
@@ -20,7 +20,7 @@ impl Request<GroupShard> for ListGroupsRequest {
     }
 }
 
-/// One shard that cannot answer makes the whole list an error: half a list would be taken for all of it.
+/// If one shard fails, the whole request fails, because a partial list would be mistaken for a complete one.
 fn answer(
     request: &ListGroupsRequest,
     parts: Vec<Result<Vec<ListedGroup>, ErrorCode>>,
@@ -38,8 +38,8 @@ fn answer(
     response
 }
 
-/// One shard's groups of the states and types that were asked for, in Kafka's order. Upper and lower case are the same; no filter
-/// means all.
+/// Filters one shard's groups by state and type, in Kafka's order. Filters are case-insensitive; an empty filter
+/// matches all groups.
 fn chosen(request: &ListGroupsRequest, mut groups: Vec<ListedGroup>) -> Vec<ListedGroup> {
     let wanted = |filter: &[Str], value: &str| {
         filter.is_empty() || filter.iter().any(|f| f.trim().eq_ignore_ascii_case(value))

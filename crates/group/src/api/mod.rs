@@ -1,5 +1,5 @@
-//! One file an API: what is wrong with a request before any group is looked at, which shards decide, what a shard decides, the
-//! refusal, and the answer in the client's version. A new API is a new file and a line here.
+//! One file per API. Each validates the request, routes it to shards, handles it there, and builds the response in the
+//! client's version. To add an API, add a file and a line here.
 
 mod alter_share_group_offsets;
 mod consumer_group_describe;

@@ -57,7 +57,7 @@ impl Request<GroupShard> for OffsetCommitRequest {
 pub(crate) struct Commit {
     pub(crate) request: OffsetCommitRequest,
     pub(crate) version: i16,
-    /// The producer whose transaction the offsets are part of: they wait for its end.
+    /// The producer, if the commit is transactional. The offsets stay pending until its transaction ends.
     pub(crate) producer: Option<Producer>,
 }
 
@@ -95,8 +95,7 @@ impl Question<GroupShard> for Commit {
 }
 
 impl Commit {
-    /// Whether the group takes offsets from this member. A good commit counts as a heartbeat, unless it comes from a
-    /// producer.
+    /// Checks that this member may commit. A valid commit acts as a heartbeat, unless it comes from a producer.
     fn admit(
         &self,
         commit: &Committing<'_>,
@@ -123,7 +122,7 @@ impl Commit {
     }
 }
 
-/// Leaves in the request what exists, with name and id, and returns the answer for the rest.
+/// Keeps the existing partitions in the request, with topic name and id filled in, and returns errors for the rest.
 pub(crate) fn split(
     request: &mut OffsetCommitRequest,
     version: i16,
@@ -182,7 +181,7 @@ fn refuse(
     });
 }
 
-/// What was refused first, then what the group answered; a topic that is in both stands once.
+/// Appends the group's results to the rejected partitions. A topic that is in both appears once.
 pub(crate) fn merge(
     mut refused: Vec<OffsetCommitResponseTopic>,
     answer: OffsetCommitResponse,

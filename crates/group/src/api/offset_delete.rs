@@ -59,7 +59,7 @@ impl Question<GroupShard> for OffsetDeleteRequest {
     }
 }
 
-/// Leaves in the request what exists, and returns the answer for the rest.
+/// Keeps the existing partitions in the request and returns errors for the rest.
 fn split(request: &mut OffsetDeleteRequest, topics: &dyn Topics) -> Vec<OffsetDeleteResponseTopic> {
     let mut refused = Vec::new();
     request.topics.retain_mut(|topic| {
@@ -85,7 +85,7 @@ fn split(request: &mut OffsetDeleteRequest, topics: &dyn Topics) -> Vec<OffsetDe
     refused
 }
 
-/// What was refused first, then what the group answered.
+/// Appends the group's results to the rejected partitions.
 fn merge(
     mut refused: Vec<OffsetDeleteResponseTopic>,
     answer: OffsetDeleteResponse,

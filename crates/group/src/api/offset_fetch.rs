@@ -60,13 +60,13 @@ struct Fetch {
     require_stable: bool,
 }
 
-/// A snapshot of the offsets, and what was asked for: it is looked up outside of the shard.
+/// A snapshot of the offsets and the request. The lookup runs outside the shard.
 type OffsetsLookup = Result<(View, OffsetFetchRequestGroup), ErrorCode>;
 
 impl Question<GroupShard> for Fetch {
     type Answer = OffsetsLookup;
 
-    /// Where offsets have to be stable, the answer is made of the newest state and waits until that is committed.
+    /// If stable offsets are required, the response is built from the latest state and waits until that is committed.
     fn decide(
         self,
         shard: &mut GroupShard,
@@ -104,7 +104,7 @@ impl Question<GroupShard> for Fetch {
         Err(error)
     }
 
-    /// Consumers before 3.9 ask again only after `NOT_COORDINATOR`.
+    /// Consumers before 3.9 retry only after `NOT_COORDINATOR`.
     fn failed(_: Self::Answer, error: ErrorCode) -> Self::Answer {
         Err(match error {
             ErrorCode::CoordinatorNotAvailable => ErrorCode::NotCoordinator,
@@ -113,13 +113,13 @@ impl Question<GroupShard> for Fetch {
     }
 }
 
-/// What the answer about one group needs beside what the shard says.
+/// The data that a group's response needs in addition to the shard's result.
 #[derive(Debug)]
 struct GroupRefusals {
     group: Str,
     /// Topics whose id is unknown.
     refused: Vec<OffsetFetchResponseTopics>,
-    /// What was asked for, where the version has no other place for an error.
+    /// The requested partitions, for versions that have no group-level error.
     asked: Vec<OffsetFetchRequestTopics>,
     /// All topics were asked for.
     all: bool,
@@ -212,7 +212,7 @@ fn topic_error(topic: &OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetc
     }
 }
 
-/// The answer in the request's version; the groups stand in the order of the questions.
+/// Builds the response in the request's version, with the groups in request order.
 fn answer(
     groups: Vec<(OffsetsLookup, GroupRefusals)>,
     version: i16,

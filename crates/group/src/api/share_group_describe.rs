@@ -26,7 +26,7 @@ impl Request<GroupShard> for ShareGroupDescribeRequest {
             groups,
             ..Default::default()
         };
-        // A request may name all groups: their answer is written aside, so that heartbeats do not wait for that.
+        // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
         front.ask_each_large(to, questions, answer, now);
     }
 }

@@ -1,4 +1,4 @@
-//! What requests that change the offsets of a share group have in common.
+//! Code shared by the requests that change the offsets of a share group.
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Response, Ticket};
@@ -19,7 +19,7 @@ pub(super) trait ChangesOffsets: Refuse + 'static {
         ticket: Ticket<Self::Response>,
     ) -> Result<Write, Refusal>;
 
-    /// The refusal of all of it, with its reason.
+    /// Builds a response that rejects the whole request with a reason.
     fn refused_because(&self, refused: Refusal) -> Self::Response;
 }
 

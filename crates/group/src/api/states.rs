@@ -1,4 +1,4 @@
-//! What a share group is told by the share coordinator; nobody waits for an answer.
+//! Delivers the share coordinator's results to a share group. There is no response.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::shard::{After, GroupShard, Write};
 use crate::share::{ShareProgress, StateResults};
 use crate::turn::{StateTaskId, Turn};
 
-/// The answers to a [`crate::StateTask`], of all its partitions.
+/// The results of a [`crate::StateTask`], for all its partitions.
 #[derive(Clone, Debug)]
 pub struct StateTaskResults {
     pub asked: StateTaskId,

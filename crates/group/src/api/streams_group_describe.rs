@@ -1,4 +1,4 @@
-//! StreamsGroupDescribe: streams groups as they are committed. v1: the description of the topology, where it is asked for.
+//! StreamsGroupDescribe: returns the committed state of streams groups. v1: the topology description, if requested.
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Request, RequestContext};
@@ -27,7 +27,7 @@ impl Request<GroupShard> for StreamsGroupDescribeRequest {
             groups,
             ..Default::default()
         };
-        // A request may name all groups: their answer is written aside, so that heartbeats do not wait for that.
+        // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
         front.ask_each_large(to, questions, answer, now);
     }
 }

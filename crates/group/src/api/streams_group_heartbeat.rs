@@ -1,5 +1,5 @@
-//! StreamsGroupHeartbeat: a member of a streams group joins with its application's topology, stays, tells what it has, and leaves. v1: asks for
-//! a description of the topology; says which client tags are missing.
+//! StreamsGroupHeartbeat: a member joins a streams group with its topology, reports its tasks, or leaves. v1: the
+//! response can request a topology description and reports missing client tags.
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};
@@ -75,7 +75,7 @@ fn what_is_wrong_with_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<&'
     }
 }
 
-/// A member that joins has to say everything: returns the sentence for what is missing.
+/// Returns the error message if a joining member omits a required field.
 fn what_is_missing(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
     let mut tasks = tasks(request).into_iter().flatten();
     match request {

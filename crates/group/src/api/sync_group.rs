@@ -1,5 +1,5 @@
-//! SyncGroup: a member asks for its assignment; the leader brings those of all. v3: group instance id. v5: protocol type and
-//! name, checked both ways.
+//! SyncGroup: a member requests its assignment; the leader sends the assignments of all members. v3: group instance id.
+//! v5: protocol type and name, checked by both sides.
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};

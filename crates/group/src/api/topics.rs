@@ -1,4 +1,4 @@
-//! What groups are told when topics change; nobody waits for an answer.
+//! Notifies groups of topic changes. There is no response.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::shard::{GroupShard, Write};
 use crate::topics::DeletedTopic;
 use crate::turn::Turn;
 
-/// Topics were deleted: their offsets are to end.
+/// Topics were deleted, so their offsets must be deleted too.
 #[derive(Clone, Debug)]
 pub struct TopicsDeleted(pub Arc<[DeletedTopic]>);
 

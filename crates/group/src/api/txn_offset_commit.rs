@@ -23,7 +23,7 @@ use crate::shard::GroupShard;
 const TOPIC_IDS_FROM: i16 = 6;
 const WITH_TOPIC_IDS: i16 = 10;
 const WITH_TOPIC_NAMES: i16 = 9;
-/// First version whose clients come again after COORDINATOR_LOAD_IN_PROGRESS.
+/// The first version whose clients retry after COORDINATOR_LOAD_IN_PROGRESS.
 const LOAD_IN_PROGRESS_FROM: i16 = 2;
 /// First version whose clients know STALE_MEMBER_EPOCH and GROUP_ID_NOT_FOUND.
 const CONSUMER_ERRORS_FROM: i16 = 6;

@@ -1,5 +1,4 @@
-//! The order in which Java's maps give what they hold, for what a coordinator has: ids of topics, and members that come
-//! from Kafka's own `TimelineHashMap`.
+//! Reproduces the iteration order of Java's hash maps for topic ids, and of Kafka's `TimelineHashMap` for members.
 
 use milena_base::Uuid;
 pub(crate) use milena_base::java::{DEFAULT_CAPACITY, in_order, string_hash};
@@ -53,7 +52,7 @@ impl Default for Table {
 }
 
 impl Table {
-    /// Whether it grows before it takes anything, be it what it has already.
+    /// Whether the table grows on the next insertion, even if the name is already present.
     pub(crate) fn is_full(&self) -> bool {
         (self.len + 1) * 3 > self.slots.len() * 4
     }
@@ -109,7 +108,7 @@ impl Key for (Uuid, i32) {
     }
 }
 
-/// A `HashMap` of Java: what it holds comes out by bins, and of one bin in the order in which it was put in.
+/// A Java `HashMap`: iterates by bin, and within a bin in insertion order.
 pub(crate) struct Bins<K, V> {
     bins: Vec<Vec<(K, V)>>,
     len: usize,
@@ -128,7 +127,7 @@ impl<K, V> Bins<K, V> {
         Bins { bins, len: 0 }
     }
 
-    /// As the assignors make a map that is to hold so much.
+    /// Sizes the map for `len` entries, as Kafka's assignors do.
     pub(crate) fn for_about(len: usize) -> Bins<K, V> {
         let capacity = ((len + 1) as f32 / 0.75 + 1.0) as usize;
         Bins::with_table(capacity.next_power_of_two())
@@ -145,7 +144,7 @@ impl<K: Key, V: Default> Bins<K, V> {
         (hash ^ (hash >> 16)) as usize & (self.bins.len() - 1)
     }
 
-    /// The value of a key, which is put in where it is missing.
+    /// Returns the value of a key, inserting it if it is missing.
     pub(crate) fn entry(&mut self, key: K) -> &mut V {
         let mut bin = self.bin(key);
         let place = self.bins[bin].iter().position(|(other, _)| *other == key);

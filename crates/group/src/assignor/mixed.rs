@@ -1,5 +1,5 @@
-//! `uniform` where members subscribe to different topics: what is free goes to those that have least, then topic after
-//! topic is evened out until nothing moves any more. Source: `UniformHeterogeneousAssignmentBuilder`.
+//! The `uniform` assignor for heterogeneous subscriptions. Unassigned partitions go to the least loaded members, then
+//! each topic is rebalanced until no partition moves. Source: `UniformHeterogeneousAssignmentBuilder`.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -68,7 +68,7 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// Members keep what they still subscribe to.
+    /// Members keep their partitions of topics that they still subscribe to.
     fn keep(&mut self) {
         for member in 0..self.order.len() {
             let spec = &self.group.members[self.order[member]];
@@ -197,8 +197,8 @@ impl<'a> Builder<'a> {
     }
 }
 
-/// A topic's subscribers by what they have, all topics together. Those with least take their turns, each getting one;
-/// so do those with most, each losing one. Sizes are those of the moment, which the turns change.
+/// A topic's subscribers, sorted by their partition count over all topics. The least loaded members take turns to gain
+/// a partition, and the most loaded to lose one. The counts change with each turn.
 struct Loads {
     members: Vec<usize>,
     least_end: usize,
@@ -266,7 +266,7 @@ impl Loads {
         Some(self.members[at])
     }
 
-    /// A partition of the one that has most, of those that have any of this topic.
+    /// Takes a partition from the most loaded member that has any of this topic.
     fn take_from_most(
         &mut self,
         owned: &mut BTreeMap<usize, Vec<usize>>,
@@ -281,7 +281,7 @@ impl Loads {
         }
     }
 
-    /// Passes over the member that was named last: it has nothing of this topic to lose.
+    /// Skips the member that was returned last, because it has no partition of this topic.
     fn exclude_most(&mut self) {
         let at = usize::try_from(self.next_most + 1).unwrap_or(0);
         self.members.swap(at, self.most_end - 1);

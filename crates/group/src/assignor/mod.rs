@@ -1,5 +1,5 @@
-//! Server-side assignors: they deal partitions out to members, by what each subscribes to and what it had. Pure functions that
-//! give what Kafka 4.4's classes of the same names give for the same group.
+//! Server-side assignors. They assign partitions to members based on subscriptions and the previous assignment. They
+//! are pure functions and return the same results as Kafka 4.4's classes of the same names.
 
 pub(crate) mod java;
 mod mixed;

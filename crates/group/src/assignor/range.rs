@@ -29,7 +29,7 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Vec<Arc<Partitions>> {
             (None, None) => utf16(&a.id).cmp(utf16(&b.id)),
         }
     });
-    // Where all are taken to subscribe to the same, Kafka asks the first alone.
+    // If the group is homogeneous, Kafka uses only the first member's subscription.
     let first = order.first().filter(|_| group.homogeneous).copied();
     let subscribed = |index| &*group.members[first.unwrap_or(index)].topics;
     let mut topics = topics(group, order.iter().flat_map(|&index| subscribed(index)));

@@ -1,6 +1,6 @@
-//! `simple`, the assignor of share groups: every partition that can be assigned has about as many members, and every member
-//! about as many partitions; beyond that everybody keeps what it has. Source: `SimpleAssignor` and its two builders, whose
-//! order it follows, also where they give a partition to a member twice.
+//! `simple`, the assignor of share groups. Every assignable partition gets about the same number of members, and every
+//! member about the same number of partitions; otherwise assignments are sticky. Source: `SimpleAssignor` and its two
+//! builders. This follows their order, even when they assign a partition to a member twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub fn assign(group: &ShareSpec<'_>) -> Vec<Arc<Partitions>> {
     of_members
 }
 
-/// All partitions of all topics are dealt out at once.
+/// Assigns the partitions of all topics together.
 fn alike(group: &ShareSpec<'_>, members: &[&MemberSpec], topics: &[Uuid]) -> Vec<Partitions> {
     if topics.is_empty() {
         return vec![Partitions::new(); members.len()];
@@ -68,7 +68,7 @@ fn alike(group: &ShareSpec<'_>, members: &[&MemberSpec], topics: &[Uuid]) -> Vec
     deal.deal_out(&all, partitions)
 }
 
-/// Each topic is dealt out to its own subscribers.
+/// Assigns each topic separately to its subscribers.
 fn unlike(group: &ShareSpec<'_>, members: &[&MemberSpec]) -> Vec<Partitions> {
     let mut subscribers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
     for (member, spec) in members.iter().enumerate() {
@@ -169,7 +169,7 @@ impl<K: Key, N: Fn(K) -> (Uuid, i32)> Deal<K, N> {
         self.targets
     }
 
-    /// Gives what lacks members to members that lack partitions, in turns.
+    /// Assigns partitions that lack members to members that lack partitions, round-robin.
     fn fill(&mut self, subscribers: &[usize]) {
         let lacks = |member: &usize| self.count(*member) < self.wanted[*member];
         let mut unfilled: Vec<usize> = subscribers.iter().copied().filter(lacks).collect();
@@ -179,7 +179,7 @@ impl<K: Key, N: Fn(K) -> (Uuid, i32)> Deal<K, N> {
             if unfilled.is_empty() {
                 return;
             }
-            // Who gets it now is not added: in the next round it may get it once more.
+            // The member that gets it now is not added, so it may get it again in the next round.
             let holders = self.holders.entry(partition).keys();
             let mut missing = self.sharing.saturating_sub(holders.len());
             while missing > 0 {

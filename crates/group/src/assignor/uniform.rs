@@ -1,5 +1,5 @@
-//! `uniform` where all members subscribe to the same topics: everybody keeps what it has up to its share, and what is
-//! left over goes to those with less. Source: `UniformHomogeneousAssignmentBuilder`.
+//! The `uniform` assignor for homogeneous subscriptions. Each member keeps its partitions up to its quota, and the rest
+//! go to members below their quota. Source: `UniformHomogeneousAssignmentBuilder`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -66,7 +66,7 @@ impl<'a> Builder<'a> {
             let mut has_extra = self.extra > 0;
             quota += usize::from(has_extra);
             let target = self.keep(index, &mut quota);
-            // Those to come need not all get one more: leave it to one that has it already.
+            // Not all remaining members need an extra partition, so leave it to one that already has it.
             if quota > 0 && has_extra && order.len() - turn > self.extra {
                 quota -= 1;
                 has_extra = false;
@@ -79,7 +79,7 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// What a member keeps of its old target, as far as the quota goes; the rest is free.
+    /// Keeps the member's old target up to the quota and frees the rest.
     fn keep(&mut self, index: usize, quota: &mut usize) -> Arc<Partitions> {
         let old = &self.group.members[index].target;
         let topics: Vec<Uuid> = old.keys().copied().collect();

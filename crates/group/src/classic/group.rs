@@ -1,4 +1,4 @@
-//! The state of a classic group, and the questions about it that change nothing but its tables.
+//! The state of a classic group, with its queries and bookkeeping.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -135,7 +135,7 @@ impl ClassicGroup {
         group
     }
 
-    /// A record that names a member or an instance twice is broken; the last one counts.
+    /// A record that names a member or an instance twice is invalid; the last entry wins.
     fn make_room_for(&mut self, member: &MemberMetadata) {
         self.remove(&member.member_id);
         let instance_id = member.group_instance_id.as_ref();
@@ -164,7 +164,7 @@ impl ClassicGroup {
         }
     }
 
-    /// What a group is recorded as before its first generation.
+    /// The record of a group before its first generation.
     pub(crate) fn to_empty_record(&self) -> GroupRecord {
         GroupRecord::Classic {
             group: self.id.clone(),
@@ -177,7 +177,7 @@ impl ClassicGroup {
         }
     }
 
-    // Questions.
+    // Queries.
 
     pub fn state(&self) -> ClassicState {
         self.state
@@ -234,7 +234,7 @@ impl ClassicGroup {
         timeouts.max().unwrap_or(0).max(0)
     }
 
-    // Which member may ask.
+    // Member validation.
 
     pub(crate) fn validate_member(
         &self,
@@ -273,7 +273,7 @@ impl ClassicGroup {
             return Err(ErrorCode::UnknownMemberId);
         }
         match self.state {
-            // The member has the new generation, but not yet its share of it.
+            // The member has the new generation, but not yet its assignment.
             ClassicState::CompletingRebalance => Err(ErrorCode::RebalanceInProgress),
             _ => Ok(()),
         }
@@ -317,7 +317,8 @@ impl ClassicGroup {
         self.supported.get(protocol).copied().unwrap_or(0) == self.members.len()
     }
 
-    /// The protocol with the most votes among those that all support; of equals the one that the leader likes best.
+    /// Selects the protocol with the most votes among those that all members support. The leader's preference breaks
+    /// ties.
     pub(crate) fn select_protocol(&self) -> Option<Str> {
         let mut votes: BTreeMap<&Str, usize> = BTreeMap::new();
         for member in self.members.values() {
@@ -346,7 +347,7 @@ impl ClassicGroup {
         self.supported.retain(|_, count| *count > 0);
     }
 
-    /// What the members subscribe to, where they are consumers that say so readably.
+    /// The subscribed topics, if the members are consumers and their subscriptions can be parsed.
     fn compute_subscribed_topics(&self) -> Option<BTreeSet<Str>> {
         if !self.uses_consumer_protocol() {
             return None;
@@ -392,7 +393,7 @@ impl ClassicGroup {
         self.members.insert(member.id.clone(), member);
     }
 
-    /// Takes a member out, pending or not. Its requests must have been answered.
+    /// Removes a member, pending or not. Its requests must already have been completed.
     pub(crate) fn remove(&mut self, member_id: &Str) {
         if let Some(member) = self.members.remove(member_id) {
             self.count_protocols(&member.protocols, false);
@@ -408,7 +409,7 @@ impl ClassicGroup {
         self.pending_sync.remove(member_id);
     }
 
-    /// Gives a member another id, and tells the client that used the old one.
+    /// Gives a member a new id and fences the client that used the old one.
     pub(crate) fn replace_member_id(&mut self, instance_id: &Str, old: &Str, new: &Str) {
         let Some(mut member) = self.members.remove(old) else {
             return;
@@ -423,7 +424,7 @@ impl ClassicGroup {
         self.static_members.insert(instance_id.clone(), new.clone());
     }
 
-    /// Takes over what a member says in a new JoinGroup.
+    /// Updates a member from a new JoinGroup request.
     pub(crate) fn update_member(
         &mut self,
         member_id: &Str,
@@ -461,7 +462,7 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Parks a member's JoinGroup. One that waited before is answered: its sender has sent another.
+    /// Parks a member's JoinGroup. An earlier parked request is superseded and completed.
     pub(crate) fn await_join(
         &mut self,
         member_id: &Str,
@@ -476,7 +477,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers the JoinGroup that a member waits with, if it does.
+    /// Completes the member's parked JoinGroup, if any.
     pub(crate) fn answer_join(
         &mut self,
         member_id: &Str,
@@ -502,7 +503,7 @@ impl ClassicGroup {
         self.pending_sync.clear();
     }
 
-    /// The current generation as JoinGroup tells it to a member; the members only to the leader.
+    /// The JoinGroup response for the current generation. Only the leader receives the member list.
     pub(crate) fn joined(&self, member_id: &Str) -> JoinGroupResponse {
         let members = match self.is_leader(member_id) {
             true => self.generation_members(),
@@ -534,7 +535,7 @@ impl ClassicGroup {
         turn.schedule(timer, after_ms(turn.now, timeout_ms));
     }
 
-    /// Begins a member's session anew: the member has shown that it is alive.
+    /// Restarts a member's session timeout.
     pub(crate) fn reschedule_session(&self, member_id: &Str, turn: &mut Turn<'_>) {
         if let Some(member) = self.members.get(member_id) {
             self.schedule_session(member_id, member.session_timeout_ms, turn);
@@ -545,7 +546,7 @@ impl ClassicGroup {
         turn.cancel(&Timer::Session(self.id.clone(), member_id.clone()));
     }
 
-    /// Panics where an invariant is broken; for tests.
+    /// Panics if an invariant is broken. For tests.
     #[doc(hidden)]
     pub fn check(&self) {
         let awaiting = self
@@ -605,7 +606,7 @@ impl GroupKind for ClassicGroup {
         self.members.len()
     }
 
-    /// Whether a topic's offsets are in use. Where the members cannot be understood, all are.
+    /// Whether a topic's offsets are in use. If the subscriptions cannot be parsed, all are.
     fn is_subscribed_to(&self, topic: &Str) -> bool {
         match &self.subscribed_topics {
             Some(topics) => topics.contains(topic),
@@ -641,7 +642,7 @@ impl GroupKind for ClassicGroup {
         }
     }
 
-    /// Offsets of a group with members can be deleted where their subscriptions are known.
+    /// Offsets of a group with members can be deleted only if their subscriptions are known.
     fn validate_offset_delete(&self) -> Result<(), ErrorCode> {
         match self.state == ClassicState::Empty || self.uses_consumer_protocol() {
             true => Ok(()),

@@ -34,9 +34,9 @@ impl ClassicGroup {
         }
     }
 
-    /// New members up to the maximum. While a rebalance is prepared those count that have rejoined, so that the last
-    /// are turned away when the maximum was lowered. A static member that restarts takes its own place. (Kafka turns
-    /// it away from a full group.)
+    /// Accepts new members up to the maximum size. While a rebalance is being prepared, only members that have rejoined
+    /// are counted, so the last ones are rejected if the maximum was lowered. A restarted static member replaces
+    /// itself. (Kafka rejects it if the group is full.)
     fn accepts(&self, request: &JoinGroupRequest, config: &GroupConfig) -> bool {
         let instance_id = request.group_instance_id.as_ref();
         let own = instance_id.and_then(|id| self.static_members.get(id));
@@ -97,9 +97,9 @@ impl ClassicGroup {
             .is_some_and(|m| m.matches(&request.protocols));
         match self.state {
             ClassicState::PreparingRebalance => self.update_then_rebalance(joining, turn),
-            // It may not have got the answer to its last JoinGroup.
+            // It may have missed the response to its last JoinGroup.
             ClassicState::CompletingRebalance if unchanged => self.tell(joining, turn),
-            // A leader rejoins to have the partitions assigned anew.
+            // A leader rejoins to trigger a new assignment.
             ClassicState::Stable if unchanged && !self.is_leader(member_id) => {
                 self.tell(joining, turn)
             }
@@ -160,7 +160,7 @@ impl ClassicGroup {
         self.rebalance_or_complete_join(joining.config, turn)
     }
 
-    /// Takes over a JoinGroup's content for a member, and lets the request wait.
+    /// Updates a member from a JoinGroup request and parks the request.
     pub(crate) fn update_from(
         &mut self,
         joining: &Joining<'_>,

@@ -11,7 +11,7 @@ use crate::config::GroupConfig;
 use crate::turn::Turn;
 
 impl ClassicGroup {
-    /// The error of the answer; a member that is known has its session renewed.
+    /// Returns the error code of the response, and renews the session of a known member.
     pub(crate) fn heartbeat(
         &mut self,
         request: &HeartbeatRequest,

@@ -66,7 +66,7 @@ impl Member {
         self.protocols.len() == protocols.len() && self.protocols.iter().zip(protocols).all(same)
     }
 
-    /// Whether the member needs no heartbeat now: it waits for an answer, and knows its id.
+    /// Whether the member is exempt from heartbeats: it has its id and is waiting for a response.
     pub(crate) fn has_satisfied_heartbeat(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }

@@ -33,7 +33,7 @@ use crate::turn::Turn;
 
 pub(crate) type Write = milena_coordinator::Write<GroupRecord, After>;
 
-/// What remains to be done for a group when a write is committed or has failed.
+/// The follow-up action for a group after a write is committed or has failed.
 #[derive(Debug)]
 pub enum After {
     /// A leader's assignment.

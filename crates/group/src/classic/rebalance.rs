@@ -21,8 +21,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Everybody has to join again. The first time a group waits a while for more members; later it goes on as soon
-    /// as all are there, or the longest rebalance timeout has passed.
+    /// Starts a rebalance: all members must rejoin. The first rebalance waits for more members; later ones complete as
+    /// soon as all have rejoined or the longest rebalance timeout expires.
     pub(crate) fn prepare_rebalance(
         &mut self,
         config: &GroupConfig,
@@ -72,7 +72,7 @@ impl ClassicGroup {
         turn.schedule(Timer::Join(self.id.clone()), deadline);
     }
 
-    /// Completes as soon as all are there; but the first rebalance always takes its time.
+    /// Completes as soon as all members have joined, except that the first rebalance always waits for its delay.
     pub(crate) fn maybe_complete_join(&mut self, turn: &mut Turn<'_>) -> Option<Write> {
         let preparing = self.state == ClassicState::PreparingRebalance;
         let first = self.previous_state == ClassicState::Empty;
@@ -82,7 +82,8 @@ impl ClassicGroup {
         }
     }
 
-    /// The time to join is over. A first rebalance is put off again if somebody came, within the rebalance timeout.
+    /// Handles the join timeout. The first rebalance is delayed again, within the rebalance timeout, if a new member
+    /// joined.
     pub(crate) fn join_timer(
         &mut self,
         config: &GroupConfig,
@@ -118,7 +119,7 @@ impl ClassicGroup {
             self.cancel_session(member_id, turn);
         }
         if !self.elect_joined_leader() && !self.members.is_empty() {
-            // Only static members are left, and none has come: their sessions will decide.
+            // Only static members are left, and none has rejoined. Wait for their sessions to expire.
             reached("a rebalance ends without any of its static members");
             self.wait_for_members(turn);
             return None;
@@ -134,7 +135,7 @@ impl ClassicGroup {
         None
     }
 
-    /// A leader that has not joined gives way to a member that has. False where nobody has.
+    /// Replaces a leader that has not rejoined with a member that has. Returns false if none has.
     fn elect_joined_leader(&mut self) -> bool {
         let Some(leader) = &self.leader else {
             return false;
@@ -200,7 +201,7 @@ impl ClassicGroup {
         self.prepare_rebalance(config, turn)
     }
 
-    /// A member, or one that was told its id, has been silent too long.
+    /// Expires the session of a member or a pending member.
     pub(crate) fn session_timer(
         &mut self,
         member_id: &Str,
@@ -233,7 +234,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Takes a member out and answers what it waits with, so that it joins again if it is there.
+    /// Removes a member and fails its parked requests, so that it rejoins if it is still alive.
     pub(crate) fn drop_member(&mut self, member_id: &Str, turn: &mut Turn<'_>) {
         let unknown = ErrorCode::UnknownMemberId;
         self.answer_join(member_id, turn, |_| join_error(Str::EMPTY, unknown));

@@ -1,13 +1,13 @@
-//! When a group has rebalanced lately. One that does it in circles never gets to its records.
+//! Tracks recent rebalances. A group that rebalances continuously never consumes its records.
 
 use std::collections::VecDeque;
 
 use milena_base::Instant;
 
-/// More of them tell nothing more.
+/// Keeping more would add no information.
 const KNOWN_MAX: usize = 100;
 
-/// The last generations' beginnings. Soft state: another coordinator begins anew.
+/// The start times of the latest generations. This is soft state: a new coordinator starts empty.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RecentRebalances(VecDeque<Instant>);
 
@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_long_ago_does_not_count() {
+    fn old_rebalances_are_not_counted() {
         let mut rebalances = RecentRebalances::default();
         for second in 0..1_000 {
             rebalances.note(Instant(second * 1_000_000_000));

@@ -1,4 +1,4 @@
-//! A static member that comes back without its id gets a new one, and with it what the old one had (KIP-345).
+//! A static member that rejoins without a member id gets a new id and keeps the old id's assignment (KIP-345).
 
 use milena_base::{ErrorCode, reached};
 use milena_coordinator::{Ticket, append_error};
@@ -84,7 +84,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Tells the client that uses the old id that another one has its place now.
+    /// Fences the client that uses the old id.
     fn fence(&mut self, member_id: &Str, turn: &mut Turn<'_>) {
         let fenced = ErrorCode::FencedInstanceId;
         let answer = join_error(member_id.clone(), fenced);
@@ -121,7 +121,7 @@ impl ClassicGroup {
                 ..joined
             };
         }
-        // An older leader must not assign: it is told that the old id leads.
+        // An older leader must not assign, so the response names the old id as the leader.
         JoinGroupResponse {
             leader: change.old_leader.clone().unwrap_or_default(),
             members: Vec::new(),
@@ -174,7 +174,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers the SyncGroup that a member waits with, if it does.
+    /// Completes the member's parked SyncGroup, if any.
     pub(crate) fn answer_sync(
         &mut self,
         member_id: &Str,

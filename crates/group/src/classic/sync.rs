@@ -117,7 +117,7 @@ impl ClassicGroup {
         for member_id in self.member_ids().cloned().collect::<Vec<_>>() {
             let answer = self.assignment_of(&member_id);
             if self.answer_sync(&member_id, turn, || answer) {
-                // Sessions that ran out while the member waited were let pass.
+                // Session timeouts were ignored while the member waited.
                 self.reschedule_session(&member_id, turn);
             }
         }
@@ -149,7 +149,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Takes the assignments of all members away; members that wait for one are told why.
+    /// Clears all assignments and fails the parked SyncGroup requests with the error.
     pub(crate) fn reset_assignment(&mut self, error: ErrorCode, turn: &mut Turn<'_>) {
         for member_id in self.member_ids().cloned().collect::<Vec<_>>() {
             if let Some(member) = self.members.get_mut(&member_id) {

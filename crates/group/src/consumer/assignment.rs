@@ -1,4 +1,4 @@
-//! Sets of partitions by topic: what a member is to have (`Partitions`) and what it has, since which epoch (`Owned`).
+//! Sets of partitions by topic: a member's target (`Partitions`), and its owned partitions with their epochs (`Owned`).
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::topics::Topics;
 /// Partitions by topic id, each with the epoch in which the member got it. Invariant: no topic without partitions.
 pub type Owned = BTreeMap<Uuid, BTreeMap<i32, i32>>;
 
-/// What a member has, as it is recorded.
+/// A member's owned partitions, in record form.
 pub(crate) fn to_current(owned: &Owned) -> Vec<current::TopicPartitions> {
     let topic = |(&topic_id, epochs): (&Uuid, &BTreeMap<i32, i32>)| current::TopicPartitions {
         topic_id,
@@ -44,7 +44,7 @@ pub(crate) fn from_current(topics: Vec<current::TopicPartitions>, member_epoch: 
     owned
 }
 
-/// What a heartbeat's answer tells the member to have.
+/// The assignment for a heartbeat response.
 pub(crate) fn to_heartbeat(owned: &Owned) -> consumer_group_heartbeat_response::Assignment {
     let topic = |(&topic_id, epochs): (&Uuid, &BTreeMap<i32, i32>)| {
         consumer_group_heartbeat_response::TopicPartitions {
@@ -74,10 +74,10 @@ pub(crate) fn describe<'a>(
     }
 }
 
-/// What a member says that it has.
+/// The owned partitions that a member reports.
 pub(crate) type Reported = [consumer_group_heartbeat_request::TopicPartitions];
 
-/// Whether a member that says it has `reported` has any of `owned`. One that does not say may have all.
+/// Whether `reported` contains any of `owned`. A member that reports nothing may own all of them.
 pub(crate) fn overlaps(reported: Option<&Reported>, owned: &Owned) -> bool {
     let Some(reported) = reported else {
         return true;
@@ -88,7 +88,7 @@ pub(crate) fn overlaps(reported: Option<&Reported>, owned: &Owned) -> bool {
     })
 }
 
-/// Whether all that a member says it has is in `owned`. One that does not say may have anything.
+/// Whether `reported` is a subset of `owned`. A member that reports nothing may own anything.
 pub(crate) fn is_within(reported: Option<&Reported>, owned: &Owned) -> bool {
     let Some(reported) = reported else {
         return false;

@@ -1,4 +1,4 @@
-//! A consumer group as ConsumerGroupDescribe tells it.
+//! Describes a consumer group for ConsumerGroupDescribe.
 
 use milena_protocol::Str;
 use milena_protocol::consumer_group_describe_response::DescribedGroup;

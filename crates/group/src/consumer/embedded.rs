@@ -19,15 +19,15 @@ use crate::topics::Topics;
 /// The newest version; what is newer only appends.
 const VERSION_MAX: i16 = 3;
 
-/// Why bytes that a member brought are of no use.
+/// The reason why a member's metadata cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unusable {
     Malformed,
-    /// What the assignor of the members keeps in the assignment would be lost.
+    /// The user data of the client-side assignor would be lost.
     CustomAssignor,
 }
 
-/// What a member subscribes to, and what it has.
+/// A member's subscription and owned partitions.
 pub(crate) struct Subscription {
     pub(crate) topics: BTreeSet<Str>,
     /// Of topics that exist.
@@ -97,13 +97,13 @@ pub(crate) fn write_assignment(
     encode_versioned(&assignment, version).map_err(|_| Unusable::Malformed)
 }
 
-/// What a member has, for [`write_assignment`].
+/// A member's owned partitions, for [`write_assignment`].
 pub(crate) fn of_owned(owned: &Owned) -> impl Iterator<Item = (Uuid, Vec<i32>)> + '_ {
     let topics = owned.iter();
     topics.map(|(id, partitions)| (*id, partitions.keys().copied().collect()))
 }
 
-/// What a member is to have, for [`write_assignment`].
+/// A member's target, for [`write_assignment`].
 pub(crate) fn of_target(target: &Partitions) -> impl Iterator<Item = (Uuid, Vec<i32>)> + '_ {
     let topics = target.iter();
     topics.map(|(id, partitions)| (*id, partitions.iter().copied().collect()))

@@ -1,4 +1,4 @@
-//! What it takes that members leave: their records and timers.
+//! The records and timers involved in removing members.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::record::{ConsumerRecord, GroupRecord};
 use crate::turn::{Timer, Turn, after_ms};
 
 impl ConsumerGroups {
-    /// Takes members out. The group's epoch goes up, so that what they had is given to others.
+    /// Removes members and bumps the group epoch, so that their partitions are reassigned.
     pub(crate) fn fence(
         &mut self,
         group: &Arc<ConsumerGroup>,
@@ -43,7 +43,7 @@ impl ConsumerGroups {
         change.records.push(group.epoch_record(epoch, hash));
         if group.members.len() == members.len() {
             tracing::info!(group = %group.id, epoch, "group is empty");
-            // The next to join is not to wait for an assignment.
+            // The next member to join must not wait for the assignment interval.
             let value = ConsumerGroupTargetAssignmentMetadataValue {
                 assignment_epoch: epoch,
                 assignment_timestamp: 0,
@@ -56,7 +56,7 @@ impl ConsumerGroups {
 
     // Timers.
 
-    /// Begins a member's session anew. Members of the classic protocol have brought a timeout of their own.
+    /// Restarts a member's session timeout. Classic protocol members use the timeout from their request.
     pub(crate) fn schedule_member_session(
         &self,
         group: &ConsumerGroup,
@@ -70,7 +70,7 @@ impl ConsumerGroups {
         schedule_session(group, member, timeout_ms, turn);
     }
 
-    /// Sessions begin anew when a group is loaded, all with the group's timeout.
+    /// Restarts all sessions with the group's timeout after the group is loaded.
     pub(crate) fn load(&self, group: &ConsumerGroup, turn: &mut Turn<'_>) {
         let timeout_ms = self.settings_of(&group.id).session_timeout_ms;
         for member in group.members.values() {
@@ -84,7 +84,7 @@ impl ConsumerGroups {
 }
 
 impl Change {
-    /// The tombstones of a member, in the order that a replaying Kafka broker insists on.
+    /// The tombstones of a member, in the order that Kafka's replay requires.
     pub(crate) fn remove(&mut self, member_id: &Str) {
         let id = || member_id.clone();
         for record in [
@@ -112,7 +112,7 @@ impl Change {
 }
 
 impl ConsumerGroup {
-    /// The records that end the group. `renamed`: a member that goes under another id already.
+    /// The tombstones that delete the group. `renamed`: a member that already has a new id.
     pub(crate) fn end(&self, renamed: Option<(&Str, &Str)>, records: &mut Vec<GroupRecord>) {
         let name = |id: &Str| match renamed {
             Some((old, new)) if old == id => new.clone(),

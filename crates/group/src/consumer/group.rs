@@ -49,21 +49,21 @@ pub(crate) type Subscriptions = OrdMap<Str, Subscribers>;
 /// How often each name is used. Invariant: no count is 0.
 pub(crate) type Counts = OrdMap<Str, usize>;
 
-/// A consumer group (KIP-848). The fields after `targets` are sums over members and targets, kept as they change:
-/// a heartbeat must not look at all members.
+/// A consumer group (KIP-848). The fields after `targets` are incrementally maintained aggregates, so that a heartbeat
+/// does not scan all members.
 #[derive(Clone, Debug)]
 pub struct ConsumerGroup {
     pub(crate) id: Str,
     pub(crate) epoch: i32,
     pub(crate) metadata_hash: i64,
-    /// −1: the target assignment is gone, and the group about to go.
+    /// −1 if the target assignment was deleted and the group is about to be.
     pub(crate) assignment_epoch: i32,
-    /// When the target assignment was computed, in milliseconds since 1970; 0 means that the next is not to wait.
+    /// When the target assignment was computed, in milliseconds since 1970. 0 allows the next one immediately.
     pub(crate) assignment_timestamp: i64,
     pub(crate) members: OrdMap<Str, Arc<ConsumerMember>>,
     pub(crate) targets: OrdMap<Str, Arc<Partitions>>,
     pub(crate) resolved: OrdMap<Str, Arc<Resolved>>,
-    /// A record of a release before 4.1, to be ended.
+    /// A record from a release before 4.1 that needs a tombstone.
     pub(crate) has_partition_metadata: bool,
     /// Member ids by instance id.
     pub(crate) static_members: OrdMap<Str, Str>,
@@ -104,7 +104,7 @@ impl ConsumerGroup {
         }
     }
 
-    // Questions.
+    // Queries.
 
     pub fn epoch(&self) -> i32 {
         self.epoch
@@ -131,7 +131,7 @@ impl ConsumerGroup {
         self.members.get(self.static_members.get(instance_id)?)
     }
 
-    /// Looks at all members where the group is not empty and has its target assignment.
+    /// Scans all members if the group is not empty and has its target assignment.
     pub fn state(&self) -> ConsumerState {
         if self.members.is_empty() {
             return ConsumerState::Empty;
@@ -184,13 +184,13 @@ impl ConsumerGroup {
         self.order.iter().filter_map(|id| self.members.get(id))
     }
 
-    /// The assignor that most members ask for; of equals the first in Kafka's table.
+    /// The assignor that most members request. Ties go to the first in Kafka's iteration order.
     pub(crate) fn preferred_assignor(&self) -> Option<Str> {
         preferred(&self.assignors_in_order())
     }
 
-    /// The same with a member changed. Kafka copies the counts, takes the old choice out and puts the new one in, so
-    /// that of equals one that was not there, or was taken out, is the first.
+    /// The preferred assignor after a member changes. Kafka copies the counts, removes the old choice and inserts the
+    /// new one, so a newly inserted or reinserted assignor wins ties.
     pub(crate) fn preferred_assignor_with(
         &self,
         old: &ConsumerMember,
@@ -223,7 +223,7 @@ impl ConsumerGroup {
             .collect()
     }
 
-    // Sums as they would be with a member changed. `None`: no such member.
+    // The aggregates as they would be after a member changes. `None` means that there is no such member.
 
     pub(crate) fn assignors_with(
         &self,
@@ -255,7 +255,7 @@ impl ConsumerGroup {
         counts
     }
 
-    /// A regular expression that nobody uses any more takes its topics with it.
+    /// An unused regular expression no longer contributes its topics.
     pub(crate) fn subscriptions_with(
         &self,
         old: &ConsumerMember,
@@ -291,7 +291,7 @@ impl ConsumerGroup {
         topics
     }
 
-    /// Regular expressions that go when these members do.
+    /// The regular expressions that become unused when these members leave.
     pub(crate) fn regexes_only_of(&self, members: &[Arc<ConsumerMember>]) -> BTreeSet<Str> {
         let mut counts: BTreeMap<&Str, usize> = BTreeMap::new();
         for regex in members
@@ -307,7 +307,7 @@ impl ConsumerGroup {
 
     // Records.
 
-    /// Takes a record in; false when the group is gone.
+    /// Replays a record. Returns false if the group was deleted.
     pub(crate) fn replay(&mut self, record: ConsumerRecord) -> bool {
         match record {
             ConsumerRecord::Metadata(None) => return false,
@@ -425,7 +425,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// A partition is free only if nobody took it since.
+    /// A partition is free only if no other member has taken it since.
     fn give_back(&mut self, owned: &Owned, epoch: i32) {
         for (&topic, partitions) in owned {
             for &partition in partitions.keys() {
@@ -480,7 +480,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Panics where an invariant is broken; for tests.
+    /// Panics if an invariant is broken. For tests.
     #[doc(hidden)]
     pub fn check(&self) {
         let mut again = ConsumerGroup::new(self.id.clone());

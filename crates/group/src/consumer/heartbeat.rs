@@ -1,5 +1,5 @@
-//! ConsumerGroupHeartbeat: how a member joins, stays, changes what it subscribes to, tells what it has, and leaves.
-//! v1: regular expressions; the member makes its own id (KIP-1082).
+//! ConsumerGroupHeartbeat: joining, changing subscriptions, reporting owned partitions, and leaving. v1: regular
+//! expressions and client-generated member ids (KIP-1082).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,30 +23,30 @@ use crate::turn::{Timer, Turn, after_ms, may_assign};
 pub(crate) struct Change {
     pub(crate) group: Arc<ConsumerGroup>,
     pub(crate) records: Vec<GroupRecord>,
-    /// Regular expressions to be looked at once this is committed.
+    /// Regular expressions to resolve once this is committed.
     pub(crate) resolve: Option<BTreeSet<Str>>,
     /// A classic group becomes this one.
     pub(crate) upgrades: bool,
 }
 
-/// A member before and after a request, and what it says it has.
+/// A member before and after a request, and its reported partitions.
 pub(crate) struct Changed<'a> {
     pub(crate) old: &'a ConsumerMember,
     pub(crate) new: ConsumerMember,
     pub(crate) reported: Option<&'a Reported>,
 }
 
-/// What a member's change has changed in the group.
+/// The effect of a member's change on the group.
 pub(crate) struct Noted {
     /// The group's epoch now.
     pub(crate) epoch: i32,
-    /// Whether all subscribe to the same; `None` where that is as it was.
+    /// Whether the subscriptions are homogeneous, or `None` if unchanged.
     homogeneous: Option<bool>,
     pub(crate) subscription_changed: bool,
 }
 
 impl ConsumerGroups {
-    /// What a member says of itself, and what it gets for it. The member before and after.
+    /// Applies a member's heartbeat. Returns the member before and after.
     pub(crate) fn heartbeat(
         &mut self,
         change: &mut Change,
@@ -92,7 +92,7 @@ impl ConsumerGroups {
         }))
     }
 
-    /// The answer to a heartbeat. The assignment is told where it has changed, or where the member has told everything.
+    /// Builds the heartbeat response. It includes the assignment if that changed or if the request was a full one.
     pub(crate) fn heartbeat_answer(
         &self,
         request: &ConsumerGroupHeartbeatRequest,
@@ -125,7 +125,7 @@ impl ConsumerGroups {
         check_room("consumer", group.members.len(), max, is_known)
     }
 
-    /// What a member's change means for the group: records of it, and a new group epoch where that is due.
+    /// Writes the records for a member's change and bumps the group epoch if necessary.
     pub(crate) fn note(
         &mut self,
         change: &mut Change,
@@ -157,7 +157,7 @@ impl ConsumerGroups {
         })
     }
 
-    /// A new target where that is due, and the member's next step; the member after that.
+    /// Computes a new target if one is due, then reconciles the member and returns it.
     pub(crate) fn advance(
         &mut self,
         change: &mut Change,
@@ -189,7 +189,7 @@ impl ConsumerGroups {
         then.unwrap_or_else(default) != now
     }
 
-    /// The group's epoch goes up with what changes; whether the topics have, is looked at when they may have.
+    /// Bumps the group epoch on changes. Topic metadata is checked only if it may have changed.
     fn update_epoch(
         &mut self,
         change: &mut Change,
@@ -322,7 +322,7 @@ impl ConsumerGroup {
     }
 }
 
-/// What a request says of a member; what it leaves out stays.
+/// Updates a member from a request. Omitted fields keep their values.
 fn told(
     old: &ConsumerMember,
     context: &RequestContext,
@@ -368,8 +368,8 @@ pub(crate) fn dynamic_member(
     }
 }
 
-/// A static member that comes back takes the place of the one that left under its name. One that has not left is in
-/// its way, unless either uses the classic protocol.
+/// A rejoining static member replaces the one that left with its instance id. If that member has not left, the join
+/// fails, unless either uses the classic protocol.
 pub(crate) fn static_member(
     change: &mut Change,
     member_id: &Str,
@@ -410,7 +410,7 @@ pub(crate) fn known_static_member(
     }
 }
 
-/// A member may be one epoch behind where it did not get the last answer and has nothing beyond what it was given.
+/// A member may be one epoch behind if it missed the last response and owns nothing beyond its assignment.
 fn check_epoch(
     member: &ConsumerMember,
     epoch: i32,

@@ -12,7 +12,7 @@ use crate::record::GroupRecord;
 /// Which partitions a member may commit for.
 enum Committer<'a> {
     Any,
-    /// The member has moved on: partitions that it has had since this epoch or before (KIP-1251).
+    /// The member's epoch has advanced: only partitions that it has owned since this epoch or earlier (KIP-1251).
     Since(&'a ConsumerMember, i32),
 }
 
@@ -75,7 +75,7 @@ impl GroupKind for ConsumerGroup {
         self.subscriptions.contains_key(topic)
     }
 
-    /// The retention of each offset counts from its own commit. Topics that members subscribe to are asked for apart.
+    /// Each offset's retention starts at its own commit. Subscribed topics are checked separately.
     fn offsets_expire_since(&self) -> Option<ExpiresSince> {
         Some(ExpiresSince::Commit)
     }

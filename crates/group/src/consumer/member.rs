@@ -1,4 +1,4 @@
-//! One member of a consumer group. A value: what changes is a new member in its place.
+//! A member of a consumer group. It is immutable: a change replaces the member.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use crate::consumer::assignment::{self, Owned, Partitions};
 pub use crate::kind::{LEAVE_EPOCH, LEAVE_STATIC_EPOCH};
 use crate::topics::Topics;
 
-/// How far a member is on its way to the target assignment (Kafka's `MemberState`).
+/// A member's reconciliation state (Kafka's `MemberState`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberState {
     Stable,
-    /// It has to give partitions back first.
+    /// It must revoke partitions first.
     UnrevokedPartitions,
     /// It waits for partitions that others still have.
     UnreleasedPartitions,
@@ -64,7 +64,7 @@ pub struct ConsumerMember {
     pub assignor: Option<Str>,
     pub assigned: Arc<Owned>,
     pub pending_revocation: Arc<Owned>,
-    /// There for members that use the classic protocol.
+    /// Present for members that use the classic protocol.
     pub classic: Option<Arc<ClassicMemberMetadata>>,
 }
 
@@ -171,7 +171,7 @@ impl ConsumerMember {
         }
     }
 
-    /// The member without anything that it had.
+    /// The member with its assignment cleared.
     pub(crate) fn without_current(self) -> ConsumerMember {
         ConsumerMember {
             epoch: LEAVE_EPOCH,
@@ -182,7 +182,7 @@ impl ConsumerMember {
         }
     }
 
-    // Answers.
+    // Responses.
 
     pub(crate) fn describe(&self, target: &Partitions, names: &dyn Topics) -> describe::Member {
         let mut has: Partitions = Partitions::new();

@@ -1,12 +1,13 @@
-//! Consumer groups (KIP-848): the coordinator assigns, and each member moves to its assignment in its own time, by
-//! heartbeats. Source: Kafka's `ConsumerGroup` and the consumer half of `GroupMetadataManager`.
+//! Consumer groups (KIP-848): the coordinator computes the assignment, and each member converges to it independently
+//! through heartbeats. Source: Kafka's `ConsumerGroup` and the consumer half of `GroupMetadataManager`.
 //!
-//! Three epochs: the group's goes up when members, subscriptions or topics change; the target assignment has that of
-//! the group it was computed for ([`target`]); a member's is that of the target it has reached ([`reconcile`]).
-//! A member keeps what it has for as long as it is in its target: a rebalance stops nobody else.
+//! There are three epochs. The group epoch is bumped when members, subscriptions or topics change. The assignment epoch
+//! is the group epoch that the target was computed for ([`target`]). A member's epoch is that of the target it has
+//! reached ([`reconcile`]). A member keeps a partition as long as it is in its target, so a rebalance does not stop
+//! unaffected members.
 //!
-//! Everything is decided into records and replayed ([`group`]). Soft state are timers alone, and what may be looked at
-//! again later.
+//! Every change is written as records and replayed ([`group`]). The only soft state is timers and data that can be
+//! recomputed.
 
 pub(crate) mod assignment;
 mod describe;
@@ -39,7 +40,7 @@ use crate::topics::Topics;
 
 pub(crate) type Write = milena_coordinator::Write<GroupRecord, After>;
 
-/// What remains to be done when a write is committed or has failed.
+/// The follow-up action after a write is committed or has failed.
 #[derive(Debug)]
 pub enum After {
     Resolve(Resolve),
@@ -54,7 +55,7 @@ pub struct Resolve {
     rights: Option<Arc<dyn TopicRights>>,
 }
 
-/// What the consumer groups of one partition decide with, beside the group itself.
+/// The state that the consumer groups of one partition share.
 pub(crate) struct ConsumerGroups {
     pub(crate) config: Arc<GroupConfig>,
     pub(crate) topics: Arc<dyn Topics + Send + Sync>,

@@ -1,6 +1,6 @@
-//! The next step of one member towards the target assignment (Kafka's `CurrentAssignmentBuilder`): first it gives back
-//! what it is not to have, then it gets what is free. It moves to the target's epoch as soon as it has nothing left to
-//! give back; what others still have comes later.
+//! Moves one member a step towards the target assignment (Kafka's `CurrentAssignmentBuilder`). The member first revokes
+//! the partitions outside its target, then receives those that are free. It moves to the target's epoch as soon as it
+//! has nothing left to revoke; partitions that others still own follow later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,14 +12,14 @@ use crate::consumer::group::ConsumerGroup;
 use crate::consumer::member::{ConsumerMember, MemberState};
 use crate::topics::Topics;
 
-/// What the step depends on.
+/// The inputs of a reconciliation step.
 pub(crate) struct Reconciling<'a> {
     pub(crate) group: &'a ConsumerGroup,
     pub(crate) topics: &'a dyn Topics,
     pub(crate) target_epoch: i32,
     pub(crate) target: &'a Partitions,
     pub(crate) subscription_changed: bool,
-    /// What the member says it has.
+    /// The owned partitions that the member reports.
     pub(crate) reported: Option<&'a Reported>,
 }
 
@@ -58,7 +58,7 @@ impl Reconciling<'_> {
             .collect()
     }
 
-    /// The target stays, but what the member no longer subscribes to is taken away at once.
+    /// The target is unchanged, but partitions of unsubscribed topics are revoked immediately.
     fn drop_unsubscribed(&self, member: &ConsumerMember) -> ConsumerMember {
         let subscribed = self.subscribed(member);
         let (kept, dropped): (Owned, Owned) = member
@@ -124,7 +124,7 @@ impl Reconciling<'_> {
         }
     }
 
-    /// Adds what is in the target and free; whether others still have some of it.
+    /// Adds the free partitions of the target. Returns whether other members still own some of it.
     fn take_free(
         &self,
         member: &ConsumerMember,

@@ -1,5 +1,5 @@
-//! Subscriptions by regular expression: which topics they stand for is looked at when one is new, when topics were
-//! created, and now and then. It is a decision of its own, after the one that asked for it is committed.
+//! Subscriptions by regular expression. Expressions are resolved to topics when one is added, when topics are created,
+//! and periodically. Resolution is a separate write that follows the commit of the write that triggered it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,14 +15,14 @@ use crate::consumer::{ConsumerGroups, Refusal, Resolve, Write, refuse};
 use crate::record::{ConsumerRecord, Resolved};
 use crate::turn::Turn;
 
-/// Least time between two looks at the topics for one group.
+/// The minimum interval between two resolutions for one group.
 const REFRESH_INTERVAL_MS_MIN: i64 = 10_000;
 
 /// What a member's change means for its regular expression.
 #[derive(Default)]
 pub(crate) struct RegexUpdate {
     pub(crate) changed: bool,
-    /// It changed, and what the new one stands for is known.
+    /// It changed, and the new expression is already resolved.
     pub(crate) resolved: bool,
 }
 
@@ -89,7 +89,7 @@ impl ConsumerGroups {
         Some(regexes.keys().cloned().collect())
     }
 
-    /// Looks at all topics, and writes what the regular expressions stand for now.
+    /// Matches all topics and writes the resolved regular expressions.
     pub(crate) fn resolve_regexes(
         &mut self,
         resolve: &Resolve,

@@ -1,4 +1,4 @@
-//! A new target assignment: what the assignor says, as records of what changes.
+//! Computes a new target assignment and writes records for the changes.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(crate) fn is_homogeneous(regexes: &Counts, topics: &Subscriptions, members: 
     }
 }
 
-/// What the assignment is for.
+/// The inputs of the assignment.
 pub(crate) struct Targeting<'a> {
     pub(crate) group: &'a ConsumerGroup,
     pub(crate) topics: &'a dyn Topics,

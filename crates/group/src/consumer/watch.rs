@@ -1,4 +1,4 @@
-//! Soft state about topics: which groups are to look at their topics again, hashes of topics, and settings.
+//! Soft state about topics: the groups that must refresh their topic metadata, topic hashes, and settings.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use crate::consumer::group::ConsumerGroup;
 use crate::kind::GroupKind;
 use crate::topics::Seen;
 
-/// What is known of topics beside the groups themselves.
+/// Topic state that is kept outside the groups.
 #[derive(Debug, Default)]
 pub(crate) struct Watch {
     pub(crate) seen: Seen,
-    /// Groups whose regular expressions are about to be looked at.
+    /// Groups whose regular expressions are about to be resolved.
     pub(crate) resolving: BTreeSet<Str>,
     /// The newest metadata that brought topics.
     pub(crate) newest_topics: i64,
@@ -37,12 +37,13 @@ impl ConsumerGroups {
         self.watch.seen.forget(group_id);
     }
 
-    /// Forgets the groups that are not there: each takes its place here before it is recorded, and some never are.
+    /// Drops the entries of groups that do not exist. An entry is added before its group is written, and some groups
+    /// never are.
     pub(crate) fn retain(&mut self, is_there: impl Fn(&Str) -> bool) {
         self.watch.seen.retain(is_there);
     }
 
-    /// Whether the group's topics may have changed since it looked at them.
+    /// Whether the group's topics may have changed since its last refresh.
     pub(crate) fn is_stale(&self, group: &ConsumerGroup, now: Now) -> bool {
         self.watch.seen.is_stale(&group.id, group.epoch, now)
     }

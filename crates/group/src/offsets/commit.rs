@@ -1,4 +1,4 @@
-//! The offsets of an OffsetCommit or TxnOffsetCommit that the group takes.
+//! Writes the accepted offsets of an OffsetCommit or TxnOffsetCommit.
 
 use milena_base::{ErrorCode, Now};
 use milena_protocol::offset_commit_request::OffsetCommitRequestPartition;

@@ -1,4 +1,4 @@
-//! What ends committed offsets: OffsetDelete (KIP-496), a deleted group, a deleted topic.
+//! Deletes committed offsets, on OffsetDelete (KIP-496) or when a group or topic is deleted.
 
 use milena_base::{ErrorCode, Uuid};
 use milena_protocol::offset_delete_response::{
@@ -12,7 +12,7 @@ use crate::record::{GroupRecord, OffsetKey};
 use crate::topics::DeletedTopic;
 
 impl Offsets {
-    /// Ends offsets of topics that nobody in the group subscribes to.
+    /// Deletes the offsets of topics that no member subscribes to.
     pub(crate) fn delete(
         &self,
         request: &OffsetDeleteRequest,

@@ -1,4 +1,4 @@
-//! Committed offsets as an OffsetFetch wants them.
+//! Reads committed offsets for OffsetFetch.
 
 use std::collections::BTreeSet;
 
@@ -12,11 +12,11 @@ use milena_protocol::offset_fetch_response::{
 use crate::offsets::{CommittedOffset, OffsetTable};
 use crate::record::OffsetKey;
 
-/// What a fetch of one group's offsets reads. It needs the shard no more.
+/// A snapshot for fetching one group's offsets. It does not borrow the shard.
 pub(crate) struct View {
     /// `None`: there is no such group.
     pub(crate) table: Option<OffsetTable>,
-    /// What open transactions may change, where offsets have to be stable.
+    /// The offsets pending in open transactions, if stable offsets are required.
     pub(crate) open: BTreeSet<OffsetKey>,
 }
 
@@ -99,7 +99,7 @@ impl View {
     }
 }
 
-/// An offset of a deleted topic of the same name does not count, where both sides know the id.
+/// If both sides know the topic id, ignore an offset of a deleted topic with the same name.
 fn of_topic(offset: &CommittedOffset, topic_id: Uuid) -> bool {
     offset.topic_id == topic_id || offset.topic_id.is_zero() || topic_id.is_zero()
 }

@@ -19,7 +19,7 @@ pub use crate::record::OffsetKey;
 /// An offset as it was committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// Where the record of the commit stands in `__consumer_offsets`.
+    /// The offset of the commit record in `__consumer_offsets`.
     pub record_offset: Offset,
     pub offset: i64,
     /// −1: none was given.
@@ -29,7 +29,7 @@ pub struct CommittedOffset {
     pub commit_timestamp: i64,
     /// Set by requests before version 5 that bring their own retention; −1: none.
     pub expire_timestamp: i64,
-    /// Zero where the committer did not know it.
+    /// Zero if the committer did not know it.
     pub topic_id: Uuid,
 }
 
@@ -145,7 +145,8 @@ pub(crate) struct Offsets {
 }
 
 impl Offsets {
-    /// Takes a record in. Within a transaction it waits for the marker; a tombstone ends it everywhere.
+    /// Replays a record. A transactional offset stays pending until the marker; a tombstone also removes pending
+    /// offsets.
     pub(crate) fn replay(
         &mut self,
         record_offset: Offset,

@@ -22,7 +22,7 @@ use milena_protocol::{
 use super::{from_topics, to_topics, written};
 use crate::assignor::Partitions;
 
-/// The topics that a regular expression stood for when it was last looked at.
+/// The topics that a regular expression matched when it was last resolved.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Resolved {
     pub topics: Arc<BTreeSet<Str>>,
@@ -50,7 +50,7 @@ impl Resolved {
     }
 }
 
-/// A record, or its end.
+/// A record or its tombstone.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ConsumerRecord {
     Metadata(Option<ConsumerGroupMetadataValue>),
@@ -144,7 +144,7 @@ impl ConsumerRecord {
                 (&key.group_id, record)
             }
             Key::ConsumerGroupPartitionMetadata(key) => {
-                // Only that it is there matters: it is ended at the next chance.
+                // Only its presence matters: a tombstone is written at the next opportunity.
                 let value = take!(value, ConsumerGroupPartitionMetadata);
                 let value = value.map(|_| ConsumerGroupPartitionMetadataValue::default());
                 (&key.group_id, ConsumerRecord::PartitionMetadata(value))
@@ -182,7 +182,7 @@ impl ConsumerRecord {
         Some((group.detached(), record))
     }
 
-    /// Whether it ends something. Nothing comes into being by that.
+    /// Whether this is a tombstone. A tombstone never creates a group.
     pub(crate) fn is_tombstone(&self) -> bool {
         match self {
             ConsumerRecord::Metadata(value) => value.is_none(),

@@ -76,29 +76,29 @@ impl OffsetKey {
 /// One record, parsed.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GroupRecord {
-    /// A committed offset, or its end.
+    /// A committed offset or its tombstone.
     Offset {
         key: OffsetKey,
         value: Option<OffsetCommitValue>,
     },
-    /// A classic group, or its end.
+    /// A classic group or its tombstone.
     Classic {
         group: Str,
         value: Option<GroupMetadataValue>,
     },
-    /// A part of a consumer group (KIP-848), or its end.
+    /// A consumer group record (KIP-848) or its tombstone.
     Consumer { group: Str, record: ConsumerRecord },
-    /// A part of a share group (KIP-932), or its end.
+    /// A share group record (KIP-932) or its tombstone.
     Share {
         group: Str,
         record: ShareGroupRecord,
     },
-    /// A part of a streams group (KIP-1071), or its end.
+    /// A streams group record (KIP-1071) or its tombstone.
     Streams { group: Str, record: StreamsRecord },
 }
 
 impl GroupRecord {
-    /// A classic group's end.
+    /// The tombstone of a classic group.
     pub fn classic_tombstone(group: &Str) -> GroupRecord {
         GroupRecord::Classic {
             group: group.clone(),
@@ -106,7 +106,7 @@ impl GroupRecord {
         }
     }
 
-    /// An offset's end.
+    /// The tombstone of an offset.
     pub fn offset_tombstone(key: OffsetKey) -> GroupRecord {
         GroupRecord::Offset { key, value: None }
     }

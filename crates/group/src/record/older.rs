@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn brokers_before_2_1_are_told_when_an_offset_expires() {
+    fn values_for_brokers_before_2_1_have_an_expiry_time() {
         let [offset, _] = records();
         let old = SeenVersions::default().readable(500);
         let written = offset.encode_as(old).expect("it is written");

@@ -41,7 +41,7 @@ pub struct ShareAssignment {
     pub partitions: Arc<Partitions>,
 }
 
-/// A record, or its end.
+/// A record or its tombstone.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ShareGroupRecord {
     Metadata(Option<ShareGroupMetadataValue>),
@@ -147,7 +147,7 @@ impl ShareGroupRecord {
         Some((group.detached(), record))
     }
 
-    /// Whether it ends something. Nothing comes into being by that.
+    /// Whether this is a tombstone. A tombstone never creates a group.
     pub(crate) fn is_tombstone(&self) -> bool {
         match self {
             ShareGroupRecord::Metadata(value) => value.is_none(),
@@ -178,7 +178,7 @@ fn to_current(of: &ShareAssignment) -> ShareGroupCurrentMemberAssignmentValue {
     ShareGroupCurrentMemberAssignmentValue {
         member_epoch: of.epoch,
         previous_member_epoch: of.previous_epoch,
-        // Stable: a member of a share group gives nothing back first.
+        // Always stable: share group members never revoke partitions first.
         state: 0,
         assigned_partitions: to_topics(&of.partitions, topic),
     }

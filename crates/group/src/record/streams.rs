@@ -19,7 +19,7 @@ use super::tasks::{MemberTasks, TargetTasks, Task, from_lists, to_lists};
 use super::topology::RecordedTopology;
 use super::written;
 
-/// How far a member is, and what it has.
+/// A member's reconciliation state and current tasks.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CurrentTasks {
     pub epoch: i32,
@@ -30,7 +30,7 @@ pub struct CurrentTasks {
     pub pending_revocation: Arc<MemberTasks>,
 }
 
-/// A record, or its end.
+/// A record or its tombstone.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StreamsRecord {
     Metadata(Option<StreamsGroupMetadataValue>),
@@ -130,7 +130,7 @@ impl StreamsRecord {
         Some((group.detached(), record))
     }
 
-    /// Whether it ends something. Nothing comes into being by that.
+    /// Whether this is a tombstone. A tombstone never creates a group.
     pub(crate) fn is_tombstone(&self) -> bool {
         match self {
             StreamsRecord::Metadata(value) => value.is_none(),

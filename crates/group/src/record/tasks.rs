@@ -10,7 +10,7 @@ pub type Task = (Str, i32);
 /// Tasks of one role.
 pub type Tasks = BTreeSet<Task>;
 
-/// What a member is to have.
+/// A member's target tasks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TargetTasks {
     pub active: Tasks,
@@ -18,7 +18,7 @@ pub struct TargetTasks {
     pub warmup: Tasks,
 }
 
-/// What a member has, or is to give back.
+/// The tasks that a member owns or must revoke.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberTasks {
     /// Each with the epoch in which the member got it.
@@ -49,7 +49,7 @@ pub(crate) fn to_lists<'a, T>(
     lists.map(|(id, partitions)| list(id, partitions)).collect()
 }
 
-/// The other way. The ids are copied out of what was read.
+/// The inverse conversion. The ids are copied out of the read buffer.
 pub(crate) fn from_lists<T>(lists: Vec<T>, parts: impl Fn(T) -> (Str, Vec<i32>)) -> Tasks {
     let lists = lists.into_iter().map(parts);
     let tasks = lists.flat_map(|(id, partitions)| {

@@ -1,6 +1,6 @@
-//! The record of a streams application's topology. Beside what Kafka has in it, ours may hold the description that a member has
-//! sent (KIP-1331), in a tagged field of a number that Kafka does not use: its brokers pass over fields that they don't know, and write the record
-//! once for each topology. So the description moves with the group, and ends with it.
+//! The topology record of a streams application. In addition to Kafka's fields, it may hold the description that a
+//! member sent (KIP-1331), in a tagged field that Kafka does not use. Kafka ignores unknown tagged fields and writes
+//! the record once per topology, so the description moves with the group and is deleted with it.
 
 use bytes::Bytes;
 use milena_protocol::streams_group_topology_value::Subtopology;
@@ -58,7 +58,7 @@ impl RecordedTopology {
 fn description(raw: &Bytes) -> Result<Option<Bytes>, DecodeError> {
     let mut reader = Reader::new(raw.clone());
     let (_version, _epoch) = (reader.i16()?, reader.i32()?);
-    // A compact array says one more than it has.
+    // A compact array stores its length plus one.
     for _ in 1..reader.uvarint()? {
         Subtopology::read(&mut reader, VERSION, true)?;
     }

@@ -1,7 +1,7 @@
-//! Members that use the classic protocol in a consumer group, which it has while its members change from one protocol
-//! to the other. They join and synchronise as ever; but nobody leads, and what each is to have comes from the group's
-//! target. A member that is to give something back, or can get more, is told to join again. Source: the functions
-//! `…ToConsumerGroup` of Kafka's `GroupMetadataManager`.
+//! Classic protocol members in a consumer group, which exist during an online migration between the protocols. They use
+//! JoinGroup and SyncGroup as usual, but there is no leader: assignments come from the group's target. A member that
+//! must revoke partitions, or can receive more, is asked to rejoin. Source: the `…ToConsumerGroup` methods of Kafka's
+//! `GroupMetadataManager`.
 
 use std::sync::Arc;
 
@@ -152,7 +152,7 @@ impl GroupShard {
         {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        // One that gives something back has joined already, and joins again when it has.
+        // A member that is revoking partitions has already joined, and rejoins when it is done.
         if self.is_behind(group, member, turn) && member.state != MemberState::UnrevokedPartitions {
             await_join(group, member, turn);
             return Err(ErrorCode::RebalanceInProgress);
@@ -333,7 +333,7 @@ fn leaving_member<'a>(
     }
 }
 
-/// Whether something that the member is to have is still with another.
+/// Whether another member still owns part of this member's target.
 fn waits_for_others(group: &ConsumerGroup, member: &ConsumerMember) -> bool {
     let target = group.target_of(&member.id, None);
     target.iter().any(|(&topic, partitions)| {

@@ -1,5 +1,5 @@
-//! How members of consumer groups leave: by themselves, for a while, or because their time is over. Where only members of
-//! the classic protocol stay, the group changes its kind.
+//! Removes members of consumer groups: on request, temporarily, or after a timeout. If only classic protocol members
+//! remain, the group is downgraded.
 
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ impl GroupShard {
         Ok((self.fence(&group, vec![Arc::new(member)], turn), response))
     }
 
-    /// Takes members out, and with the last one of the consumer protocol the kind of the group.
+    /// Removes members, and downgrades the group when the last consumer protocol member leaves.
     pub(crate) fn fence(
         &mut self,
         group: &Arc<ConsumerGroup>,
@@ -70,7 +70,7 @@ impl GroupShard {
         write.map_after(After::Consumer)
     }
 
-    /// A member has been silent too long, or has not done in time what the protocol asks of it.
+    /// Fences a member whose session, join or sync timeout has expired.
     pub(crate) fn member_timer(
         &mut self,
         group_id: &Str,

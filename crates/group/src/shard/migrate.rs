@@ -1,6 +1,6 @@
-//! Groups that change their kind while they have members (`group.consumer.migration.policy`). A classic group becomes
-//! a consumer group when the first member with the new protocol joins, and a consumer group becomes a classic one when
-//! the last member with the new protocol goes. Everybody keeps its partitions.
+//! Online migration between group types (`group.consumer.migration.policy`). A classic group is upgraded when the first
+//! consumer protocol member joins, and a consumer group is downgraded when the last one leaves. All members keep their
+//! partitions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -148,8 +148,8 @@ impl GroupShard {
         }
     }
 
-    /// The change will be written: members that wait for a classic rebalance have to join anew. If it cannot be written the
-    /// group stays, and its timers go on.
+    /// The upgrade will be written, so members that wait for a classic rebalance must rejoin. If the write fails, the
+    /// classic group remains and its timers keep running.
     pub(crate) fn announce_upgrade(&mut self, group: &ConsumerGroup, turn: &mut Turn<'_>) {
         reached("a classic group becomes a consumer group");
         tracing::info!(group = %group.id, "converting a classic group to a consumer group");
@@ -237,7 +237,7 @@ impl GroupShard {
         Ok(write.after(After::Downgraded(group.clone())))
     }
 
-    /// The change could not be written: the group becomes what it was.
+    /// The write failed, so the group reverts to its previous type.
     pub(crate) fn undo_downgrade(
         &mut self,
         group: Arc<ConsumerGroup>,
@@ -285,7 +285,7 @@ fn members_of(
             .flat_map(|(id, set)| set.iter().map(|p| (*id, *p)));
         for partition in each {
             if !taken.insert(partition) {
-                // An assignor that gives a partition to several is none that there is here.
+                // No server-side assignor assigns a partition to several members.
                 return Err(Unusable::CustomAssignor);
             }
         }
@@ -335,7 +335,7 @@ fn target_of(member: &ConsumerMember) -> Partitions {
         .collect()
 }
 
-/// The classic group with those that stay; each is assigned what it was to have.
+/// Builds the classic group from the remaining members, each with its target as its assignment.
 fn classic_of(
     change: &Downgrade<'_>,
     topics: &dyn Topics,

@@ -55,10 +55,10 @@ impl Group {
     }
 }
 
-/// What remains to be done when a write is committed or has failed.
+/// The follow-up action after a write is committed or has failed.
 #[derive(Debug)]
 pub enum After {
-    /// A group was recorded for the first time; where that fails it has never been.
+    /// A group was written for the first time. If the write fails, the group is removed.
     Created {
         group: Str,
         ticket: Ticket<JoinGroupResponse>,
@@ -71,15 +71,15 @@ pub enum After {
     Downgraded(Arc<ConsumerGroup>),
 }
 
-/// What all partitions know.
+/// The state shared by all partitions.
 #[derive(Clone)]
 pub struct GroupShared {
     pub config: Arc<GroupConfig>,
-    /// Tells which topics exist whenever it is asked.
+    /// Provides the current topic metadata.
     pub topics: Arc<dyn Topics + Send + Sync>,
 }
 
-/// The committed state, for answers that leave at once.
+/// The committed state, for responses that are sent immediately.
 #[derive(Clone, Debug, Default)]
 pub struct Committed {
     /// Ids of the groups that are committed. What happens in a group is soft state, and read as it is now.
@@ -225,7 +225,7 @@ impl GroupShard {
         Some(write.map_after(|after| After::Classic(id, after)))
     }
 
-    /// Tombstones for what has expired. A group goes when it is empty and has no offset left.
+    /// Writes tombstones for expired offsets, and deletes empty groups that have no offsets left.
     fn expire(&self, wall_ms: i64) -> Write {
         let mut records = Vec::new();
         let retention_ms = self.config.offsets_retention_ms;
@@ -266,7 +266,8 @@ impl GroupShard {
         }
     }
 
-    /// The records of one kind of group end nothing of another: after a change of kind they may come late.
+    /// Records of one group type must not delete a group of another type, because they may arrive late after a
+    /// migration.
     fn replay_consumer(&mut self, id: Str, record: ConsumerRecord) {
         let group = match self.groups.get(&id) {
             Some(Group::Consumer(group)) => group.clone(),
@@ -302,7 +303,7 @@ impl GroupShard {
         of_kind: fn(Arc<G>) -> Group,
         replay: impl FnOnce(&mut G) -> bool,
     ) {
-        // The maps are given up first, so that the group is changed in its place where nobody else holds it.
+        // Remove the group from the maps first, so that it is updated in place if there is no other reference.
         self.groups.remove(&id);
         self.leave_maps_of_kinds(&id);
         match replay(Arc::make_mut(&mut group)) {

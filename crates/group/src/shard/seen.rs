@@ -1,4 +1,4 @@
-//! A shard's groups as they are shown from outside.
+//! Read-only summaries of a shard's groups.
 
 use milena_base::Instant;
 use milena_protocol::Str;
@@ -7,7 +7,7 @@ use crate::shard::{Committed, GroupShard};
 
 const HOUR_NANOS: u64 = 3_600_000_000_000;
 
-/// A group in the words of ListGroups.
+/// A group as ListGroups reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeenGroup {
     pub id: Str,

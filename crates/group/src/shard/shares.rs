@@ -1,4 +1,4 @@
-//! Share groups among the others: which group a request is for, members whose time is over, and the end of a group.
+//! Share groups within a shard: lookup, member timeouts and deletion.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ impl GroupShard {
         self.shares.get(id).cloned()
     }
 
-    /// The group that a request is for; a new one where `makes` and there is none. Another kind of group stays what it is.
+    /// Returns the request's group, creating it if `makes` is set. A group of another type is not converted.
     pub(crate) fn share_group_for(
         &self,
         id: &Str,
@@ -53,7 +53,8 @@ impl GroupShard {
         Some(write.map_after(After::Share))
     }
 
-    /// A share group ends after its states, which the share coordinator has. `None`: it has none, or is no such group.
+    /// A share group is deleted after its states in the share coordinator. Returns `None` if it has none or is not a
+    /// share group.
     pub(crate) fn delete_share_group(
         &mut self,
         id: &Str,

@@ -1,5 +1,5 @@
-//! Streams groups among the others: which group a request is for, and members whose time is over. An empty group changes between the
-//! classic and the streams protocol, and keeps its offsets.
+//! Streams groups within a shard: lookup and member timeouts. An empty group can switch between the classic and streams
+//! protocols, and keeps its offsets.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ impl GroupShard {
         self.streams.get(id).cloned()
     }
 
-    /// The group that a request is for; a new one where a member joins one that is not there, or is an empty classic group.
+    /// Returns the request's group. A join creates it if it does not exist or is an empty classic group.
     pub(crate) fn streams_group_for(&self, id: &Str, joins: bool) -> Result<Change, Refusal> {
         let new = |records| Change {
             group: Arc::new(StreamsGroup::new(id.detached())),

@@ -21,7 +21,7 @@ pub struct ShareGroup {
     pub(crate) id: Str,
     pub(crate) epoch: i32,
     pub(crate) metadata_hash: i64,
-    /// −1: the target assignment is gone, and the group about to go.
+    /// −1 if the target assignment was deleted and the group is about to be.
     pub(crate) assignment_epoch: i32,
     /// When the target assignment was computed, in milliseconds since 1970; 0 means that the next is not to wait.
     pub(crate) assignment_timestamp: i64,
@@ -32,7 +32,8 @@ pub struct ShareGroup {
     pub(crate) subscriptions: Subscriptions,
     /// The members in Kafka's order.
     order: Arc<java::Table>,
-    /// What [`ShareGroup::has_unassigned`] has found since the last record: a heartbeat must not look at all members.
+    /// The result of [`ShareGroup::has_unassigned`], cached until the next record so that a heartbeat does not scan all
+    /// members.
     has_unassigned: OnceLock<bool>,
 }
 
@@ -89,7 +90,7 @@ impl ShareGroup {
         self.record(ShareGroupRecord::Topics(Some(Box::new(topics))))
     }
 
-    /// Whether partitions whose states are there are in nobody's target.
+    /// Whether any initialized partition is in no member's target.
     pub(crate) fn has_unassigned(&self) -> bool {
         let is_unassigned = |(id, (name, partitions)): (&Uuid, &(Str, BTreeSet<i32>))| {
             let of_topic = self.targets.values().filter_map(|target| target.get(id));
@@ -150,7 +151,7 @@ impl ShareGroup {
 
     // Records.
 
-    /// Takes a record in; false when the group is gone.
+    /// Replays a record. Returns false if the group was deleted.
     pub(crate) fn replay(&mut self, record: ShareGroupRecord) -> bool {
         self.has_unassigned = OnceLock::new();
         match record {

@@ -18,11 +18,11 @@ use crate::share::member::ShareMember;
 use crate::share::{JOIN_EPOCH, ShareGroups, Write, target};
 use crate::turn::{Timer, Turn, after_ms, may_assign};
 
-/// When a member is to ask again for partitions that it can't have yet, instead of waiting for its usual heartbeat.
+/// The shorter heartbeat interval of a member whose partitions cannot be assigned yet.
 const SOON_MS: i32 = 500;
 
 impl ShareGroups {
-    /// What a member says of itself, and what it gets for it.
+    /// Applies a member's heartbeat and builds the response.
     pub(crate) fn heartbeat(
         &mut self,
         group: &Arc<ShareGroup>,
@@ -79,7 +79,7 @@ impl ShareGroups {
         Ok((write, answer))
     }
 
-    /// Takes a member out. The group's epoch goes up, so that others get what it had.
+    /// Removes a member and bumps the group epoch, so that its partitions are reassigned.
     pub(crate) fn remove(
         &mut self,
         group: &Arc<ShareGroup>,
@@ -108,7 +108,7 @@ impl ShareGroups {
         Write::new(records)
     }
 
-    /// The partition was loaded: members that say nothing from now on are to go.
+    /// Starts the members' session timeouts after the partition is loaded.
     pub(crate) fn load(&self, group: &ShareGroup, turn: &mut Turn<'_>) {
         let timeout_ms = self.settings_of(&group.id).session_timeout_ms;
         for id in group.members.keys() {
@@ -123,7 +123,7 @@ impl ShareGroups {
         check_room("share", group.members.len(), max, is_known)
     }
 
-    /// The group's epoch goes up with its subscriptions and topics, and when states of new partitions were made.
+    /// Bumps the group epoch when subscriptions or topics change, or when new partitions have been initialized.
     fn update_epoch(
         &mut self,
         group: &ShareGroup,
@@ -200,7 +200,7 @@ fn member(
     }
 }
 
-/// A member may be one epoch behind: it did not get the last answer.
+/// A member may be one epoch behind if it missed the last response.
 fn check_epoch(member: &ShareMember, epoch: i32) -> Result<(), Refusal> {
     let known = [JOIN_EPOCH, member.epoch(), member.assigned.previous_epoch];
     if known.contains(&epoch) {
@@ -209,7 +209,7 @@ fn check_epoch(member: &ShareMember, epoch: i32) -> Result<(), Refusal> {
     wrong_epoch(epoch, member.epoch(), "partitions")
 }
 
-/// What a request says of a member; what it leaves out stays.
+/// Updates a member from a request. Omitted fields keep their values.
 fn said(
     old: &ShareMember,
     context: &RequestContext,

@@ -1,4 +1,4 @@
-//! A share group as a [`GroupKind`]. It has no committed offsets: how far it is stands in the share coordinator's log.
+//! A share group as a [`GroupKind`]. It has no committed offsets: its progress is in the share coordinator's log.
 
 use milena_base::ErrorCode;
 use milena_protocol::Str;
@@ -33,7 +33,7 @@ impl GroupKind for ShareGroup {
         None
     }
 
-    /// How far it is would go with it.
+    /// Its progress would be lost with it.
     fn may_be_forgotten(&self) -> bool {
         false
     }
@@ -53,12 +53,12 @@ impl GroupKind for ShareGroup {
         Err(ErrorCode::GroupIdNotFound)
     }
 
-    /// Anybody may see that there are none.
+    /// Any client may fetch the (empty) offsets.
     fn validate_offset_fetch(&self, _: &OffsetFetchRequestGroup) -> Result<(), ErrorCode> {
         Ok(())
     }
 
-    /// In the order that a replaying broker of Apache Kafka wants.
+    /// In the order that Kafka's replay requires.
     fn tombstones(&self, _: &Str, records: &mut Vec<GroupRecord>) {
         let mut end = |record| records.push(self.record(record));
         let ids = || self.members.keys().cloned();

@@ -1,4 +1,4 @@
-//! One member of a share group. A value: what changes is a new member in its place.
+//! A member of a share group. It is immutable: a change replaces the member.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -59,7 +59,7 @@ impl ShareMember {
         }
     }
 
-    /// The member without anything that it had.
+    /// The member with its assignment cleared.
     pub(crate) fn without_assignment(self) -> ShareMember {
         let assigned = ShareAssignment {
             epoch: LEAVE_EPOCH,

@@ -1,9 +1,9 @@
-//! Share groups (KIP-932): many members read one partition, and each record goes to one of them. The coordinator only says
-//! who reads which partition, by heartbeats; the partition's leader deals out the records, and the share coordinator keeps what became of
-//! them. Source: Kafka's `ShareGroup` and the share half of `GroupMetadataManager`.
+//! Share groups (KIP-932): many members read one partition, and each record is delivered to one of them. The group
+//! coordinator only assigns partitions, through heartbeats. The partition leader delivers the records, and the share
+//! coordinator stores their delivery state. Source: Kafka's `ShareGroup` and the share half of `GroupMetadataManager`.
 //!
-//! Epochs are those of consumer groups, but a member takes its target at once: nobody has to give anything back first.
-//! A partition is assigned once the share coordinator has a state for it ([`states`]): until then members have it in their subscription alone.
+//! Epochs work as in consumer groups, but a member moves to its target immediately, without revocation. A partition is
+//! assigned only after the share coordinator has initialized its state ([`states`]).
 
 mod group;
 mod heartbeat;
@@ -29,14 +29,14 @@ use crate::topics::{Seen, Topics};
 
 pub(crate) type Write = milena_coordinator::Write<GroupRecord, After>;
 
-/// What the share groups of one partition decide with, beside the group itself.
+/// The state that the share groups of one partition share.
 pub(crate) struct ShareGroups {
     /// The partition of `__consumer_offsets`.
     shard: i32,
     config: Arc<GroupConfig>,
     topics: Arc<dyn Topics + Send + Sync>,
     seen: Seen,
-    /// What the share coordinator is asked, by number.
+    /// Pending requests to the share coordinator, by number.
     waiting: BTreeMap<u64, Waiting>,
     last: u64,
 }
@@ -66,7 +66,8 @@ impl ShareGroups {
         self.seen.forget(group_id);
     }
 
-    /// Forgets the groups that are not there: each takes its place here before it is recorded, and some never are.
+    /// Drops the entries of groups that do not exist. An entry is added before its group is written, and some groups
+    /// never are.
     pub(crate) fn retain(&mut self, is_there: impl Fn(&Str) -> bool) {
         self.seen.retain(is_there);
     }

@@ -1,5 +1,5 @@
-//! What a share group asks the share coordinator about its partitions, and what follows from the answers. Before it asks, the group
-//! records what it is about to do: whoever coordinates it next goes on from there.
+//! A share group's requests to the share coordinator, and the handling of their results. The group records its intent
+//! before it sends a request, so that the next coordinator can resume the work.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,11 +22,11 @@ use crate::share::group::{ShareGroup, Subscriptions};
 use crate::share::{ShareGroups, Write};
 use crate::turn::{StateOperation, StateTask, StateTaskId, Turn};
 
-/// The records are committed: the share coordinator is to be asked what has this number.
+/// The records are committed, so the request with this number can be sent to the share coordinator.
 #[derive(Debug)]
 pub struct After(u64);
 
-/// What the share coordinator is asked for a group.
+/// A group's pending request to the share coordinator.
 #[derive(Debug)]
 pub(crate) struct Waiting {
     group: Str,
@@ -36,10 +36,10 @@ pub(crate) struct Waiting {
     then: Then,
 }
 
-/// Who waits for it.
+/// The request that waits for the result.
 #[derive(Debug)]
 pub(crate) enum Then {
-    /// Nobody: new partitions are assigned with the next heartbeats.
+    /// No request waits: new partitions are assigned in later heartbeats.
     Initialized,
     Altered(
         Ticket<AlterShareGroupOffsetsResponse>,
@@ -56,7 +56,7 @@ pub(crate) enum Then {
     ),
 }
 
-/// What is known of a partition that was asked for. `lag`: records that are not dealt with yet, −1 where that is not known.
+/// A group's progress in a partition. `lag` is the number of unprocessed records, or −1 if unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareProgress {
     pub start_offset: i64,
@@ -151,7 +151,7 @@ impl ShareGroups {
         self.last
     }
 
-    /// Has the share coordinator asked once the records are committed.
+    /// Sends the request to the share coordinator once the records are committed.
     pub(crate) fn ask_after(
         &mut self,
         group: &Str,
@@ -188,7 +188,7 @@ impl ShareGroups {
         });
     }
 
-    /// The group that an answer is for. `None`: nobody waits for it any more.
+    /// The group that a result belongs to, or `None` if the request is no longer pending.
     pub(crate) fn group_of(&self, asked: StateTaskId) -> Option<&Str> {
         let waiting = self.waiting.get(&asked.number)?;
         (waiting.epoch == Some(asked.epoch)).then_some(&waiting.group)
@@ -253,7 +253,7 @@ impl ShareGroups {
         }
     }
 
-    /// Looks at partitions for somebody who describes the group, whether it exists or not.
+    /// Reads the state of partitions for a describe request, whether or not the group exists.
     pub(crate) fn look(
         &mut self,
         group: &Str,
@@ -322,8 +322,8 @@ pub(crate) fn with_initializing(topics: &ShareTopics, new: NamedPartitions) -> S
     topics
 }
 
-/// The states that were made are there; the others are to be asked for again. `begins`: a new topic is there as a whole, or not, since
-/// the group begins all its partitions in the same way.
+/// Records the initialized states; the others are retried. `begins`: a new topic is initialized entirely or not at all,
+/// because all its partitions must start in the same way.
 fn settled(group: &ShareGroup, told: &StateResults, begins: bool) -> ShareTopics {
     let mut topics = ShareTopics::clone(&group.topics);
     let failed = told.results.iter().filter(|(_, result)| result.is_err());
@@ -415,7 +415,7 @@ fn described(
     answer
 }
 
-/// A partition that does not exist is as one that nobody has read.
+/// A partition that does not exist is reported as unread.
 fn describe(
     partition: &mut DescribeShareGroupOffsetsResponsePartition,
     result: Result<Option<ShareProgress>, ErrorCode>,

@@ -1,5 +1,5 @@
-//! The sticky assignor: tasks stay where their state is, as far as that leaves nobody with much more than others. Source: Kafka's
-//! `StickyTaskAssignor`. Where it takes the first of equals in the order of a hash map, this one takes the first by id.
+//! The sticky assignor: tasks stay with their state as long as the load remains balanced. Source: Kafka's
+//! `StickyTaskAssignor`. Kafka breaks ties by hash map order; this implementation breaks them by id.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,7 @@ use crate::record::{MemberTasks, TargetTasks, Task};
 pub struct TaskMember<'a> {
     pub process_id: &'a Str,
     pub tasks: &'a MemberTasks,
-    /// How far the state on its disk is, also of tasks that it had before it was started again.
+    /// The offsets of its local state, including tasks that it owned before a restart.
     pub offsets: &'a BTreeMap<Task, i64>,
 }
 
@@ -48,7 +48,7 @@ pub fn assign(
     assigning.targets
 }
 
-/// What each may take, so that all have about the same. Whoever has that much takes no more, and the rest is divided anew.
+/// The task quota per member. A member that reaches it gets no more tasks, and the quota is recomputed for the rest.
 struct Quota {
     tasks: usize,
     members: usize,
@@ -210,7 +210,7 @@ impl Assigning {
         self.all.note(count);
     }
 
-    /// First to whom runs it already, then to who has a copy of its state, then to who has the least to do.
+    /// Prefers the current owner, then a member with a copy of the state, then the least loaded member.
     fn assign_active(&mut self, mut tasks: Vec<Task>) {
         tasks.sort_by(|(a, x), (b, y)| x.cmp(y).then(a.cmp(b)));
         tasks.retain(|task| {
@@ -308,7 +308,7 @@ impl Assigning {
     }
 }
 
-/// Standby copies come before what else is on a disk, and of equals the one that is further.
+/// Standby tasks rank before other local state; ties go to the higher offset.
 fn copies_of(members: &[TaskMember<'_>]) -> BTreeMap<Task, Vec<usize>> {
     let mut found: BTreeMap<Task, Vec<(bool, i64, usize)>> = BTreeMap::new();
     for (at, member) in members.iter().enumerate() {

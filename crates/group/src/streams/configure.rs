@@ -27,7 +27,7 @@ pub(crate) struct Configured {
     pub(crate) partitions: BTreeMap<Str, i32>,
     /// Internal topics that are to be made.
     pub(crate) missing: Vec<CreatableTopic>,
-    /// Why no task can be dealt out yet.
+    /// The reason why no task can be assigned yet.
     pub(crate) trouble: Option<Status>,
 }
 
@@ -227,7 +227,7 @@ impl<'a> Configuring<'a> {
         Ok(())
     }
 
-    /// Those that are there must be as they would be made.
+    /// Existing internal topics must match the required configuration.
     fn missing_topics(&self) -> Result<Vec<CreatableTopic>, Wrong> {
         let mut missing: BTreeMap<&Str, CreatableTopic> = BTreeMap::new();
         for subtopology in self.subtopologies {

@@ -1,4 +1,4 @@
-//! A streams group as StreamsGroupDescribe tells it.
+//! Describes a streams group for StreamsGroupDescribe.
 
 use std::collections::BTreeMap;
 

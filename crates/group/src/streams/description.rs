@@ -1,5 +1,5 @@
-//! The description of a topology (KIP-1331): its nodes, for people to read. Apache Kafka hands it to a plugin. Here it stands in the topology's
-//! record, as the request that brought it, and a member is asked for it where it is missing.
+//! The human-readable description of a topology (KIP-1331). Apache Kafka passes it to a plugin. Milena stores the
+//! request in the topology record, and requests the description from a member if it is missing.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Who answers questions about which partitions (interactive queries): each member with an endpoint, and the source partitions of its tasks.
+//! Endpoint information for interactive queries: each member's endpoint and the source partitions of its tasks.
 
 use milena_protocol::Str;
 use milena_protocol::streams_group_heartbeat_response::{

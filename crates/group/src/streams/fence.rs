@@ -1,4 +1,4 @@
-//! How members of streams groups leave: by themselves, for a while, or because their time is over.
+//! Removes members of streams groups: on request, temporarily, or after a timeout.
 
 use std::sync::Arc;
 
@@ -53,7 +53,7 @@ impl StreamsGroups {
         Ok((self.remove(group, &member.id, turn), answer))
     }
 
-    /// Takes a member out. The group's epoch goes up, so that others get what it had.
+    /// Removes a member and bumps the group epoch, so that its tasks are reassigned.
     pub(crate) fn remove(
         &mut self,
         group: &Arc<StreamsGroup>,
@@ -89,7 +89,7 @@ impl StreamsGroups {
         Write::new(change.records)
     }
 
-    /// A member has said nothing for too long.
+    /// Handles a member's session timeout.
     pub(crate) fn session_over(
         &mut self,
         group: &Arc<StreamsGroup>,
@@ -117,7 +117,7 @@ impl StreamsGroups {
         Some(self.remove(group, member_id, turn))
     }
 
-    /// Sessions begin anew when a group is loaded.
+    /// Restarts all sessions after the group is loaded.
     pub(crate) fn load(&self, group: &StreamsGroup, turn: &mut Turn<'_>) {
         let timeout_ms = self.settings_of(&group.id).session_timeout_ms;
         for member in group.members() {
@@ -135,7 +135,7 @@ impl StreamsGroups {
 }
 
 impl Change {
-    /// The tombstones of a member, in the order that a replaying Kafka broker insists on.
+    /// The tombstones of a member, in the order that Kafka's replay requires.
     fn remove(&mut self, member_id: &Str) {
         let id = || member_id.clone();
         for record in [

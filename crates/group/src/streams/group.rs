@@ -19,7 +19,7 @@ pub struct StreamsGroup {
     pub(crate) id: Str,
     /// The group's epoch, and what the last heartbeat that raised it saw.
     pub(crate) metadata: StreamsGroupMetadataValue,
-    /// −1: the target assignment is gone, and the group about to go.
+    /// −1 if the target assignment was deleted and the group is about to be.
     pub(crate) assignment_epoch: i32,
     /// When the target was computed, in milliseconds since 1970; 0 means that the next is not to wait.
     pub(crate) assignment_timestamp: i64,
@@ -57,7 +57,7 @@ impl StreamsGroup {
         }
     }
 
-    // Questions.
+    // Queries.
 
     pub fn epoch(&self) -> i32 {
         self.metadata.epoch
@@ -118,7 +118,7 @@ impl StreamsGroup {
         }
     }
 
-    /// Takes a record in; false when the group is gone.
+    /// Replays a record. Returns false if the group was deleted.
     pub(crate) fn replay(&mut self, record: StreamsRecord) -> bool {
         match record {
             StreamsRecord::Metadata(None) => return false,

@@ -1,4 +1,4 @@
-//! How a member joins a streams group, stays, tells what it has, and hears what it is to do.
+//! StreamsGroupHeartbeat: a member joins, reports its tasks, and receives its assignment.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -80,7 +80,7 @@ struct Beat<'a> {
 }
 
 impl StreamsGroups {
-    /// What a member says of itself, and what it gets for it.
+    /// Applies a member's heartbeat and builds the response.
     pub(crate) fn heartbeat(
         &mut self,
         mut change: Change,
@@ -138,7 +138,7 @@ impl StreamsGroups {
         check_room("streams", group.members.len(), max, is_known)
     }
 
-    /// Looks at the topology's topics where they may have changed; whether they have.
+    /// Refreshes the topology's topic metadata if it may be stale. Returns whether it changed.
     fn look_at_topics(
         &mut self,
         beat: &Beat<'_>,
@@ -171,7 +171,7 @@ impl StreamsGroups {
         configured.expect("it was looked at just now")
     }
 
-    /// Keeps what a member reports of its state on disk, as far as it is about tasks that there are.
+    /// Stores the task offsets that a member reports, ignoring unknown tasks.
     fn note_offsets(&mut self, beat: &Beat<'_>, configured: &Configured) -> Result<(), Refusal> {
         let soft = self.soft(&beat.change.group.id);
         let (told, told_ends) = (&beat.request.task_offsets, &beat.request.task_end_offsets);
@@ -186,7 +186,7 @@ impl StreamsGroups {
         Ok(())
     }
 
-    /// The group's epoch goes up with what changes.
+    /// Bumps the group epoch on changes.
     fn update_epoch(
         &mut self,
         beat: &mut Beat<'_>,
@@ -225,7 +225,7 @@ impl StreamsGroups {
         group.epoch() + i32::from(due)
     }
 
-    /// A new target where that is due; the epoch of the target that counts, and the member's part of it.
+    /// Computes a new target if one is due. Returns the current target's epoch and the member's part of it.
     fn update_target(
         &mut self,
         beat: &mut Beat<'_>,
@@ -291,7 +291,7 @@ impl StreamsGroups {
         Some(Write::new(records))
     }
 
-    /// Tasks are told where they have changed, and to a member that joins.
+    /// The response includes tasks if they changed or if the member is joining.
     fn answer(
         &mut self,
         beat: &mut Beat<'_>,
@@ -351,7 +351,7 @@ impl StreamsGroups {
         let tags = beat.settings.rack_tags.iter();
         let missing = tags.filter(|tag| !beat.new.client_tags.contains_key(*tag));
         let missing: Vec<&str> = missing.map(Str::as_str).collect();
-        // Clients of version 0 end where they don't know a status.
+        // Version 0 clients fail on an unknown status.
         if beat.version > 0 && !missing.is_empty() {
             let why = format!(
                 "Missing required client tags for rack-aware standby assignment: [{}]. Configure them via 'client.tag.<tagKey>'.",
@@ -363,7 +363,7 @@ impl StreamsGroups {
 }
 
 impl Beat<'_> {
-    /// Records what is new about the member; whether that may change what anybody is to do.
+    /// Records the member's changes. Returns whether they can affect the assignment.
     fn note_member(&mut self) -> bool {
         if self.old == self.new {
             return false;
@@ -374,7 +374,7 @@ impl Beat<'_> {
         self.request.instance_id.is_none() || !self.old.works_as(&self.new)
     }
 
-    /// The first member brings the topology. An older one is passed over, a newer one refused.
+    /// The first member provides the topology. An older one is ignored, and a newer one is rejected.
     fn note_topology(&mut self) -> Result<Arc<Topology>, Refusal> {
         let group = &self.change.group;
         let brought = match &self.request.topology {
@@ -410,7 +410,7 @@ impl Beat<'_> {
         Ok(topology)
     }
 
-    /// A member can have nothing that there is not.
+    /// A member cannot own tasks that do not exist.
     fn check_tasks(&self, configured: &Configured) -> Result<(), Refusal> {
         let Some(reported) = Reported::of(self.request).filter(|_| configured.trouble.is_none())
         else {
@@ -500,7 +500,7 @@ fn offsets(told: &[TaskOffset], configured: &Configured) -> Result<BTreeMap<Task
     Ok(offsets)
 }
 
-/// What the assignor is told beside members and topology: when it changes, everything is dealt out anew.
+/// The assignor's configuration. A change triggers a new assignment.
 fn assignment_configs(settings: &StreamsGroupSettings) -> Vec<LastAssignmentConfig> {
     let config = |key: &'static str, value: String| LastAssignmentConfig {
         key: key.into(),
@@ -527,8 +527,8 @@ pub(crate) fn dynamic_member(
     }
 }
 
-/// A static member that comes back takes the place of the one that left under its name, whose id comes with it. One that has not left is
-/// in its way.
+/// A rejoining static member replaces the one that left with its instance id, whose member id is also returned. If that
+/// member has not left, the join fails.
 fn static_member(
     change: &mut Change,
     member_id: &Str,
@@ -567,7 +567,7 @@ pub(crate) fn known_static_member(
     }
 }
 
-/// A member may be one epoch behind where it did not get the last answer and has nothing beyond what it was given.
+/// A member may be one epoch behind if it missed the last response and owns nothing beyond its assignment.
 fn check_epoch(
     member: &StreamsMember,
     request: &StreamsGroupHeartbeatRequest,

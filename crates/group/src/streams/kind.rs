@@ -112,7 +112,7 @@ impl GroupKind for StreamsGroup {
         }
     }
 
-    /// In the order that a replaying broker of Apache Kafka insists on.
+    /// In the order that Kafka's replay requires.
     fn tombstones(&self, _: &Str, records: &mut Vec<GroupRecord>) {
         let mut end = |record| records.push(self.record(record));
         let ids = || self.members.keys().cloned();

@@ -1,4 +1,4 @@
-//! One member of a streams group: a thread of an application. A value: what changes is a new member in its place.
+//! A member of a streams group, which is one thread of an application. It is immutable: a change replaces the member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use milena_protocol::{Str, StreamsGroupHeartbeatRequest, StreamsGroupMemberMetad
 use crate::record::{CurrentTasks, MemberTasks};
 use crate::streams::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_STATIC_EPOCH};
 
-/// How far a member is on its way to the target (Kafka's `MemberState`).
+/// A member's reconciliation state (Kafka's `MemberState`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberState {
     Stable,
@@ -57,7 +57,7 @@ pub struct StreamsMember {
     pub topology_epoch: i32,
     /// Members of one process share its disk: no task is there twice.
     pub process_id: Str,
-    /// Where the application answers questions about its state.
+    /// The application's endpoint for interactive queries.
     pub user_endpoint: Option<Endpoint>,
     pub client_tags: Arc<BTreeMap<Str, Str>>,
     pub assigned: Arc<MemberTasks>,
@@ -89,7 +89,7 @@ impl StreamsMember {
         self.state == MemberState::Stable && self.epoch == epoch
     }
 
-    /// What a request says of the member; what it leaves out stays.
+    /// Updates the member from a request. Omitted fields keep their values.
     pub(crate) fn told(
         &self,
         context: &RequestContext,
@@ -129,7 +129,7 @@ impl StreamsMember {
         }
     }
 
-    /// Whether a change of the member can change what anybody is to do. Another id of a static member can't.
+    /// Whether a change of the member can affect the assignment. A static member's new id cannot.
     pub(crate) fn works_as(&self, other: &StreamsMember) -> bool {
         self.topology_epoch == other.topology_epoch
             && self.rack_id == other.rack_id
@@ -206,7 +206,7 @@ impl StreamsMember {
         }
     }
 
-    /// The member without anything that it had.
+    /// The member with its assignment cleared.
     pub(crate) fn without_current(self) -> StreamsMember {
         StreamsMember {
             epoch: LEAVE_EPOCH,

@@ -1,14 +1,14 @@
-//! Streams groups (KIP-1071): the members are threads of a Kafka Streams application. The coordinator knows the application's topology,
-//! makes the internal topics that it needs, and deals out its tasks. Source: Kafka's `StreamsGroup` and the streams half of
+//! Streams groups (KIP-1071): the members are threads of a Kafka Streams application. The coordinator stores the
+//! topology, creates its internal topics, and assigns its tasks. Source: Kafka's `StreamsGroup` and the streams half of
 //! `GroupMetadataManager`.
 //!
-//! Epochs are those of consumer groups: the group's goes up when members, topology or topics change; the target has that of the
-//! group it was computed for; a member's is that of the target it has reached ([`reconcile`]).
+//! Epochs work as in consumer groups. The group epoch is bumped when members, topology or topics change; the target has
+//! the group epoch that it was computed for; a member has the epoch of the target it has reached ([`reconcile`]).
 //!
-//! A topology is in use once all its topics are there, as many partitions as belong together ([`configure`]). Until then members are told
-//! in the status of each heartbeat what is missing.
+//! A topology is ready once all its topics exist with matching partition counts ([`configure`]). Until then, each
+//! heartbeat response reports the problem in its status.
 //!
-//! Warm-up tasks are recorded, told and taken back, but none is dealt out: 4.4.0 has no decision about them either.
+//! Warm-up tasks are recorded, reported and revoked, but never assigned, as in Kafka 4.4.0.
 
 mod assignor;
 mod configure;

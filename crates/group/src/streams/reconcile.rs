@@ -1,5 +1,6 @@
-//! The next step of one member towards the target (Kafka's `CurrentAssignmentBuilder`): first it gives back what it is not to have,
-//! then it gets what is free. A process has its state on one disk, so that no two of its members may have a task, in whatever role.
+//! Moves one member a step towards the target (Kafka's `CurrentAssignmentBuilder`). The member first revokes the tasks
+//! outside its target, then receives those that are free. The members of a process share a state directory, so no two
+//! of them may own the same task in any role.
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use crate::record::{MemberTasks, TargetTasks, Task, Tasks};
 use crate::streams::group::StreamsGroup;
 use crate::streams::member::{MemberState, StreamsMember};
 
-/// What a member says that it has. It may be any number of tasks, so that no set is made of them.
+/// The tasks that a member reports. Their number is unbounded, so they are not collected into a set.
 #[derive(Clone, Copy)]
 pub(crate) struct Reported<'a> {
     pub(crate) active: &'a [TaskIds],
@@ -20,7 +21,7 @@ pub(crate) struct Reported<'a> {
 }
 
 impl<'a> Reported<'a> {
-    /// `None`: it does not say, and may have anything.
+    /// `None` if the member did not report its tasks and may own any.
     pub(crate) fn of(request: &'a StreamsGroupHeartbeatRequest) -> Option<Reported<'a>> {
         Some(Reported {
             active: request.active_tasks.as_deref()?,
@@ -63,7 +64,7 @@ pub(crate) struct Reconciling<'a> {
     pub(crate) reported: Option<Reported<'a>>,
 }
 
-/// The tasks of one role: what stays, what goes, and what comes because it is free.
+/// The tasks of one role: kept, revoked, and newly assigned.
 #[derive(Default)]
 struct Difference {
     kept: Tasks,
@@ -85,7 +86,7 @@ impl Difference {
         }
     }
 
-    /// The member has the task in another role: it changes over without waiting for anybody.
+    /// The member owns the task in another role, so it switches roles without waiting.
     fn take_over(&mut self, task: &Task) -> bool {
         let takes = self.free.remove(task);
         if takes {
@@ -117,7 +118,7 @@ impl Reconciling<'_> {
         })
     }
 
-    /// A member that does not say what it has may still have everything.
+    /// A member that does not report its tasks may still own all of them.
     fn still_has(&self, tasks: &MemberTasks) -> bool {
         let reported = self.reported;
         reported.is_none_or(|reported| reported.overlaps(tasks))

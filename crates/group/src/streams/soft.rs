@@ -1,4 +1,4 @@
-//! What streams groups know beside their records. It is gone when the coordinator moves, and comes again with the members' heartbeats.
+//! The soft state of streams groups. It is lost when the coordinator moves, and rebuilt from heartbeats.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::record::Task;
 use crate::streams::configure::Configured;
 use crate::topics::{Seen, Topics};
 
-/// What the streams groups of one partition decide with, beside the group itself.
+/// The state that the streams groups of one partition share.
 pub(crate) struct StreamsGroups {
     pub(crate) config: Arc<GroupConfig>,
     pub(crate) topics: Arc<dyn Topics + Send + Sync>,
@@ -22,12 +22,12 @@ pub(crate) struct StreamsGroups {
 /// Of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Soft {
-    /// The topology with its topics, as they were when somebody looked last.
+    /// The topology with its topics as of the last refresh.
     pub(crate) configured: Option<Arc<Configured>>,
-    /// How far the state on each member's disk is, and where it ends.
+    /// Each member's task offsets and task end offsets.
     pub(crate) offsets: BTreeMap<Str, BTreeMap<Task, i64>>,
     pub(crate) end_offsets: BTreeMap<Str, BTreeMap<Task, i64>>,
-    /// Goes up when members are to hear anew who answers questions about which partitions.
+    /// Incremented when members must receive new endpoint information.
     pub(crate) endpoints_epoch: i32,
     /// The member that has asked all others to stop.
     pub(crate) stopped_by: Option<Str>,
@@ -65,7 +65,8 @@ impl StreamsGroups {
         self.soft.remove(group_id);
     }
 
-    /// Forgets the groups that are not there: each takes its place here before it is recorded, and some never are.
+    /// Drops the entries of groups that do not exist. An entry is added before its group is written, and some groups
+    /// never are.
     pub(crate) fn retain(&mut self, is_there: impl Fn(&Str) -> bool) {
         self.seen.retain(&is_there);
         self.soft.retain(|id, _| is_there(id));

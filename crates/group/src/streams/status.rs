@@ -1,4 +1,4 @@
-//! What members are told beside their tasks.
+//! The status codes in heartbeat responses.
 
 use milena_protocol::Str;
 use milena_protocol::streams_group_heartbeat_response::Status;

@@ -1,4 +1,4 @@
-//! A new target assignment: what the assignor says, as records of what changes.
+//! Computes a new target assignment and writes records for the changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -68,7 +68,7 @@ impl Targeting<'_> {
         own
     }
 
-    /// While a topic is missing nobody has anything to do.
+    /// No tasks are assigned while a topic is missing.
     fn targets(&self, members: &BTreeMap<&Str, &StreamsMember>) -> Vec<TargetTasks> {
         if self.configured.trouble.is_some() {
             return vec![TargetTasks::default(); members.len()];

@@ -1,4 +1,4 @@
-//! What the cluster knows of topics, and what groups have seen of it.
+//! The cluster's topic metadata, and the groups' cached view of it.
 
 mod hash;
 mod ids;
@@ -12,7 +12,7 @@ use crate::config::{ConsumerGroupSettings, StreamsGroupSettings};
 pub(crate) use ids::Ids;
 pub(crate) use seen::Seen;
 
-/// What the cluster knows of topics now: a view of the metadata image.
+/// A view of the topics in the current metadata image.
 pub trait Topics {
     /// The name of a topic that exists.
     fn name(&self, id: Uuid) -> Option<Str>;
@@ -37,13 +37,13 @@ pub trait Topics {
     fn may_go_back(&self) -> bool {
         false
     }
-    /// What a consumer group has of its own configs; `None`: nothing.
+    /// A consumer group's config overrides, if any.
     fn consumer_settings(&self, group_id: &str) -> Option<ConsumerGroupSettings>;
     /// Whether share groups (KIP-932) are served at all.
     fn share_protocol(&self) -> bool {
         true
     }
-    /// What a share group has of its own configs; `None`: nothing.
+    /// A share group's config overrides, if any.
     fn share_settings(&self, _group_id: &str) -> Option<ConsumerGroupSettings> {
         None
     }
@@ -51,7 +51,7 @@ pub trait Topics {
     fn streams_protocol(&self) -> bool {
         true
     }
-    /// What a streams group has of its own configs; `None`: nothing.
+    /// A streams group's config overrides, if any.
     fn streams_settings(&self, _group_id: &str) -> Option<StreamsGroupSettings> {
         None
     }

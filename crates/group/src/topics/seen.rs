@@ -1,4 +1,5 @@
-//! Which groups have looked at their topics, and what they saw: soft state of the kinds of groups that are assigned by the coordinator.
+//! Tracks when groups last refreshed their topic metadata. This is soft state of the group types with server-side
+//! assignment.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,20 +9,20 @@ use milena_protocol::Str;
 
 use super::{Topics, hash};
 
-/// A group looks at its topics again after this long, even if nobody says that they changed.
+/// A group refreshes its topic metadata after this interval, even without a change notification.
 const FRESH_MS_MAX: u64 = i32::MAX as u64;
 
 #[derive(Debug, Default)]
 pub(crate) struct Seen {
-    /// By group: the group's epoch after it looked, and until when that is good. Where the epoch was not committed,
-    /// the group looks again.
+    /// For each group, its epoch after the last refresh and the refresh deadline. If that epoch was not committed, the
+    /// group refreshes again.
     fresh: BTreeMap<Str, (i32, Instant)>,
     /// Hashes of topics that exist.
     hashes: BTreeMap<Str, u64>,
 }
 
 impl Seen {
-    /// Whether a group's topics may have changed since it looked at them.
+    /// Whether a group's topics may have changed since its last refresh.
     pub(crate) fn is_stale(&self, group_id: &Str, epoch: i32, now: Now) -> bool {
         let fresh = self.fresh.get(group_id);
         fresh.is_none_or(|(then, until)| epoch < *then || now.mono >= *until)

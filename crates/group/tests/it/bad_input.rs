@@ -39,7 +39,7 @@ use crate::world::{GroupRequest, GroupResponse, Seen, World};
 const STRING_BYTES_MAX: usize = 32_767;
 
 #[test]
-fn requests_of_nonsense_are_answered_in_their_version() {
+fn random_requests_get_a_response_in_their_version() {
     let mut answers = 0;
     for_each_seed(40, |seed| {
         let mut prng = Prng::new(seed);
@@ -578,7 +578,7 @@ fn the_longest_client_id_can_be_a_member() {
 
 /// Every record kind with its end cut off, or with a bit turned, loads or fails to; it never panics.
 #[test]
-fn records_of_nonsense_load_or_are_refused() {
+fn corrupt_records_load_or_are_rejected() {
     let kinds = [
         "offset topic=t offset=5 id=7",
         "offset topic=t tombstone=true",

@@ -68,7 +68,7 @@ impl Large {
         }
     }
 
-    /// Everybody beats until everybody has its share; how many beats and records that took.
+    /// Sends heartbeats until every member has its assignment. Returns the number of heartbeats and records.
     fn settle(&mut self, partitions: usize) -> (usize, usize) {
         let before = (self.beats, self.records);
         for _ in 0..5 {
@@ -89,7 +89,7 @@ impl Large {
 }
 
 #[test]
-fn a_large_group_moves_those_alone_who_have_to() {
+fn a_large_group_moves_only_the_affected_members() {
     let config = GroupConfig::default();
     let mut large = Large {
         world: World::new(config, 1, 1),

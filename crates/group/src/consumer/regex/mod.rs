@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_expression_is_refused() {
+    fn invalid_expressions_are_rejected() {
         let wrong = [
             "(",
             ")",

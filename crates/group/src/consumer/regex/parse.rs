@@ -110,7 +110,7 @@ impl Parser<'_> {
         Ok(Node::Sequence(nodes))
     }
 
-    /// A repetition operator, if one is next. What is no count in braces is text.
+    /// Parses a repetition operator, if one is next. Braces that hold no count are literal text.
     fn repetition(&mut self) -> Result<Option<(u32, Option<u32>)>, String> {
         let simple = match self.rest.peek() {
             Some('*') => (0, None),
@@ -223,7 +223,7 @@ impl Parser<'_> {
             match self.rest.next() {
                 Some('i') => self.fold = on,
                 Some('s') => self.newline = on,
-                // Names have one line, and nobody asks which part was matched by what.
+                // Names have a single line, and captures are not used.
                 Some('m' | 'U') => {}
                 Some('-') if on => {
                     (on, any) = (false, false);
@@ -271,7 +271,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// `\d` and such; `\p{…}`. The backslash is gone.
+    /// Parses `\d` and similar classes, and `\p{…}`. The backslash has been consumed.
     fn class_escape(&mut self) -> Result<Option<u128>, String> {
         let Some(&c) = self.rest.peek() else {
             return Ok(None);
@@ -308,7 +308,7 @@ impl Parser<'_> {
         Ok(Some(if negated { !mask } else { mask }))
     }
 
-    /// A character by its escape. The backslash is gone.
+    /// Parses an escaped character. The backslash has been consumed.
     fn char_escape(&mut self) -> Result<char, String> {
         let invalid = || "invalid escape sequence".to_string();
         let c = self
@@ -355,11 +355,11 @@ impl Parser<'_> {
             }
             digits += 1;
         }
-        // What is no character by itself cannot match either.
+        // An invalid code point cannot match.
         Some(char::from_u32(code).unwrap_or('\u{fffd}')).filter(|_| code <= 0x0010_ffff)
     }
 
-    /// A class in brackets; the first is gone.
+    /// Parses a bracketed class. The opening bracket has been consumed.
     fn class(&mut self) -> Result<u128, String> {
         let negated = self.eat('^');
         let mut mask = 0;
@@ -521,7 +521,7 @@ fn posix_mask(name: &str) -> Option<u128> {
     })
 }
 
-/// What of a general category or script is in ASCII.
+/// The ASCII part of a general category or script.
 fn unicode(name: &str) -> Option<u128> {
     let of = |text: &str| text.chars().map(bit).fold(0, |a, b| a | b);
     Some(match name {
