@@ -1,4 +1,4 @@
-//! What the runtime is told ([`Event`]), and what its owner has to do ([`Effect`]).
+//! The runtime's inputs ([`Event`]), and the actions that its owner must perform ([`Effect`]).
 
 use std::fmt;
 
@@ -46,7 +46,8 @@ pub struct LogEnd {
     pub high_watermark: Offset,
 }
 
-/// What the owner of a [`crate::Front`] has to do. `K` is [`crate::Shard::Task`], `To` says where an answer is sent.
+/// An action that the owner of a [`crate::Front`] must perform. `K` is [`crate::Shard::Task`]; `To` is the destination
+/// of a response.
 #[derive(Debug)]
 pub enum Effect<K, To> {
     /// Append one batch to the shard's partition as leader in `epoch`, and report [`Event::Appended`]. Until then nothing else may be
@@ -58,9 +59,10 @@ pub enum Effect<K, To> {
     },
     /// Read the whole log of the partition. Report [`Event::Records`] for each part, and [`Event::Loaded`] at the end.
     Load { shard: i32, epoch: Epoch },
-    /// Send the answer to a request.
+    /// Send the response to a request.
     Answer { to: To, answer: Box<dyn Response> },
-    /// Make and send the answer to a request. This can take long and does not need the coordinator, so another thread should do it.
+    /// Build and send the response to a request. This can be slow and does not need the coordinator, so another thread
+    /// should do it.
     LargeAnswer { to: To, answer: LargeAnswer },
     /// The result of [`crate::Front::end_transaction`]; NONE if the marker is committed.
     TransactionEnded { to: To, error: ErrorCode },

@@ -6,7 +6,7 @@ use milena_base::{Epoch, ErrorCode, Offset};
 
 use crate::event::{Event, LoadedRecord, LogEnd, Payload};
 
-/// See the module's description. The methods return the next events for the coordinator, in order.
+/// In-memory logs. The methods return the next events for the coordinator, in order.
 #[derive(Debug, Default)]
 pub struct FakeLogs {
     /// By shard.

@@ -1,4 +1,5 @@
-//! The entry point for requests to one kind of coordinator: it finds the shard that decides, and sends the answer back.
+//! The entry point for requests to one kind of coordinator. It routes each request to its shard and returns the
+//! response.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -33,8 +34,9 @@ struct Gather<To> {
     is_large: bool,
 }
 
-/// All shards of one kind that this node leads. Requests come in through [`crate::Request::ask`], and events of the partitions through
-/// [`Front::step`]. The owner carries out the effects of [`Front::poll`], in order. `To` says where an answer is sent.
+/// All shards of one kind that this node leads. Requests enter through [`crate::Request::ask`], and partition events
+/// through [`Front::step`]. The owner performs the effects of [`Front::poll`] in order. `To` is the destination of a
+/// response.
 pub struct Front<S: Shard, To> {
     runtime: Runtime<S>,
     partitions: i32,
@@ -90,15 +92,15 @@ impl<S: Shard, To> Front<S, To> {
         self.runtime.next_deadline()
     }
 
-    // Asking.
+    // Requests.
 
-    /// Answers without a shard.
+    /// Responds without involving a shard.
     pub fn answer(&mut self, to: To, answer: impl Response) {
         let answer = Box::new(answer);
         self.effects.push_back(Effect::Answer { to, answer });
     }
 
-    /// One shard decides. Its answer is the answer to the request.
+    /// Routes a question to one shard, whose answer is the response.
     pub fn ask<Q: Question<S>>(&mut self, to: To, shard: i32, question: Q, now: Now)
     where
         Q::Answer: Response,
@@ -108,7 +110,7 @@ impl<S: Shard, To> Front<S, To> {
         self.question(Some(asked), shard, question, now);
     }
 
-    /// One shard decides, and `then` makes the answer to the request from the shard's answer.
+    /// Routes a question to one shard; `then` builds the response from its answer.
     pub fn ask_then<Q: Question<S>, A: Response>(
         &mut self,
         to: To,
@@ -122,7 +124,7 @@ impl<S: Shard, To> Front<S, To> {
         self.question(Some(asked), shard, question, now);
     }
 
-    /// Several shards decide, and `compose` makes one answer from theirs, which are in the order of the questions.
+    /// Routes questions to several shards; `compose` builds one response from their answers, given in question order.
     pub fn ask_each<Q: Question<S>, A: Response>(
         &mut self,
         to: To,
@@ -175,7 +177,7 @@ impl<S: Shard, To> Front<S, To> {
         }
     }
 
-    /// Tells a shard something. The answer is dropped.
+    /// Notifies a shard and discards its answer.
     pub fn tell<Q: Question<S>>(&mut self, shard: i32, question: Q, now: Now) {
         self.question(None, shard, question, now);
     }
@@ -230,7 +232,7 @@ impl<S: Shard, To> Front<S, To> {
 
     // Driving.
 
-    /// Takes an event.
+    /// Handles an event.
     pub fn step(&mut self, event: Event, now: Now) {
         self.runtime.step(event, now, &mut self.outputs);
         self.deliver();

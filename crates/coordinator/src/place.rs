@@ -5,7 +5,7 @@ pub fn partition_for(id: &str, partitions: i32) -> i32 {
     let hash = id.encode_utf16().fold(0i32, |hash, unit| {
         hash.wrapping_mul(31).wrapping_add(i32::from(unit))
     });
-    // As in Kafka, the smallest number, which has no absolute value, counts as 0.
+    // As in Kafka, `i32::MIN`, which has no absolute value, maps to 0.
     hash.checked_abs().unwrap_or(0) % partitions.max(1)
 }
 
@@ -15,7 +15,7 @@ mod tests {
 
     /// Expected values are `Utils.abs(id.hashCode()) % 50` of a JVM.
     #[test]
-    fn groups_are_where_kafka_looks_for_them() {
+    fn groups_map_to_the_same_partitions_as_in_kafka() {
         for (group, partition) in PLACES {
             assert_eq!(partition_for(group, 50), *partition, "{group:?}");
         }

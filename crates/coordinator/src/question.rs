@@ -1,4 +1,4 @@
-//! What each API implements: the request of a client, and the question to one shard.
+//! The traits that each API implements: a client's request, and the per-shard operation, called a question.
 
 use std::any::Any;
 use std::fmt::{self, Debug};
@@ -13,7 +13,7 @@ use crate::front::Front;
 use crate::shard::Shard;
 use crate::turn::{TurnOf, WriteOf};
 
-/// What a client may see of topics that its request does not name.
+/// Decides which topics a client may see among those that its request does not name.
 pub trait TopicRights: Debug + Send + Sync {
     fn may_describe(&self, topic: &str) -> bool;
 }
@@ -25,7 +25,7 @@ pub struct RequestContext {
     /// From the request header; may be empty.
     pub client_id: Str,
     pub client_host: IpAddr,
-    /// `None` where the client may see every topic.
+    /// `None` if the client may see every topic.
     pub rights: Option<Arc<dyn TopicRights>>,
 }
 
@@ -48,7 +48,7 @@ impl RequestContext {
 
 /// A request of a client, in any version. It may concern several shards.
 pub trait Request<S: Shard>: Debug + Send + Sized + 'static {
-    /// Checks the request, and asks the shards that it concerns. Exactly one answer is sent to `to`.
+    /// Validates the request and routes it to its shards. Exactly one response is sent to `to`.
     fn ask<To>(self, front: &mut Front<S, To>, to: To, context: RequestContext, now: Now);
 }
 
@@ -89,7 +89,7 @@ pub fn append_error(error: ErrorCode) -> ErrorCode {
     }
 }
 
-/// Stands for a question that is not answered yet. `A` is the type of the answer. A shard may keep the ticket and answer later.
+/// A handle for an unanswered question. `A` is the type of the answer. A shard may keep the ticket and answer later.
 pub struct Ticket<A> {
     pub(crate) number: u64,
     answer: PhantomData<fn(A)>,
@@ -125,10 +125,10 @@ impl<A> Debug for Ticket<A> {
     }
 }
 
-/// An answer to a client. It is encoded in the version of the request.
+/// A response to a client. It is encoded in the version of the request.
 pub trait Response: Any + Debug + Send {
     /// # Errors
-    /// Where it holds a value that the version can't carry.
+    /// Fails if the response holds a value that the version cannot represent.
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError>;
 
     /// See [`Message::set_throttle_time_ms`].

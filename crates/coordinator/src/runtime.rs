@@ -48,7 +48,7 @@ pub struct Runtime<S: Shard> {
     shared: S::Shared,
     prng: Prng,
     shards: BTreeMap<i32, LedPartition<S>>,
-    /// The next deadline of each shard. It is sorted, so that a request to one shard does not have to look at the others.
+    /// The next deadline of each shard, sorted so that a request to one shard does not have to scan the others.
     deadlines: BTreeSet<(Instant, i32)>,
 }
 
@@ -143,7 +143,8 @@ impl<S: Shard> Runtime<S> {
         }
     }
 
-    /// A shard that is loaded, or is being loaded, is kept. There was no other leader in between, or [`Event::Resigned`] had come.
+    /// Keep a shard that is loaded or loading. If there had been another leader in between, [`Event::Resigned`] would
+    /// have dropped it.
     fn elected(&mut self, shard: i32, epoch: Epoch, outputs: &mut Vec<Output<S::Task>>) {
         if let Some(led) = self.shards.get_mut(&shard) {
             if epoch <= led.epoch {

@@ -296,7 +296,7 @@ impl<S: Shard> Slot<S> {
         [parked, timer].into_iter().flatten().min()
     }
 
-    // Inside.
+    // Internals.
 
     /// Handles queued requests and due timers until one of them appends something.
     fn drive(&mut self, context: &mut ContextOf<'_, S>) -> Option<Batch> {

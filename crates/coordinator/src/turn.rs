@@ -1,5 +1,5 @@
-//! What a shard uses while it decides ([`Turn`]), and the records that it wants to append ([`Write`]). Neither depends on the type of the
-//! shard, so that a part of a shard, such as one kind of group, can use them.
+//! A shard's context while it handles an operation ([`Turn`]), and the records that it appends ([`Write`]). Neither
+//! depends on the shard's type, so that a part of a shard, such as one group type, can use them.
 
 use std::any::Any;
 
@@ -17,7 +17,7 @@ pub type WriteOf<S> = Write<<S as Shard>::Record, <S as Shard>::After>;
 /// An answer with the number of its ticket.
 pub(crate) type PendingAnswer = (u64, Box<dyn Any + Send>);
 
-/// What a shard wants to be done.
+/// A shard's output.
 pub(crate) enum Output<K> {
     /// An answer, and the error if its records could not be committed.
     Answer(PendingAnswer, Result<(), ErrorCode>),
@@ -26,7 +26,7 @@ pub(crate) enum Output<K> {
     Append(i32, Epoch, Batch),
 }
 
-/// What a shard uses while it decides. `T` is the name of a timer, `K` a task for the owner.
+/// A shard's context while it handles an operation. `T` identifies a timer; `K` is a task for the owner.
 pub struct Turn<'a, T, K> {
     pub now: Now,
     pub prng: &'a mut Prng,
@@ -39,7 +39,7 @@ pub struct Turn<'a, T, K> {
 }
 
 impl<T: Ord + Clone, K> Turn<'_, T, K> {
-    /// The replicated state at the high watermark, for answers that are sent at once.
+    /// The replicated state at the high watermark, for answers that are sent immediately.
     pub fn committed<S: Shard>(&self, shard: &S) -> S::Snapshot {
         let snapshot = self
             .committed
@@ -50,7 +50,7 @@ impl<T: Ord + Clone, K> Turn<'_, T, K> {
         }
     }
 
-    /// Answers at once.
+    /// Answers immediately.
     pub fn reply<A: Send + 'static>(&mut self, ticket: Ticket<A>, answer: A) {
         let owed: PendingAnswer = (ticket.number, Box::new(answer));
         self.outputs.push(Output::Answer(owed, Ok(())));

@@ -131,7 +131,7 @@ fn at(offset: i64, key: &str, value: i64) -> LoadedRecord {
 }
 
 #[test]
-fn what_is_committed_as_it_is_appended_is_seen_at_once() {
+fn an_append_that_commits_immediately_is_visible_immediately() {
     let mut bench = Bench::active();
     for value in 1..4 {
         let (put, out) = bench.ask(Ask::Put("a", value));
@@ -152,7 +152,7 @@ fn what_is_committed_as_it_is_appended_is_seen_at_once() {
 }
 
 #[test]
-fn an_answer_waits_for_the_high_watermark_and_reads_see_what_is_below_it() {
+fn a_response_waits_for_the_high_watermark_and_reads_see_committed_state() {
     let mut bench = Bench::active();
     let (put, out) = bench.ask(Ask::Put("a", 1));
     assert_eq!(out, [puts(1, &[("a", 1)])]);
@@ -176,7 +176,7 @@ fn an_answer_waits_for_the_high_watermark_and_reads_see_what_is_below_it() {
 }
 
 #[test]
-fn what_comes_during_an_append_waits_its_turn() {
+fn requests_are_queued_during_an_append() {
     let mut bench = Bench::active();
     let (first, _) = bench.ask(Ask::Put("a", 1));
     let (second, out) = bench.ask(Ask::Add("a", 5));
@@ -200,10 +200,10 @@ fn a_refused_append_changes_nothing() {
         shard: SHARD,
         result,
     });
-    // As clients are to see it.
+    // The error is converted for clients.
     let failed = Answer::Failed(ErrorCode::NotCoordinator);
     assert_eq!(out, [reply(put, failed), reply(get, Answer::Value(None))]);
-    // A report that nobody waits for is passed over.
+    // An unexpected append result is ignored.
     assert_eq!(bench.appended(7), []);
     let (put, out) = bench.ask(Ask::Unwritable);
     assert_eq!(
@@ -213,7 +213,7 @@ fn a_refused_append_changes_nothing() {
 }
 
 #[test]
-fn records_that_need_not_stay_together_are_divided() {
+fn non_atomic_records_are_split_into_batches() {
     let mut bench = Bench::active();
     let pairs = [
         ("aaaaaaaaaaaaaaaaaaaa", 1),
@@ -233,7 +233,7 @@ fn records_that_need_not_stay_together_are_divided() {
 }
 
 #[test]
-fn afterwards_comes_before_the_next_question() {
+fn the_follow_up_action_runs_before_the_next_request() {
     let mut bench = Bench::active();
     let (put, _) = bench.ask(Ask::PutThenAdd("a", 1));
     bench.appended(0);
@@ -249,7 +249,7 @@ fn afterwards_comes_before_the_next_question() {
         ]
     );
     assert_eq!(bench.appended(2), []);
-    // It is told of failures too, and of those alone that it can do something about.
+    // The shard is also notified of failures, but only of those that it can act on.
     bench.ask(Ask::PutThenAdd("a", 1));
     let result = Err(ErrorCode::KafkaStorageError);
     let out = bench.step(Event::Appended {
@@ -264,7 +264,7 @@ fn afterwards_comes_before_the_next_question() {
 }
 
 #[test]
-fn time_runs_out_for_answers_and_timers_decide() {
+fn responses_time_out_and_timers_fire() {
     let mut bench = Bench::active();
     let (put, _) = bench.ask(Ask::Put("a", 1));
     bench.appended(0);
@@ -296,14 +296,14 @@ fn time_runs_out_for_answers_and_timers_decide() {
 }
 
 #[test]
-fn all_are_answered_when_the_shard_goes() {
+fn all_pending_requests_fail_when_the_shard_is_unloaded() {
     let mut bench = Bench::active();
     let (parked, _) = bench.ask(Ask::Put("a", 1));
     bench.appended(0);
     let (kept, _) = bench.ask(Ask::Keep);
     let (appending, _) = bench.ask(Ask::Put("b", 1));
     let (queued, _) = bench.ask(Ask::Get("a"));
-    // The news of an older epoch is no news.
+    // An event from an older epoch is ignored.
     let out = bench.step(Event::Resigned {
         shard: SHARD,
         epoch: Some(Epoch(1)),
@@ -339,7 +339,7 @@ fn a_shard_is_loaded_once_and_by_its_own_epoch() {
     let (early, out) = bench.ask(Ask::Get("a"));
     let loading = Answer::Failed(ErrorCode::CoordinatorLoadInProgress);
     assert_eq!(out, [reply(early, loading)]);
-    // A newer election begins anew: what is read for the older one is not taken in.
+    // A newer election restarts loading, and records read for the older one are ignored.
     assert_eq!(bench.step(elected(5)), [load(5)]);
     let records = |epoch, records: Vec<LoadedRecord>| Event::Records {
         shard: SHARD,
@@ -359,14 +359,14 @@ fn a_shard_is_loaded_once_and_by_its_own_epoch() {
     let (newest, out) = bench.ask(Ask::Newest("a"));
     assert_eq!(out, []);
     assert_eq!(bench.committed(4), [reply(newest, Answer::Value(Some(9)))]);
-    // Leading on in a new epoch changes the epoch of appends alone.
+    // Remaining leader in a new epoch changes only the epoch of appends.
     assert_eq!(bench.step(elected(6)), []);
     let (_, out) = bench.ask(Ask::Put("a", 1));
     assert_eq!(out, [puts(6, &[("a", 1)])]);
 }
 
 #[test]
-fn what_cannot_be_loaded_is_not_served() {
+fn a_shard_that_fails_to_load_is_not_served() {
     let mut bench = Bench::new();
     bench.step(elected(1));
     let broken = KeyValue {
@@ -401,7 +401,7 @@ fn what_cannot_be_loaded_is_not_served() {
 }
 
 #[test]
-fn one_answer_is_made_of_the_parts_of_several_shards_in_the_order_of_the_questions() {
+fn a_response_combines_several_shards_in_request_order() {
     let mut bench = Bench::active();
     let now = bench.now();
     let join = |parts: Vec<Answer>| {
@@ -412,7 +412,7 @@ fn one_answer_is_made_of_the_parts_of_several_shards_in_the_order_of_the_questio
         });
         Answer::Value(Some(values.fold(0, |all, value| all * 10 + value)))
     };
-    // The first waits for its records, the second is answered at once, and nobody leads the third's shard.
+    // The first waits for its records, the second completes immediately, and the third's shard is not led here.
     let questions = vec![
         (SHARD, Ask::Put("a", 1)),
         (SHARD, Ask::Get("a")),
@@ -432,7 +432,7 @@ fn one_answer_is_made_of_the_parts_of_several_shards_in_the_order_of_the_questio
 }
 
 #[test]
-fn a_shard_that_is_told_something_answers_nobody() {
+fn a_notification_produces_no_response() {
     let mut bench = Bench::active();
     bench.front.tell_all(&Ask::Put("a", 1), bench.now());
     assert_eq!(bench.seen(), [puts(1, &[("a", 1)])]);
@@ -443,7 +443,7 @@ fn a_shard_that_is_told_something_answers_nobody() {
 }
 
 #[test]
-fn the_end_of_a_transaction_waits_its_turn_and_is_told_when_it_is_committed() {
+fn a_transaction_marker_is_queued_and_reported_when_committed() {
     let marker = Marker {
         producer: Producer { id: 5, epoch: 0 },
         coordinator_epoch: 0,
@@ -464,7 +464,7 @@ fn the_end_of_a_transaction_waits_its_turn_and_is_told_when_it_is_committed() {
 }
 
 #[test]
-fn batches_come_back_as_the_records_that_went_in() {
+fn records_round_trip_through_batches() {
     let records = [
         toy::record("a", 1),
         KeyValue {
