@@ -215,7 +215,7 @@ impl Question<TxnShard> for AddPartitions {
         let has = |p: &TopicPartition| transaction.partitions.contains(p);
         let all_there = transaction.state == State::Ongoing && self.partitions.iter().all(has);
         let records = match all_there {
-            // The answer waits until the record is committed that added them.
+            // The response waits until the record that added them is committed.
             true => Vec::new(),
             false => {
                 let (now_ms, version) = (turn.now.wall.0, self.client_version);

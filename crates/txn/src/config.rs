@@ -11,7 +11,7 @@ pub struct TxnConfig {
     pub abort_interval_ms: u64,
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`.
     pub expire_interval_ms: u64,
-    /// `request.timeout.ms`: an answer waits this long until its records are committed.
+    /// `request.timeout.ms`: how long a response waits for its records to be committed.
     pub commit_timeout_ms: u64,
     /// `transaction.two.phase.commit.enable`.
     pub two_phase_commit: bool,

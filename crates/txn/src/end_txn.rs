@@ -57,7 +57,7 @@ struct End {
 
 /// What to do with an EndTxn.
 enum Verdict {
-    /// The transaction has ended already: give the same answer as before.
+    /// The transaction has already ended: repeat the previous response.
     Repeated,
     /// Commit or abort it.
     Prepare,
@@ -118,7 +118,7 @@ impl End {
     }
 }
 
-/// The verdict before KIP-890. Many transactions have the same epoch, so that a retry can't be told from a late request.
+/// The decision before KIP-890. Many transactions share an epoch, so a retry is indistinguishable from a late request.
 fn verdict(
     transaction: &Transaction,
     producer: Producer,
@@ -169,7 +169,7 @@ fn verdict_with_epochs(
         (State::CompleteCommit, true) | (State::CompleteAbort, false) if repeated => {
             Ok(Verdict::Repeated)
         }
-        // An abort without a transaction is written, too: it fences batches that are still on their way.
+        // An abort without a transaction is also written, because it fences batches that are still in flight.
         (State::Empty | State::CompleteCommit | State::CompleteAbort, false) if !repeated => {
             Ok(Verdict::Prepare)
         }

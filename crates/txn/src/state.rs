@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_numbers_are_told_apart() {
+    fn state_names_and_numbers_are_distinct() {
         for (id, state) in State::ALL.into_iter().enumerate() {
             assert_eq!(State::of_id(id as i8), Some(state));
             assert_eq!(State::of_name(state.name()), Some(state));

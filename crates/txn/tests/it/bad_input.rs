@@ -1,9 +1,12 @@
-//! Random conversations: right and wrong producers, old and new clients, a log that refuses and lags, a coordinator that
-//! moves, timeouts. Checked after every step.
+//! Randomized scenarios with valid and invalid producers, old and new clients, a log that fails and lags, coordinator
+//! moves, and timeouts.
 //!
-//! What holds: every request is answered exactly once, in its version; epochs of a producer id never go back; a
-//! transaction's decision is committed before its markers are asked for, and never becomes the other one; every marker
-//! that was asked for is asked for again after a load until it is written; at the end no transaction is open.
+//! These invariants are checked after every step:
+//! - Every request gets exactly one response, in its version.
+//! - The epochs of a producer id never decrease.
+//! - A decision is committed before its markers are requested, and is never reversed.
+//! - Requested markers are requested again after each load until they are written.
+//! - No transaction is open at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +30,7 @@ const STRING_BYTES_MAX: usize = 32_767;
 struct Run {
     world: World,
     prng: Prng,
-    /// Producers that the coordinator gave out, by id; wrong ones are made of them.
+    /// The producers that the coordinator issued, by id. Invalid ones are derived from them.
     producers: BTreeMap<Str, Vec<Producer>>,
     waiting: BTreeMap<Token, i16>,
     /// The last epoch in the log, by producer id.
@@ -225,7 +228,7 @@ impl Run {
     }
 
     fn move_shard(&mut self) -> Vec<Seen> {
-        // What is not committed may be there or not after a move; here it is there.
+        // Uncommitted records may or may not survive a move; here they do.
         let shard = self.prng.below(2) as i32;
         self.world.due.retain(|markers| markers.shard != shard);
         let mut seen = self.world.resign(shard);
@@ -349,7 +352,7 @@ impl Run {
     }
 }
 
-/// The answer has a form in the request's version.
+/// The response can be encoded in the request's version.
 fn encode(response: &TxnResponse, version: i16) {
     fn check<M: Message>(message: &M, version: i16) {
         let mut writer = milena_protocol::Writer::new();
@@ -368,7 +371,7 @@ fn encode(response: &TxnResponse, version: i16) {
 }
 
 #[test]
-fn random_conversations_keep_the_rules() {
+fn random_scenarios_preserve_the_invariants() {
     let (mut answers, mut ends) = (0, 0);
     for_each_seed(60, |seed| {
         let mut run = Run::new(seed);

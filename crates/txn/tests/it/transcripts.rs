@@ -92,7 +92,7 @@ impl Player {
         lines.join("\n")
     }
 
-    /// Has producers start until one has this epoch.
+    /// Initializes producers until one has this epoch.
     fn spin(&mut self, id: &str, epoch: i16) -> Vec<Seen> {
         loop {
             let mut seen = self.say_init(id);

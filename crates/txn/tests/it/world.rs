@@ -27,11 +27,11 @@ any_request! { TxnShard: TxnRequest TxnResponse {
     DescribeTransactions DescribeTransactionsRequest => DescribeTransactionsResponse;
 } }
 
-/// Who asked.
+/// The sender of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Token(pub u64);
 
-/// What the cluster is like.
+/// The simulated cluster metadata.
 pub struct FakeCluster {
     pub version: AtomicI16,
     pub topics: Mutex<BTreeMap<String, i32>>,
@@ -77,7 +77,7 @@ impl Cluster for FakeCluster {
     }
 }
 
-/// What the outside sees.
+/// An observable output.
 pub enum Seen {
     Appended(KeyValue),
     Refused(KeyValue),
