@@ -1,7 +1,8 @@
-//! `telemetry` decides which metrics clients push to this node, and when (KIP-714), and keeps what they have pushed. It also knows
-//! the bytes of OpenTelemetry's metrics: clients push them, and a node sends its own numbers in them.
+//! Client telemetry (KIP-714): decides which metrics clients push and when, and stores them. It also implements the
+//! OpenTelemetry metrics encoding, which clients use to push and a node uses to export its own metrics.
 //!
-//! It opens no socket and reads no clock. Start at [`ClientMetrics`] for what clients push, and at [`Export`] for what a node sends.
+//! This crate opens no socket and reads no clock. Start at [`ClientMetrics`] for client pushes, and at [`Export`] for a
+//! node's exports.
 #![forbid(unsafe_code)]
 
 mod clients;

@@ -1,5 +1,5 @@
-//! The clients that push: what each is asked for, and when it may come again. As in Kafka a client is forgotten with its connection,
-//! and a change of the subscriptions lets it begin anew.
+//! Client instances: the metrics requested from each, and when it may push again. As in Kafka, an instance is removed
+//! with its connection and recreated when the subscriptions change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,21 +10,21 @@ use milena_records::Compression;
 use super::subscriptions::{Subscription, wanted};
 use super::{Client, Interest, Push};
 
-/// So many clients are known at a time. A further one takes the place of the one that would be forgotten next.
+/// The maximum number of instances. A new one evicts the instance that would expire next.
 const INSTANCES_MAX: usize = 16_384;
-/// A client that is silent for three intervals is forgotten, but not before this time.
+/// An instance expires after three idle intervals, but no earlier than this.
 const KEPT_MIN: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 struct Instance {
     interest: Interest,
-    /// Of the subscriptions from which the interest was made.
+    /// The version of the subscriptions from which the interest was computed.
     version: u64,
     connection: u64,
-    /// When it asked, and when it pushed, the last time that it was allowed to.
+    /// The times of the last accepted subscription request and push.
     asked: Option<Instant>,
     pushed: Option<Instant>,
-    /// It has said that its last push was the last.
+    /// Whether its last push had the terminating flag.
     has_ended: bool,
     last_refusal: Option<ErrorCode>,
     forgotten_at: Instant,
@@ -47,7 +47,7 @@ pub struct Instances {
     subscriptions: Vec<Subscription>,
     version: u64,
     all: BTreeMap<Uuid, Instance>,
-    /// Invariant: each instance stands here once, with its own `forgotten_at`.
+    /// Invariant: each instance appears exactly once, under its `forgotten_at`.
     by_end: BTreeSet<(Instant, Uuid)>,
     by_connection: BTreeMap<u64, Uuid>,
     prng: Prng,
@@ -81,7 +81,7 @@ impl Instances {
             false => asked,
         };
         let instance = self.instance(id, client, now);
-        // A client that was told that it is out of date may ask at once.
+        // A client whose subscription was rejected as outdated may request a new one immediately.
         let may_ask = matches!(
             instance.last_refusal,
             Some(ErrorCode::UnknownSubscriptionId | ErrorCode::UnsupportedCompressionType)
@@ -95,7 +95,7 @@ impl Instances {
         Ok(instance.interest.clone())
     }
 
-    /// Whether a push may be taken. Gives the interval at which the client pushes.
+    /// Checks that a push is allowed. Returns the client's push interval.
     pub fn allow(
         &mut self,
         push: &Push<'_>,
@@ -113,7 +113,7 @@ impl Instances {
         checked.map(|()| instance.interval())
     }
 
-    /// What was in a push could not be taken.
+    /// Records that the contents of a push were rejected.
     pub fn refused(&mut self, instance: Uuid, code: ErrorCode) {
         if let Some(instance) = self.all.get_mut(&instance) {
             instance.last_refusal = Some(code);
@@ -131,7 +131,7 @@ impl Instances {
         self.all.len()
     }
 
-    /// The client's instance, made anew where it is not known or the subscriptions have changed.
+    /// Returns the client's instance, recreating it if it is unknown or the subscriptions have changed.
     fn instance(&mut self, id: Uuid, client: &Client<'_>, now: Instant) -> &mut Instance {
         self.forget_silent(now);
         let known = self.all.get(&id);
@@ -193,7 +193,7 @@ fn check(
     if instance.has_ended {
         return Err(ErrorCode::InvalidRequest);
     }
-    // The first push after a question may come early: clients spread their pushes.
+    // The first push after a subscription request may be early, because clients add jitter.
     let is_first = instance.asked > instance.pushed;
     match is_first || instance.is_due(now) {
         true => instance.pushed = Some(now),
@@ -221,7 +221,7 @@ fn interest(instance: Uuid, metrics: Vec<String>, interval_ms: i32) -> Interest 
     }
 }
 
-/// Kafka's own: a client may go on at an Apache Kafka node without asking again.
+/// Uses Kafka's algorithm, so that a client can switch to an Apache Kafka node with the same subscription.
 fn subscription_id(instance: Uuid, metrics: &[String], interval_ms: i32) -> i32 {
     let text = format!("[{}]{interval_ms}", metrics.join(", "));
     let bits = u128::from_be_bytes(instance.0);

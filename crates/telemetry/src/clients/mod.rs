@@ -1,5 +1,5 @@
-//! What clients push (KIP-714): who may push when (`instances.rs`), what they are asked for (`subscriptions.rs`), and what they have
-//! pushed (`series.rs`).
+//! Client telemetry (KIP-714): push scheduling (`instances.rs`), requested metrics (`subscriptions.rs`), and received
+//! data (`series.rs`).
 
 mod instances;
 mod names;
@@ -19,7 +19,7 @@ use crate::otlp::read;
 use instances::Instances;
 use series::AllSeries;
 
-/// A push is unpacked up to this size. It may arrive in `telemetry.max.bytes`.
+/// The maximum decompressed size of a push. `telemetry.max.bytes` limits the compressed size.
 const UNPACKED_BYTES_MAX: usize = 8 << 20;
 
 /// The client at the other end of a connection.
@@ -31,19 +31,19 @@ pub struct Client<'a> {
     pub software_version: &'a str,
     pub address: IpAddr,
     pub port: u16,
-    /// Tells its connections apart.
+    /// Identifies the connection.
     pub connection: u64,
 }
 
-/// What a client is asked for: the answer to GetTelemetrySubscriptions.
+/// The metrics requested from a client: the response to GetTelemetrySubscriptions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Interest {
-    /// The client's instance, which this node has named if the client had no name.
+    /// The client instance id. This node generates one if the client has none.
     pub instance: Uuid,
-    /// Changes with what follows.
+    /// Changes whenever the following fields change.
     pub subscription: i32,
     pub interval_ms: i32,
-    /// Prefixes of names. `*` stands for all.
+    /// Metric name prefixes. `*` matches all metrics.
     pub metrics: Vec<String>,
 }
 
@@ -52,20 +52,20 @@ pub struct Interest {
 pub struct Push<'a> {
     pub instance: Uuid,
     pub subscription: i32,
-    /// The client's last one.
+    /// Whether this is the client's final push.
     pub is_last: bool,
     pub compression: i8,
     pub metrics: &'a [u8],
 }
 
-/// A push was taken.
+/// An accepted push.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Pushed {
-    /// So many of its series were refused, and that is to be logged: it has not happened to this client before.
+    /// The number of rejected series, to be logged. Reported only the first time for each client.
     pub refused: u64,
 }
 
-/// What this node has to do with its clients' metrics. Shared by all threads.
+/// This node's client metrics state, shared by all threads.
 #[derive(Debug)]
 pub struct ClientMetrics {
     /// `telemetry.max.bytes`.
@@ -107,8 +107,8 @@ impl ClientMetrics {
         self.bytes_max
     }
 
-    /// These are the subscriptions from now on, each with its configuration. Gives those that match no client, since their
-    /// patterns can't be read.
+    /// Replaces the subscriptions, each given with its configuration. Returns those that match no client because their
+    /// patterns are invalid.
     pub fn subscribe<'a>(
         &self,
         all: impl Iterator<Item = (&'a str, BTreeMap<String, String>)>,
@@ -118,7 +118,7 @@ impl ClientMetrics {
         unreadable
     }
 
-    /// GetTelemetrySubscriptions. A client without a name gives zero.
+    /// Handles GetTelemetrySubscriptions. A client without an instance id sends zero.
     pub fn interest(
         &self,
         instance: Uuid,
@@ -163,7 +163,7 @@ impl ClientMetrics {
         }
     }
 
-    /// A connection has ended, and with it what was known of its client. What the client has pushed stays for a while.
+    /// Removes the client instance of a closed connection. Its pushed metrics remain until they expire.
     pub fn hung_up(&self, connection: u64) {
         lock(&self.instances).hung_up(connection);
     }
@@ -177,7 +177,7 @@ impl ClientMetrics {
         }
     }
 
-    /// Shows what clients have pushed, and what this node has done with it.
+    /// Reports the pushed metrics and this node's own telemetry counters.
     pub fn show(&self, now: Instant, sink: &mut dyn Sink) {
         let instances = lock(&self.instances).count(now);
         sink.one(&INSTANCES, instances as f64);
@@ -206,7 +206,7 @@ fn unpack(push: &Push<'_>) -> Result<Vec<u8>, ErrorCode> {
 
 const BEAN: &str = "kafka.server:type=client-metrics";
 
-/// A row of Kafka's MBean for its part in clients' metrics.
+/// An attribute of Kafka's client metrics MBean.
 const fn own(
     name: &'static str,
     attribute: Option<&'static str>,

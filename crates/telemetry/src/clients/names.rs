@@ -1,14 +1,14 @@
-//! Clients choose the names of their metrics and labels. Here they become names that Prometheus can read, and that can't be taken for
-//! this node's own.
+//! Converts client-chosen metric and label names to valid Prometheus names that cannot collide with this node's
+//! metrics.
 
 use super::Client;
 
-/// All metrics of clients begin so, and none of this node's.
+/// The prefix of all client metrics. None of this node's metrics has it.
 pub const PREFIX: &str = "kafka_client_";
-/// With the names of KIP-714, whose beginning says no more than ours.
+/// The standard KIP-714 prefix is redundant with ours.
 const DROPPED: &str = "org.apache.kafka.";
 
-/// The labels that this node gives. A client's own label of the same name is shown as `exported_…`, as Prometheus does it.
+/// The labels that this node adds. A client label of the same name is renamed to `exported_…`, as in Prometheus.
 pub const INSTANCE_ID: &str = "client_instance_id";
 pub const CLIENT_ID: &str = "client_id";
 pub const SOFTWARE: &str = "client_software_name";
@@ -16,7 +16,7 @@ pub const VERSION: &str = "client_software_version";
 pub const ADDRESS: &str = "client_source_address";
 const OWN: [&str; 5] = [INSTANCE_ID, CLIENT_ID, SOFTWARE, VERSION, ADDRESS];
 
-/// A longer client id is cut.
+/// A longer client id is truncated.
 const CLIENT_ID_BYTES_MAX: usize = 256;
 
 pub fn metric(name: &str, suffix: &str) -> String {

@@ -1,4 +1,5 @@
-//! What clients have pushed, until they are silent for three intervals. Each limit is on what is kept, whatever the push says.
+//! Stores pushed metrics until a client has been idle for three intervals. The limits apply to the stored data,
+//! regardless of the push's contents.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,15 +13,15 @@ use milena_metrics::{Family, Kind, Label, Sink};
 use super::{Client, lock, names};
 use crate::otlp::{Attribute, Data, Number, Point};
 
-/// A client may have so many series, and all clients together so many at one node.
+/// The maximum number of series per client and per node.
 const CLIENT_SERIES_MAX: usize = 500;
 const NODE_SERIES_MAX: usize = 50_000;
 /// The name and the labels of one series.
 const SERIES_BYTES_MAX: usize = 1024;
-/// A client counts as silent after so many intervals.
+/// A client's series expire after this many intervals without a push.
 const INTERVALS_KEPT: u32 = 3;
 
-/// Says who a client is: its software, address and group, once instead of in each of its series.
+/// An info metric with a client's software, address and group, so that each series need not repeat them.
 const INFO: &str = "kafka_client_info";
 
 /// Names and values.
@@ -28,9 +29,9 @@ type Labels = Arc<[(String, String)]>;
 
 #[derive(Debug)]
 struct OfClient {
-    /// What each of its series says of the client.
+    /// The client labels on each of its series.
     own: Labels,
-    /// What else is known of it.
+    /// Additional labels of the client.
     info: Labels,
     families: BTreeSet<Arc<str>>,
     count: usize,
@@ -55,8 +56,7 @@ pub struct AllSeries {
 }
 
 impl AllSeries {
-    /// Keeps what a client has pushed. Gives how many series were refused, and whether that happens to the client for the first
-    /// time.
+    /// Stores a push. Returns the number of rejected series, and whether this is the client's first rejection.
     pub fn take(
         &mut self,
         instance: Uuid,
@@ -84,7 +84,7 @@ impl AllSeries {
         let is_first = refused > 0 && !known.was_refused;
         known.was_refused |= is_first;
         if known.count == 0 {
-            // Whoever has no series takes no room either.
+            // A client without series is not stored.
             self.clients.remove(&instance);
         }
         (refused, is_first)
@@ -181,7 +181,7 @@ impl OfClient {
     }
 }
 
-/// Labels by name, each once. `None`: they are longer than that.
+/// Labels sorted by name, without duplicates. Returns `None` if they exceed the size limit.
 fn labels(attributes: &[Attribute<'_>], bytes_max: usize) -> Option<Vec<(String, String)>> {
     let bytes = attributes
         .iter()
@@ -195,7 +195,7 @@ fn labels(attributes: &[Attribute<'_>], bytes_max: usize) -> Option<Vec<(String,
     Some(by_name.into_iter().collect())
 }
 
-/// Shows all series, family by family. Whoever reads them may be slow, so that the lock is held only while one family is copied.
+/// Reports all series by family. The reader may be slow, so the lock is held only while one family is copied.
 pub fn show(all: &Mutex<AllSeries>, now: Instant, sink: &mut dyn Sink) {
     let mut locked = lock(all);
     locked.forget_silent(now);

@@ -1,4 +1,4 @@
-//! Which clients are asked for which metrics: the configurations `client-metrics`, which `kafka-client-metrics.sh` sets.
+//! Matches clients to metrics subscriptions: the `client-metrics` configs that `kafka-client-metrics.sh` sets.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,9 @@ use regex_lite::Regex;
 
 use super::Client;
 
-/// Stands for all metrics.
+/// Matches all metrics.
 const ALL: &str = "*";
-/// Where no subscription is for a client, it asks again after this time.
+/// A client that matches no subscription polls again after this interval.
 const INTERVAL_MS: i32 = 300_000;
 
 #[derive(Debug)]
@@ -19,11 +19,11 @@ pub struct Subscription {
     name: String,
     metrics: Vec<String>,
     interval_ms: i32,
-    /// By selector: where one is named twice the last pattern counts, as in Kafka.
+    /// By selector. If a selector is repeated, the last pattern applies, as in Kafka.
     matches: BTreeMap<String, Regex>,
 }
 
-/// Reads all subscriptions, and names those that match no client, since a pattern can't be read.
+/// Parses all subscriptions, and returns the names of those that match no client because a pattern is invalid.
 pub fn read<'a>(
     all: impl Iterator<Item = (&'a str, BTreeMap<String, String>)>,
 ) -> (Vec<Subscription>, Vec<String>) {
@@ -68,7 +68,7 @@ impl Subscription {
     }
 }
 
-/// In the order of Java's sets: the subscription's id is made of the names in that order.
+/// Uses Java's set order, because the subscription id is computed from the names in that order.
 fn as_set(names: Vec<String>) -> Vec<String> {
     let mut once: Vec<String> = Vec::with_capacity(names.len());
     for name in names {
@@ -79,7 +79,7 @@ fn as_set(names: Vec<String>) -> Vec<String> {
     in_order(once, DEFAULT_CAPACITY, |name| string_hash(name))
 }
 
-/// What all subscriptions together want of a client: the metrics, and how often.
+/// The combined metrics and push interval of all subscriptions that match a client.
 pub fn wanted(all: &[Subscription], instance: Uuid, client: &Client<'_>) -> (Vec<String>, i32) {
     let (mut metrics, mut interval_ms) = (Vec::new(), INTERVAL_MS);
     for subscription in all.iter().filter(|one| one.is_for(instance, client)) {

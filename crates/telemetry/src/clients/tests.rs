@@ -47,7 +47,7 @@ fn curious() -> ClientMetrics {
     metrics
 }
 
-/// What a client pushes: a metric for each number, which has it as its value.
+/// A push with one metric per number, with that number as its value.
 fn payload(numbers: std::ops::Range<i32>) -> Vec<u8> {
     let resource = Resource::new([("group_id", "bill\"s"), ("client_id", "forged")]);
     let mut export = Export::new(&resource, Timestamp(0), Timestamp(1));
@@ -165,7 +165,7 @@ fn a_client_pushes_once_an_interval_and_nothing_after_its_last_push() {
 }
 
 #[test]
-fn subscriptions_choose_their_clients_and_a_change_is_told_at_once() {
+fn subscriptions_match_clients_and_changes_apply_immediately() {
     let metrics = ClientMetrics::new(BYTES_MAX, Prng::new(1));
     let ask = |id, ms| metrics.interest(id, &client(1), at(ms)).unwrap();
     let before = ask(Uuid::ZERO, 0);
@@ -190,7 +190,7 @@ fn subscriptions_choose_their_clients_and_a_change_is_told_at_once() {
 }
 
 #[test]
-fn what_clients_push_is_shown_in_all_codecs_and_can_be_taken_for_nothing_else() {
+fn pushes_in_all_codecs_are_exposed_without_name_collisions() {
     let (metrics, client) = (curious(), client(1));
     let interest = metrics.interest(Uuid::ZERO, &client, at(0)).unwrap();
     for codec in Compression::ALL {
@@ -230,7 +230,7 @@ fn what_clients_push_is_shown_in_all_codecs_and_can_be_taken_for_nothing_else() 
         shown.map(|line| format!("{line}\n")).collect::<String>(),
         expected
     );
-    // Three intervals after its last push the client counts as silent.
+    // The client's series expire three intervals after its last push.
     assert!(value(&page(&metrics, at(7000)), "kafka_client_info").is_some());
     assert!(value(&page(&metrics, at(7001)), "kafka_client_info").is_none());
 }

@@ -1,20 +1,20 @@
-//! What a node sends to a collector: `ExportMetricsServiceRequest`s, made while the numbers are computed.
+//! Encodes a node's metrics for a collector as `ExportMetricsServiceRequest`s while they are computed.
 
 use milena_base::Timestamp;
 use milena_metrics::{Family, Kind, Label, Sink};
 
 use super::wire::{put_bytes, put_fixed64, put_number};
 
-/// A request is about as long at most. Collectors refuse much longer ones.
+/// The approximate maximum size of a request. Collectors reject much larger ones.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
-/// All requests of one push together: what has no room is left out.
+/// The maximum total size of one export. Series that do not fit are dropped.
 const PUSH_BYTES_MAX: usize = 64 << 20;
 
 const SCOPE: &str = "milena";
 /// `AGGREGATION_TEMPORALITY_CUMULATIVE`.
 const CUMULATIVE: u64 = 2;
 
-/// Whose metrics they are: names and values, already encoded.
+/// The encoded resource attributes that identify the source of the metrics.
 #[derive(Clone, Debug, Default)]
 pub struct Resource(Vec<u8>);
 
@@ -36,14 +36,14 @@ fn put_attribute(to: &mut Vec<u8>, field: u64, name: &str, value: &str) {
     put_bytes(to, field, &attribute);
 }
 
-/// A look at the node's numbers, as requests to a collector.
+/// A snapshot of the node's metrics, as requests to a collector.
 #[derive(Debug)]
 pub struct Export<'a> {
     resource: &'a Resource,
     /// In nanoseconds since 1970.
     started: u64,
     now: u64,
-    /// Name, description and kind of the family whose points come.
+    /// The name, description and kind of the current family.
     family: (String, String, Kind),
     points: Vec<u8>,
     /// The metrics of the next request.
@@ -58,7 +58,7 @@ fn nanos(time: Timestamp) -> u64 {
 }
 
 impl<'a> Export<'a> {
-    /// `started` is the time since which counters count.
+    /// `started` is the start time of cumulative counters.
     pub fn new(resource: &'a Resource, started: Timestamp, now: Timestamp) -> Export<'a> {
         Export {
             resource,
@@ -73,7 +73,7 @@ impl<'a> Export<'a> {
         }
     }
 
-    /// The requests, and how many series had no room in them.
+    /// Returns the requests and the number of dropped series.
     pub fn end(mut self) -> (Vec<Vec<u8>>, u64) {
         self.end_metric();
         self.end_request();
@@ -161,9 +161,9 @@ mod tests {
         bean: None,
     };
 
-    /// Clients and this node speak the same format, so each end checks the other.
+    /// The exporter and the reader use the same format, so each checks the other.
     #[test]
-    fn what_is_exported_can_be_read_in_requests_of_bounded_length() {
+    fn exports_are_readable_and_bounded_in_size() {
         let resource = Resource::new([("service.name", "milena")]);
         let mut export = Export::new(&resource, Timestamp(1), Timestamp(2));
         let count = 100_000;

@@ -1,7 +1,7 @@
-//! OpenTelemetry's metrics as Protobuf: `read` takes what clients push, `export` makes what a node sends.
+//! OpenTelemetry metrics in Protobuf: `read` decodes client pushes, and `export` encodes a node's metrics.
 //!
-//! A decoder of ours instead of one made from the protocol's description: that would allocate for each empty message of two bytes,
-//! so that a small push could take a hundred times its size.
+//! The decoder is hand-written. A generated one would allocate for each empty two-byte message, so a small push could
+//! use a hundred times its size in memory.
 
 mod export;
 mod read;

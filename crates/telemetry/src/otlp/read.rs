@@ -1,5 +1,5 @@
-//! What a client pushes: `MetricsData`, the same bytes as an `ExportMetricsServiceRequest`. Everything points into these bytes, and
-//! there is a limit on what is kept of them.
+//! Decodes a client's push: `MetricsData`, which has the same encoding as `ExportMetricsServiceRequest`. The result
+//! borrows from the input and is limited in size.
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use milena_metrics::Kind;
 
 use super::wire::{Fields, Malformed, Value};
 
-/// Of a push no more points are looked at. A client may have far fewer series.
+/// The maximum number of points read from a push. The series limit per client is much lower.
 const POINTS_MAX: usize = 10_000;
 /// A point or a resource with more attributes is not kept.
 const ATTRIBUTES_MAX: usize = 16;
@@ -18,11 +18,11 @@ pub struct Attribute<'a> {
     pub value: Cow<'a, str>,
 }
 
-/// What a point says of its series.
+/// The value of a data point.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Number {
     Is(f64),
-    /// So much more than when it was last told.
+    /// The increase since the previous push.
     Grew(f64),
 }
 
@@ -38,7 +38,7 @@ impl Number {
 #[derive(Debug, PartialEq)]
 pub struct Point<'a> {
     pub name: &'a str,
-    /// Follows the name where a metric has several numbers.
+    /// The name suffix, for metrics with several values.
     pub suffix: &'static str,
     pub kind: Kind,
     pub number: Number,
@@ -48,14 +48,14 @@ pub struct Point<'a> {
 
 #[derive(Debug, Default, PartialEq)]
 pub struct Data<'a> {
-    /// What the client says of itself.
+    /// The client's resource attributes.
     pub resource: Vec<Attribute<'a>>,
     pub points: Vec<Point<'a>>,
-    /// So many points were too many.
+    /// The number of points over the limit.
     pub left_out: u64,
 }
 
-/// Reads a whole push, or refuses it as a whole.
+/// Decodes a push. Any error rejects the whole push.
 pub fn read(bytes: &[u8]) -> Result<Data<'_>, Malformed> {
     let mut data = Data::default();
     for of_resource in all(bytes, 1) {
@@ -83,7 +83,7 @@ fn all(message: &[u8], wanted: u64) -> impl Iterator<Item = Result<&[u8], Malfor
     })
 }
 
-/// The last value of a field, which is the one that counts.
+/// The last value of a field, which takes precedence in Protobuf.
 fn last(message: &[u8], wanted: u64) -> Result<Option<Value<'_>>, Malformed> {
     let mut found = None;
     for field in Fields(message) {
@@ -95,7 +95,7 @@ fn last(message: &[u8], wanted: u64) -> Result<Option<Value<'_>>, Malformed> {
     Ok(found)
 }
 
-/// In which field a metric's data are, and in which field of a point its attributes.
+/// The field numbers of a metric's data and of a point's attributes.
 const GAUGE: (u64, u64) = (5, 7);
 const SUM: (u64, u64) = (7, 7);
 /// Histograms, exponential histograms and summaries: each has a count and a sum.
@@ -144,7 +144,7 @@ fn read_metric<'a>(metric: &'a [u8], data: &mut Data<'a>) -> Result<(), Malforme
     Ok(())
 }
 
-/// Whether a sum or a histogram tells only what is new.
+/// Whether a sum or histogram has delta temporality.
 fn is_delta(message: &[u8]) -> Result<bool, Malformed> {
     // `AGGREGATION_TEMPORALITY_DELTA`. A summary has no such field.
     Ok(last(message, 2)?.map_or(Ok(0), Value::varint)? == 1)
@@ -157,7 +157,7 @@ fn told(value: f64, is_delta: bool) -> Number {
     }
 }
 
-/// `None`: the point says that there is no value.
+/// `None` if the point is flagged as having no value.
 fn number(point: &[u8]) -> Result<Option<f64>, Malformed> {
     let mut number = None;
     for field in Fields(point) {
@@ -210,7 +210,7 @@ fn attributes(message: &[u8], wanted: u64) -> Result<Option<Vec<Attribute<'_>>>,
     Ok(Some(found))
 }
 
-/// `None` for lists and the like, which no label could show.
+/// `None` for lists and other values that a label cannot represent.
 fn any_value(message: &[u8]) -> Result<Option<Cow<'_, str>>, Malformed> {
     let mut text = None;
     for field in Fields(message) {

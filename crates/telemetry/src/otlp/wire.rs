@@ -1,6 +1,6 @@
-//! Protobuf's wire format: fields with a number, in any order. Groups, which nobody writes any more, are refused.
+//! The Protobuf wire format: numbered fields in any order. The deprecated group encoding is rejected.
 
-/// The bytes are not what they should be.
+/// The input is malformed.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Malformed;
 
@@ -14,7 +14,7 @@ pub enum Value<'a> {
 }
 
 impl<'a> Value<'a> {
-    /// A message within the message, or a text.
+    /// A nested message or a string.
     pub fn bytes(self) -> Result<&'a [u8], Malformed> {
         match self {
             Value::Bytes(bytes) => Ok(bytes),
@@ -124,7 +124,7 @@ pub fn put_fixed64(to: &mut Vec<u8>, field: u64, value: u64) {
     to.extend_from_slice(&value.to_le_bytes());
 }
 
-/// A text, or a message that is encoded already.
+/// A string or an encoded message.
 pub fn put_bytes(to: &mut Vec<u8>, field: u64, bytes: &[u8]) {
     put_varint(to, field << 3 | 2);
     put_varint(to, bytes.len() as u64);
