@@ -1,4 +1,4 @@
-//! The same numbers by the names of Kafka's MBeans, one JSON object a line: `kafka-jmx` reads them.
+//! Exposes the metrics under Kafka's MBean names, one JSON object per line, for `kafka-jmx`.
 
 use std::io::{self, BufWriter, Write};
 
@@ -6,17 +6,17 @@ use serde_json::{Value, json};
 
 use crate::{Bean, Family, Label, Sink};
 
-/// Which MBeans are wanted: a name as Java's `ObjectName` takes it, also with `*` and `?`.
+/// An MBean query in the syntax of Java's `ObjectName`, including the wildcards `*` and `?`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BeanQuery {
     domain: String,
     properties: Vec<(String, String)>,
-    /// Others may have more properties.
+    /// Whether matching names may have additional properties.
     is_open: bool,
 }
 
 impl BeanQuery {
-    /// `None`: the text is no such name.
+    /// Returns `None` if the text is not a valid object name.
     pub fn parse(text: &str) -> Option<BeanQuery> {
         let (domain, list) = text.split_once(':')?;
         let mut query = BeanQuery {
@@ -38,18 +38,18 @@ impl BeanQuery {
         Some(query)
     }
 
-    /// Whether several MBeans may have such a name.
+    /// Whether the query can match several MBeans.
     pub fn is_pattern(&self) -> bool {
         let mut values = self.properties.iter().map(|(_, value)| value);
         self.is_open || self.domain.contains(['*', '?']) || values.any(|v| v.contains(['*', '?']))
     }
 
-    /// Whether it asks for the MBean of this name. The order of the properties does not matter.
+    /// Whether the query matches this MBean name. The order of the properties does not matter.
     pub fn matches(&self, name: &str) -> bool {
         self.compare(name, true)
     }
 
-    /// Whether a name that begins so may be asked for.
+    /// Whether the query can match a name with this prefix.
     fn may_match(&self, beginning: &str) -> bool {
         self.compare(beginning, false)
     }
@@ -73,7 +73,7 @@ impl BeanQuery {
     }
 }
 
-/// At commas, except between quotes.
+/// Splits at commas outside of quotes.
 fn parts(list: &str) -> impl Iterator<Item = &str> {
     let mut is_quoted = false;
     list.split(move |c| {
@@ -82,11 +82,11 @@ fn parts(list: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// `*` stands for any text, and `?` for a letter.
+/// `*` matches any text, and `?` any single character.
 fn fits(pattern: &str, text: &str) -> bool {
     let (pattern, text) = (pattern.as_bytes(), text.as_bytes());
     let (mut at, mut seen) = (0, 0);
-    // Where the last star was, and what it stood for so far.
+    // The position of the last `*`, and how much it has matched so far.
     let mut star = None;
     while seen < text.len() {
         match pattern.get(at) {
@@ -161,7 +161,7 @@ impl<W: Write> Sink for Beans<W> {
     }
 }
 
-/// A whole number has no point, and what JSON has no number for is a text.
+/// Integers have no decimal point. Values that JSON cannot represent as numbers are strings.
 fn number(value: f64) -> Value {
     match value {
         value if !value.is_finite() => value.to_string().into(),
@@ -176,7 +176,7 @@ fn percentile(quantile: &str) -> String {
     format!("{digits:0<2}thPercentile")
 }
 
-/// Kafka puts what may not stand in a name between quotes.
+/// Kafka quotes values that contain characters not allowed in an object name.
 fn quoted(text: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-%. \t".contains(c);
     // A log directory's path has its quotes already: Prometheus shows them, too.
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_not_stand_in_a_name_is_quoted_once() {
+    fn special_characters_in_a_name_are_quoted_once() {
         assert_eq!(quoted("a-b.c"), "a-b.c");
         assert_eq!(quoted("/data"), "\"/data\"");
         assert_eq!(quoted("\"/data\""), "\"/data\"");

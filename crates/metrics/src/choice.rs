@@ -1,11 +1,11 @@
-//! Which families somebody wants.
+//! Filters metric families by name.
 
 use crate::{Family, Label, Sink};
 
-/// Names of families that are wanted, and of those that are not. A `*` stands for any text.
+/// Patterns of family names to include and exclude. `*` matches any text.
 #[derive(Clone, Debug, Default)]
 pub struct Choice {
-    /// Without any, all are wanted.
+    /// If empty, all families are included.
     pub only: Vec<String>,
     pub except: Vec<String>,
 }
@@ -36,7 +36,7 @@ fn fits(mask: &str, name: &str) -> bool {
     left.ends_with(tail)
 }
 
-/// Passes on what a [`Choice`] takes. What it does not take need not be computed.
+/// Forwards the families that a [`Choice`] includes. The others need not be computed.
 pub struct Chosen<'a> {
     pub choice: &'a Choice,
     pub to: &'a mut dyn Sink,
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_star_stands_for_any_text() {
+    fn a_star_matches_any_text() {
         let takes = |only: &[&str], except: &[&str], name: &str| {
             let all = |masks: &[&str]| masks.iter().map(|mask| (*mask).to_owned()).collect();
             let (only, except) = (all(only), all(except));

@@ -1,8 +1,8 @@
-//! What is bumped while a node works. No order is kept between counts, and no lock is taken.
+//! Lock-free counters and gauges. Updates to different counters are not ordered.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-/// Counts what happened since the node's start.
+/// A count of events since the node started.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
@@ -19,7 +19,7 @@ impl Counter {
         self.0.fetch_add(many, Ordering::Relaxed);
     }
 
-    /// Counts one, and returns how many there were before.
+    /// Increments the counter and returns its previous value.
     pub fn next(&self) -> u64 {
         self.0.fetch_add(1, Ordering::Relaxed)
     }
@@ -28,13 +28,14 @@ impl Counter {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Raises it to this sum of other counts, and returns what it is now. So a sum never falls, also where a part of it moves.
+    /// Raises the counter to this sum of other counts and returns the new value. The result never decreases, even if a
+    /// part of the sum moves.
     pub fn raise(&self, sum: u64) -> u64 {
         self.0.fetch_max(sum, Ordering::Relaxed).max(sum)
     }
 }
 
-/// As a [`Counter`], for what one thread at a time adds to. It costs no more than a plain number.
+/// A [`Counter`] with one writer at a time. It is as cheap as a plain integer.
 #[derive(Debug, Default)]
 pub struct Tally(AtomicU64);
 
@@ -48,7 +49,7 @@ impl Tally {
     }
 }
 
-/// A number that goes up and down. Whoever owns what it measures sets it.
+/// A gauge, set by the owner of the measured value.
 #[derive(Debug, Default)]
 pub struct Gauge(AtomicI64);
 
@@ -61,7 +62,7 @@ impl Gauge {
         self.0.store(value, Ordering::Relaxed);
     }
 
-    /// For what begins and ends in many places.
+    /// For values that are incremented and decremented in many places.
     pub fn add(&self, change: i64) {
         self.0.fetch_add(change, Ordering::Relaxed);
     }

@@ -1,4 +1,4 @@
-//! A histogram as the JMX exporter shows it: one family of quantiles, and one that counts.
+//! A histogram as the JMX exporter exposes it: one family of quantiles and one of counts.
 
 use milena_base::Instant;
 
@@ -12,7 +12,7 @@ pub type Sampled<'a> = (&'a [(&'a str, Label<'a>)], &'a Histogram, u64);
 pub struct Distribution {
     pub quantiles: Family<'static>,
     pub count: Family<'static>,
-    /// What is recorded in microseconds and shown in milliseconds has 1,000 here.
+    /// The divisor from the recorded to the reported unit: 1,000 for microseconds reported as milliseconds.
     pub divisor: f64,
 }
 
@@ -43,7 +43,7 @@ impl Distribution {
                 help: helps[0],
                 bean: Some(Bean {
                     name: bean,
-                    // The series' quantile says which percentile.
+                    // The series' `quantile` label selects the percentile.
                     attribute: "Percentile",
                 }),
             },
@@ -69,7 +69,7 @@ impl Distribution {
         self.sampled(sink, &counted.collect::<Vec<_>>(), now);
     }
 
-    /// The same where a histogram has only some of the values; how many there were is said.
+    /// Reports histograms that hold only a sample of the values, with an explicit total count.
     pub fn sampled(&'static self, sink: &mut dyn Sink, all: &[Sampled<'_>], now: Instant) {
         if sink.family(&self.quantiles) {
             for (labels, histogram, _) in all {

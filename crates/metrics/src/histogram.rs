@@ -1,18 +1,18 @@
-//! How values are distributed, as Kafka's histograms tell it: quantiles of about the last five minutes, and how many there ever were.
+//! Histograms like Kafka's: quantiles over roughly the last five minutes, and a total count.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use milena_base::Instant;
 
-/// Steps within each power of two: a value is known to an eighth.
+/// The number of buckets per power of two, which gives a precision of one eighth.
 const STEP_BITS: u32 = 3;
 const STEPS: u64 = 1 << STEP_BITS;
-/// Greater values count as this power of two: more than an hour in microseconds, or 4 GiB.
+/// Larger values are clamped to this power of two: more than an hour in microseconds, or 4 GiB.
 const POWER_MAX: u32 = 32;
 const BUCKETS: usize = ((POWER_MAX - STEP_BITS + 1) as usize) << STEP_BITS;
 
-/// By how much a value counts less with each second, as in Kafka's histograms.
+/// The exponential decay rate per second, as in Kafka's histograms.
 const FORGOTTEN_EACH_SECOND: f64 = 0.015;
 
 /// Kafka's quantiles, and their names in Prometheus.
@@ -25,18 +25,18 @@ pub const QUANTILES: [(&str, f64); 6] = [
     ("0.999", 0.999),
 ];
 
-/// Values of one kind. To record one costs one addition; what is forgotten, is when somebody looks.
+/// A histogram. Recording costs one addition; decay is applied when it is read.
 #[derive(Debug)]
 pub struct Histogram {
     buckets: [AtomicU64; BUCKETS],
     recent: Mutex<Recent>,
 }
 
-/// What the last look has left.
+/// The state after the last read.
 #[derive(Debug, Default)]
 struct Recent {
     looked: Instant,
-    /// Empty before the first look.
+    /// Empty before the first read.
     seen: Vec<u64>,
     weights: Vec<f64>,
 }
@@ -55,12 +55,12 @@ impl Histogram {
         self.buckets[bucket(value)].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// How many values there were since the node's start.
+    /// The number of values since the node started.
     pub fn count(&self) -> u64 {
         self.buckets.iter().map(|b| b.load(Ordering::Relaxed)).sum()
     }
 
-    /// The values at [`QUANTILES`]; zeros where there was none.
+    /// The values at [`QUANTILES`], or zeros if nothing was recorded.
     pub fn quantiles(&self, now: Instant) -> [f64; QUANTILES.len()] {
         let mut recent = self.recent.lock().expect("no panic while held");
         recent.look(&self.buckets, now);
@@ -69,7 +69,7 @@ impl Histogram {
 }
 
 impl Recent {
-    /// Takes in what is new. Where nothing is, nothing is forgotten either: the last values stay.
+    /// Merges new values. If there are none, no decay is applied, so the last quantiles remain.
     fn look(&mut self, buckets: &[AtomicU64], now: Instant) {
         self.seen.resize(BUCKETS, 0);
         self.weights.resize(BUCKETS, 0.0);
@@ -86,7 +86,7 @@ impl Recent {
         self.looked = now;
     }
 
-    /// Values lie evenly within their bucket.
+    /// Values are assumed to be uniformly distributed within a bucket.
     fn at(&self, quantile: f64) -> f64 {
         let mut left = self.weights.iter().sum::<f64>() * quantile;
         let mut last = 0.0;
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_value_lies_in_its_bucket() {
+    fn each_value_is_within_its_bucket() {
         let near = |power: u32| (0..3).map(move |by| (1u64 << power) - 1 + by);
         for value in (0..POWER_MAX - 1).flat_map(near) {
             let (from, width) = bounds(bucket(value));
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_long_ago_is_forgotten_once_there_is_something_new() {
+    fn old_values_decay_once_new_ones_arrive() {
         let histogram = Histogram::default();
         (0..1_000).for_each(|_| histogram.record(7));
         assert_eq!(histogram.quantiles(Instant::from_millis(1_000))[0], 7.0);

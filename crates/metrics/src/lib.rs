@@ -1,7 +1,8 @@
-//! `metrics` counts, and says under which of Kafka's names a number is shown.
+//! Metric primitives, and their mapping to Kafka's metric names.
 //!
-//! A [`Family`] is one metric with all its series. Whoever has numbers hands them to a [`Sink`], family by family; a sink is
-//! Prometheus' text ([`Text`]), or any other way to show them. So each number is named and computed in one place.
+//! A [`Family`] is one metric with all its series. Components report their metrics to a [`Sink`], one family at a time.
+//! A sink is an output format, such as Prometheus text ([`Text`]). Each metric is therefore named and computed in one
+//! place.
 #![forbid(unsafe_code)]
 
 mod beans;
@@ -20,26 +21,26 @@ pub use histogram::{Histogram, QUANTILES};
 pub use recent::Recent;
 pub use text::Text;
 
-/// One metric with all its series. Those of this node are statics; what clients push is named by them.
+/// One metric with all its series. This node's families are statics; client metrics are named at run time.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Family<'a> {
     /// Prometheus' name: for Kafka's metrics the one that the usual rules of the JMX exporter give.
     pub name: &'a str,
     pub kind: Kind,
     pub help: &'a str,
-    /// Where Apache Kafka shows it by JMX; `None` for what only Milena has.
+    /// The JMX attribute in Apache Kafka, or `None` for Milena-specific metrics.
     pub bean: Option<Bean>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Only grows, until the node starts again.
+    /// Increases monotonically until the node restarts.
     Counter,
     Gauge,
 }
 
 impl Family<'static> {
-    /// What Kafka shows as a meter: the attribute `Count`.
+    /// A Kafka meter: the `Count` attribute.
     pub const fn meter(
         name: &'static str,
         bean: &'static str,
@@ -57,7 +58,7 @@ impl Family<'static> {
         }
     }
 
-    /// What Kafka shows as a gauge: the attribute `Value`.
+    /// A Kafka gauge: the `Value` attribute.
     pub const fn gauge(
         name: &'static str,
         bean: &'static str,
@@ -94,7 +95,7 @@ impl Family<'static> {
         }
     }
 
-    /// What only Milena has, or no MBean shows.
+    /// A metric that is specific to Milena or has no MBean.
     pub const fn own(kind: Kind, name: &'static str, help: &'static str) -> Family<'static> {
         Family {
             name,
@@ -132,9 +133,9 @@ impl From<i32> for Label<'_> {
     }
 }
 
-/// Takes the numbers of one look at the node.
+/// Receives one snapshot of the node's metrics.
 pub trait Sink {
-    /// The next series belong to this family. False: nobody wants them, and they need not be computed.
+    /// Starts a family. Returns false if it is filtered out, in which case its series need not be computed.
     fn family(&mut self, family: &Family<'_>) -> bool;
 
     fn series(&mut self, labels: &[(&str, Label<'_>)], value: f64);

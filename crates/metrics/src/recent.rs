@@ -1,14 +1,14 @@
-//! Values of about the last minute, as Kafka's sensors tell them: how many a second, their average and the greatest.
+//! Rate, average and maximum over roughly the last minute, like Kafka's sensors.
 
 use std::sync::Mutex;
 use std::time::Duration;
 
 use milena_base::Instant;
 
-/// There are two of them, as in Kafka: the one that values go into, and the one before.
+/// As in Kafka, there are two windows: the current and the previous one.
 const WINDOW: Duration = Duration::from_secs(30);
 
-/// What happened lately. It takes a lock, so it is for what happens some thousand times a second at most.
+/// A sensor for recent values. It takes a lock, so use it for at most a few thousand events per second.
 #[derive(Debug, Default)]
 pub struct Recent(Mutex<Windows>);
 
@@ -45,7 +45,7 @@ impl Recent {
         };
     }
 
-    /// The sum of the values for each second; zero where there was none lately.
+    /// The sum of the values per second, or zero if there are no recent values.
     pub fn per_second(&self, now: Instant) -> f64 {
         let recent = self.recent(now);
         let Some(first) = recent.first() else {
@@ -55,7 +55,7 @@ impl Recent {
         recent.iter().map(|window| window.sum).sum::<f64>() / over.as_secs_f64()
     }
 
-    /// `None` where there was no value lately.
+    /// `None` if there are no recent values.
     pub fn average(&self, now: Instant) -> Option<f64> {
         let recent = self.recent(now);
         let count: u64 = recent.iter().map(|window| window.count).sum();
@@ -63,7 +63,7 @@ impl Recent {
         (count > 0).then(|| sum / count as f64)
     }
 
-    /// `None` where there was no value lately.
+    /// `None` if there are no recent values.
     pub fn max(&self, now: Instant) -> Option<f64> {
         self.recent(now)
             .iter()
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_count_for_a_minute() {
+    fn values_expire_after_a_minute() {
         let at = |second: u64| Instant::from_millis(second * 1_000);
         let recent = Recent::default();
         assert_eq!(recent.per_second(at(5)), 0.0);

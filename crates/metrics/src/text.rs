@@ -4,16 +4,16 @@ use std::io::{self, Write};
 
 use crate::{Family, Kind, Label, Sink};
 
-/// Writes in pieces of about this size, so that a long page never lies in memory as a whole.
+/// Output is written in chunks of about this size, so that a large page is never fully in memory.
 const PIECE_BYTES: usize = 32 * 1024;
 
-/// A page of metrics, written while it is made.
+/// A metrics page that is written as it is generated.
 pub struct Text<W> {
     to: W,
     piece: Vec<u8>,
-    /// The name of the family whose series come.
+    /// The name of the current family.
     family: String,
-    /// Where its head begins, until there is a series: without one it is left out.
+    /// The start of the family's header until its first series. The header of an empty family is omitted.
     head: Option<usize>,
     /// The first failure; nothing is written after it.
     failed: Option<io::Error>,
@@ -30,7 +30,7 @@ impl<W: Write> Text<W> {
         }
     }
 
-    /// Writes what is left. Fails where any piece could not be written.
+    /// Writes the remaining output. Fails if any chunk could not be written.
     pub fn end(mut self) -> io::Result<()> {
         self.drop_empty_head();
         self.write_piece();
@@ -98,7 +98,7 @@ impl<W: Write> Sink for Text<W> {
     }
 }
 
-/// Rust writes `inf`, and Prometheus reads it; a whole number has no point.
+/// Rust writes `inf`, which Prometheus accepts. Integers have no decimal point.
 fn write_number(to: &mut Vec<u8>, value: f64) {
     let whole = value as i64;
     match whole as f64 == value && whole != i64::MAX {
@@ -111,7 +111,7 @@ fn write_whole(to: &mut Vec<u8>, value: i64) {
     write!(to, "{value}").expect("memory can be written to");
 }
 
-/// In a label's value a line break, a quote and a backslash would end it.
+/// Line breaks, quotes and backslashes must be escaped in a label value.
 fn escape(text: &str, to: &mut Vec<u8>) {
     for byte in text.bytes() {
         match byte {
