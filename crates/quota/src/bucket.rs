@@ -1,5 +1,5 @@
-//! A bucket of tokens that fills with time (Kafka's `TokenBucket`). What is taken may be more than there is: then nothing more is
-//! given until it has filled above zero again.
+//! A token bucket that refills over time (Kafka's `TokenBucket`). The balance can become negative; further requests are
+//! then rejected until it has refilled.
 
 use std::time::Duration;
 
@@ -7,15 +7,15 @@ use milena_base::Instant;
 
 use crate::{Windows, seconds};
 
-/// See the module's words. A new one is full.
+/// A token bucket. It starts full.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Bucket {
-    /// How many there were, and when.
+    /// The last token count and its time.
     tokens: Option<(f64, Instant)>,
 }
 
 impl Bucket {
-    /// How many there are now. As many as come in all windows find room.
+    /// The current token count. The capacity is the quota over all windows.
     fn fill(&mut self, quota: f64, windows: Windows, now: Instant) -> f64 {
         let most = quota * windows.whole().as_secs_f64();
         let tokens = self.tokens.map_or(most, |(tokens, at)| {
@@ -32,19 +32,19 @@ impl Bucket {
     }
 }
 
-/// What one request may take out of a bucket.
+/// The tokens that one request may take from a bucket.
 #[derive(Clone, Copy, Debug)]
 pub struct Allowance {
     bucket: Bucket,
     quota: f64,
     tokens: f64,
     is_strict: bool,
-    /// Something was refused, or taken out of an empty bucket.
+    /// Whether tokens were refused or taken from an empty bucket.
     exceeded: bool,
 }
 
 impl Allowance {
-    /// `quota`: tokens a second. One that is not `strict` refuses nothing.
+    /// `quota` is in tokens per second. Unless `strict` is set, nothing is rejected.
     pub fn of(
         mut bucket: Bucket,
         quota: f64,
@@ -62,7 +62,7 @@ impl Allowance {
         }
     }
 
-    /// Takes so many, unless there is less than nothing left.
+    /// Takes the tokens, unless the balance is negative.
     pub fn take(&mut self, amount: f64) -> bool {
         if self.is_strict && self.tokens < 0.0 {
             self.exceeded = true;
@@ -74,7 +74,7 @@ impl Allowance {
         true
     }
 
-    /// How long the client has to wait; zero where it was given what it wanted.
+    /// The throttle time; zero if the request was within the quota.
     pub fn wait(&self) -> Duration {
         match self.exceeded {
             true => seconds(-self.tokens / self.quota),
@@ -82,7 +82,7 @@ impl Allowance {
         }
     }
 
-    /// The bucket, with what is left in it.
+    /// Returns the bucket with its remaining tokens.
     pub fn into_bucket(self) -> Bucket {
         self.bucket
     }

@@ -1,8 +1,8 @@
-//! `quota` counts what somebody uses, and says how long to wait where that is too much. It is told the time, and knows neither
-//! clients nor configuration keys.
+//! Measures usage and computes the throttle time when a quota is exceeded. The caller supplies the time; this crate
+//! does not depend on clients or configuration keys.
 //!
-//! Start at [`Rate`], an average over windows: bytes, time, connections. Changes of the metadata are paid out of a [`Bucket`].
-//! [`Recent`] keeps one of either for each client, in bounded memory.
+//! Start at [`Rate`], a windowed average of bytes, time or connections. Controller mutations use a [`Bucket`].
+//! [`Recent`] keeps a rate or a bucket per client in bounded memory.
 #![forbid(unsafe_code)]
 
 mod bucket;
@@ -15,7 +15,7 @@ pub use bucket::{Allowance, Bucket};
 pub use rate::Rate;
 pub use recent::Recent;
 
-/// Over which time is counted: `quota.window.num` and `quota.window.size.seconds`, or another pair of such keys.
+/// The sampling windows: `quota.window.num` and `quota.window.size.seconds`, or a similar pair of keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Windows {
     pub count: usize,
@@ -23,7 +23,7 @@ pub struct Windows {
 }
 
 impl Windows {
-    /// How long what was used counts.
+    /// How long recorded usage is retained.
     pub fn whole(self) -> Duration {
         self.each * self.count as u32
     }
@@ -33,13 +33,13 @@ impl Windows {
         self.each * self.count_min()
     }
 
-    /// Windows that are missing count as if they were there, all but one: so a first burst does not look like a flood.
+    /// All missing windows but one count as elapsed time, so that an initial burst does not inflate the rate.
     fn count_min(self) -> u32 {
         self.count.max(2) as u32 - 1
     }
 }
 
-/// A duration of so many seconds; the longest one where there is none so long.
+/// Converts seconds to a duration, saturating at the maximum.
 fn seconds(count: f64) -> Duration {
     Duration::try_from_secs_f64(count.max(0.0)).unwrap_or(Duration::MAX)
 }

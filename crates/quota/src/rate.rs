@@ -1,4 +1,4 @@
-//! What was used in the last windows, as an average (Kafka's `Rate`).
+//! The average usage over the most recent windows (Kafka's `Rate`).
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use milena_base::Instant;
 
 use crate::{Windows, seconds};
 
-/// What was used in one window, which begins with its first use.
+/// The usage in one window, which starts at its first recording.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     start: Instant,
@@ -15,7 +15,7 @@ struct Sample {
     sum: f64,
 }
 
-/// See the module's words. Holds no memory before it is used.
+/// A windowed rate. It allocates nothing before its first use.
 #[derive(Clone, Debug, Default)]
 pub struct Rate {
     /// Oldest first.
@@ -38,12 +38,12 @@ impl Rate {
         }
     }
 
-    /// How long until the average is `quota` a second again, if nothing is used meanwhile; zero where it is no more than that.
+    /// The idle time needed for the rate to fall to `quota` per second; zero if it is within the quota.
     pub fn wait(&mut self, quota: f64, windows: Windows, now: Instant) -> Duration {
         self.wait_with(0.0, quota, windows, now)
     }
 
-    /// The same as if this were used, too.
+    /// The throttle time that would apply if this amount were also recorded.
     pub fn wait_with(
         &mut self,
         amount: f64,
@@ -56,15 +56,15 @@ impl Rate {
         seconds((used + amount) / quota - self.over(windows, now).as_secs_f64())
     }
 
-    /// What was used in a second, on average.
+    /// The average usage per second.
     pub fn average(&mut self, windows: Windows, now: Instant) -> f64 {
         self.forget(windows, now);
         let used: f64 = self.samples.iter().map(|sample| sample.sum).sum();
         used / self.over(windows, now).as_secs_f64()
     }
 
-    /// Records it, unless it is too much: then it is to wait for so long. When nothing else was used anything is taken: what is
-    /// larger than the quota of all windows would never fit.
+    /// Records the amount, or returns the time to wait if it would exceed the quota. If there is no other usage, any
+    /// amount is accepted, because one larger than the quota of all windows would otherwise never fit.
     pub fn take(
         &mut self,
         amount: f64,

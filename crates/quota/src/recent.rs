@@ -1,12 +1,12 @@
-//! A map that forgets what nobody asks for.
+//! A map that evicts unused entries.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::Instant;
 
-/// Two generations: what is asked for is in the young one, and what was not asked for while that grew old goes with the old one.
-/// So nothing is ever looked through.
+/// A map with two generations. An accessed entry moves to the young generation, and the old one is dropped as a whole,
+/// so eviction never scans.
 #[derive(Debug)]
 pub struct Recent<K, V> {
     young: BTreeMap<K, V>,
@@ -17,7 +17,8 @@ pub struct Recent<K, V> {
 }
 
 impl<K: Clone + Ord, V: Default> Recent<K, V> {
-    /// `keep`: how long a value is kept at least, unless there are more than `most` of them: then the longest unused go first.
+    /// `keep` is the minimum retention of a value. If there are more than `most` values, the least recently used are
+    /// evicted earlier.
     pub fn new(keep: Duration, most: usize) -> Recent<K, V> {
         Recent {
             young: BTreeMap::new(),
@@ -28,7 +29,7 @@ impl<K: Clone + Ord, V: Default> Recent<K, V> {
         }
     }
 
-    /// The value of a key; a new one where there is none.
+    /// Returns the value of a key, inserting a new one if it is missing.
     pub fn get(&mut self, key: &K, now: Instant) -> &mut V {
         self.forget(now);
         if self.young.len() >= self.most / 2 && !self.young.contains_key(key) {
@@ -42,7 +43,7 @@ impl<K: Clone + Ord, V: Default> Recent<K, V> {
         self.young.get_mut(key).expect("it was put there")
     }
 
-    /// Drops what was not asked for, where it is time. Called now and then it leaves nothing behind.
+    /// Evicts unused entries when due. If it is called periodically, all idle entries are eventually evicted.
     pub fn forget(&mut self, now: Instant) {
         if now.since(self.turned) >= self.keep {
             self.turn(now);
@@ -54,12 +55,12 @@ impl<K: Clone + Ord, V: Default> Recent<K, V> {
         self.turned = now;
     }
 
-    /// All values, whether they are asked for or not.
+    /// All values of both generations.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (&K, &mut V)> {
         self.young.iter_mut().chain(&mut self.old)
     }
 
-    /// How many values there are.
+    /// The number of values.
     pub fn len(&self) -> usize {
         self.young.len() + self.old.len()
     }

@@ -1,4 +1,4 @@
-//! Clients that use what they can, second by second, and what that comes to.
+//! Simulates greedy clients and checks their resulting usage.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ fn ms(millis: u64) -> Instant {
     Instant::from_millis(millis)
 }
 
-/// A client that uses `amount` with each request and waits as long as it is told: when it used them.
+/// Simulates a client that uses `amount` per request and obeys the throttle time. Returns the request times.
 fn greedy(amount: f64, pause: u64, until: u64) -> Vec<u64> {
     let (mut rate, mut at, mut used) = (Rate::default(), 0, Vec::new());
     while at < until {
@@ -45,7 +45,7 @@ fn the_first_burst_is_ten_seconds_worth() {
 }
 
 #[test]
-fn what_is_larger_than_all_windows_is_taken_when_they_are_empty() {
+fn an_amount_above_all_windows_is_accepted_when_they_are_empty() {
     let mut rate = Rate::default();
     assert_eq!(rate.take(30_000.0, QUOTA, KAFKAS, ms(0)), Ok(()));
     let wait = rate.wait(QUOTA, KAFKAS, ms(0));
@@ -76,7 +76,7 @@ proptest! {
         let mean = used.len() as f64 * amount / 120.0;
         let overdrawn = amount / KAFKAS.whole().as_secs_f64();
         prop_assert!(mean <= QUOTA * 1.1 + overdrawn, "{mean} a second");
-        // It gets what it may have, too, unless it asks for less.
+        // It also gets its full quota, unless it requests less.
         let asked = amount * 1000.0 / pause as f64;
         prop_assert!(mean >= QUOTA.min(asked) * 0.8, "{mean} a second of {asked}");
     }
