@@ -1,5 +1,5 @@
-//! The names and numbers of ACLs: what a resource, a pattern, an operation and a permission can be, and which hosts an
-//! ACL is about (Kafka's `ResourceType`, `PatternType`, `AclOperation`, `AclPermissionType` and `CidrUtils`).
+//! The names and codes of ACL resource types, pattern types, operations and permission types, and host matching
+//! (Kafka's `ResourceType`, `PatternType`, `AclOperation`, `AclPermissionType` and `CidrUtils`).
 
 use std::net::IpAddr;
 
@@ -11,10 +11,10 @@ macro_rules! codes {
         pub enum $type { $($variant = $code,)* }
 
         impl $type {
-            /// Every one, ascending by its number.
+            /// All variants, in ascending order of their codes.
             pub const ALL: &[$type] = &[$($type::$variant,)*];
 
-            /// The one of this number; `None` where Kafka 4.4.0 has none.
+            /// The variant with this code, or `None` if Kafka 4.4.0 has none.
             pub fn from_code(code: i8) -> Option<$type> {
                 $type::ALL.iter().copied().find(|known| known.code() == code)
             }
@@ -28,7 +28,7 @@ macro_rules! codes {
                 match self { $($type::$variant => $name,)* }
             }
 
-            /// The one of a name that a person wrote: letters of any case, with or without underscores.
+            /// Parses a user-supplied name, ignoring case and underscores.
             pub fn from_name(name: &str) -> Option<$type> {
                 let plain = |text: &str| text.replace('_', "").to_uppercase();
                 let wanted = plain(name);
@@ -45,7 +45,7 @@ macro_rules! codes {
 }
 
 codes! {
-    /// What an ACL is about. `Any` stands in filters only.
+    /// The resource type of an ACL. `Any` is valid only in filters.
     ResourceType {
         Any = 1 "ANY",
         Topic = 2 "TOPIC",
@@ -58,7 +58,7 @@ codes! {
 }
 
 codes! {
-    /// How an ACL names its resources. `Any` and `Match` stand in filters only.
+    /// How an ACL matches resource names. `Any` and `Match` are valid only in filters.
     PatternType {
         Any = 1 "ANY",
         Match = 2 "MATCH",
@@ -68,7 +68,7 @@ codes! {
 }
 
 codes! {
-    /// What an ACL allows or denies. `Any` stands in filters only.
+    /// The operation that an ACL allows or denies. `Any` is valid only in filters.
     AclOperation {
         Any = 1 "ANY",
         All = 2 "ALL",
@@ -89,7 +89,7 @@ codes! {
 }
 
 codes! {
-    /// `Any` stands in filters only.
+    /// `Any` is valid only in filters.
     Permission {
         Any = 1 "ANY",
         Deny = 2 "DENY",
@@ -97,19 +97,19 @@ codes! {
     }
 }
 
-/// The name of the one cluster that ACLs know.
+/// The name of the cluster resource in ACLs.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
 
-/// In an ACL: every name, or every host.
+/// The wildcard that matches every name or host in an ACL.
 pub const WILDCARD: &str = "*";
 
-/// The hosts that an ACL is about.
+/// The hosts that an ACL applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AclHost {
     Any,
     One(IpAddr),
     Range(AddressRange),
-    /// The text is no address: it matches nobody, as in Kafka.
+    /// The text is not an address. It matches no client, as in Kafka.
     Nobody,
 }
 
@@ -124,7 +124,7 @@ impl AclHost {
         text.parse().map_or(AclHost::Nobody, AclHost::One)
     }
 
-    /// Whether a client at this address is meant.
+    /// Whether this matches a client's address.
     pub fn matches(self, address: IpAddr) -> bool {
         match self {
             AclHost::Any => true,
@@ -135,7 +135,7 @@ impl AclHost {
     }
 }
 
-/// Addresses that begin with the same bits: `10.0.0.0/8`.
+/// A CIDR range, such as `10.0.0.0/8`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AddressRange {
     first: IpAddr,
@@ -143,7 +143,7 @@ pub struct AddressRange {
 }
 
 impl AddressRange {
-    /// The error says what is wrong.
+    /// The error describes the problem.
     pub fn parse(text: &str) -> Result<AddressRange, String> {
         let wrong = || format!("Could not parse [{text}]");
         let (address, bits) = text.split_once('/').ok_or_else(wrong)?;
@@ -173,7 +173,7 @@ impl AddressRange {
     }
 }
 
-/// An address as Kafka reads it in a range: IPv4 may have leading zeros, IPv6 a scope, which says nothing here.
+/// Parses the address of a range as Kafka does: IPv4 may have leading zeros, and an IPv6 scope is ignored.
 fn address_of(text: &str) -> Option<IpAddr> {
     if text.contains(':') {
         let bare = text.split('%').next().unwrap_or(text);
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acl_is_about_every_host_or_one_or_a_range() {
+    fn an_acl_matches_all_hosts_one_host_or_a_range() {
         let all = ["10.1.2.3", "10.255.0.0", "11.0.0.1", "2001:db8::1", "::1"];
         assert_eq!(matched("*", &all), all);
         assert_eq!(matched("10.1.2.3", &all), ["10.1.2.3"]);

@@ -1,8 +1,9 @@
-//! A running digest: whether two runs of one seed did the same. Fast and unkeyed; not for strangers' bytes.
+//! A running digest, used to check that two runs of one seed behave identically. It is fast and unkeyed, and not
+//! suitable for untrusted input.
 
 use std::fmt;
 
-/// Order and content of everything that was fed to it, in 64 bits.
+/// A 64-bit digest of the order and content of its input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Digest(u64);
 
@@ -12,7 +13,7 @@ impl Digest {
         self.0 ^= self.0 >> 29;
     }
 
-    /// Bytes and their count.
+    /// Adds bytes and their length.
     pub fn bytes(&mut self, bytes: &[u8]) {
         for chunk in bytes.chunks(8) {
             let mut word = [0; 8];
@@ -27,7 +28,7 @@ impl Digest {
     }
 }
 
-/// Feeds what is written as text.
+/// Adds formatted text.
 impl fmt::Write for Digest {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         self.bytes(text.as_bytes());
@@ -40,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn order_and_length_count() {
+    fn order_and_length_affect_the_digest() {
         let of = |parts: &[&[u8]]| {
             let mut digest = Digest::default();
             parts.iter().for_each(|part| digest.bytes(part));

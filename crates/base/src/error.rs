@@ -4,7 +4,7 @@ use std::fmt;
 
 macro_rules! error_codes {
     ($($code:literal $variant:ident $name:literal $retry:ident,)*) => {
-        /// A Kafka error code as it stands on the wire.
+        /// A Kafka error code, as sent on the wire.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
         pub enum ErrorCode {
@@ -15,7 +15,7 @@ macro_rules! error_codes {
             /// Every code, ascending.
             pub const ALL: &[ErrorCode] = &[$(ErrorCode::$variant,)*];
 
-            /// The code of this number; `None` where Kafka 4.4.0 has none.
+            /// The error with this code, or `None` if Kafka 4.4.0 has none.
             pub fn from_code(code: i16) -> Option<ErrorCode> {
                 match code {
                     $($code => Some(ErrorCode::$variant),)*

@@ -51,7 +51,7 @@ impl fmt::Display for Offset {
     }
 }
 
-/// A leader epoch: of a partition, or of the quorum. −1 stands for "none".
+/// The leader epoch of a partition or of the quorum. −1 means none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Epoch(pub i32);
 
@@ -72,7 +72,7 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// A node's id (`node.id`), whatever its roles. −1 stands for "none" or "unknown".
+/// A node's id (`node.id`), regardless of its roles. −1 means none or unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BrokerId(pub i32);
 

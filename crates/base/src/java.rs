@@ -1,8 +1,8 @@
-//! The order in which Java's `HashMap` and `HashSet` give what they hold. Kafka's assignors go through members, topics and
-//! partitions in that order, so that it decides who keeps what. (Bins that Java makes into trees, from eight collisions
-//! on, are not followed.) And how Java replaces what a pattern finds, which people's rules for names rely on.
+//! Reproduces two Java behaviors. The first is the iteration order of `HashMap` and `HashSet`, which determines the
+//! results of Kafka's assignors. (Treeified bins, from eight collisions on, are not modeled.) The second is regex
+//! replacement, which principal mapping rules rely on.
 
-/// The table of a map that was not told how much will be in it.
+/// The default initial capacity of a map.
 pub const DEFAULT_CAPACITY: usize = 16;
 
 /// `String.hashCode()`.
@@ -12,7 +12,7 @@ pub fn string_hash(text: &str) -> i32 {
     })
 }
 
-/// The table once it holds so many, where it began with `capacity`.
+/// The table size after inserting this many entries into a map with the initial `capacity`.
 pub fn grown(capacity: usize, len: usize) -> usize {
     let mut capacity = capacity.max(1);
     while len > capacity * 3 / 4 {
@@ -21,7 +21,7 @@ pub fn grown(capacity: usize, len: usize) -> usize {
     capacity
 }
 
-/// The keys, given in the order in which they were put in, as a map gives them that began with `capacity`.
+/// Reorders keys from insertion order to the iteration order of a map with the initial `capacity`.
 pub fn in_order<K>(keys: Vec<K>, capacity: usize, hash: impl Fn(&K) -> i32) -> Vec<K> {
     let capacity = grown(capacity, keys.len());
     let bin = |key: &K| {
@@ -33,8 +33,8 @@ pub fn in_order<K>(keys: Vec<K>, capacity: usize, hash: impl Fn(&K) -> i32) -> V
     keys
 }
 
-/// Puts in what a pattern has found, by Java's rules: `$12` is group 12 where there is one, else group 1 and a 2; a backslash takes
-/// its meaning from the next character. `groups` counts them, the whole match among them.
+/// Expands a replacement by Java's rules: `$12` is group 12 if it exists, otherwise group 1 followed by a 2; a
+/// backslash escapes the next character. `groups` is the number of groups, including the whole match.
 pub fn replacement<'a>(
     replacement: &str,
     groups: usize,
@@ -72,7 +72,7 @@ mod tests {
 
     /// Expected values are those of a JVM.
     #[test]
-    fn hashes_are_javas() {
+    fn hashes_match_java() {
         assert_eq!(string_hash(""), 0);
         assert_eq!(string_hash("uniform"), -286926412);
         assert_eq!(string_hash("été"), 227742);

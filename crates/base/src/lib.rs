@@ -1,6 +1,6 @@
-//! `base` names the things that every other crate speaks of: offsets, epochs, ids, error codes, time, seeded randomness,
-//! the words of ACLs, what SCRAM derives from a password, the secret of delegation tokens and the order of Java's hash
-//! maps. It decides nothing, performs no I/O and reads no clock.
+//! Basic types shared by all crates: offsets, epochs, ids, error codes, time, seeded randomness, ACL enums, SCRAM key
+//! derivation, the delegation token secret, and Java's hash map order. This crate has no policy, performs no I/O and
+//! reads no clock.
 #![forbid(unsafe_code)]
 
 pub mod acl;

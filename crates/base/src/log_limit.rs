@@ -1,5 +1,5 @@
-//! Log lines about what may happen a thousand times a second, such as a refused connection: each line comes once a minute, and
-//! says how often it has happened since.
+//! Rate limiting for log lines about frequent events, such as refused connections. Each line is logged once a minute,
+//! with the number of occurrences since it was last logged.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -9,23 +9,23 @@ use crate::Instant;
 
 const PAUSE: Duration = Duration::from_secs(60);
 
-/// What happens to a key that finds no room among the others of the last minute.
+/// The policy for a new key when the table of recent keys is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoRoom {
-    /// It is logged each time: no line may be lost.
+    /// Log every occurrence, so that no line is lost.
     Log,
-    /// It is not logged: many addresses together must not fill the log.
+    /// Do not log it, so that many addresses together cannot flood the log.
     Skip,
 }
 
 #[derive(Debug)]
 struct Logged {
     at: Instant,
-    /// How often it has happened since.
+    /// The number of occurrences since it was last logged.
     unlogged: u64,
 }
 
-/// Says when a line is to be logged. Lines are told apart by a key, for example the client's address.
+/// Decides when to log a line. Lines are distinguished by a key, such as the client's address.
 #[derive(Debug)]
 pub struct LogLimit<K> {
     keys_max: usize,
@@ -43,7 +43,8 @@ impl<K: Ord> LogLimit<K> {
         }
     }
 
-    /// Counts once more. `Some`: the line is due now, and it has happened so often since the last one, this time included.
+    /// Counts an occurrence. If the line is due, returns the number of occurrences since the last line, including this
+    /// one.
     pub fn count(&self, key: K, now: Instant) -> Option<u64> {
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         let is_over = |logged: &Logged| now.since(logged.at) >= PAUSE;

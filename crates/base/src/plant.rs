@@ -1,70 +1,70 @@
-//! Known bugs of Kafka that the simulator brings back, one at a time, to see that it would find them. A plant reverts one
-//! fix, where that is. Only the simulator's own build has the feature `plants`: in any other nothing is planted, and the
-//! compiler leaves the other way out.
+//! Planted bugs: known Kafka bugs that the simulator reintroduces one at a time, to verify that it detects them. Each
+//! plant reverts one fix at its site. Only the simulator's build enables the `plants` feature; other builds compile the
+//! faulty branches out.
 
 /// A fix that can be reverted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Plant {
-    /// A follower truncates to its high watermark instead of to where its log parts from the leader's.
+    /// A follower truncates to its high watermark instead of to the point where its log diverges from the leader's.
     Kip101,
-    /// A leader tells where an epoch ends, but not that it never knew that epoch.
+    /// A leader returns an epoch's end offset without indicating that it never had that epoch.
     Kip279,
     /// A follower joins the in-sync replicas before it has reached the start of the leader's epoch.
     Kafka7128,
-    /// A broker's earlier life joins the in-sync replicas.
+    /// A previous incarnation of a broker joins the ISR.
     Kafka14617,
     /// A leader of the quorum that is cut off from the others goes on leading.
     Kafka15489,
-    /// Nobody asks whether a producer has a transaction before its batch opens one.
+    /// A batch opens a transaction without verification by the coordinator.
     Kafka14402,
     /// A log is written to after a write failed.
     Kafka10778,
-    /// A directory is not synced after files were made in it.
+    /// A directory is not synced after files were created in it.
     Kafka3968,
     /// A broker that came back without its page cache is still eligible to lead.
     Kip966,
-    /// A broker that stops before it has recovered its logs from a crash has stopped cleanly.
+    /// A broker that stops before it has recovered its logs from a crash records a clean shutdown.
     Kafka10471,
-    /// A log that was cut still knows the producers of what was cut off.
+    /// A truncated log retains the producer state of the removed batches.
     Kafka12153,
     /// A crash that left a log without `partition.metadata` keeps the broker from starting.
     Kafka16814,
-    /// A marker is in the log when noting its transaction fails, and the next batch gets its offset.
+    /// A marker is already in the log when recording its transaction fails, and the next batch reuses its offset.
     Kafka7866,
     /// A flush does not wait for the leader epochs' checkpoint.
     Kafka16541,
-    /// A producer is forgotten by the age of its records, even if its last transaction has just ended.
+    /// A producer expires by the age of its records, even if its last transaction has just ended.
     Kafka9144,
-    /// What lies in a log directory that failed is made anew in another.
+    /// The partitions of a failed log directory are recreated in another one.
     Kafka16234,
-    /// An offset that was committed without an expiry of its own counts as expired.
+    /// An offset that was committed without an expiry time is treated as expired.
     Kafka8069,
     /// A broker that is fenced joins the in-sync replicas.
     Kip841,
-    /// Who reads is not asked which epoch of the leader it believes in.
+    /// A reader's current leader epoch is not validated.
     Kip320,
     /// An active controller that was removed from the voters goes on leading.
     Kafka17608,
-    /// A transaction has no epoch of its own: an end that comes late is the next one's.
+    /// Transactions share an epoch, so a late EndTxn ends the next transaction.
     Kafka17754,
-    /// The completion of a transaction is written again when its commit is late, whatever came after it.
+    /// The completion of a transaction is rewritten when its commit is late, regardless of later records.
     Kafka10080,
-    /// The epoch that ends a transaction counts, though the log refused it.
+    /// The epoch that ends a transaction takes effect even though its append failed.
     Kafka9666,
-    /// Whoever comes back first leads, however little is left of its log.
+    /// The first replica to return becomes leader, regardless of how much of its log remains.
     LessMayLead,
-    /// The log of a topic that was made anew begins where the deleted one's checkpoint says.
+    /// The log of a recreated topic starts at the deleted topic's checkpointed offset.
     OldLogStart,
-    /// Recovery takes the gap that a cleaning left for a loss, and drops every segment behind it.
+    /// Recovery mistakes a compaction gap for data loss and drops all later segments.
     OrdinaryGap,
-    /// A topic that was made anew counts as cleaned as far as the deleted one was.
+    /// A recreated topic inherits the deleted topic's cleaner checkpoint.
     OldCleanerOffset,
     /// The recovery point stays where it was when a log is truncated below it.
     OldRecoveryPoint,
 }
 
 impl Plant {
-    /// What every change is tested with comes first (`.ci/run`).
+    /// The plants that run for every change (`.ci/run`) are listed first.
     pub const ALL: [Plant; 28] = [
         Plant::Kip101,
         Plant::Kip279,
@@ -96,7 +96,7 @@ impl Plant {
         Plant::OldRecoveryPoint,
     ];
 
-    /// Its name in Kafka's tracker, or what it does where Kafka's tracker has none.
+    /// The Kafka issue key, or a description if there is no issue.
     pub fn name(self) -> &'static str {
         match self {
             Plant::Kip101 => "KIP-101",
@@ -139,7 +139,7 @@ mod planting {
 
     thread_local!(static PLANTED: Cell<Option<Plant>> = const { Cell::new(None) });
 
-    /// Plants a bug on this thread, instead of the one before. False where the build knows no plants.
+    /// Plants a bug on this thread, replacing the previous one. Returns false if the build has no plants.
     pub fn plant(plant: Option<Plant>) -> bool {
         PLANTED.set(plant);
         true
@@ -155,7 +155,7 @@ mod planting {
 mod planting {
     use super::Plant;
 
-    /// Plants a bug on this thread, instead of the one before. False where the build knows no plants.
+    /// Plants a bug on this thread, replacing the previous one. Returns false if the build has no plants.
     pub fn plant(plant: Option<Plant>) -> bool {
         plant.is_none()
     }

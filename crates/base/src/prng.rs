@@ -1,4 +1,4 @@
-//! Seeded randomness (SplitMix64): the edge draws the seed, everything below is a function of it.
+//! Seeded randomness (SplitMix64). The I/O layer chooses the seed, and everything below it is deterministic.
 
 /// A small deterministic generator. Not for secrets.
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ impl Prng {
         z ^ (z >> 31)
     }
 
-    /// Uniform in `0..bound`. Panics where `bound` is zero.
+    /// Returns a uniform value in `0..bound`. Panics if `bound` is zero.
     pub fn below(&mut self, bound: u64) -> u64 {
         assert!(bound > 0, "an empty range has no member");
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64

@@ -1,5 +1,6 @@
-//! Names for rare branches, so that the simulator can tell which of them no seed has taken. The simulator finds the names in
-//! the source: each is written out where [`reached`] is called. Like plants, this exists in the simulator's build alone.
+//! Coverage markers for rare branches, so that the simulator can report those that no seed has reached. The simulator
+//! finds the names in the source, so each must be a literal argument of [`reached`]. Like plants, they exist only in
+//! the simulator's build.
 
 #[cfg(feature = "plants")]
 mod noting {

@@ -1,10 +1,10 @@
-//! What SCRAM derives from a password (RFC 5802; Kafka class `ScramFormatter`): pure functions of their arguments.
+//! SCRAM key derivation (RFC 5802; Kafka's `ScramFormatter`), as pure functions.
 
 use hmac::digest::KeyInit;
 use hmac::{Hmac, Mac};
 use sha2::{Digest, Sha256, Sha512};
 
-/// A SCRAM mechanism of Kafka's.
+/// A SCRAM mechanism that Kafka supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ScramMechanism {
     Sha256,
@@ -15,17 +15,17 @@ impl ScramMechanism {
     pub const ALL: [ScramMechanism; 2] = [ScramMechanism::Sha256, ScramMechanism::Sha512];
     pub const ITERATIONS_MIN: i32 = 4096;
     pub const ITERATIONS_MAX: i32 = 16_384;
-    /// Letters of a salt that Kafka draws.
+    /// The characters of a salt that Kafka generates.
     pub const SALT_BYTES: usize = 25;
 
-    /// Of a request's or a record's number; `None` for one that is not known.
+    /// The mechanism with this code in requests and records, or `None` if it is unknown.
     pub fn from_id(id: i8) -> Option<ScramMechanism> {
         ScramMechanism::ALL
             .into_iter()
             .find(|known| known.id() == id)
     }
 
-    /// Of its name in SASL.
+    /// The mechanism with this SASL name.
     pub fn from_name(name: &str) -> Option<ScramMechanism> {
         ScramMechanism::ALL
             .into_iter()
@@ -54,22 +54,22 @@ impl ScramMechanism {
         }
     }
 
-    /// What a client proves to have.
+    /// The client key, which a client proves that it has.
     pub fn client_key(self, salted_password: &[u8]) -> Vec<u8> {
         self.hmac(salted_password, &[b"Client Key"])
     }
 
-    /// The hash of the client's key: what a server keeps to check a client.
+    /// The stored key: the hash of the client key, which a server keeps to verify a client.
     pub fn stored_key(self, salted_password: &[u8]) -> Vec<u8> {
         self.hash(&self.client_key(salted_password))
     }
 
-    /// What a server keeps to prove itself.
+    /// The server key, with which a server authenticates itself.
     pub fn server_key(self, salted_password: &[u8]) -> Vec<u8> {
         self.hmac(salted_password, &[b"Server Key"])
     }
 
-    /// HMAC of the parts, one behind the other, with the mechanism's hash.
+    /// The HMAC of the concatenated parts, with the mechanism's hash.
     pub fn hmac(self, key: &[u8], parts: &[&[u8]]) -> Vec<u8> {
         match self {
             ScramMechanism::Sha256 => mac(keyed::<Hmac<Sha256>>(key), parts),
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_and_names_are_kafkas() {
+    fn codes_and_names_match_kafka() {
         for mechanism in ScramMechanism::ALL {
             assert_eq!(ScramMechanism::from_id(mechanism.id()), Some(mechanism));
             assert_eq!(ScramMechanism::from_name(mechanism.name()), Some(mechanism));

@@ -1,4 +1,4 @@
-//! Time as a value. Only the edge (`node`, `sim`) reads a clock; everything below takes a [`Now`].
+//! Time as a value. Only the I/O layer (`node`, `sim`) reads a clock; everything below takes a [`Now`].
 
 use std::ops::{Add, AddAssign, Sub};
 use std::time::Duration;
@@ -50,7 +50,7 @@ impl Sub for Instant {
     }
 }
 
-/// Wall-clock time in milliseconds since 1970 (UTC), as in records. −1 stands for "none".
+/// Wall-clock time in milliseconds since 1970 (UTC), as in records. −1 means none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp(pub i64);
 
@@ -58,7 +58,7 @@ impl Timestamp {
     pub const NONE: Timestamp = Timestamp(-1);
 }
 
-/// Both clocks, read together by the edge.
+/// Both clocks, read together by the I/O layer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
     pub mono: Instant,
@@ -73,8 +73,8 @@ impl Now {
         }
     }
 
-    /// Milliseconds since a moment of the wall clock that was written down. A moment to come is long past: the clock was set
-    /// back since, and nobody is to wait for it to catch up.
+    /// Milliseconds since a stored wall-clock time. A future time is treated as long ago: the clock was set back, and
+    /// callers must not wait for it to catch up.
     pub fn ms_after(&self, written_ms: i64) -> i64 {
         match written_ms > self.wall.0 {
             true => i64::MAX,

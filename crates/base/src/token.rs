@@ -1,10 +1,10 @@
-//! The secret of delegation tokens (KIP-48): whoever has it knows the password that belongs to a token's id.
+//! The delegation token secret (KIP-48), from which a token's password is derived using its id.
 
 use std::fmt;
 
 use crate::ScramMechanism;
 
-/// `delegation.token.secret.key`. All brokers and controllers of a cluster have the same.
+/// `delegation.token.secret.key`. It must be the same on all brokers and controllers.
 #[derive(Clone)]
 pub struct TokenSecret(Vec<u8>);
 
@@ -13,12 +13,12 @@ impl TokenSecret {
         TokenSecret(key.as_bytes().to_vec())
     }
 
-    /// The 64 bytes that a client shows to renew a token. In Base64 they are its password.
+    /// The 64-byte HMAC that a client presents to renew a token. Its Base64 form is the token's password.
     pub fn hmac(&self, token_id: &str) -> Vec<u8> {
         ScramMechanism::Sha512.hmac(&self.0, &[token_id.as_bytes()])
     }
 
-    /// What a token is looked up by, in place of its HMAC: how long a search takes tells nothing about this one.
+    /// The lookup key of a token, used instead of its HMAC so that lookup timing reveals nothing about the HMAC.
     pub fn lookup_key(&self, hmac: &[u8]) -> Vec<u8> {
         ScramMechanism::Sha256.hmac(&self.0, &[hmac])
     }

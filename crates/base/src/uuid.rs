@@ -20,7 +20,7 @@ impl Uuid {
     pub const METADATA_TOPIC: Uuid = Uuid::ONE;
     /// `DirectoryId.MIGRATING`: a replica from before directories were assigned.
     pub const DIRECTORY_MIGRATING: Uuid = Uuid::from_parts(0, 0);
-    /// `DirectoryId.UNASSIGNED`: the broker has not said yet where the replica lies.
+    /// `DirectoryId.UNASSIGNED`: the broker has not yet reported the replica's directory.
     pub const DIRECTORY_UNASSIGNED: Uuid = Uuid::from_parts(0, 1);
     /// `DirectoryId.LOST`: the directory is gone.
     pub const DIRECTORY_LOST: Uuid = Uuid::from_parts(0, 2);
@@ -37,7 +37,7 @@ impl Uuid {
         self == Uuid::ZERO
     }
 
-    /// Whether it stands for something else than a directory (`DirectoryId.reserved`).
+    /// Whether the id is reserved and does not identify a directory (`DirectoryId.reserved`).
     pub fn is_reserved_directory(self) -> bool {
         self < Uuid::from_parts(0, 100)
     }
@@ -79,7 +79,7 @@ impl fmt::Debug for Uuid {
     }
 }
 
-/// A text that is not the base64 of 16 bytes; shown in the words of Kafka's `Uuid.fromString`.
+/// The text is not the base64 encoding of 16 bytes. The messages match Kafka's `Uuid.fromString`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UuidError(pub String);
 
@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_kafkas() {
+    fn text_forms_match_kafka() {
         assert_eq!(Uuid::ZERO.to_string(), "AAAAAAAAAAAAAAAAAAAAAA");
         assert_eq!(Uuid::ONE.to_string(), "AAAAAAAAAAAAAAAAAAAAAQ");
         assert_eq!("AAAAAAAAAAAAAAAAAAAAAQ".parse(), Ok(Uuid::ONE));
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn random_ids_survive_their_text() {
+    fn random_ids_round_trip_through_text() {
         let mut prng = Prng::new(1);
         for _ in 0..1000 {
             let id = Uuid::random(&mut prng);
