@@ -50,9 +50,9 @@ pub struct Broker {
     pub fenced: bool,
     pub in_controlled_shutdown: bool,
     pub migrating_zk: bool,
-    /// Online log directories, in Kafka's order of ids. Empty if the broker has never named any.
+    /// The online log directories, in Kafka's id order. Empty if the broker has never reported any.
     pub directories: Vec<Uuid>,
-    /// `None` if the broker has not named them yet.
+    /// `None` if the broker has not reported them yet.
     pub cordoned_directories: Option<Vec<Uuid>>,
 }
 

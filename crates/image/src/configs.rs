@@ -1,11 +1,11 @@
-//! Dynamic configuration values by resource. The crate `config` knows which keys exist, and their defaults.
+//! Dynamic configuration values by resource. The `config` crate defines the keys and their defaults.
 
 use imbl::OrdMap;
 use milena_protocol::{ConfigRecord, MetadataRecord, Str};
 
 use crate::image::VersionedRecord;
 
-/// Among the dynamic defaults of all brokers: the cluster was taken over from a ZooKeeper, and may still go back.
+/// A cluster-wide dynamic broker config that marks a ZooKeeper migration that can still be rolled back.
 pub const MIGRATION_UNFINISHED: &str = "zookeeper.metadata.migration.enable";
 
 /// A configured resource: a type (with Kafka's numbers) and a name. A broker without a name stands for all brokers.
@@ -68,7 +68,7 @@ impl Configs {
         self.0.get(resource)?.get(key)
     }
 
-    /// Whether these are the very same, as in an image after a change of something else. It costs nothing to ask.
+    /// Whether both share the same allocation, as they do after an unrelated change to the image. This is O(1).
     pub fn is_same(&self, other: &Configs) -> bool {
         self.0.ptr_eq(&other.0)
     }

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// A record does not fit the metadata before it. Either no controller wrote this log, or this program has a bug. The
-/// node has to stop, since it would otherwise publish metadata that no other node has.
+/// A record is inconsistent with the preceding metadata. Either the log was not written by a controller, or there is a
+/// bug. The node must stop, because it would otherwise publish metadata that no other node has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplayError(pub String);
 

@@ -139,7 +139,7 @@ impl Features {
         self.metadata_version
     }
 
-    /// The finalized level; 0 if the feature is off.
+    /// The finalized level, or 0 if the feature is disabled.
     pub fn level(&self, name: &str) -> i16 {
         if name == METADATA_VERSION {
             return self.metadata_version.map_or(0, MetadataVersion::level);
@@ -147,7 +147,7 @@ impl Features {
         self.finalized.get(name).copied().unwrap_or(0)
     }
 
-    /// The finalized features that are on, without `metadata.version`.
+    /// The enabled finalized features, excluding `metadata.version`.
     pub fn finalized(&self) -> impl Iterator<Item = (&Str, i16)> {
         self.finalized.iter().map(|(name, level)| (name, *level))
     }

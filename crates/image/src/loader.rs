@@ -1,7 +1,7 @@
-//! Makes images from committed batches and snapshots (Kafka's `MetadataLoader` and `MetadataBatchLoader`).
+//! Builds images from committed batches and snapshots (Kafka's `MetadataLoader` and `MetadataBatchLoader`).
 //!
-//! A metadata transaction becomes visible as a whole. While it is open, no image is published, and an abort removes its
-//! records. A snapshot never has a part of a transaction.
+//! A metadata transaction becomes visible atomically. While it is open, no image is published, and an abort discards
+//! its records. A snapshot never contains a partial transaction.
 
 use milena_protocol::MetadataRecord;
 

@@ -209,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn metadata_version_names_and_releases_are_kafkas() {
+    fn metadata_version_names_and_releases_match_kafka() {
         assert_eq!(MetadataVersion::LATEST_PRODUCTION.name(), "4.4-IV2");
         assert_eq!(MetadataVersion::parse("4.4").unwrap().level(), 33);
         assert_eq!(MetadataVersion::parse("4.4.1").unwrap().level(), 33);

@@ -1,4 +1,4 @@
-//! Client quotas as they are set.
+//! The configured client quotas.
 
 use imbl::OrdMap;
 use milena_protocol::client_quota_record::EntityData;
@@ -6,7 +6,7 @@ use milena_protocol::{ClientQuotaRecord, MetadataRecord, Str};
 
 use crate::image::VersionedRecord;
 
-/// The clients of a quota: entity types and names, ordered by type. The name `None` stands for all others of the type.
+/// A quota entity: entity types and names, ordered by type. The name `None` is the default for its type.
 pub type QuotaEntity = Vec<(Str, Option<Str>)>;
 
 /// Invariant: each entity has at least one value.
@@ -22,7 +22,7 @@ impl Quotas {
         self.0.iter()
     }
 
-    /// Whether these are the very same, as in an image after a change of something else. It costs nothing to ask.
+    /// Whether both share the same allocation, as they do after an unrelated change to the image. This is O(1).
     pub fn is_same(&self, other: &Quotas) -> bool {
         self.0.ptr_eq(&other.0)
     }

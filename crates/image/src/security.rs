@@ -103,7 +103,7 @@ impl Security {
     }
 }
 
-/// Which ACLs are meant (Kafka's `AclBindingFilter`). What is `None` may be anything.
+/// An ACL filter (Kafka's `AclBindingFilter`). A `None` field matches anything.
 #[derive(Clone, Copy, Debug)]
 pub struct AclFilter<'a> {
     pub resource_type: ResourceType,
@@ -132,7 +132,7 @@ impl AclFilter<'_> {
         match (self.pattern_type, self.resource_name) {
             (PatternType::Any | PatternType::Match, None) => true,
             (PatternType::Any, Some(wanted)) => name == wanted,
-            // Everything that has a say about the name.
+            // Matches every pattern that applies to the name.
             (PatternType::Match, Some(wanted)) if is_literal => name == wanted || name == WILDCARD,
             (PatternType::Match, Some(wanted)) => wanted.starts_with(name),
             (one, wanted) => {
@@ -142,7 +142,7 @@ impl AclFilter<'_> {
     }
 }
 
-/// Both requests have the same fields. The error is Kafka's text about a number that is not known.
+/// Both requests have the same fields. The error is Kafka's message for an unknown code.
 macro_rules! filter_of {
     ($request:ident) => {
         impl<'a> TryFrom<&'a $request> for AclFilter<'a> {
