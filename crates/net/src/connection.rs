@@ -1,4 +1,4 @@
-//! The server's side of a connection: it reads requests from bytes, and sends the answers in the order of the requests.
+//! The server side of a connection. It parses requests from bytes and sends the responses in request order.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,9 +14,9 @@ use crate::{Frame, Input, Refused};
 pub struct Limits {
     /// `socket.request.max.bytes`.
     pub frame_bytes_max: usize,
-    /// No more is read while this many requests wait for their answers.
+    /// Reading pauses while this many requests await their responses.
     pub requests_in_flight_max: usize,
-    /// No more is read while this many bytes of answers wait for the socket.
+    /// Reading pauses while this many response bytes are unsent.
     pub output_bytes_max: usize,
 }
 
@@ -33,7 +33,7 @@ impl Default for Limits {
 /// A request with its parsed header. The body is a slice of the read buffer.
 #[derive(Clone, Debug)]
 pub struct Incoming {
-    /// The number of the request on its connection. Answers are sent in this order.
+    /// The request's sequence number on its connection. Responses are sent in this order.
     pub sequence: u64,
     pub api: ApiKey,
     pub version: i16,
@@ -44,7 +44,7 @@ pub struct Incoming {
     pub body: Bytes,
 }
 
-/// What a connection's next frame may be.
+/// The expected kind of a connection's next frame.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Expects {
     /// A request, as large as the connection's limits allow.
@@ -60,24 +60,24 @@ pub enum Expects {
 #[derive(Clone, Debug)]
 pub enum Reply {
     Now(Frame),
-    /// The answer comes later.
+    /// The response is deferred.
     Parked,
-    /// The answer comes later, and the connection's next request is not executed before that.
+    /// The response is deferred, and the connection's next request waits for it.
     Held,
-    /// There is no answer (Produce with acks=0). The client is throttled for this time.
+    /// There is no response (Produce with acks=0). The client is throttled for this time.
     Silent(Duration),
-    /// The connection is closed after the answers to earlier requests. The reason is logged.
+    /// The connection is closed after the responses to earlier requests. The reason is logged.
     Close(String),
 }
 
-/// What a connection waits for after all finished answers were sent.
+/// The next step for a connection after all completed responses were sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
     /// Another request has arrived and can be executed now.
     Execute,
-    /// The connection has to be closed: no more requests are executed, and all answers were sent.
+    /// The connection must be closed: no more requests are executed, and all responses were sent.
     Close,
-    /// The client's next bytes, or an answer.
+    /// Wait for more bytes from the client, or for a response.
     Wait,
 }
 
@@ -129,7 +129,7 @@ impl Connection {
         }
     }
 
-    /// Says what the next frame is. The owner asks the client's session before each frame.
+    /// Sets the expected kind of the next frame. The owner gets it from the client's session before each frame.
     pub fn expect(&mut self, expects: Expects) {
         if self.expects != expects {
             self.expects = expects;
@@ -173,7 +173,7 @@ impl Connection {
         until.since(now)
     }
 
-    /// Throttles the client. The longest of several pauses counts.
+    /// Throttles the client. If several pauses overlap, the longest applies.
     fn mute(&mut self, pause: Duration) {
         if !pause.is_zero() {
             let mute = self.mute.get_or_insert_default();
@@ -202,7 +202,7 @@ impl Connection {
         }
     }
 
-    /// Why the connection has to be closed, if the client is the reason.
+    /// The reason why the connection must be closed, if the client caused it.
     pub fn refused(&self) -> Option<&Refused> {
         self.refused.as_ref()
     }
@@ -235,10 +235,10 @@ impl Connection {
         }
     }
 
-    /// Takes the reply to the request with this sequence.
+    /// Sets the reply to the request with this sequence.
     ///
     /// # Panics
-    /// If it was answered before.
+    /// Panics if the request already has a response.
     pub fn settle(&mut self, sequence: u64, reply: Reply) {
         match reply {
             Reply::Now(frame) => self.complete(sequence, Some(frame)),
@@ -267,10 +267,10 @@ impl Connection {
         }
     }
 
-    /// Takes the answer to the request with this sequence; `None` if there is none to send.
+    /// Sets the response to the request with this sequence; `None` if there is none to send.
     ///
     /// # Panics
-    /// If it was answered before.
+    /// Panics if the request already has a response.
     pub fn complete(&mut self, sequence: u64, answer: Option<Frame>) {
         let index = sequence
             .checked_sub(self.first)
@@ -290,7 +290,7 @@ impl Connection {
         self.mute(mutes);
     }
 
-    /// The next frame to send; `None` while its answer is not finished.
+    /// The next frame to send, or `None` if its response is not ready.
     pub fn poll_transmit(&mut self) -> Option<Frame> {
         while matches!(self.slots.front(), Some(Slot::Done(_))) {
             self.first += 1;
@@ -309,12 +309,12 @@ impl Connection {
         !matches!(slot, Some(Slot::Waiting { .. }))
     }
 
-    /// The sequence of the first request whose answer was not taken by [`Connection::poll_transmit`].
+    /// The sequence of the first request whose response [`Connection::poll_transmit`] has not returned yet.
     pub fn first_unsent(&self) -> u64 {
         self.first
     }
 
-    /// The number of requests whose answers were not sent yet.
+    /// The number of requests whose responses were not sent yet.
     pub fn in_flight(&self) -> usize {
         self.slots.len()
     }

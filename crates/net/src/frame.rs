@@ -34,7 +34,7 @@ pub struct Frame {
     pub mutes: Duration,
     /// Whether the server closes the connection after the frame.
     pub ends: bool,
-    /// The API that it answers, and the error codes that it tells; `None` for what is no response.
+    /// The API and the error codes of the response, or `None` if the frame is not a response.
     pub answers: Option<(ApiKey, ErrorCounts)>,
 }
 

@@ -4,12 +4,12 @@ use std::fmt;
 
 use bytes::{Buf, Bytes, BytesMut};
 
-/// Bytes that are made ready for a read while no frame is under way, at most and at least: room for one as large as the last.
-/// Small blocks cost the allocator next to nothing.
+/// The maximum and minimum read buffer size between frames. Within these bounds it fits a frame as large as the last.
+/// Small blocks are very cheap to allocate.
 pub const READ_AHEAD_BYTES: usize = 16 * 1024;
 const READ_AHEAD_BYTES_MIN: usize = 512;
-/// A frame's announced length is trusted for this much room; beyond it room grows with what has arrived. Room is no
-/// memory until bytes are received into it, and a frame that outgrows its room is copied.
+/// The maximum capacity reserved for a frame's declared length; beyond it, capacity grows with the received bytes.
+/// Unused capacity consumes no physical memory, and a frame that outgrows its buffer is copied.
 const TRUSTED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Why a connection must be closed.
@@ -21,7 +21,8 @@ pub enum Refused {
     Header(String),
     /// An API key or a version that this listener does not serve.
     Api { key: i16, version: i16 },
-    /// Whoever executed the request ends the connection by it: for its form, or since there is no other way to say no.
+    /// The request handler closes the connection, because the request is malformed or cannot be rejected in any other
+    /// way.
     Request(String),
 }
 
@@ -55,7 +56,7 @@ pub struct Input {
 }
 
 impl Input {
-    /// `frame_bytes_max`: the largest length prefix that is taken (`socket.request.max.bytes`).
+    /// `frame_bytes_max` is the largest accepted length prefix (`socket.request.max.bytes`).
     pub fn new(frame_bytes_max: usize) -> Input {
         Input {
             buffer: BytesMut::new(),
@@ -64,7 +65,7 @@ impl Input {
         }
     }
 
-    /// Changes the largest length prefix that is taken, from the next frame on.
+    /// Changes the largest accepted length prefix, starting with the next frame.
     pub fn take_up_to(&mut self, frame_bytes_max: usize) {
         self.frame_bytes_max = frame_bytes_max;
     }
@@ -93,12 +94,12 @@ impl Input {
         )
     }
 
-    /// Chooses the room for the next read, behind a frame of `length` bytes.
+    /// Chooses the capacity for the next read, after a frame of `length` bytes.
     fn expect_another(&mut self, length: usize) {
         let wanted = match self.buffer.is_empty() {
-            // More than it takes: a read that fills its room is followed by one that finds nothing.
+            // Reserve extra, because a read that fills the buffer is followed by one that returns nothing.
             true => length + length / 4 + 64,
-            // Requests come faster than they are answered.
+            // Requests arrive faster than they are handled.
             false => READ_AHEAD_BYTES,
         };
         let room = wanted.max(self.read_ahead_bytes / 2);
@@ -110,7 +111,7 @@ impl Input {
         Some(i64::from(i32::from_be_bytes(*prefix)))
     }
 
-    /// Size of the first frame, without its length prefix, where that has arrived and is taken.
+    /// The size of the first frame without its length prefix, if the prefix has arrived and is valid.
     pub fn frame_bytes(&self) -> Option<usize> {
         let announced = usize::try_from(self.announced()?).ok()?;
         (announced <= self.frame_bytes_max).then_some(announced)
@@ -121,7 +122,7 @@ impl Input {
         self.buffer.len()
     }
 
-    /// Gives memory back when nothing is pending: an idle connection holds none.
+    /// Releases the buffer when nothing is pending, so that an idle connection holds no memory.
     pub fn release_if_idle(&mut self) {
         // Without capacity it may still share the block of the frame that it was filled by.
         if self.buffer.is_empty() {
@@ -129,7 +130,7 @@ impl Input {
         }
     }
 
-    /// Whether [`Input::next_frame`] gives a frame or refuses one, without further bytes.
+    /// Whether [`Input::next_frame`] returns a frame or an error without further input.
     pub fn has_frame(&self) -> bool {
         self.announced().is_some_and(|announced| {
             let taken = (0..=self.frame_bytes_max as i64).contains(&announced);
@@ -165,7 +166,7 @@ mod tests {
     use bytes::BufMut;
 
     #[test]
-    fn frames_come_out_whole_however_they_are_cut() {
+    fn frames_are_reassembled_from_any_split() {
         let stream = b"\0\0\0\x03abc\0\0\0\0\0\0\0\x01z";
         for cut in 1..stream.len() {
             let mut input = Input::new(100);
@@ -183,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn room_follows_the_last_frame_and_what_came_behind_it() {
+    fn capacity_follows_the_last_frame_and_the_bytes_after_it() {
         let mut input = Input::new(1 << 20);
         let mut room_behind = |frames: &[usize]| {
             for length in frames {
@@ -212,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn room_follows_what_was_sent_not_what_was_announced() {
+    fn capacity_follows_received_bytes_not_the_declared_length() {
         let mut input = Input::new(100 << 20);
         input.buffer().put_slice(&i32::to_be_bytes(100 << 20));
         let buffer = input.buffer();

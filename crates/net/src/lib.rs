@@ -1,8 +1,8 @@
-//! `net` has both ends of a Kafka connection, without a socket: frames, request headers, version negotiation, correlation ids, the order of
-//! answers, and limits that are checked before memory is allocated.
+//! Both ends of a Kafka connection, without I/O: framing, request headers, version negotiation, correlation ids,
+//! response ordering, and limits that are checked before memory is allocated.
 //!
-//! It opens no socket, reads no clock, and decides nothing about the contents of a request. Start at [`Link`] for the client's end, and at
-//! [`Connection::next_request`] for the server's end.
+//! This crate opens no socket, reads no clock, and does not interpret request bodies. Start at [`Link`] for the client
+//! side, and at [`Connection::next_request`] for the server side.
 
 #![forbid(unsafe_code)]
 

@@ -1,29 +1,29 @@
-//! The end of a Kafka connection that asks. A broker that fetches from another one, a tool, and a client in the simulator use
-//! the same [`Link`]. It has no socket and no clock: its owner moves bytes and tells the time, and the link decides the rest.
+//! The client side of a Kafka connection. Replica fetchers, tools and simulated clients all use [`Link`]. It has no
+//! socket and no clock: its owner transfers the bytes and supplies the time.
 //!
-//! The way of one call, a Metadata request to a broker that this link has not spoken to yet:
+//! For example, a Metadata request on a new link proceeds as follows:
 //!
-//! 1. The owner hands in the request by [`Link::call`]. The link keeps it and says [`Do::Connect`].
-//! 2. The owner opens a socket and says [`Link::connected`]. The first frame to write is ApiVersions.
-//! 3. The answer arrives in [`Link::buffer`]: the broker serves Metadata up to version 12, and we know 13. The next frame to
-//!    write is the Metadata request in version 12, with a correlation id.
-//! 4. The answer with this id arrives, and the link says [`Do::Answer`].
+//! 1. The owner submits the request with [`Link::call`]. The link queues it and returns [`Do::Connect`].
+//! 2. The owner opens a socket and calls [`Link::connected`]. The first frame to write is ApiVersions.
+//! 3. The response arrives in [`Link::buffer`]: the broker supports Metadata up to version 12, and we support 13. The
+//!    next frame to write is the Metadata request in version 12, with a correlation id.
+//! 4. The response with this id arrives, and the link returns [`Do::Answer`].
 //!
-//! An owner is a loop:
+//! The owner runs this loop:
 //!
 //! ```text
-//! while let Some(next) = link.poll(now) { connect, close, or give an answer to whoever waits }
-//! while the socket takes more           { write link.poll_transmit() }
+//! while let Some(next) = link.poll(now) { connect, close, or deliver a response }
+//! while the socket is writable { write link.poll_transmit() }
 //! wait for bytes, for a call, or until link.deadline()
 //! ```
 //!
-//! What holds for every call:
-//! - It is answered exactly once, at its deadline at the latest. Whether to try again is the caller's decision: nothing is sent
-//!   twice.
-//! - Requests go out in the order of their calls, several may be under way, and answers come in the same order. Any other
-//!   answer ends the connection.
-//! - An answer that does not come in time ends the connection, as in Kafka's `NetworkClient`: nobody knows how long the answers
-//!   behind it would take.
+//! Guarantees:
+//! - Every call completes exactly once, no later than its deadline. The link never retries; that is the caller's
+//!   decision.
+//! - Requests are sent in call order, several may be in flight, and responses arrive in the same order. Any other
+//!   response closes the connection.
+//! - A request timeout closes the connection, as in Kafka's `NetworkClient`, because later responses could be delayed
+//!   indefinitely.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -48,23 +48,23 @@ mod tests;
 
 /// The version of ApiVersions that is tried first; from version 5 on it names cluster and node.
 const API_VERSIONS_MAX: i16 = 4;
-/// The version of SaslHandshake behind which the mechanism's messages come in SaslAuthenticate.
+/// The SaslHandshake version after which the mechanism's messages are wrapped in SaslAuthenticate.
 const HANDSHAKE_VERSION: i16 = 1;
 
-/// What differs between the owners of links. The default has no limits and no pauses, for an owner with timers of its own.
+/// The settings of a link. The default has no limits and no backoff, for owners that have their own timers.
 #[derive(Clone, Debug)]
 pub struct LinkOptions {
     pub client_id: Option<Str>,
-    /// The largest answer that is taken.
+    /// The maximum response size.
     pub answer_bytes_max: usize,
-    /// Calls that may wait or be under way; a further one is [`Unanswered::Overloaded`].
+    /// The maximum number of queued and in-flight calls. Further calls fail with [`Unanswered::Overloaded`].
     pub calls_max: usize,
-    /// Connecting may take this long, and so may ApiVersions and each message of a login.
+    /// The timeout for connecting, for ApiVersions, and for each authentication message.
     pub step_max: Duration,
-    /// The pause before the next connection once one has failed or ended. Each further failure doubles it, up to `pause_max`.
+    /// The reconnect backoff after a connection fails or closes. It doubles with each failure, up to `pause_max`.
     pub pause_min: Duration,
     pub pause_max: Duration,
-    /// A connection that nobody has used for this long is closed.
+    /// The idle timeout of a connection.
     pub unused_max: Duration,
 }
 
@@ -82,45 +82,46 @@ impl Default for LinkOptions {
     }
 }
 
-/// A request, and who waits for its answer: `W` means something to the link's owner alone.
+/// A request and its waiter. `W` is opaque to the link.
 #[derive(Debug)]
 pub struct Call<W> {
     pub request: Box<dyn PeerRequest>,
-    /// The highest version to use; `i16::MAX` where the two ends settle it.
+    /// The highest version to use; `i16::MAX` leaves it to negotiation.
     pub version_max: i16,
-    /// No answer is awaited longer.
+    /// The deadline for the response.
     pub deadline: Instant,
-    /// `None` for a request that has no answer (Produce with acks=0).
+    /// `None` for a request without a response (Produce with acks=0).
     pub waits: Option<W>,
 }
 
-/// What the owner of a link has to do.
+/// An action that the owner of a link must perform.
 #[derive(Debug)]
 pub enum Do<W> {
-    /// Open a connection, then say [`Link::connected`] or [`Link::ended`].
+    /// Open a connection, then call [`Link::connected`] or [`Link::ended`].
     Connect,
-    /// Nothing. The peer has said which versions it serves and has let us in, at first or once more: calls go out.
+    /// No action is needed. Version negotiation and authentication or re-authentication are complete, so calls are
+    /// being sent.
     Opened(Arc<Versions>),
-    /// Let a thread that may wait carry this out, then say [`Link::go_on`] with what came of it. If the connection ends before,
-    /// nobody waits for it any more.
+    /// Run this on a thread that may block, then pass the result to [`Link::go_on`]. If the connection closes first,
+    /// the result is not needed.
     LogIn(LoginWork),
     Answer(W, Result<Answered, Unanswered>),
-    /// Close the connection, if there is one. What was under way is answered behind this.
+    /// Close the connection, if there is one. In-flight calls are completed after this.
     Close(Closed),
 }
 
 /// Why a link closes its connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Closed {
-    /// Nobody has called for long. The link may be dropped, too: it remembers nothing.
+    /// The idle timeout expired. The link holds no state and may be dropped.
     Unused,
-    /// An answer, or the connection itself, did not come in time.
+    /// A request or the connection attempt timed out.
     Silent,
-    /// This API was answered with this error code, and without it there is no connection.
+    /// An API that the connection setup requires returned this error code.
     Refused(ApiKey, i16),
-    /// The answer to this API can't be read.
+    /// The response to this API is malformed.
     Malformed(ApiKey, String),
-    /// What came is no answer to what was asked.
+    /// The response does not match the request.
     Unexpected(String),
     /// The login failed.
     Login(String),
@@ -145,29 +146,29 @@ impl fmt::Display for Closed {
 pub enum NotSent {
     /// The connection is not open.
     Closed,
-    /// The peer does not serve the API, or in no version that we know.
+    /// The peer does not support the API in any version that we support.
     Unsupported,
-    /// The version that both know can't carry what the request says.
+    /// The negotiated version cannot represent the request.
     Form(EncodeError),
 }
 
-/// How far a connection is.
+/// The connection state.
 #[derive(Debug)]
 enum State {
-    /// There is none, and none is opened before `until`.
+    /// Disconnected. No connection is opened before `until`.
     Closed { until: Instant },
-    /// The owner connects, until this time at the latest.
+    /// The owner is connecting, with this deadline.
     Connecting { until: Instant },
-    /// Bytes can flow, and ApiVersions is under way.
+    /// Connected, and ApiVersions is in flight.
     Connected,
-    /// Requests can be put into frames. While a login is under way they wait for its end.
+    /// Requests can be encoded. They wait while authentication is in progress.
     Open(Arc<Versions>),
 }
 
-/// Who gets an answer.
+/// The recipient of a response.
 enum By<W> {
     Caller(W),
-    /// The link itself: these are the steps of a connection.
+    /// The link itself, during connection setup.
     Versions,
     Handshake,
     Authenticate,
@@ -178,13 +179,13 @@ struct FramedCall<W> {
     correlation_id: i32,
     version: i16,
     deadline: Instant,
-    /// `None` where no answer comes.
+    /// `None` if no response is expected.
     by: Option<By<W>>,
     /// Empty once the owner has it.
     frame: Bytes,
 }
 
-/// See the module's words.
+/// The client side of a connection. See the module documentation.
 pub struct Link<W> {
     options: LinkOptions,
     session: Option<Session>,
@@ -200,7 +201,7 @@ pub struct Link<W> {
     to_do: VecDeque<Do<W>>,
     /// The last pause after a failure; zero since a connection was open.
     pause: Duration,
-    /// When a call or an answer last came; `None` where there is nothing that could be unused.
+    /// The time of the last call or response, or `None` if no idle timeout applies.
     used: Option<Instant>,
 }
 
@@ -212,7 +213,7 @@ impl<W> fmt::Debug for Link<W> {
 }
 
 impl<W> Link<W> {
-    /// With a `login` no call goes out before the peer has let us in.
+    /// With a `login`, no call is sent before authentication succeeds.
     pub fn new(options: LinkOptions, login: Option<Box<dyn Login>>) -> Link<W> {
         Link {
             session: login.map(Session::new),
@@ -231,12 +232,12 @@ impl<W> Link<W> {
         }
     }
 
-    /// The next connection logs in by this: said when it is opened, at [`Do::Connect`].
+    /// Sets the login for the next connection. Call this at [`Do::Connect`].
     pub fn log_in_by(&mut self, login: Option<Box<dyn Login>>) {
         self.session = login.map(Session::new);
     }
 
-    /// Takes a call. Where no connection is open, it waits for one.
+    /// Submits a call. If no connection is open, the call waits for one.
     pub fn call(&mut self, call: Call<W>, now: Instant) {
         self.used = Some(now);
         match self.queued.len() + self.asked.len() < self.options.calls_max {
@@ -246,8 +247,8 @@ impl<W> Link<W> {
         self.send_queued();
     }
 
-    /// As [`Link::call`], for a connection that is open: the request is only borrowed, and the caller learns at once in which
-    /// version it goes, or why it does not. How many are under way is up to the caller.
+    /// Like [`Link::call`], but for an open connection. It borrows the request and immediately returns the version
+    /// used, or the reason for not sending. The caller limits the number of in-flight requests.
     pub fn send(
         &mut self,
         request: &dyn PeerRequest,
@@ -262,7 +263,7 @@ impl<W> Link<W> {
         Ok(asked.version)
     }
 
-    /// The connection stands: bytes can flow.
+    /// Reports that the connection is established.
     pub fn connected(&mut self, now: Instant) {
         self.state = State::Connected;
         self.ask_versions(API_VERSIONS_MAX, now);
@@ -295,7 +296,7 @@ impl<W> Link<W> {
         }
     }
 
-    /// What the login waited for has come ([`Do::LogIn`]).
+    /// Resumes authentication with the result of [`Do::LogIn`].
     pub fn go_on(&mut self, step: Result<LoginStep, String>, now: Instant) {
         if !self.session.as_ref().is_some_and(Session::is_waiting) {
             return;
@@ -313,7 +314,7 @@ impl<W> Link<W> {
         }
     }
 
-    /// The next thing to do; `None` where there is nothing before [`Link::deadline`].
+    /// The next action, or `None` if there is none before [`Link::deadline`].
     pub fn poll(&mut self, now: Instant) -> Option<Do<W>> {
         if self.to_do.is_empty() && self.deadline() <= now {
             self.on_time(now);
@@ -321,7 +322,7 @@ impl<W> Link<W> {
         self.to_do.pop_front()
     }
 
-    /// The next frame to write, for an owner whose socket takes more.
+    /// The next frame to write. Call this while the socket is writable.
     pub fn poll_transmit(&mut self) -> Option<Bytes> {
         let logs_in = self.session.as_ref().is_some_and(|s| s.under_way);
         let next = self.asked.get_mut(self.taken)?;
@@ -359,7 +360,7 @@ impl<W> Link<W> {
         }
     }
 
-    /// Does what is due: a deadline has come.
+    /// Handles expired deadlines.
     fn on_time(&mut self, now: Instant) {
         if self.asked.iter().any(|asked| asked.deadline <= now) {
             return self.close(Closed::Silent, now);
@@ -382,7 +383,7 @@ impl<W> Link<W> {
         }
         if self.unused_at() <= now {
             self.close(Closed::Unused, now);
-            // That was no failure.
+            // This is not a failure.
             self.pause = Duration::ZERO;
             self.state = State::Closed { until: now };
             self.used = None;
@@ -410,7 +411,7 @@ impl<W> Link<W> {
         self.end(Unanswered::Unreachable, now);
     }
 
-    /// Answers everything that was asked on the connection or waits for it; what has run out of time is told that.
+    /// Fails all in-flight and queued calls. Calls past their deadline fail with a timeout.
     fn end(&mut self, why: Unanswered, now: Instant) {
         let asked = self.asked.drain(..).map(|asked| match asked.by {
             Some(By::Caller(waits)) => (Some(waits), asked.deadline),
@@ -450,7 +451,7 @@ impl<W> Link<W> {
         }
     }
 
-    /// Puts a caller's request behind all others.
+    /// Queues a caller's request last.
     fn put_call(
         &mut self,
         request: &dyn PeerRequest,
@@ -488,7 +489,7 @@ impl<W> Link<W> {
         Ok(&mut self.asked[place])
     }
 
-    /// Hands an answer to whoever waits for it.
+    /// Delivers a response to its waiter.
     fn take(&mut self, frame: Bytes, now: Instant) -> Result<(), Closed> {
         let wrong = |why: String| Err(Closed::Unexpected(why));
         let Some(got) = call::correlation_id(&frame) else {
@@ -529,7 +530,7 @@ impl<W> Link<W> {
         }
     }
 
-    /// Asks for the link itself, before every call that has not gone out yet.
+    /// Queues the link's own request ahead of all unsent calls.
     fn step(&mut self, request: &dyn PeerRequest, version: i16, by: By<W>, now: Instant) {
         let deadline = now + self.options.step_max;
         let asked = self.put(self.taken, request, version, deadline);
@@ -545,7 +546,8 @@ impl<W> Link<W> {
         self.step(&request, version, By::Versions, now);
     }
 
-    /// A peer that does not know our version of ApiVersions answers in version 0, and names its own highest one (KIP-511).
+    /// A peer that does not support our ApiVersions version responds in version 0 with its own highest version
+    /// (KIP-511).
     fn on_versions(&mut self, version: i16, frame: Bytes, now: Instant) -> Result<(), Closed> {
         let unsupported = ErrorCode::UnsupportedVersion.code().to_be_bytes();
         if version > 0 && frame.get(4..6) == Some(&unsupported) {
@@ -583,7 +585,7 @@ impl<W> Link<W> {
         }
     }
 
-    /// Sends what the mechanism says next, or opens the way for calls.
+    /// Sends the mechanism's next message, or releases the waiting calls.
     fn go_on_with_login(
         &mut self,
         next: impl FnOnce(&mut Session) -> Result<NextStep, String>,

@@ -1,5 +1,5 @@
-//! Logging in by SASL: SaslHandshake names the mechanism, SaslAuthenticate carries its messages until both ends are content. A
-//! session may end after some time; the same exchange on the same connection prolongs it (KIP-368).
+//! SASL authentication. SaslHandshake selects the mechanism, and SaslAuthenticate carries its messages until the
+//! exchange is complete. If the session has a lifetime, the client re-authenticates on the same connection (KIP-368).
 
 use std::fmt;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use milena_protocol::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 
-/// After this part of a session's time the link logs in again; Apache Kafka's clients do it after 85 to 95 percent.
+/// The fraction of the session lifetime after which the link re-authenticates. Kafka's clients use 85 to 95 percent.
 const AGAIN_AFTER_PERCENT: u32 = 85;
 
 /// The client's side of a SASL mechanism.
@@ -18,12 +18,12 @@ pub trait Login: Send {
     /// The mechanism's name, for example `SCRAM-SHA-512`.
     fn mechanism(&self) -> &str;
 
-    /// Takes the server's message and says what comes next. `None` begins an exchange, the first one or a later one. An
-    /// error ends the connection; the sentence is shown to the user.
+    /// Processes the server's message and returns the next step. `None` starts an authentication or re-authentication.
+    /// An error closes the connection, and its message is shown to the user.
     fn step(&mut self, challenge: Option<&[u8]>, now: Instant) -> Result<LoginStep, String>;
 }
 
-/// What a mechanism does after a message of the server.
+/// A mechanism's next step after a server message.
 #[derive(Debug)]
 pub enum LoginStep {
     /// Sends this message.

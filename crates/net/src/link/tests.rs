@@ -80,7 +80,7 @@ impl Talk {
         self.0.received(now);
     }
 
-    /// Everything that the link wants done, as text.
+    /// All pending actions of the link, as text.
     fn says(&mut self, now: Instant) -> Vec<String> {
         let mut said = Vec::new();
         while let Some(next) = self.0.poll(now) {
@@ -132,12 +132,12 @@ fn a_call_connects_learns_the_versions_and_is_answered() {
 }
 
 #[test]
-fn an_older_peer_is_asked_again_in_the_version_that_it_names() {
+fn api_versions_is_retried_in_the_version_of_an_older_peer() {
     let mut talk = Talk(Link::new(options(), None));
     talk.0.connected(at(0));
     let mut asked = talk.asked();
     assert_eq!(asked.request_api_version, 4);
-    asked.request_api_version = 0; // in which such an answer comes
+    asked.request_api_version = 0; // The version of such a response.
     let unsupported = ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),
         api_keys: vec![ApiVersion {
@@ -155,7 +155,7 @@ fn an_older_peer_is_asked_again_in_the_version_that_it_names() {
 }
 
 #[test]
-fn an_answer_out_of_turn_ends_the_connection() {
+fn an_out_of_order_response_closes_the_connection() {
     let mut talk = Talk::open(&[(ApiKey::Heartbeat, 4)]);
     talk.0.call(heartbeat(1, at(30)), at(0));
     talk.0.call(heartbeat(2, at(30)), at(0));
@@ -170,7 +170,7 @@ fn an_answer_out_of_turn_ends_the_connection() {
 }
 
 #[test]
-fn a_late_answer_ends_the_connection() {
+fn a_request_timeout_closes_the_connection() {
     let mut talk = Talk::open(&[(ApiKey::Heartbeat, 4)]);
     talk.0.call(heartbeat(1, at(5)), at(0));
     talk.0.call(heartbeat(2, at(30)), at(0));
@@ -185,7 +185,7 @@ fn a_late_answer_ends_the_connection() {
 }
 
 #[test]
-fn a_call_that_was_not_sent_in_time_ends_alone() {
+fn an_unsent_call_times_out_without_closing_the_connection() {
     let mut talk = Talk(Link::new(options(), None));
     talk.0.call(heartbeat(1, at(7)), at(5));
     talk.0.call(heartbeat(2, at(9)), at(5));
@@ -195,7 +195,7 @@ fn a_call_that_was_not_sent_in_time_ends_alone() {
 }
 
 #[test]
-fn a_full_queue_takes_no_further_call() {
+fn a_full_queue_rejects_calls() {
     let mut talk = Talk::open(&[(ApiKey::Heartbeat, 4)]);
     for number in 1..=4 {
         talk.0.call(heartbeat(number, at(30)), at(0));
@@ -208,7 +208,7 @@ fn a_full_queue_takes_no_further_call() {
 }
 
 #[test]
-fn a_produce_without_an_answer_may_stand_between_two_calls() {
+fn a_produce_without_a_response_can_be_between_two_calls() {
     let mut talk = Talk::open(&[(ApiKey::Heartbeat, 4), (ApiKey::Produce, 9)]);
     talk.0.call(heartbeat(1, at(30)), at(0));
     let produce = ProduceRequest::default();
@@ -223,7 +223,7 @@ fn a_produce_without_an_answer_may_stand_between_two_calls() {
 }
 
 #[test]
-fn frames_may_come_in_any_pieces() {
+fn frames_may_arrive_in_any_pieces() {
     let mut talk = Talk::open(&[(ApiKey::Heartbeat, 4)]);
     talk.0.call(heartbeat(1, at(30)), at(0));
     talk.0.call(heartbeat(2, at(30)), at(0));
@@ -239,7 +239,7 @@ fn frames_may_come_in_any_pieces() {
 }
 
 #[test]
-fn what_the_peer_does_not_serve_is_not_sent() {
+fn an_unsupported_request_is_not_sent() {
     let mut talk = Talk::open(&[(ApiKey::Metadata, 12)]);
     talk.0.call(heartbeat(1, at(30)), at(0));
     assert_eq!(talk.says(at(0)), ["1 UnsupportedVersion"]);
@@ -250,7 +250,7 @@ fn what_the_peer_does_not_serve_is_not_sent() {
 }
 
 #[test]
-fn pauses_between_failures_double_until_a_connection_is_open() {
+fn the_backoff_doubles_until_a_connection_is_open() {
     let mut talk = Talk(Link::new(options(), None));
     let mut now = 0;
     for pause in [1, 2, 4, 4] {
@@ -274,7 +274,7 @@ fn pauses_between_failures_double_until_a_connection_is_open() {
 }
 
 #[test]
-fn a_connection_that_nobody_uses_is_closed() {
+fn an_idle_connection_is_closed() {
     let mut talk = Talk::open(&[(ApiKey::Heartbeat, 4)]);
     talk.0.call(heartbeat(1, at(300)), at(5));
     let asked = talk.asked();
@@ -365,7 +365,7 @@ fn a_login_comes_before_the_first_call_and_again_before_its_session_ends() {
 }
 
 #[test]
-fn a_login_that_is_refused_ends_the_connection_with_its_reason() {
+fn a_rejected_login_closes_the_connection_with_its_reason() {
     let mut talk = Talk::with_login();
     let asked = talk.asked();
     let refusal = SaslHandshakeResponse {
@@ -380,7 +380,7 @@ fn a_login_that_is_refused_ends_the_connection_with_its_reason() {
     assert_eq!(talk.says(at(0)), said);
 }
 
-/// A mechanism whose first message somebody else has to give.
+/// A mechanism whose first message is produced externally.
 struct Ticket;
 
 impl Login for Ticket {
@@ -397,7 +397,7 @@ impl Login for Ticket {
 }
 
 #[test]
-fn a_login_may_wait_for_somebody_else_but_not_for_ever() {
+fn a_login_that_waits_for_external_work_times_out() {
     let begun = || {
         let mut talk = Talk(Link::new(options(), Some(Box::new(Ticket))));
         talk.0.connected(at(0));
