@@ -7,7 +7,7 @@ use milena_protocol::Str;
 
 pub(crate) type Turn<'a> = milena_coordinator::Turn<'a, Timer, StateTask>;
 
-/// What a share group wants of the share coordinator, for each of some partitions. The owner answers with
+/// A share group's request to the share coordinator, with one operation per partition. The owner responds with
 /// [`crate::StateTaskResults`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateTask {

@@ -13,7 +13,7 @@ use crate::turn::{StateTaskId, Turn};
 #[derive(Clone, Debug)]
 pub struct StateTaskResults {
     pub asked: StateTaskId,
-    /// Those to [`crate::StateOperation::Look`] have something to tell.
+    /// Only [`crate::StateOperation::Look`] returns a value.
     pub results: BTreeMap<TopicIdPartition, Result<Option<ShareProgress>, ErrorCode>>,
 }
 

@@ -64,7 +64,7 @@ pub struct ShareProgress {
     pub lag: i64,
 }
 
-/// The answers to a [`StateTask`]. Those to [`StateOperation::Look`] have something to tell.
+/// The results of a [`StateTask`]. Only [`StateOperation::Look`] returns a value.
 #[derive(Clone, Debug)]
 pub(crate) struct StateResults {
     pub(crate) asked: StateTaskId,

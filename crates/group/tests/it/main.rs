@@ -1,4 +1,4 @@
-//! The group coordinator from outside: transcripts, random conversations, records against their bytes.
+//! Integration tests of the group coordinator: transcripts, randomized scenarios, and record encodings.
 
 mod bad_input;
 mod consumer;

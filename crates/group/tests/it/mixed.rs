@@ -1,6 +1,6 @@
-//! Groups with members of both protocols, which come, leave, die and change over, while the group changes its kind
-//! with them. What must hold: no partition is with two members at once; the group's sums are right; and when nothing
-//! changes any more every partition is with somebody.
+//! Groups whose members use both protocols and join, leave, crash and switch, while the group migrates between types.
+//! Invariants: no partition has two owners at once; the group's aggregates are correct; and once changes stop, every
+//! partition has an owner.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -169,7 +169,7 @@ impl Mixed {
         self.learn(seen);
     }
 
-    /// Everybody does what it has to, in some order, and some time passes.
+    /// Every member takes its next step, in random order, and time advances.
     fn round(&mut self) {
         let mut order: Vec<u32> = self.clients.keys().copied().collect();
         while !order.is_empty() {
@@ -305,7 +305,7 @@ fn join(client: &Client) -> JoinGroupRequest {
     }
 }
 
-/// Nobody has anything while the leader assigns: it deals all out anew.
+/// No member owns anything while the leader assigns, so it reassigns all partitions.
 fn sync(client: &Client) -> SyncGroupRequest {
     let members = client.members.len().max(1);
     let dealt = client.members.iter().enumerate().map(|(at, member)| {
@@ -393,7 +393,7 @@ fn heartbeat_answered(client: &mut Client, answer: ConsumerGroupHeartbeatRespons
     client.next = Next::Beat;
 }
 
-/// What a classic member does after an error; it gives up its id where nobody knows it.
+/// Handles an error as a classic member does. The member drops its id if the coordinator does not know it.
 fn refused(client: &mut Client, code: i16) -> Next {
     client.owned.clear();
     if code == ErrorCode::UnknownMemberId.code() {

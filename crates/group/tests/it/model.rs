@@ -1,10 +1,13 @@
-//! Random conversations: members that behave, members that vanish, a log that refuses and lags, a coordinator that
-//! moves. Checked after every step; at the end everything heals and has to converge.
+//! Randomized scenarios with well-behaved members, members that vanish, a log that fails and lags, and coordinator
+//! moves. At the end all faults stop and the group must converge.
 //!
-//! What holds for classic groups: every request is answered exactly once; a member gets what the leader of its
-//! generation assigned to it, so nobody else has it in that generation; recorded generations never go back; a
-//! committed offset read back is the last one acknowledged, or a later one whose fate is unknown; before a partition
-//! is loaded nothing is told; static members keep their share over a restart.
+//! These invariants of classic groups are checked after every step:
+//! - Every request gets exactly one response.
+//! - A member gets the assignment of its generation's leader, so no other member has it in that generation.
+//! - Recorded generations never decrease.
+//! - A fetched offset is the last acknowledged one, or a later one with an unknown outcome.
+//! - No state is returned before a partition is loaded.
+//! - Static members keep their assignment across a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -88,7 +91,7 @@ struct Run {
 }
 
 #[test]
-fn random_conversations_keep_what_groups_promise() {
+fn random_scenarios_preserve_the_group_invariants() {
     let (mut rebalances, mut commits) = (0, 0);
     for_each_seed(150, |seed| {
         let mut run = Run::new(seed);
@@ -196,7 +199,7 @@ impl Run {
         self.take(seen);
     }
 
-    /// Somebody is gone; a static member may come back under its instance id.
+    /// A member crashes. A static member may return with its instance id.
     fn crash(&mut self) {
         let at = self.prng.below(self.clients.len() as u64) as usize;
         let client = &mut self.clients[at];
@@ -322,7 +325,7 @@ impl Run {
         self.take(seen);
     }
 
-    /// A request from a stranger, which has to be refused.
+    /// A request from an unknown member, which must be rejected.
     fn stray(&mut self) {
         let request = SyncGroupRequest {
             group_id: GROUP.into(),
@@ -341,7 +344,7 @@ impl Run {
 
     // Offsets.
 
-    /// A commit by the member that is asked, or by nobody.
+    /// A commit by the chosen member, or without a member.
     fn commit(&mut self) {
         let at = self.prng.below(self.clients.len() as u64) as usize;
         let client = &self.clients[at];
@@ -397,7 +400,7 @@ impl Run {
         self.take(seen);
     }
 
-    // Answers.
+    // Responses.
 
     fn take(&mut self, seen: Vec<Seen>) {
         for seen in seen {
@@ -444,7 +447,7 @@ impl Run {
             }
             response => match self.owners.remove(&token) {
                 Some(at) => self.told(at, token, response),
-                // Of one that is gone, or a stranger.
+                // The response is for a removed or unknown member.
                 None => _ = self.others.remove(&token),
             },
         }
@@ -549,7 +552,7 @@ impl Run {
         client.phase = Phase::Stable;
     }
 
-    /// What a member makes of an error.
+    /// Handles an error as a member does.
     fn heard(&mut self, at: usize, error: i16) {
         let client = &mut self.clients[at];
         match code(error) {
@@ -568,7 +571,7 @@ impl Run {
         }
         let phase = &client.phase;
         if *phase == Phase::Out {
-            // Its other requests belong to the old life.
+            // Its other requests belong to its previous incarnation.
             client.heartbeat = None;
             self.owners.retain(|_, owner| *owner != at);
         }
@@ -632,7 +635,7 @@ impl Run {
         assert!(self.commits.is_empty() && self.fetches.is_empty());
     }
 
-    /// A static member comes back within its session: nobody rebalances, and it has what it had.
+    /// A static member that returns within its session keeps its assignment without a rebalance.
     fn restart_static(&mut self) {
         let found = self
             .clients

@@ -110,7 +110,7 @@ fn delete(c: &Command) -> GroupRequest {
     DeleteGroupsRequest { groups_names }.into()
 }
 
-/// Says a transcript's lines to a coordinator.
+/// Sends a transcript's commands to a coordinator.
 pub struct Player {
     config: GroupConfig,
     partitions: i32,

@@ -52,11 +52,11 @@ any_request! { GroupShard: GroupRequest GroupResponse {
         StreamsGroupTopologyDescriptionUpdateResponse;
 } }
 
-/// Tells requests apart.
+/// Identifies a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Token(pub u64);
 
-/// Topics that exist: name, id, partitions; what groups have of their own; how often topics changed.
+/// The existing topics (name, id, partitions), the group config overrides, and the number of topic changes.
 #[derive(Default)]
 pub struct FakeTopics(
     Mutex<BTreeMap<String, (Uuid, i32)>>,
@@ -64,7 +64,7 @@ pub struct FakeTopics(
     AtomicI64,
     /// Whether the consumer protocol is not served.
     pub AtomicBool,
-    /// What streams groups have of their own.
+    /// The config overrides of streams groups.
     pub Mutex<Option<StreamsGroupSettings>>,
 );
 
@@ -145,7 +145,7 @@ impl Topics for FakeTopics {
     }
 }
 
-/// What the outside sees.
+/// An observable output.
 pub enum Seen {
     Appended(KeyValue),
     /// Appended within this producer's transaction.
@@ -155,7 +155,7 @@ pub enum Seen {
     Refused(KeyValue),
     Loading(i32),
     Reply(Token, GroupResponse),
-    /// What the share coordinator is asked.
+    /// A request to the share coordinator.
     Task(StateTask),
     /// The answer to the end of a transaction.
     TransactionEnded(Token, ErrorCode),
