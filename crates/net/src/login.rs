@@ -28,13 +28,13 @@ pub trait Login: Send {
 pub enum LoginStep {
     /// Sends this message.
     Send(Bytes),
-    /// Somebody else has to be asked first, such as a server that gives tickets.
+    /// External work is needed first, such as a request to a ticket server.
     Wait(LoginWork),
-    /// The server has let us in, and is who it has to be.
+    /// Authentication succeeded, and the server's identity is verified.
     Done,
 }
 
-/// A part of a login that may take long. It belongs to a thread that may wait: see [`Do::LogIn`](crate::Do::LogIn).
+/// A slow step of authentication. It must run on a thread that may block; see [`Do::LogIn`](crate::Do::LogIn).
 pub struct LoginWork(Box<dyn FnOnce() -> Result<LoginStep, String> + Send>);
 
 impl LoginWork {
@@ -42,7 +42,7 @@ impl LoginWork {
         LoginWork(Box::new(work))
     }
 
-    /// What the link is to be told by [`Link::go_on`](crate::Link::go_on).
+    /// The result to pass to [`Link::go_on`](crate::Link::go_on).
     pub fn carry_out(self) -> Result<LoginStep, String> {
         self.0()
     }
@@ -54,18 +54,18 @@ impl fmt::Debug for LoginWork {
     }
 }
 
-/// A [`Login`] and how far it is.
+/// A [`Login`] and its progress.
 pub(crate) struct Session {
     login: Box<dyn Login>,
     /// An exchange is under way: no other request may be sent before it ends.
     pub under_way: bool,
-    /// When the session has to be prolonged.
+    /// When to re-authenticate.
     again_at: Instant,
-    /// How long the exchange may wait for somebody else, where it does.
+    /// The deadline for external work, if the exchange is waiting for any.
     waits_until: Option<Instant>,
 }
 
-/// What follows a message of the server.
+/// The next step after a server message.
 pub(crate) enum NextStep {
     Ask(SaslAuthenticateRequest),
     Wait(LoginWork),
@@ -82,7 +82,7 @@ impl Session {
         }
     }
 
-    /// Forgets how far it was: the connection has ended.
+    /// Resets the state after the connection has closed.
     pub fn reset(&mut self) {
         self.under_way = false;
         self.again_at = Instant::NEVER;
@@ -97,7 +97,7 @@ impl Session {
         }
     }
 
-    /// The exchange waits for somebody else.
+    /// The exchange is waiting for external work.
     pub fn wait_until(&mut self, end: Instant) {
         self.waits_until = Some(end);
     }
@@ -114,7 +114,7 @@ impl Session {
         }
     }
 
-    /// The first message, where the server knows the mechanism.
+    /// Returns the first message, if the server supports the mechanism.
     pub fn on_handshake(
         &mut self,
         answer: &SaslHandshakeResponse,

@@ -33,7 +33,7 @@ fn sent(connection: &mut Connection) -> Option<Bytes> {
 }
 
 #[test]
-fn a_request_comes_out_as_it_went_in() {
+fn a_request_round_trips() {
     let mut connection = Connection::new(Limits::default());
     send(&mut connection, &MetadataRequest::default(), 12, 7);
     let incoming = next(&mut connection).unwrap();
@@ -54,7 +54,7 @@ fn a_request_comes_out_as_it_went_in() {
 }
 
 #[test]
-fn a_waiting_fetch_is_passed_and_answers_keep_their_order() {
+fn later_requests_overtake_a_waiting_fetch_and_responses_stay_ordered() {
     let mut connection = Connection::new(Limits::default());
     send(&mut connection, &FetchRequest::default(), 12, 1);
     send(&mut connection, &HeartbeatRequest::default(), 4, 2);
@@ -86,7 +86,7 @@ fn a_waiting_fetch_is_passed_and_answers_keep_their_order() {
 }
 
 #[test]
-fn unknown_apis_close_and_unknown_api_versions_are_told_apart() {
+fn an_unknown_api_closes_the_connection_but_an_unknown_api_versions_version_does_not() {
     let mut connection = Connection::new(Limits::default());
     let mut bytes = call::encode(&ApiVersionsRequest::default(), 0, 9, None)
         .unwrap()
@@ -126,7 +126,7 @@ fn a_header_cut_short_is_refused() {
 }
 
 #[test]
-fn a_client_that_is_held_back_is_answered_and_not_read() {
+fn a_throttled_client_gets_responses_but_is_not_read() {
     let mut connection = Connection::new(Limits::default());
     for id in 0..4 {
         send(&mut connection, &FetchRequest::default(), 12, id);
@@ -139,7 +139,7 @@ fn a_client_that_is_held_back_is_answered_and_not_read() {
     assert!(next(&mut connection).is_none());
     let mut left = |at| connection.muted_for(Instant::from_millis(at)).as_millis();
     assert_eq!([left(1000), left(1200)], [300, 100]);
-    // An answer that was under way says less: the longer pause counts.
+    // An in-flight response has a shorter throttle time; the longer one applies.
     connection.complete(second.sequence, answer(50));
     let mut left = |at| connection.muted_for(Instant::from_millis(at)).as_millis();
     assert_eq!([left(1200), left(1300)], [100, 0]);
@@ -149,7 +149,7 @@ fn a_client_that_is_held_back_is_answered_and_not_read() {
 }
 
 #[test]
-fn requests_beyond_the_limit_are_there_once_answers_were_sent() {
+fn requests_beyond_the_limit_become_available_once_responses_are_sent() {
     let limits = Limits {
         requests_in_flight_max: 2,
         ..Limits::default()
@@ -165,7 +165,7 @@ fn requests_beyond_the_limit_are_there_once_answers_were_sent() {
     assert_eq!(connection.next_step(), Next::Wait);
     assert!(next(&mut connection).is_none());
     while connection.poll_transmit().is_some() {}
-    // No byte has arrived since: only this says that there is one more.
+    // No bytes have arrived since, so this is the only indication of another request.
     assert_eq!(connection.next_step(), Next::Execute);
     assert!(next(&mut connection).is_some());
     assert_eq!(connection.next_step(), Next::Wait);
@@ -213,7 +213,7 @@ fn heartbeat(correlation_id: i32) -> Frame {
 }
 
 #[test]
-fn a_request_that_ends_the_connection_takes_no_earlier_answer_with_it() {
+fn a_request_that_closes_the_connection_does_not_drop_earlier_responses() {
     answered_before(|connection| {
         send(connection, &ProduceRequest::default(), 9, 3);
         let fails = next(connection).unwrap();
@@ -234,7 +234,7 @@ fn a_request_that_ends_the_connection_takes_no_earlier_answer_with_it() {
 }
 
 #[test]
-fn what_came_before_the_client_closed_its_direction_is_answered() {
+fn requests_received_before_a_half_close_get_responses() {
     let mut connection = Connection::new(Limits::default());
     send(&mut connection, &HeartbeatRequest::default(), 4, 1);
     send(&mut connection, &HeartbeatRequest::default(), 4, 2);
