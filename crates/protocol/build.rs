@@ -1,4 +1,4 @@
-//! Messages to Rust; the compiler is the crate `schema`.
+//! Compiles the message schemas to Rust with the `schema` crate.
 
 use std::path::{Path, PathBuf};
 

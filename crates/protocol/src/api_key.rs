@@ -1,6 +1,6 @@
 //! The table of API keys.
 
-/// Where an API is served.
+/// The listener types that serve an API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Listeners {
     pub broker: bool,
@@ -21,7 +21,7 @@ pub(crate) struct Row {
 
 macro_rules! api_keys {
     ($($code:literal $variant:ident $name:literal $min:literal $max_unstable:literal $max:literal $request:literal $response:literal $broker:literal $controller:literal,)*) => {
-        /// The APIs of Kafka 4.4. Keys 4 to 7 are of the past and absent: for us they are unknown keys.
+        /// The APIs of Kafka 4.4. The removed keys 4 to 7 are treated as unknown.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
         pub enum ApiKey { $($variant = $code,)* }
@@ -103,7 +103,8 @@ impl ApiKey {
         }
     }
 
-    /// Version of the `ResponseHeader`. Always 0 for ApiVersions, since the peer cannot know what we speak.
+    /// The version of the `ResponseHeader`. It is always 0 for ApiVersions, because the peer does not yet know our
+    /// versions.
     pub fn response_header_version(self, version: i16) -> i16 {
         i16::from(self != ApiKey::ApiVersions && version >= self.row().response_flexible_from)
     }

@@ -9,14 +9,14 @@ use crate::{
     Writer,
 };
 
-/// What an instance is to show.
+/// The kind of values in an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
-    /// Null where it may be, else empty or zero.
+    /// Null if allowed, otherwise empty or zero.
     Least,
     /// Arrays of two, every tagged field set, texts in ASCII.
     Full,
-    /// Texts beyond ASCII and with what JSON escapes.
+    /// Non-ASCII strings, including characters that JSON escapes.
     Foreign,
     /// Smallest and largest numbers, lengths around the limits of their encoding.
     Extreme,
@@ -54,7 +54,7 @@ pub struct Codec {
     default_bytes: fn(i16) -> Recoded,
 }
 
-/// What a decoded message is in another version.
+/// The result of converting a decoded message to another version.
 pub type Recoded = Result<Bytes, EncodeError>;
 
 impl Codec {
@@ -77,8 +77,8 @@ impl Codec {
         self.min..=self.max
     }
 
-    /// Decodes in one version and encodes in another. Panics where decoding leaves bytes, or where what was
-    /// encoded in the same version decodes to another value.
+    /// Decodes in one version and encodes in another. Panics if decoding leaves trailing bytes, or if a round trip in
+    /// the same version changes the value.
     pub fn recode(&self, bytes: Bytes, from: i16, to: i16) -> Result<Recoded, DecodeError> {
         (self.recode)(bytes, from, to)
     }
@@ -119,7 +119,7 @@ impl Codec {
         .structure(self.schema)
     }
 
-    /// Its bytes; with `unknown`, every structure carries a tagged field that nobody knows.
+    /// Encodes the body. With `unknown`, every structure carries an unknown tagged field.
     pub fn bytes(&self, value: &Value, version: i16, unknown: bool) -> Bytes {
         let mut w = Writer::new();
         write_struct(&mut w, self.schema, value, version, unknown);
@@ -132,7 +132,7 @@ pub fn refusals() -> &'static [Refusal] {
     crate::REFUSALS
 }
 
-/// How a request is refused, without its type.
+/// A request's type-erased error response builder.
 #[derive(Debug)]
 pub struct Refusal {
     pub api: ApiKey,
@@ -350,7 +350,7 @@ impl Maker<'_> {
         bytes.into()
     }
 
-    /// A length where its encoding changes; the longest ones seldom, since structures hold many texts.
+    /// A length at an encoding boundary. The longest are rare, because structures hold many strings.
     fn edge_length(&mut self, longest: usize) -> usize {
         match self.prng.below(40) {
             0 => longest,
@@ -399,7 +399,7 @@ fn is_zero(ty: Type, value: &Value) -> bool {
     }
 }
 
-/// From this tag on fields are ours: Kafka's classes, which these instances are shown, don't know them.
+/// The first tag of Milena's extensions. These instances are passed to Kafka's classes, which lack those fields.
 const OWN_TAGS: u32 = 10_000;
 
 /// A tag that no schema uses.

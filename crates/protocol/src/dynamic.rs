@@ -1,5 +1,5 @@
-//! Messages by their field table instead of by their type: what JSON and the tests walk. Slower than the
-//! generated codec, and written apart from it, so that each checks the other.
+//! Dynamically typed messages, driven by the field tables, for JSON conversion and tests. This is slower than the
+//! generated codec and independent of it, so that each checks the other.
 
 use bytes::Bytes;
 use milena_base::Uuid;

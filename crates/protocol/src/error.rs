@@ -1,11 +1,11 @@
-//! Why bytes are not a message, and why a message has no bytes.
+//! Decoding and encoding errors.
 
 use std::fmt;
 
 /// Malformed or unsupported input. `at` is the position in the input, in bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DecodeError {
-    /// More bytes are stated or needed than there are.
+    /// The input is shorter than declared or required.
     Truncated {
         at: usize,
         wanted: usize,
@@ -19,7 +19,7 @@ pub enum DecodeError {
     Varint { at: usize },
     /// A tag that belongs to the message, but not in this version.
     Tag { at: usize, tag: u32 },
-    /// A tagged field whose size is not what its content takes.
+    /// A tagged field whose declared size does not match its content.
     TagSize { at: usize, tag: u32 },
     /// A version that this message does not have.
     Version { name: &'static str, version: i16 },
@@ -75,7 +75,7 @@ impl fmt::Display for DecodeError {
 
 impl std::error::Error for DecodeError {}
 
-/// A value that the asked version cannot carry. Encoding what a peer asked for never meets one.
+/// A value that the requested version cannot represent. This never occurs in a response to a peer's request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EncodeError {
     /// A field is set that the version lacks and that may not be dropped (Kafka: `UnsupportedVersionException`).
@@ -86,7 +86,7 @@ pub enum EncodeError {
     TooLong { length: usize },
     /// A version that this message does not have.
     Version { name: &'static str, version: i16 },
-    /// Records that are not in memory, where only bytes are wanted.
+    /// The records are not in memory, but a plain byte buffer was requested.
     External,
 }
 

@@ -1,8 +1,8 @@
-//! Messages as JSON, in the form of Kafka's `…JsonConverter` classes: what `kafka-dump-log` prints and what
-//! `quorum-state` holds.
+//! Messages as JSON, in the format of Kafka's `…JsonConverter` classes, as used by `kafka-dump-log` and the
+//! `quorum-state` file.
 //!
-//! Fields stand in the order of the schema under their names in camel case. A field that the version lacks, and
-//! a tagged field at its default, are left out. Bytes are base64, ids their text, records an empty string.
+//! Fields appear in schema order with camel case names. Fields that the version lacks and tagged fields with their
+//! default value are omitted. Bytes are base64, ids are strings, and records are an empty string.
 
 use std::fmt::{self, Write};
 
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crate::dynamic::{self, Value};
 use crate::{DecodeError, EncodeError, Field, Message, Reader, Schema, Str};
 
-/// A JSON value; objects keep their order. `Display` gives the text without blanks, as Jackson does.
+/// A JSON value whose objects keep their order. `Display` writes it without whitespace, as Jackson does.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Json {
     Null,
@@ -24,7 +24,7 @@ pub enum Json {
 }
 
 impl Json {
-    /// The JSON of a message in a version. An error where the version cannot carry the value.
+    /// Converts a message to JSON in a version. Fails if the version cannot represent the value.
     pub fn of<M: Message>(message: &M, version: i16) -> Result<Json, EncodeError> {
         let bytes = message.to_bytes(version)?;
         let json = Json::of_bytes(M::SCHEMA, bytes, version);
@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_and_texts_look_like_jacksons() {
+    fn numbers_and_strings_are_formatted_like_jackson() {
         for (x, expected) in [
             (2048.0, "2048.0"),
             (0.5, "0.5"),

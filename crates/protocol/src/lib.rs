@@ -1,13 +1,13 @@
-//! `protocol` holds every request, response, header and internal record of Kafka 4.4 in all versions, and the
-//! tables over them. It decides which bytes a value is in a version. It knows no connection, log or cluster
-//! state, and a record batch is only bytes to it (see `records`).
+//! Every request, response, header and internal record of Kafka 4.4 in all versions, with their encodings and lookup
+//! tables. This crate has no connection, log or cluster state, and treats record batches as opaque bytes (see
+//! `records`).
 //!
-//! The types are generated from `messages/` by the crate `schema`: `FetchRequest` at the root, its structures in
-//! [`fetch_request`]. Start at [`Message`], [`ApiKey`], [`MetadataRecord`].
+//! The `schema` crate generates the types from `messages/`: `FetchRequest` is at the root, and its structures are in
+//! [`fetch_request`]. Start at [`Message`], [`ApiKey`] and [`MetadataRecord`].
 //!
-//! Limits: decoding reserves no more than a fixed factor of the bytes that are there, whatever counts and
-//! lengths say; unknown tagged fields are skipped, never kept. A decoded [`Str`], `Bytes` or [`Records`] is a
-//! slice that keeps the whole input alive: what outlives the request is copied ([`Str::detached`]).
+//! Decoding allocates at most a fixed multiple of the input size, regardless of declared counts and lengths. Unknown
+//! tagged fields are discarded. A decoded [`Str`], `Bytes` or [`Records`] is a slice that keeps the whole input alive,
+//! so copy any value that outlives the request ([`Str::detached`]).
 #![forbid(unsafe_code)]
 
 mod api_key;
@@ -34,7 +34,7 @@ pub use schema::{Field, Preset, Schema, Type};
 pub use str::Str;
 pub use writer::{Encoded, ErrorCounts, Hole, Records, Writer};
 
-/// What the generated modules need.
+/// Imports for the generated modules.
 mod generated_prelude {
     pub(crate) use crate::ApiKey;
     pub(crate) use crate::error::{DecodeError, EncodeError};

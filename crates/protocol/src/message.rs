@@ -1,4 +1,4 @@
-//! What all messages have in common.
+//! The traits that all messages implement.
 
 use std::fmt;
 
@@ -8,9 +8,9 @@ use milena_base::Uuid;
 use crate::schema::Schema;
 use crate::{ApiKey, DecodeError, EncodeError, Reader, Str, Writer};
 
-/// What can stand in an array: scalars and structures. `flex` is whether the version is a flexible one.
+/// An array element: a scalar or a structure. `flex` is true in flexible versions.
 pub trait Element: Sized {
-    /// Fewest bytes that one takes in any version; never 0.
+    /// The minimum encoded size in any version; never 0.
     #[doc(hidden)]
     const MIN_SIZE: usize;
     #[doc(hidden)]
@@ -23,17 +23,17 @@ pub trait Element: Sized {
 pub trait Message: Element + Default + Clone + fmt::Debug + PartialEq + 'static {
     /// Kafka's name, for example `FetchRequest`.
     const NAME: &'static str;
-    /// API key or record type; −1 where there is none.
+    /// The API key or record type; −1 if there is none.
     const KEY: i16;
     const MIN_VERSION: i16;
     /// The highest version that can be encoded; what is advertised is [`ApiKey::max_version`].
     const MAX_VERSION: i16;
-    /// First flexible version (KIP-482); `i16::MAX` where there is none.
+    /// The first flexible version (KIP-482); `i16::MAX` if there is none.
     const FLEXIBLE_FROM: i16;
     /// The table of fields, for tools that print or make messages.
     const SCHEMA: &'static Schema;
 
-    /// Sets how long the client is throttled, in an answer that can say so.
+    /// Sets the throttle time, if the response has such a field.
     fn set_throttle_time_ms(&mut self, _ms: i32) {}
 
     /// Whether `version` can be decoded and encoded.
@@ -59,12 +59,12 @@ pub trait Message: Element + Default + Clone + fmt::Debug + PartialEq + 'static 
         self.write(w, version, version >= Self::FLEXIBLE_FROM)
     }
 
-    /// [`Message::decode`] of a whole buffer. Trailing bytes are not looked at, as in Kafka.
+    /// Applies [`Message::decode`] to a whole buffer. Trailing bytes are ignored, as in Kafka.
     fn from_bytes(bytes: Bytes, version: i16) -> Result<Self, DecodeError> {
         Self::decode(&mut Reader::new(bytes), version)
     }
 
-    /// [`Message::encode`] into a buffer of its own; records have to be in memory.
+    /// Applies [`Message::encode`] to a new buffer. Records must be in memory.
     fn to_bytes(&self, version: i16) -> Result<Bytes, EncodeError> {
         let mut w = Writer::new();
         self.encode(&mut w, version)?;
@@ -72,7 +72,7 @@ pub trait Message: Element + Default + Clone + fmt::Debug + PartialEq + 'static 
     }
 }
 
-/// A request names its answer.
+/// A request, with the type of its response.
 pub trait Request: Message + Send {
     type Response: Message;
     const API_KEY: ApiKey;
@@ -93,7 +93,7 @@ pub fn decode_versioned<M: Message>(bytes: &Bytes) -> Result<(M, i16), DecodeErr
     Ok((M::decode(&mut r, version)?, version))
 }
 
-/// Stands in `Debug` where a password or key would.
+/// Replaces a password or key in `Debug` output.
 pub(crate) struct Hidden;
 
 impl fmt::Debug for Hidden {

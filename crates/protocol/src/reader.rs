@@ -10,7 +10,7 @@ type Result<T> = std::result::Result<T, DecodeError>;
 /// Longest string that Kafka reads or writes, in bytes.
 pub(crate) const STRING_BYTES_MAX: usize = 0x7fff;
 
-/// Most elements of one array, and most tagged fields of one structure, that Kafka 4.4 reads (`MessageUtil`).
+/// The maximum number of array elements, and of tagged fields per structure, that Kafka 4.4 reads (`MessageUtil`).
 const ARRAY_LENGTH_MAX: usize = 1_000_000;
 const TAGGED_FIELDS_MAX: u32 = 10_000;
 
@@ -144,7 +144,7 @@ impl Reader {
         Err(DecodeError::Varint { at: start })
     }
 
-    /// A length or count; `None` stands for null.
+    /// Reads a length or count; `None` means null.
     fn length(&mut self, flex: bool) -> Result<Option<usize>> {
         let at = self.at;
         let length = if flex {
@@ -191,7 +191,7 @@ impl Reader {
         self.not_null(value)
     }
 
-    /// A string, or null where `null_ok`.
+    /// Reads a string, which may be null if `null_ok` is set.
     pub fn nullable_string(&mut self, flex: bool, null_ok: bool) -> Result<Option<Str>> {
         let value = match self.string_length(flex)? {
             Some(length) => Some(Str::from_wire(self.take(length)?)),
@@ -205,7 +205,7 @@ impl Reader {
         self.not_null(value)
     }
 
-    /// Bytes, or null where `null_ok`.
+    /// Reads bytes, which may be null if `null_ok` is set.
     pub fn nullable_bytes(&mut self, flex: bool, null_ok: bool) -> Result<Option<Bytes>> {
         let value = match self.length(flex)? {
             Some(length) => Some(self.take(length)?),
@@ -218,7 +218,7 @@ impl Reader {
         self.bytes(flex).map(Records::Bytes)
     }
 
-    /// Records, or null where `null_ok`.
+    /// Reads records, which may be null if `null_ok` is set.
     pub fn nullable_records(&mut self, flex: bool, null_ok: bool) -> Result<Option<Records>> {
         Ok(self.nullable_bytes(flex, null_ok)?.map(Records::Bytes))
     }
@@ -267,21 +267,21 @@ impl Reader {
         Ok(items)
     }
 
-    /// A structure behind a byte that says whether it is there.
+    /// Reads a structure that is preceded by a presence byte.
     pub(crate) fn nullable_struct<T: Element>(
         &mut self,
         version: i16,
         flex: bool,
         null_ok: bool,
     ) -> Result<Option<T>> {
-        // Where null is not allowed in a version there is no such byte.
+        // Versions that do not allow null have no presence byte.
         if null_ok && self.i8()? < 0 {
             return Ok(None);
         }
         T::read(self, version, flex).map(Some)
     }
 
-    /// The same in a tagged field, where the mark is a varint.
+    /// Reads a nullable structure in a tagged field, where the presence marker is a varint.
     pub(crate) fn nullable_tagged<T: Element>(&mut self, version: i16) -> Result<Option<T>> {
         if self.uvarint()? == 0 {
             return Ok(None);
@@ -304,7 +304,7 @@ impl Reader {
         })
     }
 
-    /// The next tag; first checks that the field before it took the bytes that it stated.
+    /// Reads the next tag, after checking that the previous field had its declared size.
     pub(crate) fn next_tag(&mut self, tags: &mut Tags) -> Result<Option<u32>> {
         if tags.started && self.at != tags.end {
             let (at, tag) = (self.at, tags.tag);
@@ -324,12 +324,12 @@ impl Reader {
         Ok(Some(tags.tag))
     }
 
-    /// Passes over an unknown tagged field.
+    /// Skips an unknown tagged field.
     pub(crate) fn skip_tag(&mut self, tags: &Tags) {
         self.at = tags.end;
     }
 
-    /// Passes over all tagged fields of a structure that knows none.
+    /// Skips all tagged fields of a structure that defines none.
     pub(crate) fn skip_tags(&mut self) -> Result<()> {
         let mut tags = self.tags()?;
         while self.next_tag(&mut tags)?.is_some() {

@@ -1,7 +1,7 @@
-//! Internal records: which kind a value is, by the number before its body.
+//! The framing of internal records, whose type is given by a number before the body.
 //!
-//! Metadata: varints frame version 1, type, version, then the body, and nothing after it.
-//! Coordinators: the key is an int16 type and a body of version 0, the value an int16 version and a body.
+//! A metadata record has three varints (frame version 1, type and version), then the body, and no trailing bytes. A
+//! coordinator record's key is an int16 type and a version 0 body; its value is an int16 version and a body.
 
 use bytes::Bytes;
 
@@ -77,7 +77,7 @@ macro_rules! record_enum {
         })*
 
         impl $enum {
-            /// The number that stands for the kind.
+            /// The record type id.
             pub fn type_id(&self) -> i16 {
                 match self { $($enum::$variant(_) => $key,)* }
             }
@@ -116,7 +116,7 @@ macro_rules! framed_records {
                 $enum::decode_with_version(value).map(|(record, _)| record)
             }
 
-            /// The same, with the version that it was written in.
+            /// Parses a record's value and also returns its version.
             pub fn decode_with_version(value: &bytes::Bytes) -> Result<($enum, i16), DecodeError> {
                 let mut r = Reader::new(value.clone());
                 let (type_id, version) = crate::records::read_frame(&mut r)?;

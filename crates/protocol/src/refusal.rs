@@ -1,5 +1,4 @@
-//! Answers that say why there is no better one. The common forms are generated from the schemas (see `schema`'s
-//! `emit/refusals.rs`).
+//! Error responses. The common forms are generated from the schemas (see `emit/refusals.rs` in `schema`).
 
 use milena_base::ErrorCode;
 
@@ -7,13 +6,13 @@ use crate::Request;
 
 /// A request whose refusal has one error code at the top, or one at each entry of the request's own list.
 pub trait Refuse: Request {
-    /// The answer that has this code in every place, and beside it only what names an entry.
+    /// Builds a response with this code in every error field, and otherwise only the fields that identify entries.
     fn refusal(&self, error: ErrorCode) -> Self::Response;
 }
 
-/// An answer, or an entry of one, that can say that it failed.
+/// A response or response entry that can carry an error.
 pub trait Answer: Sized {
-    /// The same answer with an error in place of success. What names its entries stays.
+    /// Replaces success with an error, keeping the fields that identify entries.
     #[must_use]
     fn failed(self, error: ErrorCode) -> Self;
 }
@@ -24,7 +23,7 @@ impl<T> Answer for Result<T, ErrorCode> {
     }
 }
 
-/// Kafka's message beside a code that denies a right. Clients show it to their users: an empty one would tell them nothing.
+/// Kafka's message for an authorization error. Clients show it to their users, so it must not be empty.
 pub fn denial(error: ErrorCode) -> Option<&'static str> {
     match error {
         ErrorCode::TopicAuthorizationFailed => Some("Topic authorization failed."),

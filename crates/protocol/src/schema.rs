@@ -1,10 +1,10 @@
-//! The table of fields behind each message, for what is not worth generated code: JSON, random instances.
+//! The field table of each message, for uses that do not justify generated code: JSON and random instances.
 
 /// A structure. Versions are those of the message that it is part of.
 #[derive(Debug)]
 pub struct Schema {
     pub name: &'static str,
-    /// First flexible version; `i16::MAX` where there is none.
+    /// The first flexible version; `i16::MAX` if there is none.
     pub flexible_from: i16,
     /// In the order of the schema, which is that of the wire except for tagged fields.
     pub fields: &'static [Field],
@@ -66,7 +66,7 @@ impl Field {
         within(self.nullable, version)
     }
 
-    /// The tag, where the field is a tagged one in this version.
+    /// The tag, if the field is tagged in this version.
     pub fn tag_in(&self, version: i16) -> Option<u32> {
         self.tag
             .filter(|&(_, versions)| within(versions, version))

@@ -1,4 +1,4 @@
-//! `Str`: a string that is a slice of what it was read from.
+//! `Str`: a string that shares the buffer it was read from.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -19,7 +19,7 @@ impl Str {
         Str(ByteString::from_static(text))
     }
 
-    /// A `Str` of its own, with a copy of the text.
+    /// Copies the text into a new `Str`.
     pub fn copy(text: &str) -> Str {
         Str(ByteString::from(text))
     }
@@ -36,7 +36,7 @@ impl Str {
         &self.0
     }
 
-    /// Bytes, not letters.
+    /// The length in bytes, not characters.
     pub fn len(&self) -> usize {
         self.0.len()
     }
@@ -135,7 +135,7 @@ mod tests {
 
     use super::*;
 
-    /// What `Borrow` asks for: a map by `Str` finds its keys by `&str`.
+    /// `Borrow` requires this, so that a map keyed by `Str` can be queried with `&str`.
     #[test]
     fn it_hashes_and_sorts_as_a_str() {
         let hash = |value: &dyn Fn(&mut DefaultHasher)| {

@@ -8,11 +8,11 @@ use crate::{Element, EncodeError, Str};
 
 type Result<T> = std::result::Result<T, EncodeError>;
 
-/// Record batches as they stand in a request or response.
+/// The record batches in a request or response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Records {
     Bytes(Bytes),
-    /// A slice of a file that the edge sends itself; `id` is the caller's name for it, `length` in bytes.
+    /// A file slice that the I/O layer sends directly. `id` is the caller's identifier for it; `length` is in bytes.
     External {
         id: u64,
         length: u32,
@@ -32,7 +32,7 @@ impl Records {
         self.len() == 0
     }
 
-    /// The bytes, where they are in memory. Decoding gives nothing else.
+    /// The bytes, if they are in memory. Decoded records always are.
     pub fn as_bytes(&self) -> Option<&Bytes> {
         match self {
             Records::Bytes(bytes) => Some(bytes),
@@ -61,12 +61,12 @@ pub struct Hole {
     pub length: u32,
 }
 
-/// The error codes that a message tells, at all its levels.
+/// The error codes in a message, at all levels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ErrorCounts {
-    /// How often it says that there is no error.
+    /// The number of `NONE` codes.
     pub none: u32,
-    /// Each other code, and how often it stands there in a row.
+    /// The other codes, each with its number of consecutive occurrences.
     pub errors: Vec<(i16, u32)>,
 }
 
@@ -149,7 +149,7 @@ impl Writer {
         }
     }
 
-    /// The bytes; an error where there are holes.
+    /// Returns the bytes, or an error if there are holes.
     pub fn into_bytes(self) -> Result<Bytes> {
         if self.holes.is_empty() {
             Ok(Bytes::from(self.buffer))
@@ -249,7 +249,7 @@ impl Writer {
         Ok(())
     }
 
-    /// `field` is named where null is not allowed.
+    /// `field` is the name to report if null is not allowed.
     pub fn nullable_string(
         &mut self,
         value: &Option<Str>,
@@ -273,7 +273,7 @@ impl Writer {
         Ok(())
     }
 
-    /// `field` is named where null is not allowed.
+    /// `field` is the name to report if null is not allowed.
     pub fn nullable_bytes(
         &mut self,
         value: &Option<Bytes>,
@@ -299,7 +299,7 @@ impl Writer {
         }
     }
 
-    /// `field` is named where null is not allowed.
+    /// `field` is the name to report if null is not allowed.
     pub fn nullable_records(
         &mut self,
         value: &Option<Records>,
@@ -383,7 +383,8 @@ impl Writer {
         self.buffer.push(0);
     }
 
-    /// Begins the tagged fields: their number stands first and is counted as they come. No structure has 128.
+    /// Begins the tagged fields. Their count is written first and updated as they are added. No structure has 128 or
+    /// more.
     pub(crate) fn tags(&mut self) -> TagCount {
         self.buffer.push(0);
         TagCount {
@@ -391,7 +392,7 @@ impl Writer {
         }
     }
 
-    /// Begins one; the size stands before the content and is written by [`Writer::end_tag`].
+    /// Begins a tagged field. Its size precedes the content and is written by [`Writer::end_tag`].
     pub(crate) fn tag(&mut self, tags: &mut TagCount, tag: u32) -> usize {
         self.buffer[tags.at] += 1;
         self.uvarint(tag);
@@ -399,7 +400,7 @@ impl Writer {
         self.position()
     }
 
-    /// Ends the one whose content began at `start`. A size of more than one byte shifts the content.
+    /// Ends the tagged field whose content began at `start`. A size of more than one byte shifts the content.
     pub(crate) fn end_tag(&mut self, start: usize) {
         let size = self.position() - start;
         let mut rest = size as u32;

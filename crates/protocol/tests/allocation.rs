@@ -1,5 +1,5 @@
-//! What a peer says reserves no memory that its bytes do not pay for. A binary of its own, since the allocator
-//! that counts is the process's.
+//! Checks that decoding allocates memory only in proportion to the input size. This is a separate binary because the
+//! counting allocator is process-wide.
 
 use std::alloc::System;
 
@@ -18,7 +18,7 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// What an input of any size may cost besides.
+/// The constant overhead allowed for any input.
 const FREE: usize = 4096;
 
 /// Bytes that one decode ever allocates, growth of vectors included.
@@ -31,7 +31,7 @@ fn cost(codec: &Codec, version: i16, input: &Bytes) -> usize {
 
 /// One test, since another thread's allocations would be counted too.
 #[test]
-fn memory_is_paid_for() {
+fn allocation_is_proportional_to_input_size() {
     decoding_costs_a_fixed_factor_of_the_input();
     hot_messages_allocate_for_their_arrays_alone();
 }
@@ -64,7 +64,7 @@ fn decoding_costs_a_fixed_factor_of_the_input() {
     println!("{inputs} inputs; the worst factors: {worst:?}, of requests {request:?}");
 }
 
-/// Produce and Fetch, both ways: an allocation an array, none a field.
+/// Produce and Fetch, in both directions: one allocation per array and none per field.
 fn hot_messages_allocate_for_their_arrays_alone() {
     const TOPICS: usize = 20;
     const PARTITIONS: usize = 50;

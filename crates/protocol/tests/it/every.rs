@@ -30,7 +30,7 @@ fn nothing_is_missing() {
 }
 
 #[test]
-fn what_is_decoded_is_encoded_to_the_same_bytes() {
+fn decoded_messages_encode_to_the_same_bytes() {
     let mut instances = 0;
     let mut versions = 0;
     each(|codec, version, shape, prng| {
@@ -56,7 +56,7 @@ fn what_is_decoded_is_encoded_to_the_same_bytes() {
 }
 
 #[test]
-fn unknown_tagged_fields_are_passed_over() {
+fn unknown_tagged_fields_are_skipped() {
     let mut instances = 0;
     each(|codec, version, shape, prng| {
         if version < codec.schema.flexible_from {
@@ -77,12 +77,12 @@ fn unknown_tagged_fields_are_passed_over() {
 }
 
 #[test]
-fn every_cut_is_an_error() {
+fn every_truncation_is_an_error() {
     let mut cuts = 0;
     each(|codec, version, shape, prng| {
         let value = codec.instance(version, shape, prng);
         let bytes = codec.bytes(&value, version, false);
-        // Long instances are texts in the main; their cuts are sampled.
+        // Long instances are mostly strings, so their truncation points are sampled.
         let step = bytes.len() / 400 + 1;
         for length in (0..bytes.len()).step_by(step) {
             let cut = codec.recode(bytes.slice(..length), version, version);
@@ -126,7 +126,7 @@ fn damaged_bytes_never_panic() {
 }
 
 #[test]
-fn another_version_carries_the_value_or_says_that_it_cannot() {
+fn conversion_to_another_version_keeps_the_value_or_fails() {
     let (mut carried, mut absent, mut null) = (0, 0, 0);
     each(|codec, from, shape, prng| {
         let value = codec.instance(from, shape, prng);
@@ -150,7 +150,7 @@ fn another_version_carries_the_value_or_says_that_it_cannot() {
 }
 
 #[test]
-fn a_version_that_is_not_there_is_refused() {
+fn an_unsupported_version_is_rejected() {
     for codec in codecs() {
         for version in [codec.min - 1, codec.max + 1, i16::MIN, i16::MAX] {
             let refused = codec.recode(Bytes::from_static(&[0; 64]), version, version);

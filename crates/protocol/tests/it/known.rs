@@ -152,7 +152,7 @@ fn secrets_are_not_printed() {
 }
 
 #[test]
-fn defaults_are_the_schemas() {
+fn defaults_match_the_schema() {
     let fetch = FetchRequest::default();
     assert_eq!((fetch.max_bytes, fetch.session_epoch), (i32::MAX, -1));
     assert!(MetadataRequest::default().allow_auto_topic_creation);
@@ -162,7 +162,7 @@ fn defaults_are_the_schemas() {
 }
 
 #[test]
-fn counts_beyond_kafkas_are_refused() {
+fn counts_above_kafkas_limits_are_rejected() {
     // DeleteTopics v1: an array of names. A million and one empty names are there, and one too many.
     let mut many = 1_000_001i32.to_be_bytes().to_vec();
     many.resize(2 * 1_000_001 + 8, 0);
@@ -205,7 +205,7 @@ fn a_length_that_does_not_fit_is_refused() {
 }
 
 #[test]
-fn a_tagged_field_takes_what_it_states() {
+fn a_tagged_field_must_have_its_declared_size() {
     // FetchRequest v12 holds its cluster id in tag 0; the size says one byte more than the string has.
     let request = FetchRequest {
         cluster_id: Some("c".into()),

@@ -1,4 +1,4 @@
-//! `protocol` from outside: tables, bytes that are known, and every message in every version.
+//! Integration tests of `protocol`: tables, known encodings, and every message in every version.
 
 mod every;
 mod known;
