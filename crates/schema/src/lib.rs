@@ -1,9 +1,9 @@
-//! `schema` turns the text that describes Kafka's messages into Rust: structures, their codec, and tables.
-//! It decides how a field's type, versions, nullability and tag become code. It knows no message by name and
-//! never runs at run time: `protocol`'s build script calls [`read_dir`] and [`emit`].
+//! Compiles Kafka message schemas to Rust structures, codecs and tables. It defines how a field's type, versions,
+//! nullability and tag become code, and has no special cases for individual messages. It runs only at build time: the
+//! build script of `protocol` calls [`read_dir`] and [`emit`].
 //!
-//! The text (one file a message pair or record, see `crates/protocol/messages/README.md`) is parsed by
-//! [`parse`] into [`Message`]; start there, then at `emit/mod.rs`.
+//! [`parse`] turns a schema file (one per request/response pair or record; see `crates/protocol/messages/README.md`)
+//! into [`Message`]s. Start there, then read `emit/mod.rs`.
 #![forbid(unsafe_code)]
 
 mod emit;

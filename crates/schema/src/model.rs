@@ -1,8 +1,8 @@
-//! What a schema text says, as values.
+//! The parsed form of a schema.
 
 use std::fmt;
 
-/// An inclusive range of versions; empty where `low > high`.
+/// An inclusive range of versions; empty if `low > high`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
     pub low: i16,
@@ -45,7 +45,7 @@ impl fmt::Display for Versions {
     }
 }
 
-/// What a message is to the protocol.
+/// The role of a message in the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Request,
@@ -77,7 +77,7 @@ pub struct Message {
     pub flexible: Versions,
     /// The highest version is not advertised by default.
     pub latest_unstable: bool,
-    /// A response that says more than an error code where the request is refused.
+    /// The error response needs more than an error code.
     pub own_refusal: bool,
     pub listeners: Vec<Listener>,
     pub structs: Vec<Struct>,
@@ -112,13 +112,13 @@ pub struct Field {
     pub flexible: bool,
     pub default: Default,
     pub ignorable: bool,
-    /// Part of the key of the array that it stands in.
+    /// Part of the key of the containing array.
     pub key: bool,
     /// Must not be printed.
     pub secret: bool,
 }
 
-/// A field's value where nothing else is said.
+/// A field's default value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Default {
     /// Zero, false, empty, or a structure of defaults.

@@ -2,7 +2,7 @@
 
 const KEYWORDS: &[&str] = &["type", "match", "ref", "use", "in", "move", "loop", "fn"];
 
-/// Kafka's JSON name: the first letter small.
+/// Kafka's JSON name, which starts with a lowercase letter.
 pub fn camel(name: &str) -> String {
     let mut letters = name.chars();
     match letters.next() {
@@ -11,8 +11,8 @@ pub fn camel(name: &str) -> String {
     }
 }
 
-/// The name of a Rust field or module: a word begins at a capital that follows a small letter or a digit, or
-/// that ends a run of capitals. `KRaft` is one word.
+/// The name of a Rust field or module. A word begins at an uppercase letter that follows a lowercase letter or a digit,
+/// or that ends a run of uppercase letters. `KRaft` is one word.
 pub fn snake(name: &str) -> String {
     let name = name.replace("KRaft", "Kraft").replace("kRaft", "Kraft");
     let letters: Vec<char> = name.chars().collect();
@@ -28,7 +28,7 @@ pub fn snake(name: &str) -> String {
     out
 }
 
-/// The same, usable as an identifier.
+/// The snake case name, escaped for use as an identifier.
 pub fn field(name: &str) -> String {
     let name = snake(name);
     if KEYWORDS.contains(&name.as_str()) {

@@ -1,16 +1,16 @@
-//! The text form. Lines: a header `Name = kind | …`, then fields, nested two blanks a level, then shared
-//! `struct` blocks. Everything that is not understood is an error with its line: a schema is source code.
+//! Parses the schema format: a header `Name = kind | …`, then fields indented by two spaces per level, then shared
+//! `struct` blocks. A schema is source code, so anything unrecognized is an error with a line number.
 
 use std::fmt;
 use std::path::Path;
 
 use crate::model::{Default, Field, Kind, Listener, Message, Struct, Type, Versions};
 
-/// Where and why a text is not a schema.
+/// A syntax error and its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ParseError {
     pub file: String,
-    /// From 1; 0 where no line is meant.
+    /// Starts at 1; 0 if the error concerns no particular line.
     pub line: usize,
     pub why: String,
 }
@@ -179,7 +179,7 @@ fn versions(text: &str) -> Option<Versions> {
     (low <= high).then_some(Versions { low, high })
 }
 
-/// Fields at `depth`; what is deeper belongs to the structure of the field before it.
+/// Parses the fields at `depth`. Deeper lines belong to the structure of the preceding field.
 fn fields(message: &mut Message, lines: &[Line<'_>], depth: usize) -> Result<Vec<Field>> {
     let mut out = Vec::new();
     for block in lines.chunk_by(|_, next| next.depth > depth) {
@@ -355,7 +355,7 @@ fn ty(text: &str) -> Option<Type> {
     })
 }
 
-/// Every structure that a field names is there, and no tag is used twice.
+/// Checks that every referenced structure exists and that no tag is used twice.
 fn resolve(message: &Message, line: usize) -> Result<()> {
     for s in &message.structs {
         let mut tags = Vec::new();

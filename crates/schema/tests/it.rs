@@ -1,4 +1,4 @@
-//! The compiler from outside: what a text means, what is refused, and the code that one message becomes.
+//! Integration tests of the schema compiler: parsing, errors, and the generated code of one message.
 
 use std::path::Path;
 
@@ -50,9 +50,9 @@ fn a_text_is_read_as_it_is_written() {
     assert_eq!(request.structs[2].fields[0].default, Default::Int(127));
 }
 
-/// The emitted code, formatted, is a text that a person reads in a diff. `UPDATE=1` rewrites it.
+/// The formatted output is a golden file that is reviewed in diffs. `UPDATE=1` rewrites it.
 #[test]
-fn the_code_of_a_message_is_what_was_read_last() {
+fn generated_code_matches_the_golden_file() {
     let code = emit(&parse(&small(), "api").unwrap());
     let path = golden("small.rs.txt");
     if std::env::var_os("UPDATE").is_some() {
@@ -66,7 +66,7 @@ fn the_code_of_a_message_is_what_was_read_last() {
 }
 
 #[test]
-fn what_is_not_understood_is_an_error_with_its_line() {
+fn invalid_syntax_is_an_error_with_its_line() {
     let head = "X = data | versions 0-1 | flexible none\n";
     for (text, line, why) in [
         ("X = thing | versions 0", 1, "unknown kind"),

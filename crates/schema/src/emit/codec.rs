@@ -1,4 +1,4 @@
-//! `Element` of a structure: one pass to read, one to write.
+//! Generates the `Element` impl of a structure, which reads and writes in one pass.
 
 use crate::emit::expr::{When, when};
 use crate::emit::{expr, line};
@@ -20,7 +20,7 @@ fn tagged(s: &Struct) -> Vec<&Field> {
     fields
 }
 
-/// Versions in which the field stands in the body.
+/// The versions in which the field is part of the untagged body.
 fn untagged(message: &Message, field: &Field) -> Versions {
     match field.tagged {
         t if t.is_empty() => field.versions,
@@ -196,7 +196,7 @@ fn write_expr(s: &Struct, field: &Field, versions: Versions, tag: bool) -> Strin
                 format!("w.{what}(&self.{name}, {flex})?;")
             }
         }
-        // An answer's error codes are counted on their way out.
+        // A response's error codes are counted as they are written.
         Type::Int16 if field.name == "ErrorCode" => format!("w.error_code(self.{name});"),
         ty => format!("w.{}(self.{name});", kind(ty)),
     }

@@ -35,7 +35,7 @@ pub fn field_type(field: &Field) -> String {
     }
 }
 
-/// The default, where it is not what `Default::default()` gives.
+/// The default, if it differs from `Default::default()`.
 pub fn special_default(field: &Field) -> Option<String> {
     match (field.default, is_option(field)) {
         (Default::Null, _) => None,
@@ -47,7 +47,7 @@ pub fn special_default(field: &Field) -> Option<String> {
     }
 }
 
-/// True where `place` differs from the field's default.
+/// An expression that is true if `place` differs from the field's default.
 pub fn differs(field: &Field, place: &str) -> String {
     match (&field.ty, field.default) {
         (_, Default::Null) => format!("{place}.is_some()"),
@@ -108,7 +108,7 @@ pub fn when(wanted: Versions, within: Versions) -> When {
     }
 }
 
-/// Fewest bytes that any version of the structure takes; at least 1, so that counts can be bounded by it.
+/// The minimum encoded size of the structure in any version. It is at least 1, so that it can bound array counts.
 pub fn min_size(message: &Message, ty: &Type) -> usize {
     let smallest = (message.versions.low..=message.versions.high)
         .map(|version| size_in(message, ty, version, true))

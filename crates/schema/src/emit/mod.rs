@@ -1,8 +1,8 @@
-//! Rust out of messages. The text is meant for the compiler: formatted only so far that an error can be read.
+//! Generates Rust from messages. The output is formatted only enough to make compiler errors readable.
 //!
-//! Shape: a module a message with its structures and their `Element` impl (`codec.rs`), the message's own
-//! constants and its field table (`tables.rs`), then the tables over all messages (`families.rs`) and the refusals
-//! of requests (`refusals.rs`).
+//! Each message becomes a module with its structures and their `Element` impls (`codec.rs`), and its constants and
+//! field table (`tables.rs`). The tables over all messages (`families.rs`) and the error responses (`refusals.rs`)
+//! follow.
 
 mod codec;
 mod expr;

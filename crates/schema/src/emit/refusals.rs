@@ -1,6 +1,6 @@
-//! Refusals: the answers that say why a request is not served. Most APIs have one of two forms: one error code at the
-//! top, or one at each entry of the request's own list. An API with another form (a code that only some versions have,
-//! two lists, `refusal own` in its text) gets nothing here; its refusal is written by hand.
+//! Generates error responses. Most APIs have either one top-level error code, or one per entry of the request's list.
+//! APIs of any other form (a code in only some versions, two lists, or `refusal own` in the schema) have hand-written
+//! error responses.
 
 use crate::emit::expr::is_option;
 use crate::emit::line;
@@ -8,7 +8,7 @@ use crate::model::{Field, Kind, Message, Struct, Type};
 use crate::names;
 
 const CODE: &str = "ErrorCode";
-/// Fields that say which topic, partition, group … an entry is about. A refusal repeats them.
+/// The fields that identify an entry's topic, partition, group and so on. An error response copies them.
 const NAMING: &[&str] = &[
     "Name",
     "Topic",
@@ -24,7 +24,7 @@ const NAMING: &[&str] = &[
     "PartitionIndex",
 ];
 
-/// `Refuse` of each request whose answer has one of the two forms.
+/// Generates `Refuse` for each request whose response has one of the two forms.
 pub fn requests(out: &mut String, messages: &[Message]) {
     let mut table = String::new();
     for request in messages.iter().filter(|m| m.kind == Kind::Request) {
@@ -66,7 +66,7 @@ fn with_code(response: &Message, r: &Struct, named: &str) -> String {
         "{module}::{} {{ {named}error_code, ..Default::default() }}",
         r.name
     );
-    // A message that some versions can't carry stays as it is.
+    // An error message that some versions cannot represent is left unchanged.
     let is_message = |f: &Field| {
         f.name == "ErrorMessage" && is_option(f) && (f.ignorable || f.versions == response.versions)
     };
@@ -78,7 +78,7 @@ fn with_code(response: &Message, r: &Struct, named: &str) -> String {
     }
 }
 
-/// One entry of the answer for `q`, an entry of the request.
+/// The response entry for the request entry `q`.
 fn entry(request: &Message, q: &Type, response: &Message, r: &Struct) -> Option<String> {
     let mut named = String::new();
     let scalar = q;
@@ -100,7 +100,7 @@ fn entry(request: &Message, q: &Type, response: &Message, r: &Struct) -> Option<
         named += &format!("{}: {of}.clone(), ", names::field(&field.name));
     }
     if r.fields.iter().any(|field| field.name == CODE) {
-        // Without a name, an entry may be known by a list of its own.
+        // An entry without a name may be identified by a nested list.
         let lists = |q: &Struct| {
             let same = |f: &Field| q.fields.iter().any(|of| of.name == f.name);
             r.fields.iter().any(|f| element(f).is_some() && same(f))
@@ -111,7 +111,7 @@ fn entry(request: &Message, q: &Type, response: &Message, r: &Struct) -> Option<
     inside(request, q?, response, r, &named)
 }
 
-/// The refusal of something that has no code itself, but a list of entries that do.
+/// The error response of a structure whose error codes are in a list of entries.
 fn inside(
     request: &Message,
     q: &Struct,

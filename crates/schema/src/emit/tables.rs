@@ -1,4 +1,4 @@
-//! Constants: what `Message` states of each message, and the field table that JSON and the tests walk.
+//! Generates each message's `Message` constants, and the field table that JSON conversion and the tests use.
 
 use crate::emit::line;
 use crate::model::{Default, Field, Kind, Message, Struct, Type, Versions};
@@ -74,7 +74,7 @@ fn ty(ty: &Type) -> String {
     }
 }
 
-/// What `Message` and `Request` state.
+/// The `Message` and `Request` impls.
 pub fn message(out: &mut String, message: &Message) {
     let name = &message.name;
     let mut fields = message.structs[0].fields.iter();

@@ -1,4 +1,4 @@
-//! The structures: fields, defaults, `Debug` where something must not be printed.
+//! Generates the structures: fields, defaults, and a `Debug` impl that hides secret fields.
 
 use crate::emit::{expr, line};
 use crate::model::{Field, Message, Struct, Type};
