@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::str::FromStr;
 
-/// A parsed command. Everything panics with the line: the file is wrong, not the machine. When it is dropped,
-/// arguments that nobody asked for are a panic too (a misspelt key would test nothing).
+/// A parsed command. Errors panic with the line, because they are mistakes in the transcript. Dropping it with unread
+/// arguments also panics, because a misspelled key would test nothing.
 #[derive(Debug)]
 pub struct Command {
     line: String,
@@ -42,30 +42,30 @@ impl Command {
         &self.name
     }
 
-    /// The words after the name that are no pairs.
+    /// The positional arguments after the name.
     pub fn words(&self) -> &[String] {
         &self.words
     }
 
-    /// The word at this place after the name.
+    /// The positional argument at this index.
     pub fn word<T: FromStr<Err: Debug>>(&self, at: usize) -> T {
         let word = self.words.get(at);
         self.value(word.unwrap_or_else(|| panic!("argument {at} is missing in {:?}", self.line)))
     }
 
-    /// The value of a key that must be there.
+    /// The value of a required key.
     pub fn get<T: FromStr<Err: Debug>>(&self, key: &str) -> T {
         self.find(key)
             .unwrap_or_else(|| panic!("{key}= is missing in {:?}", self.line))
     }
 
-    /// The value of a key that may be left out.
+    /// The value of an optional key.
     pub fn find<T: FromStr<Err: Debug>>(&self, key: &str) -> Option<T> {
         let value = self.pairs.borrow_mut().remove(key);
         value.map(|value| self.value(&value))
     }
 
-    /// A list, `key=[1,2,3]` or `key=1,2,3`; empty where the key is left out.
+    /// A list, `key=[1,2,3]` or `key=1,2,3`; empty if the key is omitted.
     pub fn list<T: FromStr<Err: Debug>>(&self, key: &str) -> Vec<T> {
         let text: String = self.find(key).unwrap_or_default();
         let items = text.trim_matches(['[', ']']).split(',');
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_and_pairs_are_told_apart() {
+    fn positional_arguments_and_pairs_are_distinguished() {
         let command = Command::parse("fetch 31s from=2 isr=[1,3]");
         assert_eq!((command.name(), command.get::<i32>("from")), ("fetch", 2));
         assert_eq!(command.list::<i32>("isr"), [1, 3]);
@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     #[should_panic = "nobody reads [\"form\"]"]
-    fn a_misspelt_key_is_no_silent_default() {
+    fn a_misspelled_key_panics() {
         let command = Command::parse("fetch form=2");
         assert_eq!(command.find::<i32>("from"), None);
     }

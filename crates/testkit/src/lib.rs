@@ -1,8 +1,9 @@
-//! `testkit` is what tests share: conversations with state machines as text files ([`check`]), seeded cases
-//! ([`for_each_seed`]), temporary directories, a bound on memory ([`peak_memory`]) and real processes
-//! ([`Process`]), and a checker of what clients did and saw ([`history`]).
+//! Shared test utilities: transcript tests of state machines ([`check`]), seeded cases ([`for_each_seed`]), temporary
+//! directories, memory measurement ([`peak_memory`]), child processes ([`Process`]), and a checker of client histories
+//! ([`history`]).
 //!
-//! It knows nothing of Kafka and is a dev-dependency only. A transcript of a crate lies in its `tests/transcripts`.
+//! This crate is independent of Kafka and is only a dev-dependency. A crate's transcripts are in its
+//! `tests/transcripts`.
 #![forbid(unsafe_code)]
 
 mod command;

@@ -1,15 +1,15 @@
-//! How much memory a piece of code takes at its peak: decoders must not take more than their input justifies.
+//! Measures peak memory use, to check that decoders allocate only in proportion to their input.
 
-/// What `peak_memory` saw.
+/// The result of `peak_memory`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Peak {
     /// The most bytes that were allocated at one moment, beyond those allocated before.
     pub bytes: u64,
-    /// Allocations in all.
+    /// The total number of allocations.
     pub allocations: u64,
 }
 
-/// Runs `work` and tells what this thread allocated in it (other threads don't count).
+/// Runs `work` and returns this thread's allocations during it. Other threads are ignored.
 pub fn peak_memory(work: impl FnOnce()) -> Peak {
     let info = allocation_counter::measure(work);
     Peak {
@@ -18,7 +18,7 @@ pub fn peak_memory(work: impl FnOnce()) -> Peak {
     }
 }
 
-/// Runs `work` and tells how many bytes more this thread holds afterwards: what it allocated in it, less what it freed.
+/// Runs `work` and returns this thread's net allocation in bytes: allocated minus freed.
 pub fn kept_memory(work: impl FnOnce()) -> i64 {
     allocation_counter::measure(work).bytes_current
 }
@@ -28,14 +28,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_kept_counts_and_what_was_there_before_does_not() {
+    fn retained_memory_excludes_earlier_allocations() {
         let (before, mut kept) = (vec![0_u8; 500], Vec::new());
         assert_eq!(kept_memory(|| kept = vec![0_u8; 3000]), 3000);
         assert_eq!(kept_memory(|| drop((before, kept))), -3500);
     }
 
     #[test]
-    fn the_peak_counts_what_is_freed_again() {
+    fn the_peak_includes_freed_memory() {
         let peak = peak_memory(|| {
             drop(Vec::<u8>::with_capacity(1000));
             drop(Vec::<u8>::with_capacity(3000));

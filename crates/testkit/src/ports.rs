@@ -1,7 +1,7 @@
-//! Ports for addresses that must be known before a node listens, and stay its own while it is down.
+//! Allocates ports that must be known before a node listens and must stay reserved while it is down.
 //!
-//! A port that the system chose could go to the next connection, or the next listener on port 0, as soon as it is closed. So these ports
-//! lie below the system's range, and none is given twice. A process claims them in blocks, by listening on each block's first port.
+//! The system can reuse an ephemeral port as soon as it is closed. These ports are therefore below the ephemeral range,
+//! and none is returned twice. A process claims them in blocks by listening on each block's first port.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
@@ -9,7 +9,7 @@ use std::sync::Mutex;
 
 const PORTS: Range<u16> = 10_000..32_700;
 const BLOCK: u16 = 100;
-/// Some programs take the ports behind the one that they are given.
+/// Some programs also use the ports that follow the one they are given.
 const APART: u16 = 5;
 
 struct Claimed {
@@ -22,7 +22,7 @@ static CLAIMED: Mutex<Claimed> = Mutex::new(Claimed {
     left: 0..0,
 });
 
-/// Free loopback ports that no other test gets. Where a node can listen on port 0, that is better.
+/// Returns free loopback ports that no other test gets. Prefer port 0 if the node can listen on it.
 pub fn free_ports<const N: usize>() -> [u16; N] {
     let mut claimed = CLAIMED.lock().expect("no panic while held");
     [(); N].map(|()| claimed.next())

@@ -1,4 +1,4 @@
-//! A real process under test: started, listened to, stopped or killed; never left behind.
+//! A child process under test. Its output is captured, and it is never left running.
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// What it has printed so far, and how many of its two streams have ended.
+/// The output so far, and the number of streams that have closed.
 #[derive(Debug, Default)]
 struct Output {
     lines: Vec<String>,
@@ -42,8 +42,8 @@ impl Process {
         Process { child, output }
     }
 
-    /// Waits for a line of stdout or stderr that contains `text`, from the start of the output on. Panics with
-    /// the output where the process ends without it, or hangs for `limit`.
+    /// Waits for a line of stdout or stderr that contains `text`, searching from the start of the output. Panics with
+    /// the output if the process exits first or `limit` expires.
     pub fn wait_for(&self, text: &str, limit: Duration) -> String {
         let deadline = Instant::now() + limit;
         let (output, changed) = &*self.output;
@@ -62,7 +62,7 @@ impl Process {
         }
     }
 
-    /// All it has printed so far, both streams, a line each.
+    /// The output of both streams so far, line by line.
     pub fn output(&self) -> String {
         lock(&self.output.0).lines.join("\n")
     }
@@ -72,7 +72,7 @@ impl Process {
         self.child.id()
     }
 
-    /// How it ended; `None` while it runs.
+    /// The exit status, or `None` while it is running.
     pub fn ended(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().expect("a child can be waited for")
     }
@@ -89,13 +89,13 @@ impl Process {
         kill_process(pid, signal).unwrap_or_else(|e| panic!("{signal:?} to {pid:?}: {e}"));
     }
 
-    /// SIGTERM, then waits for its end. Panics with its output where it hangs for `limit`.
+    /// Sends SIGTERM and waits for the process to exit. Panics with its output if `limit` expires.
     pub fn stop(&mut self, limit: Duration) -> ExitStatus {
         self.signal(Signal::TERM);
         self.wait(limit)
     }
 
-    /// Waits for its end. Panics with its output where it hangs for `limit`.
+    /// Waits for the process to exit. Panics with its output if `limit` expires.
     pub fn wait(&mut self, limit: Duration) -> ExitStatus {
         let deadline = Instant::now() + limit;
         loop {
@@ -143,7 +143,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(30);
 
     #[test]
-    fn its_lines_are_heard_and_it_is_stopped() {
+    fn output_is_captured_and_the_process_is_stopped() {
         let mut shell = Command::new("sh");
         let script = "trap 'echo bye; exit 3' TERM; echo ready >&2; while :; do sleep 0.01; done";
         let mut process = Process::start(shell.args(["-c", script]));
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     #[should_panic = "it said:\nonly this"]
-    fn a_process_that_ends_without_the_line_is_a_failure_at_once() {
+    fn waiting_fails_immediately_if_the_process_exits_without_the_line() {
         let process = Process::start(Command::new("echo").arg("only this"));
         process.wait_for("ready", LIMIT);
     }

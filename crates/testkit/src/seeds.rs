@@ -1,8 +1,8 @@
-//! Seeded cases: many in a run, one when it has to be looked at (`SEED=n`).
+//! Seeded test cases. A run tries many seeds; `SEED=n` reproduces one.
 
 use milena_base::Prng;
 
-/// Runs `case` with seeds `0..count`, or with the environment's `SEED` alone. A failing case says its seed.
+/// Runs `case` with seeds `0..count`, or only with `SEED` from the environment. A failing case prints its seed.
 pub fn for_each_seed(count: u64, mut case: impl FnMut(u64)) {
     let one = std::env::var("SEED").ok();
     let one: Option<u64> = one.map(|seed| seed.parse().expect("SEED is a number"));

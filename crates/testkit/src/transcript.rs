@@ -1,4 +1,4 @@
-//! Transcripts: a conversation as a text file that a person can read and argue about.
+//! Transcript tests: commands and their expected output in a readable text file.
 //!
 //! ```text
 //! # A follower that does not fetch leaves the ISR.
@@ -9,20 +9,21 @@
 //! send alter_partition isr=[1,3] epoch=5
 //! ```
 //!
-//! A line that opens with `>` is said to the machine, what follows is what it must answer; lines that open with
-//! `#` are comments. `UPDATE=1 cargo test` rewrites the answers; the diff is read before it is committed.
+//! A line that starts with `>` is a command to the state machine, and the following lines are its expected output.
+//! Lines that start with `#` are comments. `UPDATE=1 cargo test` rewrites the output; review the diff before
+//! committing.
 
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Plays `tests/transcripts/<file>` of the crate under test: `answer` gets each line without its `> ` and says
-/// what the machine did, a fact a line (nothing: `""`). Panics where the file says otherwise.
+/// Runs `tests/transcripts/<file>` of the crate under test. `answer` receives each command without its `> ` and returns
+/// the output, one fact per line, or `""`. Panics if the output differs from the file.
 pub fn check(file: &str, answer: impl FnMut(&str) -> String) {
     play(&transcripts().join(file), answer);
 }
 
-/// Plays every file of `tests/transcripts/<folder>`, each with a machine of its own. Panics where there is none.
+/// Runs every file in `tests/transcripts/<folder>`, each with a new state machine. Panics if there is none.
 pub fn check_each<A: FnMut(&str) -> String>(folder: &str, mut machine: impl FnMut() -> A) {
     let folder = transcripts().join(folder);
     let entries = fs::read_dir(&folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display()));
@@ -58,11 +59,11 @@ fn play(file: &Path, answer: impl FnMut(&str) -> String) {
     );
 }
 
-/// The transcript as the machine would have it.
+/// The transcript with the actual output.
 fn replay(text: &str, mut answer: impl FnMut(&str) -> String) -> Result<String, String> {
     let mut out = String::new();
     let mut said = 0;
-    // Comments and blank lines stand between the answer and the next command, and are kept.
+    // Comments and blank lines between the output and the next command are preserved.
     let mut in_answer = false;
     for line in text.lines() {
         if let Some(command) = line.strip_prefix('>') {
@@ -134,13 +135,13 @@ mod tests {
     }
 
     #[test]
-    fn a_right_transcript_is_left_as_it_is() {
+    fn a_matching_transcript_is_unchanged() {
         let text = "# why\n> a b\na\nb\n\n# then\n>\n> c\nc\n";
         assert_eq!(replay(text, echo).unwrap(), text);
     }
 
     #[test]
-    fn a_wrong_one_is_shown_by_its_command() {
+    fn a_mismatch_is_reported_with_its_command() {
         let text = "> a b\na\n\n> c\nc\n";
         let actual = replay(text, echo).unwrap();
         assert_eq!(actual, "> a b\na\nb\n\n> c\nc\n");
@@ -148,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_prove_nothing_is_refused() {
+    fn a_transcript_that_tests_nothing_is_rejected() {
         assert!(replay("# only words\n", echo).is_err());
         assert!(replay("stray\n> a\n", echo).is_err());
         assert!(replay("> a\n", |_| "> b".to_string()).is_err());

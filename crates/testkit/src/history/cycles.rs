@@ -1,5 +1,4 @@
-//! Cycles among ops (Adya): who wrote before whom (ww), who read whose writes (wr), who read what was written over, or
-//! on, only later (rw).
+//! Dependency cycles among operations (Adya): write-write (ww), write-read (wr), and read-write anti-dependencies (rw).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -78,7 +77,7 @@ fn add(graph: &mut Graph, from: usize, to: usize) {
     }
 }
 
-/// The sets of more than one op that reach one another (Tarjan, without recursion).
+/// The strongly connected components with more than one operation (iterative Tarjan).
 fn cycles(graph: &Graph) -> Vec<Vec<usize>> {
     let mut search = Search::default();
     for root in graph.keys() {

@@ -1,10 +1,10 @@
-//! What all clients together know of each partition, and what became of every value.
+//! Each partition's log as reconstructed from all clients, and the outcome of every value.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Kind, Op, Outcome, Report, Rules, Step};
 
-/// Where a value may be: a partition and an offset.
+/// The location of a value: a partition and an offset.
 pub(super) type Place = (u32, i64);
 
 /// A value that was sent.
@@ -21,7 +21,7 @@ pub(super) struct Logs {
     pub sent: BTreeMap<u64, Sent>,
     /// Places where some poll found a value.
     pub read: BTreeMap<Place, BTreeSet<u64>>,
-    /// Places that polls and answers to sends named.
+    /// The locations reported by polls and send responses.
     known: BTreeMap<Place, BTreeSet<u64>>,
     places: BTreeMap<u64, BTreeSet<Place>>,
 }
@@ -89,7 +89,7 @@ impl Logs {
         }
     }
 
-    /// What became of every value that was sent.
+    /// Checks the outcome of every sent value.
     pub fn check_fates(&self, ops: &[Op], rules: Rules, report: &mut Report) {
         let read: BTreeSet<u64> = self.read.values().flatten().copied().collect();
         let mut furthest = BTreeMap::new();

@@ -1,7 +1,7 @@
-//! What clients of partitioned logs did and saw, and a checker that says what of it may not be.
+//! Histories of client operations on partitioned logs, and a checker that finds anomalies in them.
 //!
-//! Every value is sent once, so who reads it knows who wrote it. An [`Op`] is what happens whole or not at all: a
-//! batch, a transaction, or a poll. After Jepsen's checks of queues and logs, and Adya's kinds of cycles.
+//! Every value is sent once, so a read identifies its writer. An [`Op`] is an atomic unit: a batch, a transaction, or a
+//! poll. The checker is based on Jepsen's queue and log checkers and on Adya's cycle classes.
 
 mod cycles;
 mod logs;
@@ -12,23 +12,23 @@ mod walk;
 
 pub use report::{Anomaly, Kind, Report};
 
-/// What became of an [`Op`].
+/// The outcome of an [`Op`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// Acknowledged, or committed.
     Ok,
     /// It did not happen: refused, or aborted.
     Failed,
-    /// The answer was lost: it happened whole or not at all.
+    /// The response was lost: the operation took effect entirely or not at all.
     Unknown,
 }
 
-/// What one client did at once.
+/// One atomic operation of a client.
 #[derive(Clone, Debug)]
 pub struct Op {
-    /// Who: the ops of one process follow one another.
+    /// The client process. The operations of one process are sequential.
     pub process: u32,
-    /// When it began and when its answer was there, on one clock for all processes.
+    /// The invocation and completion times, on a clock shared by all processes.
     pub began: u64,
     pub ended: u64,
     pub outcome: Outcome,
@@ -38,7 +38,7 @@ pub struct Op {
 /// A part of an [`Op`], in the order in which they were done.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// `offset` is what the answer said, where there was one.
+    /// `offset` is taken from the response, if there was one.
     Send {
         partition: u32,
         value: u64,
@@ -49,17 +49,16 @@ pub enum Step {
         partition: u32,
         records: Vec<(i64, u64)>,
     },
-    /// The reader's position was set anew: the next poll may go on anywhere.
+    /// A seek: the next poll may continue at any offset.
     Seek { partition: u32 },
 }
 
-/// What is to be expected of a history.
+/// The assumptions under which a history is checked.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
-    /// After all that was sent, readers went on to the end of every partition.
+    /// After the last send, readers continued to the end of every partition.
     pub read_to_the_end: bool,
-    /// Positions move by themselves, as those of a group's members do: skips and steps back between polls are not
-    /// counted.
+    /// Positions can change without a seek, as in a consumer group, so skips and rewinds between polls are allowed.
     pub moving_positions: bool,
 }
 

@@ -1,32 +1,32 @@
-//! What a checker found.
+//! The checker's findings.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use super::{Op, Outcome, Step};
 
-/// Kinds of what may not be.
+/// The kinds of anomalies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// Two values at one offset of one partition.
     InconsistentOffsets,
     /// One value at two places.
     Duplicate,
-    /// Acknowledged, and passed over by all readers.
+    /// Acknowledged, but skipped by all readers.
     LostWrite,
     /// Acknowledged, and not read though readers went on to the end.
     Unseen,
-    /// Read, and its op did not happen.
+    /// Read, although its operation failed.
     G1a,
     /// Read by the transaction that sent it.
     PrecommittedRead,
     /// A part of an op was read, and another part never.
     Torn,
-    /// A reader left out what others read.
+    /// A reader skipped records that others read.
     PollSkip,
     /// A reader went back.
     NonmonotonicPoll,
-    /// The same inside of one op.
+    /// The same anomalies within one operation.
     InternalPollSkip,
     InternalNonmonotonicPoll,
     /// A later send of one process got a lower offset.
@@ -57,7 +57,7 @@ impl fmt::Display for Kind {
     }
 }
 
-/// One thing that may not be, and where.
+/// An anomaly and its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Anomaly {
     pub kind: Kind,
@@ -77,7 +77,7 @@ pub struct Report {
     pub unknown: u64,
     pub sent: u64,
     pub polled: u64,
-    /// How old the oldest record was, in units of the clock, that was acknowledged before a poll and not yet given by it.
+    /// The greatest age, in clock units, of a record that was acknowledged before a poll but not yet returned by it.
     pub worst_realtime_lag: u64,
 }
 

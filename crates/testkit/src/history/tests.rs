@@ -69,7 +69,7 @@ fn good() -> History {
 }
 
 #[test]
-fn a_good_history_is_passed() {
+fn a_valid_history_passes() {
     let report = check(&good().0, WHOLE);
     assert_eq!(report.anomalies, [], "{report}");
     assert_eq!((report.ops, report.ok, report.failed), (8, 6, 1));
@@ -97,13 +97,13 @@ fn one_value_at_two_offsets() {
 }
 
 #[test]
-fn what_was_acknowledged_and_passed_over() {
+fn an_acknowledged_value_that_was_skipped() {
     let history = good().ok(4, vec![send(0, 90, 5)]);
     history.shows(&["lost-write"]);
 }
 
 #[test]
-fn what_was_acknowledged_and_never_read() {
+fn an_acknowledged_value_that_was_never_read() {
     let history = good().ok(4, vec![send(0, 90, 8)]);
     history.shows(&["unseen"]);
     let going_on = Rules {
@@ -114,7 +114,7 @@ fn what_was_acknowledged_and_never_read() {
 }
 
 #[test]
-fn what_was_aborted_and_read() {
+fn an_aborted_value_that_was_read() {
     let history = good().ok(7, vec![poll(0, &[(2, 3)])]);
     // The readers that were right have now left out what another read.
     history.shows(&["G1a", "poll-skip"]);
@@ -134,7 +134,7 @@ fn a_part_of_an_undecided_transaction() {
 }
 
 #[test]
-fn a_reader_that_leaves_out_or_goes_back() {
+fn a_reader_that_skips_or_rewinds() {
     let skip = || good().ok(9, vec![poll(0, &[(0, 1)])]);
     skip().ok(9, vec![poll(0, &[(6, 7)])]).shows(&["poll-skip"]);
     skip()
@@ -151,7 +151,7 @@ fn a_reader_that_leaves_out_or_goes_back() {
 }
 
 #[test]
-fn a_poll_that_leaves_out_or_goes_back_by_itself() {
+fn a_single_poll_that_skips_or_rewinds() {
     good()
         .ok(9, vec![poll(0, &[(0, 1), (6, 7)])])
         .shows(&["int-poll-skip"]);

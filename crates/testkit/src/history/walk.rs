@@ -1,4 +1,4 @@
-//! The order in which each process sent and polled, and how far behind its polls were.
+//! Checks the order of each process's sends and polls, and measures its lag.
 
 use std::collections::BTreeMap;
 
@@ -127,7 +127,7 @@ fn precommitted(
     }
 }
 
-/// For every place that was acknowledged: when it, or any behind it, was acknowledged first.
+/// For every acknowledged location, the earliest time at which it or a later one was acknowledged.
 struct Acknowledged(BTreeMap<(u32, i64), u64>);
 
 impl Acknowledged {
