@@ -1,4 +1,4 @@
-//! What a server says to a node or a tool that logs in there: nobody knows yet who it is.
+//! Fuzzes the responses that a node or tool receives from a server that is not yet authenticated.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -48,7 +48,7 @@ fn logins() -> &'static [Logins] {
     })
 }
 
-/// A byte for the mechanism, and the answers in their order with [`NEXT`] between them.
+/// The input is a mechanism byte, then the responses separated by [`NEXT`].
 pub fn examples() -> Vec<Vec<u8>> {
     let api = |key: ApiKey| ApiVersion {
         api_key: key.code(),
@@ -83,7 +83,7 @@ pub fn examples() -> Vec<Vec<u8>> {
     };
     let [versions, old] = [body(&versions, 4), body(&old, 0)];
     let handshake = body(&handshake, 1);
-    // So few iterations are refused, and cost nothing.
+    // This iteration count is rejected as too low, so it is cheap.
     let scram = says(b"r=\xfd%hvY,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=1");
     let kerberos = [says(b"it is me"), says(b"\x01\0\0\0"), says(b"")].join(NEXT);
     [
@@ -145,7 +145,7 @@ pub fn hear(input: &[u8]) {
     }
 }
 
-/// The greeting of a ZooKeeper, its challenge, and what is behind it.
+/// ZooKeeper's connect response, its challenge, and the messages that follow.
 pub fn zookeeper_examples() -> Vec<Vec<u8>> {
     let frame = |parts: &[&[u8]]| {
         let parts = parts.concat();
@@ -183,7 +183,7 @@ pub fn hear_zookeeper(input: &[u8]) {
         };
         if let Do::Prove(_, Some(challenge)) = next {
             let proof = digest::prove(&challenge, "alice", "secret", "nonce");
-            // Whoever can't be answered is believed here, so that all the rest is read, too.
+            // Authentication is assumed to succeed here, so that the remaining input is parsed too.
             session.prove(proof.as_ref().map(|proof| proof.message.as_bytes()), now);
         }
     }

@@ -1,4 +1,5 @@
-//! What a client shows in a TLS handshake: its certificate behind two bytes of length, and then the one of an authority in between.
+//! Fuzzes client certificates in a TLS handshake. The input is a two-byte length, the client certificate, and an
+//! intermediate CA certificate.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 
 /// With an RSA key, whose signatures are checked five times as fast as others.
 const STORE: &str = include_str!("../../tls/tests/stores/server.pem");
-/// A day on which all of them count.
+/// A day on which all the certificates are valid.
 const NOW: Duration = Duration::from_secs(1_700_000_000);
 
 struct Place {

@@ -1,5 +1,4 @@
-//! All that a client sends before it has logged in: requests, and behind an old SaslHandshake messages without any request around
-//! them.
+//! Fuzzes everything that a client sends before authentication: requests, and raw SASL messages after SaslHandshake v0.
 
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use milena_protocol::{
 
 use crate::listener::{connect, now, users};
 
-/// Each request that is taken before a login in each version, and whole logins.
+/// Every version of each request that is accepted before authentication, and complete logins.
 pub fn examples() -> Vec<Vec<u8>> {
     let versions = ApiVersionsRequest {
         client_software_name: "client".into(),
@@ -47,7 +46,7 @@ fn frames<R: Request>(request: &R) -> Vec<Vec<u8>> {
     encoded.collect()
 }
 
-/// What a node does with these bytes.
+/// Processes these bytes as a node does.
 pub fn serve(input: &[u8]) {
     let mut connection = Connection::new(Limits::default());
     connection.read_buffer().extend_from_slice(input);
@@ -69,7 +68,7 @@ pub fn serve(input: &[u8]) {
     }
 }
 
-/// Whether the login goes on.
+/// Whether authentication continues.
 fn answer(session: &Session, incoming: Incoming, now: Now) -> Result<bool, DecodeError> {
     let (body, version) = (incoming.body, incoming.version);
     Ok(match incoming.api {

@@ -35,7 +35,7 @@ listener.name.sasl_plaintext.gssapi.sasl.jaas.config=com.sun.security.auth.modul
 listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;
 ";
 
-/// Its logins, with these lines of the properties file as well.
+/// The listener's authentication setup, with these additional properties.
 pub fn logins(more: &str, system: SystemProperties) -> Arc<ServerLogins> {
     let properties = Properties::parse(format!("{NODE}{more}").as_bytes());
     let config = NodeConfig::from_properties(&properties.expect("they are properties"));
@@ -45,7 +45,7 @@ pub fn logins(more: &str, system: SystemProperties) -> Arc<ServerLogins> {
     Arc::new(logins.expect("every mechanism has what it needs"))
 }
 
-/// A connection to the listener on which nobody has logged in.
+/// An unauthenticated connection to the listener.
 pub fn connect() -> Session {
     static LOGINS: OnceLock<Arc<ServerLogins>> = OnceLock::new();
     let logins = LOGINS.get_or_init(|| logins("", SystemProperties::default()));
@@ -73,13 +73,13 @@ pub fn users() -> &'static Security {
     })
 }
 
-/// A time behind all earlier ones, since what is remembered of strangers is forgotten some minutes later.
+/// A time later than all previous ones, because state about unauthenticated clients expires after a few minutes.
 pub fn now() -> Now {
     static SECONDS: AtomicU64 = AtomicU64::new(0);
     Now::from_millis(1000 * SECONDS.fetch_add(1, Ordering::Relaxed), 0)
 }
 
-/// A Kerberos that believes everybody: whatever it is told gets further than with a real one.
+/// A Kerberos stub that accepts everything, so that inputs reach more code than with a real one.
 #[derive(Debug)]
 pub struct OpenRealm;
 

@@ -5,7 +5,7 @@ use milena_auth::Answer;
 use crate::listener::{MECHANISMS, connect, now, users};
 
 const NEXT: u8 = 0xfe;
-/// Stands for the nonce that the server has sent, so that what comes behind it is read, too.
+/// A placeholder for the server's nonce, so that the input after it is parsed too.
 const NONCE: u8 = 0xfd;
 
 /// A ticket (AP-REQ) in the frame of GSS-API; of what is encrypted only the owner's name is there.
@@ -53,7 +53,7 @@ pub fn nonce_in(message: &[u8]) -> Vec<u8> {
     nonce.unwrap_or_default().to_vec()
 }
 
-/// The message with the nonce wherever [`NONCE`] stands.
+/// Replaces each [`NONCE`] in the message with the nonce.
 pub fn with_nonce(message: &[u8], nonce: &[u8]) -> Vec<u8> {
     let parts: Vec<&[u8]> = message.split(|byte| *byte == NONCE).collect();
     parts.join(nonce)

@@ -1,7 +1,7 @@
-//! `fuzz` gives wrong bytes to every parser that reads them before anybody has logged in. None may panic, and none may take much
-//! more memory than its input has.
+//! Feeds malformed input to every parser that runs before authentication. No parser may panic or use much more memory
+//! than the size of its input.
 //!
-//! `cargo xtask fuzz` runs it with the compiler that the project pins. The table of targets is in `targets.rs`.
+//! `cargo xtask fuzz` runs it with the project's pinned compiler. The targets are listed in `targets.rs`.
 #![forbid(unsafe_code)]
 
 mod answers;
@@ -21,9 +21,9 @@ use milena_testkit::peak_memory;
 use mutate::mutate;
 use targets::{TARGETS, Target};
 
-/// Cases of a target, where nothing else is asked for.
+/// The default number of cases per target.
 const CASES: u64 = 10_000_000;
-/// What a parser may take beyond twice its input.
+/// The memory that a parser may use beyond twice its input size.
 const OWN_MEMORY_BYTES_MAX: u64 = 64 * 1024;
 
 struct Options {
@@ -78,13 +78,13 @@ fn parse(words: impl Iterator<Item = String>) -> Result<Options, String> {
     Ok(options)
 }
 
-/// Gives the most memory that a case took, beyond twice its input.
+/// Returns the peak memory of any case, beyond twice its input size.
 ///
 /// # Panics
-/// With the input, where the target panics or takes too much.
+/// Panics with the input if the target panics or uses too much memory.
 fn run(target: &Target, options: &Options) -> u64 {
     let examples = (target.examples)();
-    // What is made once and kept is not the input's.
+    // One-time initialization is not attributed to the input.
     examples.iter().for_each(|example| (target.parse)(example));
     let mut prng = Prng::new(options.seed);
     let mut most = 0;
@@ -100,7 +100,7 @@ fn run(target: &Target, options: &Options) -> u64 {
     most
 }
 
-/// Says which input made the target panic.
+/// Prints the input that made the target panic.
 struct SayInput<'a>(&'static str, &'a [u8]);
 
 impl Drop for SayInput<'_> {
@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wrong_bytes_end_no_parser() {
+    fn malformed_input_crashes_no_parser() {
         let options = Options {
             cases: 5_000,
             seed: 7,

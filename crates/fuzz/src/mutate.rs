@@ -1,10 +1,10 @@
-//! Changes examples as broken and hostile clients would: a few bytes, a length, a piece that is missing or comes twice.
+//! Mutates examples as broken or hostile clients would: changed bytes or lengths, and missing or duplicated pieces.
 
 use milena_base::Prng;
 
 /// Numbers at which a length or a count is likely to be read wrongly.
 const EDGES: [i32; 8] = [0, -1, 1, 127, 128, 65_536, i32::MIN, i32::MAX];
-/// Longer inputs say nothing new.
+/// Longer inputs add no coverage.
 const INPUT_BYTES_MAX: usize = 4096;
 
 /// One of the examples with one to four changes.

@@ -1,8 +1,8 @@
-//! Everything that reads a stranger's bytes.
+//! All parsers of untrusted input.
 
 use crate::{answers, certificates, connection, login, tokens};
 
-/// A parser, and inputs that it takes.
+/// A parser, and inputs that it accepts.
 pub struct Target {
     pub name: &'static str,
     pub examples: fn() -> Vec<Vec<u8>>,

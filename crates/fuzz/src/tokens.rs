@@ -1,6 +1,7 @@
-//! Tokens that an issuer has signed, and what the issuer says of its keys.
+//! Fuzzes signed tokens and the issuer's key set.
 //!
-//! A token is a byte for its form, and then the token itself or its header, claims and signature with [`NEXT`] between them.
+//! A token input is a format byte, followed by either the token or its header, claims and signature separated by
+//! [`NEXT`].
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,10 +31,10 @@ const HEADERS: [&str; 3] = [
     r#"{"alg":"RS256"}"#,
     r#"{"alg":"ES256","kid":"k3"}"#,
 ];
-/// The keys are asked for anew after an hour.
+/// The keys are refreshed after an hour.
 const HOUR_MS: u64 = 3_600_000;
 
-/// A listener that takes signed tokens, and the only one who signs them.
+/// A listener that accepts signed tokens, and their only issuer.
 struct Place {
     logins: Arc<ServerLogins>,
     errand: Arc<dyn Errand>,
@@ -60,7 +61,7 @@ impl Place {
         place
     }
 
-    /// One key of each kind. Only the first one's owner is here.
+    /// One key of each type. Only the first has its private key here.
     fn keys(&self) -> String {
         let own = encode(self.issuer.der_bytes());
         let [long, short] = [encode(&[0xc5; 256]), encode(&[0xc5; 32])];
@@ -71,7 +72,7 @@ impl Place {
         )
     }
 
-    /// The issuer is asked for its keys, and this is its answer.
+    /// Refreshes the keys with this response from the issuer.
     fn answer(&self, answer: impl FnOnce(Exchange) -> Option<Answer>) {
         let hour = self.asked.fetch_add(1, Ordering::Relaxed);
         let now = Now::from_millis(2 * hour * HOUR_MS, 0);
@@ -134,7 +135,7 @@ pub fn take_token(input: &[u8]) {
     place.log_in(token.as_bytes());
 }
 
-/// Answers over HTTP behind a zero, and bare documents behind other numbers.
+/// An HTTP response follows a zero byte; a bare document follows any other byte.
 pub fn keys() -> Vec<Vec<u8>> {
     let keys = place().keys();
     let length = keys.len();
@@ -169,7 +170,7 @@ pub fn take_keys(input: &[u8]) {
     place.log_in(parts.join(".").as_bytes());
 }
 
-/// In two pieces, as a network brings it.
+/// Delivered in two pieces, as a network might.
 fn receive(mut exchange: Exchange, bytes: &[u8]) -> Option<Answer> {
     let (first, second) = bytes.split_at(bytes.len() / 2);
     for piece in [first, second, &[]] {
