@@ -1,7 +1,8 @@
-//! What the parts of a produce and a fetch cost: codec, batch check, append, index look-up, fetch planning, rights.
+//! Benchmarks of the steps of Produce and Fetch: codec, batch validation, append, index lookup, fetch planning and
+//! authorization.
 //!
-//! `cargo xtask bench --micro [FILTER]`. Figures of one run compare with each other and with the run before on the same quiet
-//! machine; criterion says how sure it is of a change.
+//! Run `cargo xtask bench --micro [FILTER]`. Results are comparable within a run, and with the previous run on the same
+//! idle machine. Criterion reports the confidence of a change.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -41,7 +42,7 @@ fn builder(codec: Codec, count: usize, value_bytes: usize) -> BatchBuilder {
     let mut prng = Prng::new(1);
     let mut builder = BatchBuilder::new(codec);
     for _ in 0..count {
-        // Half of it is noise, so that compression has something to do and something to gain.
+        // Half of the data is random, so that it is only partly compressible.
         let value: Vec<u8> = (0..value_bytes)
             .map(|at| {
                 if at % 2 == 0 {
@@ -308,7 +309,7 @@ fn rights(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// What a produce of one record costs for being counted, except for its clocks: one request of eight reads three of them more.
+/// The metrics overhead of producing one record, excluding clock reads (one request in eight does three more).
 fn counts(criterion: &mut Criterion) {
     let counts = Counts::default();
     let partition = counts.topics.of("t", 0);

@@ -1,10 +1,10 @@
-//! The metadata of a cluster that no machine here could run: memory of its image, the loss of one broker, a snapshot.
+//! Benchmarks the metadata of a very large cluster: image memory, the loss of one broker, and a snapshot.
 //!
-//! The active controller itself registers the brokers, places the partitions (three replicas, 100 partitions a topic), and moves the
-//! leaders of a broker that is not heard of any more; a loader stands for every other node. Everything is measured at a tenth of
-//! the size first: the last column is how much more ten times as much costs.
+//! The real active controller registers the brokers, places the partitions (three replicas, 100 partitions per topic),
+//! and moves leadership away from a broker whose session expires. One loader represents all other nodes. Everything is
+//! first measured at a tenth of the size; the last column is the cost ratio between the two sizes.
 //!
-//! Arguments: brokers, partitions (1,000 and 1,000,000).
+//! Arguments: brokers and partitions (defaults: 1,000 and 1,000,000).
 
 use std::alloc::System;
 use std::time::{Duration, Instant as Clock};
@@ -85,7 +85,7 @@ impl Cluster {
         decision
     }
 
-    /// Appends, commits and publishes a decision; how many partitions the nodes hear of.
+    /// Appends, commits and publishes a decision. Returns the number of changed partitions.
     fn append(&mut self, decision: &Decision) -> usize {
         let mut batch = Vec::with_capacity(decision.records.len());
         for (record, version) in &decision.records {
@@ -217,7 +217,7 @@ fn measure(brokers: i32, partitions: i32) -> Rows {
     rows
 }
 
-/// One broker is silent for its session, the others are not.
+/// One broker's session expires while the others keep sending heartbeats.
 fn lose_a_broker(cluster: &mut Cluster, brokers: i32, rows: &mut Rows) {
     cluster.pass(Duration::from_secs(8));
     for id in (0..brokers).filter(|id| *id != LOST) {

@@ -1,3 +1,4 @@
-//! Nothing: the package is its benchmarks. `benches/costs.rs` is what the parts of a request cost (`cargo xtask bench --micro`),
-//! `benches/metadata.rs` what the metadata of a cluster larger than this machine does (`cargo xtask bench --metadata`).
+//! This package contains only benchmarks. `benches/costs.rs` measures the steps of a request
+//! (`cargo xtask bench --micro`), and `benches/metadata.rs` the metadata of a very large cluster
+//! (`cargo xtask bench --metadata`).
 #![forbid(unsafe_code)]
