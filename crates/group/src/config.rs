@@ -66,7 +66,7 @@ pub struct ConsumerGroupConfig {
     pub migration: MigrationPolicy,
     /// `group.consumer.regex.refresh.interval.ms`.
     pub regex_refresh_interval_ms: i32,
-    /// The settings of groups without configs of their own.
+    /// The default settings of groups without config overrides.
     pub defaults: ConsumerGroupSettings,
 }
 
@@ -113,7 +113,7 @@ impl MigrationPolicy {
 pub struct ShareGroupConfig {
     /// `group.share.max.size`: members of one group.
     pub members_max: i32,
-    /// The settings of groups without configs of their own.
+    /// The default settings of groups without config overrides.
     pub defaults: ConsumerGroupSettings,
 }
 
@@ -131,7 +131,7 @@ impl Default for ShareGroupConfig {
 pub struct StreamsGroupConfig {
     /// `group.streams.max.size`: members of one group.
     pub members_max: i32,
-    /// The settings of groups without configs of their own.
+    /// The default settings of groups without config overrides.
     pub defaults: StreamsGroupSettings,
 }
 

@@ -12,7 +12,7 @@ pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 /// First version whose dynamic members learn their id before they are in the group (KIP-394).
 pub(crate) const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 
-/// A JoinGroup with everything that goes with it.
+/// A JoinGroup request with its context.
 pub(crate) struct Joining<'a> {
     pub(crate) ticket: Ticket<JoinGroupResponse>,
     pub(crate) context: &'a RequestContext,

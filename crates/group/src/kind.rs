@@ -12,7 +12,7 @@ use crate::topics::Topics;
 pub(crate) const JOIN_EPOCH: i32 = 0;
 /// The epoch of a member that leaves.
 pub const LEAVE_EPOCH: i32 = -1;
-/// The epoch of a static member that leaves and means to come back.
+/// The epoch of a static member that leaves temporarily.
 pub const LEAVE_STATIC_EPOCH: i32 = -2;
 
 /// When the retention period of a group's offsets starts.
@@ -51,7 +51,7 @@ impl Committing<'_> {
         (epoch < 0 && group_is_empty) || (self.version.is_none() && epoch == -1 && names_nobody)
     }
 
-    /// Whether the request's version knows generations alone.
+    /// Whether the request's version supports only generations.
     pub(crate) fn has_no_member_epoch(&self) -> bool {
         let version = self.version;
         version.is_some_and(|version| version < MEMBER_EPOCH_FROM)
@@ -70,7 +70,7 @@ pub(crate) trait GroupKind {
     /// How many members it has.
     fn members(&self) -> usize;
 
-    /// How often all members had to join again; `None` where none ever has to.
+    /// The number of rebalances in which all members had to rejoin, or `None` if the group type has none.
     fn rebalances_since(&self, _since: Instant) -> Option<usize> {
         None
     }

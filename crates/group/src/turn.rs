@@ -57,13 +57,13 @@ pub enum Timer {
     Expire,
 }
 
-/// Whether a group may have a new target now: not before its assignment interval has passed since the last. `last`: in milliseconds
-/// since 1970; 0 means that the next is not to wait.
+/// Whether the assignment interval has passed since the last target. `last` is in milliseconds since 1970; 0 allows the
+/// next target immediately.
 pub(crate) fn may_assign(last: i64, interval_ms: i32, now: Now) -> bool {
     last == 0 || now.ms_after(last) >= i64::from(interval_ms)
 }
 
-/// A moment in the future; a negative span is none.
+/// A future instant. A negative delay is treated as zero.
 pub(crate) fn after_ms(now: Now, span_ms: i32) -> Instant {
     now.mono + Duration::from_millis(u64::try_from(span_ms).unwrap_or(0))
 }

@@ -1,5 +1,5 @@
-//! What the two most frequent requests about groups allocate on their way to the decision and back. A binary of its own,
-//! since it has an allocator that counts.
+//! Counts the allocations of the two most frequent group requests. This is a separate binary because it uses a counting
+//! allocator.
 
 use std::alloc::System;
 use std::sync::Arc;
@@ -180,7 +180,7 @@ impl World {
     }
 }
 
-/// Allocations until the answer is there, once everything has its size.
+/// The allocations until the response is ready, after warm-up.
 fn allocations(
     world: &mut World,
     version: i16,

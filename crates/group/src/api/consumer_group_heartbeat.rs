@@ -70,7 +70,7 @@ impl Question<GroupShard> for Heartbeat {
 }
 
 impl Heartbeat {
-    /// A member that joins a classic group with the consumer protocol may make it a consumer group.
+    /// A member that joins a classic group with the consumer protocol may upgrade it to a consumer group.
     fn stay(
         &self,
         shard: &mut GroupShard,
@@ -92,7 +92,7 @@ impl Heartbeat {
     }
 }
 
-/// First version in which the member makes its own id (KIP-1082).
+/// The first version in which the member generates its own id (KIP-1082).
 const MEMBER_ID_FROM: i16 = 1;
 
 /// # Errors

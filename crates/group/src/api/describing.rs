@@ -10,7 +10,7 @@ use milena_protocol::{
 use crate::shard::{Committed, GroupShard, Write};
 use crate::turn::Turn;
 
-/// Asks for one group.
+/// A lookup of one group.
 pub(super) struct Describe<F> {
     pub id: Str,
     /// As in "is not a share group".
@@ -19,7 +19,7 @@ pub(super) struct Describe<F> {
     pub find: F,
 }
 
-/// A group's entry in the answer of its API.
+/// A group's entry in a describe response.
 pub(super) trait Described: Answer + Send + 'static {
     /// There is nothing to describe.
     fn missing(group_id: Str, error: ErrorCode, why: Option<Str>) -> Self;

@@ -1,5 +1,5 @@
-//! JoinGroup. v0: the rebalance timeout is the session timeout. v4: MEMBER_ID_REQUIRED. v5: group instance id. v7: protocol
-//! type. v8: reason. v9: a leader is told to skip the assignment.
+//! JoinGroup. v0: the rebalance timeout is the session timeout. v4: MEMBER_ID_REQUIRED. v5: group instance id. v7:
+//! protocol type. v8: reason. v9: the response can make the leader skip the assignment.
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};
@@ -39,7 +39,7 @@ fn in_version(mut answer: JoinGroupResponse, version: i16) -> JoinGroupResponse 
     answer
 }
 
-/// The refusal of a JoinGroup that reaches no group.
+/// The error response to a JoinGroup that reaches no group.
 pub fn join_refusal(error: ErrorCode, version: i16) -> JoinGroupResponse {
     in_version(join_error(Str::EMPTY, error), version)
 }
@@ -61,7 +61,7 @@ struct Join {
 impl Question<GroupShard> for Join {
     type Answer = JoinGroupResponse;
 
-    /// A client without a member id creates the group that it joins; the group is recorded at once.
+    /// A client without a member id creates the group that it joins. The group is written immediately.
     fn decide(
         self,
         shard: &mut GroupShard,
@@ -97,7 +97,7 @@ impl Question<GroupShard> for Join {
         None
     }
 
-    /// No shard could decide, so the answer names no member.
+    /// No shard handled the request, so the response names no member.
     fn refused(self, error: ErrorCode) -> JoinGroupResponse {
         join_error(Str::EMPTY, error)
     }

@@ -28,7 +28,7 @@ impl Request<GroupShard> for LeaveGroupRequest {
         if context.api_version >= MEMBERS_FROM {
             return front.ask(to, shard, self, now);
         }
-        // Before v3 the one member is not in the list, and its error is that of the whole answer.
+        // Before v3 the single member is not in the list, and its error is the top-level error.
         self.members = vec![MemberIdentity {
             member_id: std::mem::take(&mut self.member_id),
             ..Default::default()

@@ -1,5 +1,5 @@
-//! OffsetCommit: topics that do not exist are refused before the group is asked. v7: group instance id. v9: GROUP_ID_NOT_FOUND
-//! for an unknown group. v10: topics by id.
+//! OffsetCommit. Unknown topics are rejected before the request reaches the group. v7: group instance id. v9:
+//! GROUP_ID_NOT_FOUND for an unknown group. v10: topic ids.
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Producer, Question, Request, RequestContext, Ticket};

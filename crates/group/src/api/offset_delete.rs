@@ -1,4 +1,4 @@
-//! OffsetDelete (KIP-496): partitions that do not exist are refused before the group is asked.
+//! OffsetDelete (KIP-496). Unknown partitions are rejected before the request reaches the group.
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};

@@ -1,5 +1,5 @@
-//! OffsetFetch. v2: all topics by null, an error of the whole. v7: only stable offsets on demand. v8: several groups. v9: member
-//! id and epoch (KIP-848). v10: topics by id.
+//! OffsetFetch. v2: null selects all topics; top-level error. v7: `require_stable`. v8: several groups. v9: member id
+//! and epoch (KIP-848). v10: topic ids.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ use crate::turn::Turn;
 const GROUPS_FROM: i16 = 8;
 /// First version that names topics by id.
 const TOPIC_IDS_FROM: i16 = 10;
-/// First version with an error of the whole group.
+/// The first version with a group-level error.
 const GROUP_ERROR_FROM: i16 = 2;
 
 impl Request<GroupShard> for OffsetFetchRequest {
@@ -175,7 +175,7 @@ fn modern(topic: OffsetFetchRequestTopic) -> OffsetFetchRequestTopics {
     }
 }
 
-/// Leaves in the question the topics whose id is known, and refuses the others.
+/// Keeps the topics with known ids in the request and rejects the others.
 fn name_topics(
     group: &mut OffsetFetchRequestGroup,
     topics: &dyn Topics,

@@ -1,4 +1,5 @@
-//! ShareGroupHeartbeat: a member of a share group joins, stays and leaves. The member makes its own id.
+//! ShareGroupHeartbeat: a member joins a share group, keeps its session alive, or leaves. The member generates its own
+//! id.
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};
@@ -10,7 +11,7 @@ use crate::shard::{After, GroupShard, Write};
 use crate::share::{JOIN_EPOCH, LEAVE_EPOCH};
 use crate::turn::Turn;
 
-/// As long as a UUID in Java's form.
+/// The length of a UUID in Java's string form.
 const MEMBER_ID_CHARS_MAX: usize = 36;
 
 impl Request<GroupShard> for ShareGroupHeartbeatRequest {

@@ -1,4 +1,5 @@
-//! StreamsGroupTopologyDescriptionUpdate (KIP-1331): a member describes the topology of its application, because a heartbeat's answer asked for it.
+//! StreamsGroupTopologyDescriptionUpdate (KIP-1331): a member sends its topology description after a heartbeat response
+//! requested it.
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};

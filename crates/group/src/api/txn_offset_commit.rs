@@ -25,7 +25,7 @@ const WITH_TOPIC_IDS: i16 = 10;
 const WITH_TOPIC_NAMES: i16 = 9;
 /// The first version whose clients retry after COORDINATOR_LOAD_IN_PROGRESS.
 const LOAD_IN_PROGRESS_FROM: i16 = 2;
-/// First version whose clients know STALE_MEMBER_EPOCH and GROUP_ID_NOT_FOUND.
+/// The first version whose clients understand STALE_MEMBER_EPOCH and GROUP_ID_NOT_FOUND.
 const CONSUMER_ERRORS_FROM: i16 = 6;
 
 impl Request<GroupShard> for TxnOffsetCommitRequest {

@@ -4,9 +4,9 @@ use milena_base::Uuid;
 pub(crate) use milena_base::java::{DEFAULT_CAPACITY, in_order, string_hash};
 use milena_protocol::Str;
 
-/// The table of Kafka's map before anything is in it.
+/// The initial table size of Kafka's map.
 const TABLE_SLOTS_MIN: usize = 2;
-/// 2⁶⁴ by the golden ratio, signed.
+/// 2⁶⁴ divided by the golden ratio, as a signed value.
 const FIBONACCI: i64 = -7_046_029_254_386_353_131;
 
 /// `Uuid.hashCode()` of Kafka.
@@ -34,8 +34,8 @@ pub(crate) fn place(name: &str) -> u64 {
     i64::from(string_hash(name)).wrapping_mul(FIBONACCI) as u64
 }
 
-/// Names in the order in which Kafka's `TimelineHashMap` gives them: by slots, the newest of a slot first. The table
-/// grows with the names, and stays as large as it was.
+/// Names in the iteration order of Kafka's `TimelineHashMap`: by slot, and newest first within a slot. The table grows
+/// but never shrinks.
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
     slots: Vec<Vec<Str>>,
@@ -90,7 +90,7 @@ impl Table {
     }
 }
 
-/// What a `HashMap` of Java can have as key here.
+/// A key of the emulated Java `HashMap`.
 pub(crate) trait Key: Copy + Eq {
     fn hash(self) -> i32;
 }

@@ -21,7 +21,7 @@ struct Topic {
 
 struct Builder<'a> {
     group: &'a GroupSpec<'a>,
-    /// Where each member of the order stands in the group.
+    /// The index in the group of each member in the order.
     order: Vec<usize>,
     topics: BTreeMap<Uuid, Topic>,
     targets: Vec<Arc<Partitions>>,
@@ -152,7 +152,7 @@ impl<'a> Builder<'a> {
         if loads.imbalance(&self.sizes) <= 1 {
             return 0;
         }
-        // Each owner's partitions, ascending: the last goes first.
+        // Each owner's partitions in ascending order. The last is moved first.
         let mut owned: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (partition, owner) in topic.owners.iter().enumerate() {
             if let Some(owner) = owner {

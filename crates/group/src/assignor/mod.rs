@@ -40,7 +40,7 @@ impl Assignor {
         }
     }
 
-    /// The new target of every member, in the order of the members.
+    /// Returns the new target of every member, in member order.
     pub fn assign(self, group: &GroupSpec<'_>) -> Vec<Arc<Partitions>> {
         match self {
             Assignor::Range => range::assign(group),
@@ -67,13 +67,13 @@ pub struct GroupSpec<'a> {
 pub struct MemberSpec {
     pub id: Str,
     pub instance_id: Option<Str>,
-    /// Topics that exist, in the order in which Kafka goes through the names.
+    /// The existing subscribed topics, in Kafka's iteration order.
     pub topics: Arc<[Uuid]>,
-    /// Its target until now.
+    /// Its current target.
     pub target: Arc<Partitions>,
 }
 
-/// Indices of the members in the order in which Kafka goes through them.
+/// The members' indices in Kafka's iteration order.
 fn members_in_order(group: &GroupSpec<'_>) -> Vec<usize> {
     in_order_of_ids(&group.members)
 }
@@ -85,7 +85,7 @@ fn in_order_of_ids(members: &[MemberSpec]) -> Vec<usize> {
     })
 }
 
-/// A topic's partitions as they come out of a set that was read from a record.
+/// A topic's partitions in the iteration order of a set that was read from a record.
 fn partitions_in_order(partitions: &BTreeSet<i32>) -> Vec<i32> {
     let keys: Vec<i32> = partitions.iter().copied().collect();
     let capacity = java::capacity_for_copy(keys.len());

@@ -95,13 +95,13 @@ fn unlike(group: &ShareSpec<'_>, members: &[&MemberSpec]) -> Vec<Partitions> {
     targets
 }
 
-/// Partitions, by a key of theirs, among members, by their places in Kafka's order.
+/// Distributes partitions, identified by a key, among members, identified by their index in Kafka's order.
 struct Deal<K, N> {
     targets: Vec<Partitions>,
     named: N,
-    /// How many members each partition is to have.
+    /// The desired number of members per partition.
     sharing: usize,
-    /// How many partitions each member is to have.
+    /// The desired number of partitions per member.
     wanted: Vec<usize>,
     holders: Bins<K, Bins<i32, ()>>,
     held: BTreeMap<usize, Bins<K, ()>>,

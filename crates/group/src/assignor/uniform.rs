@@ -14,11 +14,11 @@ struct Builder<'a> {
     topics: BTreeSet<Uuid>,
     /// Partitions in no member's target, or taken from a member that has too many; in the order in which they are given away.
     free: Vec<(Uuid, i32)>,
-    /// Members below their share, with what they lack.
+    /// The members below their quota, with the number of partitions that they lack.
     unfilled: Vec<(usize, usize)>,
     targets: Vec<Arc<Partitions>>,
     share: usize,
-    /// Members that are to have one more than the share.
+    /// The number of members that get one partition above the quota.
     extra: usize,
 }
 

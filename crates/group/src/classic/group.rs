@@ -20,7 +20,7 @@ use crate::kind::{Committing, ExpiresSince, GroupKind};
 use crate::record::GroupRecord;
 use crate::turn::{Timer, Turn, after_ms};
 
-/// The state of a classic group. A group that is gone (`Dead`) has no state here.
+/// The state of a classic group. A deleted (`Dead`) group has no state here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClassicState {
     Empty,
@@ -279,8 +279,8 @@ impl ClassicGroup {
         }
     }
 
-    /// As [`ClassicGroup::validate_commit`], for producers: they may not know of members and generations, and they may commit
-    /// in a rebalance, too, since the offsets belong to the generation that is named.
+    /// Like [`ClassicGroup::validate_commit`], but for producers. They may omit the member and generation, and may
+    /// commit during a rebalance, because the offsets belong to the named generation.
     fn validate_transactional_commit(
         &self,
         member_id: &Str,
@@ -371,7 +371,7 @@ impl ClassicGroup {
         self.state_since = Some(turn.now.wall.0);
     }
 
-    /// The first member decides what kind of group it is.
+    /// The first member determines the group's protocol type.
     pub(crate) fn set_protocol_type_of(&mut self, request: &JoinGroupRequest) {
         if self.members.is_empty() {
             self.protocol_type = Some(request.protocol_type.detached());
@@ -442,7 +442,7 @@ impl ClassicGroup {
         self.count_protocols(&protocols, true);
     }
 
-    /// What the members agree on, without a new generation.
+    /// Sets the agreed protocol without starting a new generation.
     pub(crate) fn choose_protocol(&mut self) {
         self.protocol_name = self.select_protocol();
         self.subscribed_topics = self.compute_subscribed_topics();

@@ -1,5 +1,5 @@
-//! JoinGroup. v0: the rebalance timeout is the session timeout. v4: MEMBER_ID_REQUIRED. v5: group instance id.
-//! v7: protocol type. v8: reason. v9: a leader is told to skip the assignment.
+//! JoinGroup. v0: the rebalance timeout is the session timeout. v4: MEMBER_ID_REQUIRED. v5: group instance id. v7:
+//! protocol type. v8: reason. v9: the response can make the leader skip the assignment.
 
 use milena_base::ErrorCode;
 use milena_protocol::{JoinGroupRequest, Str};
@@ -126,7 +126,7 @@ impl ClassicGroup {
         turn: &mut Turn<'_>,
     ) -> Option<Write> {
         let request = joining.request;
-        // The first rebalance may be put off further.
+        // The first rebalance may be delayed further.
         if self.state == ClassicState::PreparingRebalance
             && self.previous_state == ClassicState::Empty
         {

@@ -15,7 +15,7 @@ pub(crate) struct Protocol {
     pub(crate) metadata: Bytes,
 }
 
-/// Copies what a request holds, so that the request need not be kept.
+/// Copies the request's data, so that the request can be dropped.
 pub(crate) fn detached(protocols: &[JoinGroupRequestProtocol]) -> Vec<Protocol> {
     let copy = |protocol: &JoinGroupRequestProtocol| Protocol {
         name: protocol.name.detached(),
@@ -52,7 +52,7 @@ impl Member {
         self.metadata(protocol).is_some()
     }
 
-    /// The candidate that the member likes best.
+    /// The member's preferred candidate.
     pub(crate) fn vote(&self, is_candidate: impl Fn(&Str) -> bool) -> Option<&Str> {
         let mut names = self.protocols.iter().map(|protocol| &protocol.name);
         names.find(|name| is_candidate(name))

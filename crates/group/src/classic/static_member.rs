@@ -10,10 +10,10 @@ use crate::classic::{After, Write};
 use crate::joining::{Joining, join_error, sync_error};
 use crate::turn::Turn;
 
-/// First version that tells a static leader to skip the assignment (KIP-814).
+/// The first version that can make a static leader skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
-/// A change of a static member's id that is being written, with what it takes to undo it.
+/// A pending change of a static member's id, with the data needed to undo it.
 #[derive(Debug)]
 pub struct StaticReplaced {
     generation: i32,
@@ -165,7 +165,7 @@ impl ClassicGroup {
         self.reschedule_session(&change.old_member, turn);
     }
 
-    /// Answers every member that waits.
+    /// Completes the parked requests of all members.
     pub(crate) fn turn_away(&mut self, error: ErrorCode, turn: &mut Turn<'_>) {
         for member_id in self.member_ids().cloned().collect::<Vec<_>>() {
             let answer = join_error(member_id.clone(), error);

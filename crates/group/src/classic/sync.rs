@@ -72,7 +72,7 @@ impl ClassicGroup {
         turn: &mut Turn<'_>,
     ) -> Option<Write> {
         let member_id = &request.member_id;
-        // The member has sent SyncGroup again, on a new connection: the earlier one is answered.
+        // The member has resent SyncGroup on a new connection, so the earlier request is completed.
         self.answer_sync(member_id, turn, || {
             sync_error(ErrorCode::RebalanceInProgress)
         });
@@ -94,7 +94,7 @@ impl ClassicGroup {
         Some(Write::new(vec![record]).without_replay().after(after))
     }
 
-    /// The assignment of a generation is committed, or could not be written. It may be too late for either.
+    /// Handles the result of writing a generation's assignment, which may be stale by now.
     pub(crate) fn assigned(
         &mut self,
         generation: i32,

@@ -24,7 +24,7 @@ pub(crate) fn to_current(owned: &Owned) -> Vec<current::TopicPartitions> {
     owned.iter().map(topic).collect()
 }
 
-/// Records from before epochs were kept count from the member's epoch (KIP-1251).
+/// Records that predate per-partition epochs use the member's epoch (KIP-1251).
 pub(crate) fn from_current(topics: Vec<current::TopicPartitions>, member_epoch: i32) -> Owned {
     let default = member_epoch.max(0);
     let mut owned = Owned::new();
@@ -57,7 +57,7 @@ pub(crate) fn to_heartbeat(owned: &Owned) -> consumer_group_heartbeat_response::
     }
 }
 
-/// For ConsumerGroupDescribe: topics that are gone are left out.
+/// For ConsumerGroupDescribe. Deleted topics are omitted.
 pub(crate) fn describe<'a>(
     topics: impl Iterator<Item = (Uuid, Vec<i32>)> + 'a,
     names: &dyn Topics,

@@ -16,7 +16,7 @@ use milena_protocol::{
 use crate::consumer::assignment::{Owned, Partitions};
 use crate::topics::Topics;
 
-/// The newest version; what is newer only appends.
+/// The latest known version. Later versions only append fields.
 const VERSION_MAX: i16 = 3;
 
 /// The reason why a member's metadata cannot be used.
@@ -30,13 +30,13 @@ pub(crate) enum Unusable {
 /// A member's subscription and owned partitions.
 pub(crate) struct Subscription {
     pub(crate) topics: BTreeSet<Str>,
-    /// Of topics that exist.
+    /// Only partitions of existing topics.
     pub(crate) owned: Vec<TopicPartitions>,
     pub(crate) rack_id: Option<Str>,
 }
 
 impl Subscription {
-    /// Copies what it keeps.
+    /// Copies the retained data out of the input.
     pub(crate) fn read(metadata: &Bytes, topics: &dyn Topics) -> Result<Subscription, Unusable> {
         let read: ConsumerProtocolSubscription = read(metadata)?;
         let owned = read.owned_partitions.into_iter().filter_map(|owned| {
@@ -77,7 +77,7 @@ pub(crate) fn read_assignment(
     Ok(partitions)
 }
 
-/// An assignment in the version of the subscription that it answers. Topics that are gone are left out.
+/// Encodes an assignment in the version of the member's subscription. Deleted topics are omitted.
 pub(crate) fn write_assignment(
     partitions: impl Iterator<Item = (Uuid, Vec<i32>)>,
     subscription: &Bytes,

@@ -136,7 +136,7 @@ impl ConsumerGroup {
     }
 }
 
-/// A static member that will come back: it keeps its partitions, and the member that takes its place may commit for them.
+/// A static member that leaves temporarily keeps its partitions, and its replacement may commit for them.
 pub(crate) fn away(member: ConsumerMember) -> ConsumerMember {
     let mut assigned = Owned::clone(&member.assigned);
     for epoch in assigned

@@ -1,5 +1,5 @@
-//! The state of a consumer group. It changes by its records alone; the maps are persistent, so that a committed state
-//! can be kept beside the newest one.
+//! The state of a consumer group. Only records change it. The maps are persistent, so that the committed state can be
+//! kept alongside the latest one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,13 +13,13 @@ use crate::consumer::assignment::{Owned, Partitions};
 use crate::consumer::member::ConsumerMember;
 use crate::record::{ConsumerRecord, Resolved};
 
-/// The state of a consumer group. A group that is gone has no state here.
+/// The state of a consumer group. A deleted group has no state here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConsumerState {
     Empty,
     /// A new target assignment is due.
     Assigning,
-    /// Members are on their way to the target assignment.
+    /// Members are converging to the target assignment.
     Reconciling,
     Stable,
 }
@@ -146,7 +146,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// The target of a member, or of the one whose place as a static member it takes.
+    /// The target of a member, or of the static member that it replaces.
     pub(crate) fn target_of(&self, member_id: &Str, instance_id: Option<&Str>) -> Arc<Partitions> {
         let id = match instance_id {
             None => Some(member_id),
@@ -179,7 +179,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// The members in the order in which Kafka's group lists them: by it assignors decide which member keeps a partition.
+    /// The members in Kafka's iteration order, which determines which member keeps a partition.
     pub(crate) fn in_order(&self) -> impl Iterator<Item = &Arc<ConsumerMember>> {
         self.order.iter().filter_map(|id| self.members.get(id))
     }
@@ -528,7 +528,7 @@ impl ConsumerGroup {
     }
 }
 
-/// The first of those with the highest count.
+/// The first entry with the highest count.
 fn preferred(counts: &[(Str, usize)]) -> Option<Str> {
     let most = counts.iter().map(|(_, count)| *count).max()?;
     let first = counts.iter().find(|(_, count)| *count == most);

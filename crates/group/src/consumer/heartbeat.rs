@@ -19,7 +19,7 @@ use crate::kind::{check_room, instance_in_use, unknown_member, wrong_epoch, wron
 use crate::record::{ConsumerRecord, GroupRecord};
 use crate::turn::{Timer, Turn, after_ms, may_assign};
 
-/// A change of a group that is being decided: the group as it is, and the records so far.
+/// A pending change of a group: its current state and the records so far.
 pub(crate) struct Change {
     pub(crate) group: Arc<ConsumerGroup>,
     pub(crate) records: Vec<GroupRecord>,

@@ -20,9 +20,9 @@ pub enum MemberState {
     Stable,
     /// It must revoke partitions first.
     UnrevokedPartitions,
-    /// It waits for partitions that others still have.
+    /// It is waiting for partitions that other members still own.
     UnreleasedPartitions,
-    /// Written by a release that this one does not know.
+    /// Written by an unknown release.
     Unknown,
 }
 
@@ -108,7 +108,7 @@ impl ConsumerMember {
         self
     }
 
-    /// The epoch since which it has a partition, or has been asked to give it back.
+    /// The epoch in which a partition, assigned or pending revocation, was assigned to it.
     pub(crate) fn partition_epoch(&self, topic: Uuid, partition: i32) -> Option<i32> {
         let of = |owned: &Owned| owned.get(&topic)?.get(&partition).copied();
         of(&self.assigned).or_else(|| of(&self.pending_revocation))

@@ -51,7 +51,8 @@ pub enum After {
 pub struct Resolve {
     pub(crate) group: Str,
     regexes: BTreeSet<Str>,
-    /// Those of the member whose request caused it: as in Kafka, only topics that this member may describe are matched.
+    /// The permissions of the member whose request triggered this. As in Kafka, only topics that it may describe are
+    /// matched.
     rights: Option<Arc<dyn TopicRights>>,
 }
 

@@ -24,10 +24,10 @@ pub(crate) struct Reconciling<'a> {
 }
 
 impl Reconciling<'_> {
-    /// The member after the step; the same where there is nothing to do.
+    /// Returns the member after the step, unchanged if there is nothing to do.
     ///
     /// # Errors
-    /// `FENCED_MEMBER_EPOCH` for a member in a state that this release does not know, until it has given up everything.
+    /// Returns `FENCED_MEMBER_EPOCH` for a member in an unknown state, until it has released all partitions.
     pub(crate) fn step(&self, member: &ConsumerMember) -> Result<ConsumerMember, ErrorCode> {
         if !self.subscription_changed && member.is_reconciled_to(self.target_epoch) {
             return Ok(member.clone());

@@ -18,7 +18,7 @@ use crate::turn::Turn;
 /// The minimum interval between two resolutions for one group.
 const REFRESH_INTERVAL_MS_MIN: i64 = 10_000;
 
-/// What a member's change means for its regular expression.
+/// The effect of a member's change on its regular expression.
 #[derive(Default)]
 pub(crate) struct RegexUpdate {
     pub(crate) changed: bool,
@@ -28,7 +28,7 @@ pub(crate) struct RegexUpdate {
 
 impl ConsumerGroups {
     /// # Errors
-    /// `INVALID_REGULAR_EXPRESSION` for one that is new to the group and no regular expression.
+    /// Returns `INVALID_REGULAR_EXPRESSION` for an invalid expression that is new to the group.
     pub(crate) fn update_regexes(
         &mut self,
         change: &mut Change,

@@ -33,16 +33,16 @@ pub(crate) struct Targeting<'a> {
     pub(crate) now: Now,
 }
 
-/// The group's members with one that changes.
+/// The group's members, including the one that changes.
 struct Members<'a> {
     /// In Kafka's order; one that is new comes last.
     all: Vec<&'a ConsumerMember>,
-    /// The target of that member until now.
+    /// The previous target of that member.
     target: Option<&'a Arc<Partitions>>,
 }
 
 impl Targeting<'_> {
-    /// Appends the records; the target of the member that is new or changed.
+    /// Appends the records and returns the target of the new or changed member.
     pub(crate) fn assign(
         &self,
         member: &ConsumerMember,

@@ -20,7 +20,7 @@ pub(crate) struct Watch {
     pub(crate) seen: Seen,
     /// Groups whose regular expressions are about to be resolved.
     pub(crate) resolving: BTreeSet<Str>,
-    /// The newest metadata that brought topics.
+    /// The latest metadata version that added topics.
     pub(crate) newest_topics: i64,
 }
 

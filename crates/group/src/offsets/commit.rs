@@ -10,7 +10,7 @@ use milena_protocol::{OffsetCommitResponse, OffsetCommitValue};
 use crate::kind::Committing;
 use crate::record::{GroupRecord, OffsetKey};
 
-/// The records of a commit, and its answer.
+/// Returns the records of a commit and its response.
 pub(crate) fn commit(
     commit: &Committing<'_>,
     now: Now,

@@ -1,4 +1,4 @@
-//! Which offsets have outlived their retention (KIP-211).
+//! Expires offsets after their retention period (KIP-211).
 
 use milena_base::{Plant, planted, reached};
 use milena_protocol::Str;
@@ -8,7 +8,7 @@ use crate::offsets::{CommittedOffset, Offsets};
 use crate::record::GroupRecord;
 
 impl Offsets {
-    /// Tombstones for a group's offsets that have expired; whether none is left after this.
+    /// Writes tombstones for a group's expired offsets. Returns whether none remains.
     pub(crate) fn expire(
         &self,
         id: &Str,

@@ -27,7 +27,7 @@ pub struct CommittedOffset {
     pub metadata: Str,
     /// Milliseconds since 1970.
     pub commit_timestamp: i64,
-    /// Set by requests before version 5 that bring their own retention; −1: none.
+    /// Set by requests before version 5 that specify a retention time; otherwise −1.
     pub expire_timestamp: i64,
     /// Zero if the committer did not know it.
     pub topic_id: Uuid,
@@ -95,7 +95,7 @@ impl OpenTransactions {
         offsets.insert(key, offset);
     }
 
-    /// Forgets a key in every transaction.
+    /// Removes a key from every transaction.
     fn remove(&mut self, key: &OffsetKey) {
         for producer_id in self.producers.remove(key).unwrap_or_default() {
             if let Some(offsets) = self.by_producer.get_mut(&producer_id) {
@@ -169,7 +169,7 @@ impl Offsets {
         }
     }
 
-    /// Takes over the offsets of a transaction, except those that were committed again outside of it since.
+    /// Applies a transaction's offsets, except those superseded by a later commit outside the transaction.
     pub(crate) fn end_transaction(&mut self, producer_id: i64, committed: bool) {
         let offsets = self.open.take(producer_id);
         if !committed {

@@ -45,7 +45,7 @@ const OFFSET_COMMIT_VERSION: i16 = 4;
 /// The one version of `OffsetCommitValue` that has an expiry time of its own.
 const OFFSET_COMMIT_VERSION_WITH_EXPIRY: i16 = 1;
 
-/// What an offset is committed for. Ordered by group, then topic, then partition.
+/// The key of a committed offset. Ordered by group, then topic, then partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OffsetKey {
     pub group: Str,
@@ -54,7 +54,7 @@ pub struct OffsetKey {
 }
 
 impl OffsetKey {
-    /// A key with strings of its own.
+    /// A key with owned strings.
     pub fn new(group: &str, topic: &str, partition: i32) -> OffsetKey {
         OffsetKey {
             group: Str::copy(group),
@@ -63,7 +63,7 @@ impl OffsetKey {
         }
     }
 
-    /// Not above any key of the group.
+    /// A lower bound for all keys of the group.
     pub(crate) fn first_of(group: &Str) -> OffsetKey {
         OffsetKey {
             group: group.clone(),
@@ -111,7 +111,7 @@ impl GroupRecord {
         GroupRecord::Offset { key, value: None }
     }
 
-    /// At today's versions. Fails on a string that is too long for a record.
+    /// Encodes in the current versions. Fails if a string is too long for a record.
     pub(crate) fn encode(&self) -> Result<KeyValue, EncodeError> {
         self.encode_as(ValueVersions::CURRENT)
     }
@@ -193,7 +193,7 @@ fn written<M: Message>(value: Option<&M>) -> Option<Result<Bytes, EncodeError>> 
     value.map(|value| encode_versioned(value, MODERN_VERSION))
 }
 
-/// Partitions as a record, or an answer, lists them.
+/// Partitions in the form that records and responses use.
 pub(crate) fn to_topics<T>(of: &Partitions, topic: impl Fn(Uuid, Vec<i32>) -> T) -> Vec<T> {
     let topics = of.iter();
     let topics = topics.map(|(id, partitions)| topic(*id, partitions.iter().copied().collect()));

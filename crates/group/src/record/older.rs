@@ -22,7 +22,7 @@ const OLDEST: i16 = 1;
 pub(crate) struct ValueVersions {
     pub offset: i16,
     pub group: i16,
-    /// Brokers before 2.1 do not know `offsets.retention.minutes` of others, and drop an offset at the time that it names.
+    /// Brokers before 2.1 delete an offset at the expiry time in its record, regardless of `offsets.retention.minutes`.
     pub offset_retention_ms: i64,
 }
 
@@ -64,7 +64,7 @@ impl SeenVersions {
         }
     }
 
-    /// What the brokers that wrote them can read.
+    /// The versions that the brokers that wrote them can read.
     pub(crate) fn readable(self, offset_retention_ms: i64) -> ValueVersions {
         let is_since_2_1 = self.offset.max(self.group) > OLDEST;
         ValueVersions {
@@ -105,7 +105,7 @@ mod tests {
         ]
     }
 
-    /// The versions in which values are written behind those of an old broker.
+    /// The versions to use when appending after an old broker's values.
     fn written_behind(old: &[(u8, u8)]) -> [i16; 2] {
         let mut seen = SeenVersions::default();
         for (kind, version) in old {

@@ -26,10 +26,10 @@ pub type NamedPartitions = BTreeMap<Uuid, (Str, BTreeSet<i32>)>;
 /// The partitions of which the share coordinator has the group's state, or is about to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShareTopics {
-    /// The share coordinator is asked to make their states.
+    /// The partitions whose states are being initialized.
     pub initializing: NamedPartitions,
     pub initialized: NamedPartitions,
-    /// The share coordinator is asked to delete their states.
+    /// The topics whose states are being deleted.
     pub deleting: BTreeMap<Uuid, Str>,
 }
 

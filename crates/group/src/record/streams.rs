@@ -233,7 +233,7 @@ fn from_current_value(value: StreamsGroupCurrentMemberAssignmentValue) -> Curren
     }
 }
 
-/// Records from before epochs were kept count from the member's epoch.
+/// Records that predate per-task epochs use the member's epoch.
 fn with_epochs(list: TaskIds, member_epoch: i32) -> Vec<(Task, i32)> {
     let id = list.subtopology_id.detached();
     let epochs = list.assignment_epochs.unwrap_or_default();

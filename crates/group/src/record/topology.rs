@@ -17,7 +17,7 @@ const DESCRIPTION_TAG: u32 = 10_000;
 pub struct RecordedTopology {
     pub epoch: i32,
     pub subtopologies: Vec<Subtopology>,
-    /// As it came, in a form that `streams` can read.
+    /// The description as received, in a form that `streams` can read.
     pub description: Option<Bytes>,
 }
 

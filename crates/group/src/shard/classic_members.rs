@@ -42,7 +42,7 @@ impl GroupShard {
         }
     }
 
-    /// A refusal comes with the member id to answer with.
+    /// An error includes the member id for the response.
     fn decide_join(
         &mut self,
         joining: &Joining<'_>,
@@ -133,7 +133,7 @@ impl GroupShard {
         Ok(write.answer(joining.ticket, joined(&new)))
     }
 
-    /// The answer to a SyncGroup; or why not.
+    /// Returns the SyncGroup response or an error.
     pub(crate) fn sync_consumer(
         &mut self,
         group: &ConsumerGroup,
@@ -198,8 +198,8 @@ impl GroupShard {
         ErrorCode::RebalanceInProgress
     }
 
-    /// Whether there is a newer target than the member has. Where all members use the classic protocol, the next target is computed
-    /// when one of them joins again. (Kafka lets them wait.)
+    /// Whether there is a newer target than the member has. If all members use the classic protocol, the next target is
+    /// computed when one of them rejoins. (Kafka makes them wait.)
     fn is_behind(&self, group: &ConsumerGroup, member: &ConsumerMember, turn: &Turn<'_>) -> bool {
         let alone = group.classic_members == group.members.len();
         let due =
@@ -237,7 +237,7 @@ impl GroupShard {
     }
 }
 
-/// Whether a member with these protocols can be beside the others of its kind.
+/// Whether a member with these protocols is compatible with the other classic members.
 fn supports(group: &ConsumerGroup, request: &JoinGroupRequest) -> bool {
     let by_all = |name: &Str| {
         group.classic_protocols.get(name).copied().unwrap_or(0) == group.classic_members
@@ -283,7 +283,7 @@ fn member_of(
     }
 }
 
-/// The answer to a JoinGroup. It names no leader, since the coordinator assigns.
+/// The JoinGroup response. It names no leader, because the coordinator assigns.
 fn joined(member: &ConsumerMember) -> JoinGroupResponse {
     JoinGroupResponse {
         generation_id: member.epoch,
@@ -344,7 +344,7 @@ fn waits_for_others(group: &ConsumerGroup, member: &ConsumerMember) -> bool {
     })
 }
 
-/// A member that was told to join again has the rebalance timeout for it.
+/// A member that must rejoin has the rebalance timeout to do so.
 fn await_join(group: &ConsumerGroup, member: &ConsumerMember, turn: &mut Turn<'_>) {
     let timer = Timer::ClassicJoin(group.id.clone(), member.id.clone());
     if turn.deadline(&timer).is_none() {

@@ -84,7 +84,7 @@ impl GroupShard {
         Some(self.fence(&group, vec![member], turn))
     }
 
-    /// A member has not given back its partitions in time.
+    /// Handles a member that did not revoke its partitions in time.
     pub(crate) fn rebalance_timer(
         &mut self,
         group_id: &Str,

@@ -26,7 +26,7 @@ use crate::shard::{After, Group, GroupShard, Write};
 use crate::topics::Topics;
 use crate::turn::{Timer, Turn};
 
-/// What is to become of a consumer group.
+/// The planned change to a consumer group.
 pub(crate) struct Downgrade<'a> {
     pub(crate) group: &'a Arc<ConsumerGroup>,
     pub(crate) leaving: &'a [Arc<ConsumerMember>],
@@ -38,7 +38,7 @@ pub(crate) struct Downgrade<'a> {
 impl GroupShard {
     // From classic to consumer.
 
-    /// The group that a request is for; a new one where a member joins a group that does not exist.
+    /// Returns the request's group, creating it if a member joins a group that does not exist.
     pub(crate) fn consumer_group_for(&mut self, id: &Str, joins: bool) -> Result<Change, Refusal> {
         let mut records = Vec::new();
         let new = || Arc::new(ConsumerGroup::new(id.detached()));
@@ -73,7 +73,7 @@ impl GroupShard {
     }
 
     /// # Errors
-    /// `GROUP_ID_NOT_FOUND` where the group has to stay what it is.
+    /// Returns `GROUP_ID_NOT_FOUND` if the group cannot be upgraded.
     pub(crate) fn upgrade(&mut self, classic: &ClassicGroup) -> Result<Change, Refusal> {
         let no = |why: &str| {
             let why = format!(
@@ -166,8 +166,8 @@ impl GroupShard {
 
     // From consumer to classic.
 
-    /// Whether a group is to become classic when these leave; `replaced`: the one that leaves has its place taken by a
-    /// classic member.
+    /// Whether the group must be downgraded when these members leave. `replaced`: a classic member replaces the leaving
+    /// one.
     pub(crate) fn may_downgrade(
         &self,
         group: &ConsumerGroup,
@@ -192,7 +192,7 @@ impl GroupShard {
     }
 
     /// # Errors
-    /// `GROUP_ID_NOT_FOUND` where a member's subscription cannot be read.
+    /// Returns `GROUP_ID_NOT_FOUND` if a member's subscription cannot be parsed.
     pub(crate) fn downgrade(
         &mut self,
         change: &Downgrade<'_>,
@@ -265,7 +265,7 @@ impl GroupShard {
     }
 }
 
-/// The members of a classic group as they are in a consumer group: each has what it was assigned last.
+/// Converts the members of a classic group to consumer group members, each with its last assignment.
 fn members_of(
     classic: &ClassicGroup,
     topics: &dyn Topics,

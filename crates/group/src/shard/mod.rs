@@ -1,7 +1,8 @@
-//! One partition of `__consumer_offsets`: its groups of all kinds and their offsets, behind the runtime's trait.
+//! One partition of `__consumer_offsets`, with its groups of all types and their offsets. It implements the runtime's
+//! trait.
 //!
-//! What moves a group from one kind to another ([`migrate`]), and members that speak the protocol of another kind than
-//! their group's ([`classic_members`]), stand here, above the kinds.
+//! Code that spans group types is here: migration ([`migrate`]) and classic members in consumer groups
+//! ([`classic_members`]).
 
 mod classic_members;
 mod leave;
@@ -67,7 +68,7 @@ pub enum After {
     Classic(Str, classic::After),
     Consumer(consumer::After),
     Share(share::After),
-    /// A consumer group has become a classic one; this is what it was.
+    /// A consumer group was downgraded. This is its previous state.
     Downgraded(Arc<ConsumerGroup>),
 }
 
@@ -82,7 +83,7 @@ pub struct GroupShared {
 /// The committed state, for responses that are sent immediately.
 #[derive(Clone, Debug, Default)]
 pub struct Committed {
-    /// Ids of the groups that are committed. What happens in a group is soft state, and read as it is now.
+    /// The ids of committed groups. Membership changes are soft state and are read at their latest value.
     pub groups: OrdSet<Str>,
     /// Consumer groups, all of which is replicated.
     pub consumers: OrdMap<Str, Arc<ConsumerGroup>>,
@@ -184,7 +185,7 @@ impl GroupShard {
         });
     }
 
-    /// A consumer group as it is now, where it has members.
+    /// The latest state of a consumer group, if it has members.
     pub(crate) fn consumer_group_with_members(&self, id: &Str) -> Option<Arc<ConsumerGroup>> {
         let group = self.consumers.get(id)?;
         (!group.is_empty()).then(|| group.clone())
@@ -195,7 +196,7 @@ impl GroupShard {
         self.consumers.get(id).cloned()
     }
 
-    /// A group that is committed. What happens among the members of a classic one is soft state, and read as it is now.
+    /// A committed group. The membership of a classic group is soft state and is read at its latest value.
     pub(crate) fn committed_group<'a>(
         &'a self,
         id: &Str,
@@ -214,7 +215,7 @@ impl GroupShard {
         group.filter(|_| committed.groups.contains(id))
     }
 
-    /// Lets a classic group decide.
+    /// Runs an operation on a classic group.
     pub(crate) fn classic(
         &mut self,
         id: Str,
@@ -295,7 +296,7 @@ impl GroupShard {
         self.replay_into(id, group, Group::Streams, |group| group.replay(record));
     }
 
-    /// `replay`: false when the group is gone.
+    /// `replay` returns false if the group was deleted.
     fn replay_into<G: Clone>(
         &mut self,
         id: Str,
@@ -312,7 +313,7 @@ impl GroupShard {
         }
     }
 
-    // Afterwards.
+    // Follow-up actions.
 
     fn created(
         &mut self,

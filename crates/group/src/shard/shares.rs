@@ -90,7 +90,7 @@ impl GroupShard {
         Some(write.map_after(After::Share))
     }
 
-    /// The share coordinator forgets the states of deleted topics by itself.
+    /// The share coordinator removes the states of deleted topics itself.
     pub(crate) fn share_topics_deleted(&self, gone: &[DeletedTopic]) -> Vec<GroupRecord> {
         let changed = self.shares.values().filter_map(|group| {
             let mut topics = ShareTopics::clone(&group.topics);

@@ -1,5 +1,5 @@
-//! The state of a share group. It changes by its records alone; the maps are persistent, so that a committed state can be
-//! kept beside the newest one.
+//! The state of a share group. Only records change it. The maps are persistent, so that the committed state can be kept
+//! alongside the latest one.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -23,7 +23,7 @@ pub struct ShareGroup {
     pub(crate) metadata_hash: i64,
     /// −1 if the target assignment was deleted and the group is about to be.
     pub(crate) assignment_epoch: i32,
-    /// When the target assignment was computed, in milliseconds since 1970; 0 means that the next is not to wait.
+    /// When the target assignment was computed, in milliseconds since 1970. 0 allows the next one immediately.
     pub(crate) assignment_timestamp: i64,
     pub(crate) members: OrdMap<Str, Arc<ShareMember>>,
     pub(crate) targets: OrdMap<Str, Arc<Partitions>>,

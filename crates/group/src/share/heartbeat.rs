@@ -99,7 +99,7 @@ impl ShareGroups {
         if group.members.len() == 1 {
             let value = ShareGroupTargetAssignmentMetadataValue {
                 assignment_epoch: epoch,
-                // The next member is not to wait.
+                // The next member must not wait for the assignment interval.
                 assignment_timestamp: 0,
             };
             records.push(group.record(ShareGroupRecord::TargetMetadata(Some(value))));
@@ -150,7 +150,7 @@ impl ShareGroups {
         (epoch, subscriptions)
     }
 
-    /// The member has its target from now on, as far as it subscribes to the topics.
+    /// Assigns the member its target, limited to its subscribed topics.
     fn take_target(
         &self,
         group: &ShareGroup,

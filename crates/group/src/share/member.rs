@@ -69,7 +69,7 @@ impl ShareMember {
         ShareMember { assigned, ..self }
     }
 
-    /// For ShareGroupDescribe: topics that are gone are left out.
+    /// For ShareGroupDescribe. Deleted topics are omitted.
     pub(crate) fn describe(&self, names: &dyn Topics) -> describe::Member {
         let assigned = self.assigned.partitions.iter();
         let assigned = assigned.filter_map(|(topic_id, partitions)| {

@@ -30,7 +30,7 @@ pub struct After(u64);
 #[derive(Debug)]
 pub(crate) struct Waiting {
     group: Str,
-    /// In which the share coordinator was asked.
+    /// The group epoch in which the request was sent.
     epoch: Option<Epoch>,
     partitions: Vec<(TopicIdPartition, StateOperation)>,
     then: Then,
@@ -121,13 +121,13 @@ impl ShareGroups {
         missing
     }
 
-    /// Whether the store makes states of partitions for a group now.
+    /// Whether partitions of a group are being initialized.
     pub(super) fn is_initializing(&self, group: &str) -> bool {
         let mut waiting = self.waiting.values();
         waiting.any(|one| *one.group == *group && matches!(one.then, Then::Initialized))
     }
 
-    /// The partitions of a group that the share coordinator is asked for now.
+    /// The partitions of a group that have a pending request.
     fn asked_for(&self, group: &Str) -> BTreeSet<TopicIdPartition> {
         let waiting = self.waiting.values().filter(|one| one.group == *group);
         let partitions = waiting.flat_map(|one| &one.partitions);
@@ -246,7 +246,7 @@ impl ShareGroups {
         }
     }
 
-    /// The shard goes away.
+    /// The shard is being unloaded.
     pub(crate) fn unload(&mut self, turn: &mut Turn<'_>) {
         for waiting in std::mem::take(&mut self.waiting).into_values() {
             waiting.then.fail(ErrorCode::NotCoordinator, turn);
@@ -310,7 +310,7 @@ pub(crate) fn each(topics: &NamedPartitions) -> impl Iterator<Item = TopicIdPart
     topics.iter().flat_map(partitions)
 }
 
-/// The states of these partitions are about to be made.
+/// Records that these partitions are being initialized.
 pub(crate) fn with_initializing(topics: &ShareTopics, new: NamedPartitions) -> ShareTopics {
     let mut topics = topics.clone();
     for (id, (name, partitions)) in new {
@@ -347,7 +347,7 @@ fn settled(group: &ShareGroup, told: &StateResults, begins: bool) -> ShareTopics
     topics
 }
 
-/// Why the states of some topics could not all be deleted. Those of a topic that is gone went with it.
+/// The errors of topics whose states could not all be deleted. The states of a deleted topic are already gone.
 fn deletion_error(told: &StateResults, concerns: impl Fn(Uuid) -> bool) -> ErrorCode {
     let results = told.results.iter().filter(|(of, _)| concerns(of.topic_id));
     let mut errors = results.filter_map(|(_, result)| result.err());

@@ -8,7 +8,7 @@ use milena_protocol::Str;
 
 use crate::record::{MemberTasks, TargetTasks, Task};
 
-/// A member, with what it has now.
+/// A member with its current tasks.
 #[derive(Clone, Copy, Debug)]
 pub struct TaskMember<'a> {
     pub process_id: &'a Str,
@@ -21,11 +21,11 @@ pub struct TaskMember<'a> {
 pub struct SubtopologySpec {
     pub id: Str,
     pub tasks: i32,
-    /// Only tasks with a state have standby copies.
+    /// Only stateful tasks have standbys.
     pub is_stateful: bool,
 }
 
-/// The tasks of each member, in the order of `members`. `standbys`: the copies that each task with a state is to have.
+/// Returns each member's tasks, in the order of `members`. `standbys` is the number of standbys per stateful task.
 pub fn assign(
     members: &[TaskMember<'_>],
     subtopologies: &[SubtopologySpec],
@@ -64,7 +64,7 @@ impl Quota {
         }
     }
 
-    /// A member has so many now.
+    /// Records a member's new task count.
     fn note(&mut self, count: usize) {
         if count == self.each {
             let members = self.members.saturating_sub(1);
@@ -111,7 +111,7 @@ impl Eq for Load {}
 
 #[derive(Default)]
 struct Process {
-    /// Places in the list of members.
+    /// Indices into the member list.
     members: Vec<usize>,
     tasks: BTreeSet<Task>,
 }
@@ -122,7 +122,7 @@ struct Assigning {
     process_of: Vec<usize>,
     /// How many tasks each member has by now.
     counts: Vec<usize>,
-    /// All processes; the first has the least to do.
+    /// All processes, least loaded first.
     by_load: BTreeSet<Load>,
     targets: Vec<TargetTasks>,
     /// The member that runs a task now.
@@ -236,7 +236,7 @@ impl Assigning {
         }
     }
 
-    /// The same for copies; no process has a task twice.
+    /// Assigns standby tasks in the same way. No process gets a task twice.
     fn assign_standby(&mut self, mut tasks: Vec<Task>, standbys: usize) {
         tasks.sort_by(|(a, x), (b, y)| y.cmp(x).then(b.cmp(a)));
         let mut rest: Vec<(Task, usize)> = Vec::new();
@@ -266,7 +266,7 @@ impl Assigning {
         }
     }
 
-    /// Gives a copy of a task to a member that has its state; false where that would be too much for it.
+    /// Assigns a standby task to a member that has its state. Returns false if that would exceed the member's quota.
     fn give_back_copy(&mut self, task: &Task) -> bool {
         let ran = self.runs.get(task).copied();
         let ran = ran.filter(|member| !self.has(*member, task));
@@ -283,7 +283,7 @@ impl Assigning {
         self.processes[self.process_of[member]].tasks.contains(task)
     }
 
-    /// Of the members that have a copy of a task's state: the first, or one after it that has less to do, as has its process.
+    /// Picks a member that has a task's state: the first, or a later one if both it and its process are less loaded.
     fn best_copy(&self, task: &Task, on_new_process: bool) -> Option<usize> {
         let mut best: Option<usize> = None;
         for &member in self.copies.get(task).into_iter().flatten() {

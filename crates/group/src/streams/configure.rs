@@ -1,4 +1,4 @@
-//! Which internal topics a topology needs, with how many partitions, and what is wrong with its topics. Source: Kafka's
+//! Computes a topology's internal topics and their partition counts, and validates its topics. Source: Kafka's
 //! `InternalTopicManager`, `RepartitionTopics` and `CopartitionedTopicsEnforcer`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -21,11 +21,11 @@ pub(crate) struct Configured {
     pub(crate) epoch: i32,
     /// Of its topics.
     pub(crate) hash: i64,
-    /// By id. Empty where topics of others are missing, or wrong.
+    /// By id. Empty if source topics are missing or invalid.
     pub(crate) subtopologies: BTreeMap<Str, ConfiguredSubtopology>,
     /// How many partitions each internal topic has, or is to have.
     pub(crate) partitions: BTreeMap<Str, i32>,
-    /// Internal topics that are to be made.
+    /// The internal topics to create.
     pub(crate) missing: Vec<CreatableTopic>,
     /// The reason why no task can be assigned yet.
     pub(crate) trouble: Option<Status>,
@@ -43,14 +43,14 @@ pub(crate) struct ConfiguredSubtopology {
 enum Wrong {
     /// The topics can change.
     Topics(Status),
-    /// The topology itself is to blame.
+    /// The topology itself is invalid.
     Topology(String),
 }
 
-/// `hash`: of the topics.
+/// `hash` is the hash of the topics.
 ///
 /// # Errors
-/// `STREAMS_INVALID_TOPOLOGY` where no topics could make it work.
+/// Returns `STREAMS_INVALID_TOPOLOGY` if the topology cannot work with any topics.
 pub(crate) fn configure(
     topology: &Topology,
     hash: i64,
@@ -145,8 +145,8 @@ impl<'a> Configuring<'a> {
         }
     }
 
-    /// A repartition topic has as many partitions as the topology says, or as the largest source of the subtopology that writes it:
-    /// so what is known of one may settle others.
+    /// A repartition topic has the partition count that the topology specifies, or that of the largest source of the
+    /// subtopology that writes it. Resolving one topic may therefore resolve others.
     fn decide_repartition_topics(&mut self) -> Result<(), Wrong> {
         let subtopologies = self.subtopologies;
         let mut readers: BTreeMap<&Str, Vec<usize>> = BTreeMap::new();
@@ -196,7 +196,7 @@ impl<'a> Configuring<'a> {
         Ok(())
     }
 
-    /// `fixed`: repartition topics, with the partitions that the topology wants; 0 leaves that open.
+    /// `fixed`: the repartition topics with the partition counts that the topology specifies; 0 means unspecified.
     fn align(
         &mut self,
         topics: &BTreeSet<&'a Str>,

@@ -48,7 +48,7 @@ impl StreamsGroups {
     }
 }
 
-/// Internal topics have as many partitions as was found out, once all topics are there.
+/// Once all topics exist, internal topics are reported with their computed partition counts.
 fn topology(topology: &Topology, soft: Option<&Soft>) -> Described {
     let configured = soft.and_then(|soft| soft.configured.as_ref());
     let configured = configured.filter(|of| of.trouble.is_none() && of.epoch == topology.epoch());

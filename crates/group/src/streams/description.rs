@@ -23,12 +23,12 @@ const SOURCE: i8 = 1;
 const PROCESSOR: i8 = 2;
 const SINK: i8 = 3;
 
-/// A member that does not answer is asked again after this long, then after twice as long, up to an hour.
+/// The initial backoff before the description is requested again. It doubles, up to an hour.
 const AGAIN_AFTER: Duration = Duration::from_secs(30);
 const AGAIN_AFTER_MAX: Duration = Duration::from_secs(3600);
 
 impl StreamsGroups {
-    /// Whether the member that is answered is to send the description. One at a time is asked.
+    /// Whether this member should send the description. It is requested from one member at a time.
     pub(crate) fn wants_description(
         &mut self,
         group_id: &Str,

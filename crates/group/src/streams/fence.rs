@@ -80,7 +80,7 @@ impl StreamsGroups {
             soft.stopped_by = None;
             let value = StreamsGroupTargetAssignmentMetadataValue {
                 assignment_epoch: epoch,
-                // The next to join is not to wait for an assignment.
+                // The next member to join must not wait for the assignment interval.
                 assignment_timestamp: 0,
             };
             let record = StreamsRecord::TargetMetadata(Some(value));
@@ -101,7 +101,7 @@ impl StreamsGroups {
         Some(self.remove(group, member_id, turn))
     }
 
-    /// A member has not given back its tasks in time.
+    /// Handles a member that did not revoke its tasks in time.
     pub(crate) fn rebalance_over(
         &mut self,
         group: &Arc<StreamsGroup>,

@@ -1,5 +1,5 @@
-//! The state of a streams group. It changes by its records alone; the maps are persistent, so that a committed state can be
-//! kept beside the newest one.
+//! The state of a streams group. Only records change it. The maps are persistent, so that the committed state can be
+//! kept alongside the latest one.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub struct StreamsGroup {
     pub(crate) metadata: StreamsGroupMetadataValue,
     /// −1 if the target assignment was deleted and the group is about to be.
     pub(crate) assignment_epoch: i32,
-    /// When the target was computed, in milliseconds since 1970; 0 means that the next is not to wait.
+    /// When the target was computed, in milliseconds since 1970. 0 allows the next one immediately.
     pub(crate) assignment_timestamp: i64,
     pub(crate) topology: Option<Arc<Topology>>,
     pub(crate) members: OrdMap<Str, Arc<StreamsMember>>,
@@ -76,7 +76,7 @@ impl StreamsGroup {
         self.members.get(self.static_members.get(instance_id)?)
     }
 
-    /// As in ListGroups. Looks at all members where the group is not empty and has its target.
+    /// The state as ListGroups reports it. Scans all members if the group is not empty and has its target.
     pub fn state(&self) -> &'static str {
         let validated = self.metadata.validated_topology_epoch;
         let target = self.assignment_epoch;

@@ -30,7 +30,7 @@ use crate::streams::topology::{Topology, from_request};
 use crate::streams::{Change, JOIN_EPOCH, LEAVE_STATIC_EPOCH, Write};
 use crate::turn::{Timer, Turn, after_ms, may_assign};
 
-/// The answer to a heartbeat, with the internal topics that are to be made in the name of the client.
+/// A heartbeat response, with the internal topics to create on behalf of the client.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StreamsHeartbeat {
     pub response: StreamsGroupHeartbeatResponse,
@@ -267,7 +267,7 @@ impl StreamsGroups {
         (epoch, target)
     }
 
-    /// The time in which a new group waits for more members is over.
+    /// Handles the end of a new group's initial rebalance delay.
     pub(crate) fn initial_delay_over(
         &mut self,
         group: &Arc<StreamsGroup>,

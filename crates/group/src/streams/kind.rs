@@ -12,7 +12,7 @@ use crate::streams::group::StreamsGroup;
 use crate::streams::member::StreamsMember;
 
 impl StreamsGroup {
-    /// A member that has moved on may commit for tasks that it has had since this epoch or before.
+    /// A member whose epoch has advanced may commit for tasks that it has owned since this epoch or earlier.
     fn had_since(
         &self,
         member: &StreamsMember,
@@ -57,7 +57,7 @@ impl GroupKind for StreamsGroup {
         topology.is_some_and(|topology| topology.sources.contains_key(topic))
     }
 
-    /// The retention of each offset counts from its own commit.
+    /// Each offset's retention starts at its own commit.
     fn offsets_expire_since(&self) -> Option<ExpiresSince> {
         Some(ExpiresSince::Commit)
     }

@@ -14,11 +14,11 @@ use crate::streams::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_STATIC_EPOCH};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberState {
     Stable,
-    /// It has to give tasks back first.
+    /// It must revoke tasks first.
     UnrevokedTasks,
     /// It waits for tasks that others still have.
     UnreleasedTasks,
-    /// Written by a release that this one does not know.
+    /// Written by an unknown release.
     Unknown,
 }
 
@@ -137,7 +137,7 @@ impl StreamsMember {
             && self.process_id == other.process_id
     }
 
-    /// A static member that will come back: it keeps its tasks, and the member that takes its place may commit for them.
+    /// A static member that leaves temporarily keeps its tasks, and its replacement may commit for them.
     pub(crate) fn away(&self) -> StreamsMember {
         let mut assigned = MemberTasks::clone(&self.assigned);
         assigned.active.values_mut().for_each(|epoch| *epoch = 0);

@@ -56,7 +56,7 @@ fn each(lists: &[TaskIds]) -> impl Iterator<Item = Task> {
     })
 }
 
-/// What the step depends on.
+/// The inputs of a reconciliation step.
 pub(crate) struct Reconciling<'a> {
     pub(crate) group: &'a StreamsGroup,
     pub(crate) target_epoch: i32,
@@ -97,10 +97,10 @@ impl Difference {
 }
 
 impl Reconciling<'_> {
-    /// The member after the step; the same where there is nothing to do.
+    /// Returns the member after the step, unchanged if there is nothing to do.
     ///
     /// # Errors
-    /// `FENCED_MEMBER_EPOCH` for a member in a state that this release does not know, until it has given up everything.
+    /// Returns `FENCED_MEMBER_EPOCH` for a member in an unknown state, until it has released all tasks.
     pub(crate) fn step(&self, member: &StreamsMember) -> Result<StreamsMember, ErrorCode> {
         Ok(match member.state {
             MemberState::Stable if member.epoch == self.target_epoch => member.clone(),
@@ -140,7 +140,7 @@ impl Reconciling<'_> {
                 warmup.revoked.remove(task);
             }
         }
-        // A copy becomes the active task in its place: it is never given back, but kept until the task is free.
+        // A standby is promoted in place: it is not revoked, but kept until the active task is free.
         let becomes_active = |task: &Task| self.target.active.contains(task);
         standby.revoked.retain(|task| !becomes_active(task));
         warmup.revoked.retain(|task| !becomes_active(task));

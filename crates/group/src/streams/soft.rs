@@ -29,7 +29,7 @@ pub(crate) struct Soft {
     pub(crate) end_offsets: BTreeMap<Str, BTreeMap<Task, i64>>,
     /// Incremented when members must receive new endpoint information.
     pub(crate) endpoints_epoch: i32,
-    /// The member that has asked all others to stop.
+    /// The member that requested an application shutdown.
     pub(crate) stopped_by: Option<Str>,
     pub(crate) description: Option<DescriptionRequests>,
 }

@@ -12,13 +12,13 @@ use crate::streams::configure::Configured;
 use crate::streams::group::StreamsGroup;
 use crate::streams::member::StreamsMember;
 
-/// What the assignment is for.
+/// The inputs of the assignment.
 pub(crate) struct Targeting<'a> {
     pub(crate) group: &'a StreamsGroup,
     pub(crate) configured: &'a Configured,
     pub(crate) epoch: i32,
     pub(crate) standbys: usize,
-    /// How far each member's state is, by member.
+    /// The task offsets of each member.
     pub(crate) offsets: &'a BTreeMap<Str, BTreeMap<Task, i64>>,
     pub(crate) now: Now,
 }

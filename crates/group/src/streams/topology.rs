@@ -1,4 +1,4 @@
-//! The topology of a streams application, as its members bring it.
+//! The topology of a streams application, as its members send it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use milena_protocol::streams_group_topology_value::{
 use crate::kind::{Refusal, refuse};
 use crate::record::{RecordedTopology, own_subtopology};
 
-/// A topology, with what follows from it.
+/// A topology with derived data.
 #[derive(Clone, Debug)]
 pub struct Topology {
     pub(crate) record: RecordedTopology,
@@ -45,7 +45,7 @@ impl Topology {
         self.record.epoch
     }
 
-    /// Whether the two describe the same work; the order of subtopologies says nothing.
+    /// Whether the two are equivalent, ignoring the order of subtopologies.
     pub(crate) fn is_same(&self, other: &RecordedTopology) -> bool {
         let by_id = |of: &RecordedTopology| {
             let mut all: Vec<Subtopology> = of.subtopologies.clone();
@@ -56,7 +56,7 @@ impl Topology {
     }
 }
 
-/// What a subtopology reads: topics of others, and repartition topics.
+/// A subtopology's inputs: external source topics and repartition topics.
 pub(crate) fn sources_of(subtopology: &Subtopology) -> impl Iterator<Item = &Str> {
     let internal = subtopology.repartition_source_topics.iter();
     let internal = internal.map(|topic| &topic.name);
@@ -78,10 +78,10 @@ pub(crate) fn copartitioned<'a>(
     external.chain(internal).collect()
 }
 
-/// The topology that a member brings, as it will be recorded.
+/// Converts a member's topology to its record.
 ///
 /// # Errors
-/// `STREAMS_INVALID_TOPOLOGY` where it contradicts itself.
+/// Returns `STREAMS_INVALID_TOPOLOGY` if it is inconsistent.
 pub(crate) fn from_request(topology: &request::Topology) -> Result<RecordedTopology, Refusal> {
     let invalid = |why: String| refuse(ErrorCode::StreamsInvalidTopology, why);
     if topology.epoch < 0 {

@@ -1,5 +1,5 @@
-//! The hash of what a group depends on (KIP-1101): id, name, partitions and racks of the topics that it subscribes to.
-//! It is recorded, and compared by Kafka's brokers too, so it has Kafka's bytes: XXH3 over what hash4j puts together.
+//! The metadata hash of a group (KIP-1101), over the id, name, partitions and racks of its subscribed topics. Kafka's
+//! brokers also compare the recorded hash, so it must match theirs: XXH3 over hash4j's serialization.
 
 use milena_base::Uuid;
 use milena_protocol::Str;
@@ -39,7 +39,7 @@ fn put_int(bytes: &mut Vec<u8>, number: usize) {
     bytes.extend((number as u32).to_le_bytes());
 }
 
-/// UTF-16, then how many units that were.
+/// The UTF-16 code units, followed by their count.
 fn put_string(bytes: &mut Vec<u8>, text: &str) {
     let before = bytes.len();
     bytes.extend(text.encode_utf16().flat_map(u16::to_le_bytes));

@@ -29,7 +29,7 @@ impl<'a> Ids<'a> {
         }
     }
 
-    /// In the order in which Kafka goes through the names.
+    /// In Kafka's iteration order of the names.
     pub(crate) fn of(&mut self, names: Arc<BTreeSet<Str>>) -> Arc<[Uuid]> {
         if let Some((last, ids)) = &self.last
             && (Arc::ptr_eq(last, &names) || *last == names)

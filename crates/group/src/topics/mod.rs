@@ -32,8 +32,8 @@ pub trait Topics {
     fn consumer_protocol(&self) -> bool {
         true
     }
-    /// Whether the cluster was taken over from ZooKeeper and may still go back, so that its old brokers have to be able to read
-    /// what is written.
+    /// Whether a ZooKeeper migration can still be rolled back, so that the old brokers must be able to read new
+    /// records.
     fn may_go_back(&self) -> bool {
         false
     }
@@ -57,7 +57,7 @@ pub trait Topics {
     }
 }
 
-/// A topic that is gone.
+/// A deleted topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeletedTopic {
     pub name: Str,

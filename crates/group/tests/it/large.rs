@@ -1,5 +1,5 @@
-//! A consumer group of 1,000 members and 10,000 partitions: what settling takes, and what the loss of one member does.
-//! Counts, not times: a rebalance writes about those alone whom it moves.
+//! A consumer group of 1,000 members and 10,000 partitions: the cost of converging, and the effect of losing one
+//! member. It checks counts, not times: a rebalance writes records only for the affected members.
 
 use std::collections::BTreeMap;
 

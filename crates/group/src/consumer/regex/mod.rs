@@ -1,12 +1,12 @@
-//! Regular expressions over topic names, in RE2's syntax as RE2/J takes it for Kafka's brokers. A name is matched as a
-//! whole. Topic names are ASCII, so a class of characters is a mask of 128 bits; what is beyond ASCII never matches.
-//! Matching any expression takes time in proportion to its length times that of the name.
+//! Regular expressions over topic names, in the RE2/J syntax that Kafka's brokers accept. The whole name must match.
+//! Topic names are ASCII, so a character class is a 128-bit mask and non-ASCII characters never match. Matching time is
+//! proportional to the length of the expression times that of the name.
 
 mod parse;
 
 use parse::Node;
 
-/// States of a compiled expression, at most.
+/// The maximum number of states of a compiled expression.
 const STATES_MAX: usize = 10_000;
 
 #[derive(Clone, Copy, Debug)]
@@ -17,7 +17,7 @@ enum State {
     Fork(usize, usize),
     Begin,
     End,
-    /// Whether this is to be the edge of a word.
+    /// Whether a word boundary is required or forbidden.
     Word(bool),
     Match,
 }
@@ -28,7 +28,7 @@ pub struct Regex(Vec<State>);
 
 impl Regex {
     /// # Errors
-    /// What is wrong with it, without a full stop.
+    /// Returns a description of the syntax error, without a final period.
     pub fn parse(text: &str) -> Result<Regex, String> {
         let node = parse::parse(text)?;
         let mut states = Vec::new();
@@ -83,7 +83,7 @@ fn is_edge(text: &[u8], at: usize) -> bool {
     word(at.checked_sub(1).and_then(|at| text.get(at))) != word(text.get(at))
 }
 
-/// A set of states, in the order in which they came.
+/// A set of states in insertion order.
 struct Active {
     list: Vec<usize>,
     there: Vec<bool>,
@@ -116,7 +116,7 @@ impl Active {
     }
 }
 
-/// Appends states that go on with the one after them.
+/// Appends states that continue with the following state.
 fn compile(node: &Node, states: &mut Vec<State>) -> Result<(), String> {
     if states.len() >= STATES_MAX {
         return Err("expression is too large".into());

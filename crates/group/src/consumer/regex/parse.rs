@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::iter::Peekable;
 use std::str::Chars;
 
-/// Counted repetition, at most.
+/// The maximum repetition count.
 const REPEAT_MAX: u32 = 1_000;
-/// Groups within groups, at most.
+/// The maximum nesting depth of groups.
 const DEPTH_MAX: usize = 100;
 
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ impl Parser<'_> {
         self.rest.next_if_eq(&wanted).is_some()
     }
 
-    /// Takes a text if it is next, whole.
+    /// Consumes the text if it comes next.
     fn eat_all(&mut self, wanted: &str) -> bool {
         let mut ahead = self.rest.clone();
         let there = wanted.chars().all(|c| ahead.next() == Some(c));
@@ -149,7 +149,7 @@ impl Parser<'_> {
         Ok(Some((min, max)))
     }
 
-    /// One thing that can be repeated, or none: flags are nothing.
+    /// Parses one repeatable atom. A flags group yields none.
     fn one(&mut self, nodes: &mut Vec<Node>) -> Result<(), String> {
         let Some(c) = self.rest.next() else {
             return Ok(());
@@ -183,7 +183,7 @@ impl Parser<'_> {
             if self.eat_all("P<") || self.eat('<') {
                 self.name()?;
             } else if self.flags()? {
-                // They hold until the group around them ends.
+                // Flags apply until the enclosing group ends.
                 return Ok(());
             }
         }
@@ -445,7 +445,7 @@ impl Parser<'_> {
     }
 }
 
-/// Digits, without a sign and without a zero before others.
+/// Parses digits without a sign or leading zeros.
 fn number(chars: &mut Peekable<Chars<'_>>) -> Option<u32> {
     let first = chars.next_if(char::is_ascii_digit)?;
     let mut number = first.to_digit(10)?;
