@@ -17,7 +17,7 @@ const READ_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub(crate) struct ControlHistory {
     static_voters: VoterSet,
-    /// Offset −1 stands for the bootstrap snapshot, whose voters are not in the log yet.
+    /// Offset −1 denotes the bootstrap snapshot, whose voters are not in the log yet.
     voters: BTreeMap<Offset, VoterSet>,
     kraft_versions: BTreeMap<Offset, i16>,
     /// The first offset that was not read yet.

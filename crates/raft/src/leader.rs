@@ -18,7 +18,7 @@ const CAUGHT_UP_SESSION: Duration = Duration::from_secs(3600);
 /// The largest number of observers. A fetch may name any replica id, so only the latest ones are remembered.
 const OBSERVERS_MAX: usize = 10_000;
 
-/// What the leader knows about one replica.
+/// The leader's state for one replica.
 #[derive(Clone, Debug)]
 pub(crate) struct ReplicaState {
     pub key: ReplicaKey,
@@ -66,7 +66,7 @@ pub(crate) struct Leader {
     observers: BTreeMap<ReplicaKey, ReplicaState>,
     forget_observers_at: Instant,
     pub high_watermark: Option<Offset>,
-    /// Whether the owner was told that it can append records.
+    /// Whether the owner was notified that it can append records.
     pub active: bool,
     /// Voters that have fetched since `check_quorum_at` was set.
     fetched: BTreeSet<BrokerId>,

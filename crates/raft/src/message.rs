@@ -111,7 +111,7 @@ pub enum RaftRequest {
     AddRaftVoter(AddRaftVoterRequest),
     RemoveRaftVoter(RemoveRaftVoterRequest),
     UpdateRaftVoter(UpdateRaftVoterRequest),
-    /// The leader asks a replica that wants to become a voter. The node's listener answers, not this state machine.
+    /// Sent by the leader to a prospective voter. The node's listener responds, not this state machine.
     ApiVersions(ApiVersionsRequest),
 }
 
@@ -131,7 +131,7 @@ pub enum RaftResponse {
 }
 
 impl RaftResponse {
-    /// Version 0 of these does not say where the leader listens (KIP-853).
+    /// Version 0 of these lacks the leader's endpoints (KIP-853).
     pub(crate) fn leave_out_endpoints(&mut self) {
         match self {
             RaftResponse::Vote(response) => response.node_endpoints.clear(),
@@ -154,7 +154,7 @@ pub enum Unanswered {
     UnsupportedVersion,
 }
 
-/// The target of a request. A negative id stands for a bootstrap server, whose node id is unknown.
+/// The target of a request. A negative id denotes a bootstrap server, whose node id is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Peer {
     pub id: BrokerId,
@@ -183,7 +183,7 @@ pub enum Event {
     SnapshotFrozen(SnapshotId),
     /// The controller of this epoch has failed, so the leader resigns. Ignored in any other epoch.
     Resign(Epoch),
-    /// The node stops, so the leader resigns. [`Effect::Stopped`] says when the node is no longer needed.
+    /// The node is stopping, so the leader resigns. [`Effect::Stopped`] signals when the node is no longer needed.
     Stop,
 }
 
@@ -194,8 +194,8 @@ pub struct LeaderAndEpoch {
     pub epoch: Epoch,
 }
 
-/// What the owner has to do, **in this order**. An effect may begin only when all effects before it are done. So a vote
-/// is durable before it is sent.
+/// The actions that the owner must perform, **in this order**. An effect may begin only when all earlier effects are
+/// done, so a vote is durable before it is sent.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
     /// Replace the file `quorum-state` by these bytes, durably. A failure stops the node.

@@ -13,7 +13,7 @@ use crate::voters::ReplicaKey;
 /// Name of the file, in the metadata partition's directory.
 pub const QUORUM_STATE_FILE: &str = "quorum-state";
 
-/// What a replica has to remember about its epoch after a restart.
+/// The election state that a replica must persist across restarts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumState {
     pub epoch: Epoch,

@@ -82,7 +82,7 @@ pub(crate) struct Follower {
     pub update_at: Instant,
     /// Whether the leader has this voter's report. It matters in `kraft.version` 0, where no record holds it.
     pub has_updated: bool,
-    /// Whether appended records are not on disk yet. The next fetch would tell the leader that they are.
+    /// Whether appended records are not on disk yet. The next fetch would wrongly report them as durable.
     pub unflushed: bool,
     /// Whether the leader has the same last batch as this log.
     pub last_batch_matches: bool,

@@ -96,15 +96,15 @@ impl Raft {
                 true
             }
         };
-        // After news about the leader, the next request goes out at once.
+        // After a leader change, the next request is sent immediately.
         if !understood && self.leader_and_epoch() == before {
             self.peers.pause(from, now.mono);
         }
         Ok(())
     }
 
-    /// Tells the operator about a peer that belongs to another cluster, that votes with another directory, or that refuses
-    /// this node. Only the operator can change that.
+    /// Reports a peer that belongs to another cluster, votes with another directory, or does not authorize this node.
+    /// Only the operator can fix these problems.
     fn report_foreign_peer(&self, from: BrokerId, response: &RaftResponse, out: &mut Vec<Effect>) {
         let Some(error) = error_of(response).and_then(ErrorCode::from_code) else {
             return;

@@ -165,7 +165,7 @@ impl Raft {
         }
     }
 
-    /// The ApiVersions answer of the replica that wants to become a voter. Returns `false` if the answer is invalid.
+    /// Handles the ApiVersions response of the prospective voter. Returns `false` if the response is invalid.
     pub(super) fn on_api_versions(
         &mut self,
         from: BrokerId,
@@ -239,7 +239,7 @@ impl Raft {
         added.ok_or((ErrorCode::DuplicateVoter, None))
     }
 
-    /// The replica that wants to become a voter did not answer.
+    /// The prospective voter did not respond.
     pub(super) fn on_new_voter_unanswered(&mut self, from: BrokerId, out: &mut Vec<Effect>) {
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -301,7 +301,7 @@ impl Raft {
         })
     }
 
-    /// A voter reports its addresses and the `kraft.version`s that it supports. It is answered at once.
+    /// A voter reports its addresses and supported `kraft.version`s. The response is immediate.
     pub(super) fn on_update_voter(
         &mut self,
         request: &UpdateRaftVoterRequest,

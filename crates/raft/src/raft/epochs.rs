@@ -1,4 +1,4 @@
-//! The beginning and the end of an epoch: BeginQuorumEpoch, EndQuorumEpoch, and what any message says about the leader.
+//! Epoch transitions: BeginQuorumEpoch, EndQuorumEpoch, and the leader information in any message.
 
 use std::time::Duration;
 
@@ -112,7 +112,7 @@ impl Raft {
         }
     }
 
-    /// Tells the other voters that this replica leads.
+    /// Announces this replica's leadership to the other voters.
     pub(super) fn send_begin_quorum(&mut self, now: Now, out: &mut Vec<Effect>) {
         let own = self.config.node;
         let others: Vec<BrokerId> = self
@@ -248,7 +248,7 @@ impl Raft {
         }
     }
 
-    /// Tells the voters that have not acknowledged it yet that this replica has resigned.
+    /// Announces this replica's resignation to the voters that have not acknowledged it yet.
     pub(super) fn send_end_quorum(&mut self, now: Now, out: &mut Vec<Effect>) {
         let unacknowledged: Vec<BrokerId> = match &self.role {
             Role::Resigned(role) => role.unacknowledged.iter().copied().collect(),

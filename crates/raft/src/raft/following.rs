@@ -43,7 +43,7 @@ impl Raft {
         now: Now,
         out: &mut Vec<Effect>,
     ) -> Result<(), Fault> {
-        // A vote counts for its own epoch only.
+        // A vote is valid only in its own epoch.
         let voted = self.role.voted().filter(|_| epoch == self.epoch);
         self.epoch = epoch;
         let role = self.follower(leader, voted, now.mono);

@@ -1,6 +1,6 @@
-//! What a follower reports to the leader, once in each fetch timeout. A voter reports its address and versions
-//! (KIP-853). An observer with `controller.quorum.auto.join.enable` asks to become a voter (KIP-1186);
-//! unlike Apache Kafka's, one that was taken out while it runs stays out until it is started again.
+//! A follower's reports to the leader, sent once per fetch timeout. A voter reports its address and versions (KIP-853).
+//! An observer with `controller.quorum.auto.join.enable` requests to become a voter (KIP-1186). Unlike in Apache Kafka,
+//! a voter that is removed while running does not rejoin until it is restarted.
 
 use milena_base::{BrokerId, Epoch, ErrorCode, Now};
 use milena_protocol::{
@@ -39,7 +39,7 @@ impl Raft {
         }
     }
 
-    /// What a leader wrote and could not commit may be gone tomorrow.
+    /// A leader's uncommitted records may still be truncated.
     fn are_voters_committed(&self) -> bool {
         let written = self.control.voters_offset();
         written.is_some_and(|at| self.high_watermark.is_some_and(|committed| at < committed))

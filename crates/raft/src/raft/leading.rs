@@ -19,7 +19,8 @@ use crate::voters::ReplicaKey;
 
 /// The first version of Fetch with topic ids.
 const TOPIC_IDS_FROM: i16 = 13;
-/// The first version of Fetch whose answer says who leads. No replica asks in an older one: it could not say what it has.
+/// The first Fetch version whose response names the leader. Replicas never use an older one, which could not describe
+/// their log.
 const FETCH_LEADER_FROM: i16 = 12;
 /// The first version of Fetch and FetchSnapshot whose answer has the leader's address.
 const FETCH_ENDPOINTS_FROM: i16 = 17;
@@ -190,7 +191,7 @@ impl Raft {
         self.answer_parked(now, out)
     }
 
-    /// Tells the owner that it can append, once the first record of this epoch is committed.
+    /// Notifies the owner that it can append, once the first record of this epoch is committed.
     pub(super) fn announce_active(&mut self, out: &mut Vec<Effect>) {
         let next_offset = self.log.end_offset();
         let Role::Leader(leader) = &mut self.role else {

@@ -94,7 +94,8 @@ pub struct Raft {
     collects_until: Option<Instant>,
     stopping: bool,
     stopped: bool,
-    /// It has voted in this life. Whoever takes it out wants it so: it does not join again by itself.
+    /// Whether it has been a voter since it started. Its removal is then deliberate, so it does not rejoin
+    /// automatically.
     has_voted: bool,
 }
 
@@ -336,7 +337,7 @@ impl Raft {
         self.control.voters()
     }
 
-    /// Who has this replica's vote in its epoch.
+    /// The candidate that this replica voted for in its epoch.
     pub fn vote(&self) -> Option<BrokerId> {
         match self.role {
             Role::Leader(_) | Role::Resigned(_) => Some(self.config.node),
@@ -350,7 +351,7 @@ impl Raft {
         set.is_some_and(|at| self.high_watermark.is_none_or(|hw| at >= hw))
     }
 
-    /// How many observers read this leader's log; none where this replica does not lead.
+    /// The number of observers that fetch from this leader; none if this replica is not the leader.
     pub fn observers(&mut self, now: Now) -> usize {
         match &mut self.role {
             Role::Leader(leader) => leader.observer_states(now.mono).count(),
@@ -452,7 +453,7 @@ impl Raft {
         Ok(())
     }
 
-    /// Tells the owner if the leader or the epoch has changed.
+    /// Notifies the owner if the leader or the epoch has changed.
     fn announce(&mut self, out: &mut Vec<Effect>) {
         let leader = self.leader_and_epoch();
         if self.announced != Some(leader) {

@@ -16,7 +16,7 @@ struct Stored {
     bytes: Bytes,
 }
 
-/// What outlives the process.
+/// The state that survives a restart.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
     start: Offset,
