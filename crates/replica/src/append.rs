@@ -29,7 +29,7 @@ pub struct Appended {
 /// Why nothing was appended.
 #[derive(Debug)]
 pub enum AppendRefused {
-    /// The client made a mistake; the text says which.
+    /// A client error, described by the text.
     Refused(ErrorCode, String),
     /// The disk failed. The owner of the log directory decides what happens next.
     Fault(Fault),
@@ -190,7 +190,7 @@ impl Partition {
         })
     }
 
-    /// Raises the log start offset (DeleteRecords); −1 stands for the high watermark. Returns the new log start offset.
+    /// Raises the log start offset (DeleteRecords); −1 means the high watermark. Returns the new log start offset.
     pub fn delete_records(&self, before: Offset) -> Result<Offset, AppendRefused> {
         let mut inner = self.lock();
         let Inner { log, role, .. } = &mut *inner;

@@ -14,13 +14,13 @@ use crate::partition::Inner;
 use crate::role::Role;
 use crate::{AppendRefused, Divergence, Partition};
 
-/// What a follower has appended.
+/// The result of a follower's append.
 #[derive(Debug)]
 pub struct Replicated {
     /// The log end offset, from which the next fetch begins. With `flush.messages=1` that fetch has to wait until
     /// `flush` has run.
     pub log_end: Offset,
-    /// Whether the high watermark moved. Then consumers that read from this replica may go on.
+    /// Whether the high watermark advanced, in which case fetches that wait on this replica may complete.
     pub high_watermark_moved: bool,
     /// The flush that this append needs; see [`Partition::make_durable`].
     pub flush: Option<Flush>,
@@ -181,7 +181,7 @@ impl Partition {
         Ok(())
     }
 
-    /// The log, if it has not changed since the fetch from `position`. The last leader epoch tells a log that was
+    /// The log, if it has not changed since the fetch from `position`. The last leader epoch detects a log that was
     /// truncated and has grown to the same length again.
     fn unchanged<'a>(
         &self,

@@ -40,7 +40,7 @@ pub struct FollowerWait {
     pub high_watermark_moved: bool,
 }
 
-/// How a proposal ended.
+/// The outcome of a proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IsrAnswer {
     /// The controller has this ISR, from this proposal or from an earlier one.

@@ -250,8 +250,8 @@ impl Partition {
         moved
     }
 
-    /// Becomes a follower of `assignment.leader`. The log is not truncated yet. That happens when the leader has said
-    /// where the logs diverge ([`Partition::truncate_to_divergence`]).
+    /// Becomes a follower of `assignment.leader`. The log is truncated later, when the leader reports where the logs
+    /// diverge ([`Partition::truncate_to_divergence`]).
     pub fn follow(&self, assignment: &Assignment) {
         let mut inner = self.lock();
         if inner.log.is_none() || inner.role.is_newer_than(assignment) {
@@ -272,8 +272,8 @@ impl Partition {
         self.publish_offline();
     }
 
-    /// Publishes an offline role with the leader epoch. The epoch tells a failed directory from a partition that was
-    /// never assigned.
+    /// Publishes an offline role with the leader epoch. The epoch distinguishes a failed directory from a partition
+    /// that was never assigned.
     fn publish_offline(&self) {
         let view = RoleView {
             leader_epoch: self.role().leader_epoch,

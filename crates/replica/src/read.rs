@@ -100,9 +100,8 @@ impl Partition {
         Ok(answer)
     }
 
-    /// Reads for a follower, and takes note of its fetch: `wanted.offset` is the follower's log end offset. The high
-    /// watermark in the answer takes the fetch into account. A fetch with an error, or one that tells the follower to
-    /// truncate, does not count.
+    /// Reads for a follower and records its fetch: `wanted.offset` is the follower's log end offset. The returned high
+    /// watermark includes this fetch. A fetch that fails or requires truncation is not recorded.
     pub fn read_as_follower(
         &self,
         wanted: PartitionRead,

@@ -51,7 +51,7 @@ pub struct Follower {
     pub partition_epoch: i32,
 }
 
-/// What a follower's fetch says about the follower.
+/// The follower state reported in a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchNote {
     pub follower: BrokerId,
@@ -62,7 +62,7 @@ pub struct FetchNote {
     pub broker_epoch: i64,
 }
 
-/// What the leader knows about another replica.
+/// The leader's state for another replica.
 #[derive(Clone, Copy, Debug)]
 struct ReplicaProgress {
     log_end: Offset,

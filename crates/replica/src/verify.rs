@@ -41,8 +41,8 @@ const VERIFYING_FEW: usize = 64;
 /// The first `transaction.version` in which a marker carries the epoch of the next transaction.
 const EPOCH_BUMP_FROM: i16 = 2;
 
-/// A verification, before or after the coordinator's answer. It is valid for one batch. The verification ends when the
-/// last clone of its guard is dropped, so a request that fails does not have to tell the partition.
+/// A verification, before or after the coordinator's response. It is valid for one batch. It ends when the last clone
+/// of its guard is dropped, so a failed request does not have to notify the partition.
 #[derive(Clone, Debug)]
 pub struct VerificationGuard(Arc<()>);
 
@@ -56,7 +56,7 @@ pub enum Verification {
     Ask(VerificationGuard),
 }
 
-/// What is known about the transaction of a batch when the batch is appended.
+/// The verification state of a batch's transaction at append time.
 #[derive(Clone, Debug)]
 pub enum TransactionCheck {
     /// The batch needs no verification.

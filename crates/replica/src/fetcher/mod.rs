@@ -54,7 +54,7 @@ impl FetchPosition {
     }
 }
 
-/// What a follower's log holds now.
+/// The current state of a follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogState {
     pub log_end: Offset,
@@ -88,7 +88,7 @@ pub enum NextRequest {
     Offsets(Vec<(TopicIdPartition, Epoch, LeaderOffset)>),
 }
 
-/// What happened to a whole request.
+/// The outcome of a whole request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestOutcome {
     /// The leader answered, with this fetch session; 0 means none.
@@ -100,14 +100,15 @@ pub enum RequestOutcome {
     Lost,
 }
 
-/// What a fetch answer says about one partition.
+/// One partition's result in a fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionAnswer {
     pub error: ErrorCode,
     pub divergence: Option<Divergence>,
 }
 
-/// What the owner does after a partition's answer. Then it calls [`Fetcher::on_action_done`], except after `Nothing`.
+/// The owner's action for a partition's result. Afterwards it calls [`Fetcher::on_action_done`], except after
+/// `Nothing`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FollowerAction {
     /// Append the batches to the log, if that still ends at `fetched_from`. An answer without batches has a high
@@ -145,7 +146,7 @@ pub enum OutOfRangeAction {
     Nothing,
 }
 
-/// How an action ended.
+/// The outcome of an action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ActionOutcome {
     /// The action is done; `lag` is the number of records that the follower lacks up to the leader's high watermark.
@@ -193,7 +194,7 @@ pub struct Fetcher {
 }
 
 impl Fetcher {
-    /// `backoff` says how long a partition with an error is left out (`replica.fetch.backoff.ms`).
+    /// `backoff` is how long a partition is excluded after an error (`replica.fetch.backoff.ms`).
     pub fn new(backoff: Duration) -> Fetcher {
         Fetcher {
             partitions: BTreeMap::new(),
@@ -372,7 +373,7 @@ impl Fetcher {
         }
     }
 
-    /// What to do with one partition of a fetch answer.
+    /// Returns the action for one partition of a fetch response.
     pub fn on_partition_answer(
         &mut self,
         id: TopicIdPartition,

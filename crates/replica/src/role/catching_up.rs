@@ -19,7 +19,7 @@ use super::{Leader, ReplicaProgress};
 const FETCHES: u32 = 4;
 /// After a wait without success, the next wait for the same follower begins after this many times its length.
 const PAUSES: u32 = 10;
-/// The shortest wait. A shorter time between two fetches says little about the follower.
+/// The minimum wait. A shorter interval between two fetches is not a reliable measure of the follower.
 const PATIENCE_MIN: Duration = Duration::from_millis(20);
 /// The longest wait is this part of `replica.lag.time.max.ms`.
 const LAG_PART: u32 = 8;
