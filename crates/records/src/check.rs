@@ -277,7 +277,7 @@ impl<'a> RecordRules<'a> {
         }
     }
 
-    /// Reads all records. An error in the structure ends this at once. Errors of single records are collected.
+    /// Reads all records. A structural error fails immediately; errors in individual records are collected.
     fn walk(
         mut self,
         source: &mut impl RecordSource,

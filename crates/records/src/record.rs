@@ -67,7 +67,7 @@ impl Default for Limits {
 pub enum RecordError {
     /// The bytes end within a record.
     Cut,
-    /// The structure is damaged. The text says how.
+    /// The structure is corrupt, as described by the text.
     Malformed(&'static str),
     /// A record is larger than the limit, in bytes.
     TooLarge { bytes: u32, max: u32 },

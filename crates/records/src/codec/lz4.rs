@@ -38,7 +38,7 @@ impl<'a> Unlz4<'a> {
         }
     }
 
-    /// The same without looking at the checksum of the head.
+    /// Opens a frame without verifying the header checksum.
     pub(super) fn with_any_head(compressed: &'a [u8]) -> io::Result<Unlz4<'a>> {
         Unlz4::open(compressed).map(|(reader, _)| reader)
     }

@@ -115,7 +115,7 @@ enum DecoderKind<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    /// Begins to read. A stream of another format is an error at once.
+    /// Starts reading. A stream in another format fails immediately.
     pub fn new(compression: Compression, compressed: &'a [u8]) -> io::Result<Decoder<'a>> {
         let kind = match compression {
             Compression::None => DecoderKind::None(compressed),
@@ -129,7 +129,7 @@ impl<'a> Decoder<'a> {
         Ok(Decoder { kind })
     }
 
-    /// The same for a message of format 0 or 1. In format 0 the checksum of an LZ4 frame's head is a wrong one.
+    /// Starts reading a message of format 0 or 1. In format 0, the LZ4 frame header checksum is incorrect.
     pub(crate) fn of_message(
         compression: Compression,
         magic: i8,

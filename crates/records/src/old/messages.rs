@@ -89,7 +89,7 @@ enum Source<'a> {
     Message(Bytes),
     Inner {
         stream: Box<StreamSource<'a>>,
-        /// What inner offsets count from.
+        /// The base of the inner offsets.
         base: i64,
         is_first: bool,
     },
@@ -197,7 +197,7 @@ fn open_wrapper<'a>(
     })
 }
 
-/// What the inner offsets of a wrapper in format 1 count from.
+/// The base of the inner offsets of a format 1 wrapper.
 fn base_of_inner(wrapper: i64, stream: &mut StreamSource) -> Result<i64, RecordError> {
     if wrapper == 0 {
         return Ok(0); // some clients sent their wrappers with offset 0
