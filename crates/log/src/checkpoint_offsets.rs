@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_checkpoint_line_counts_only_for_a_directory_that_existed_at_the_start() {
+    fn a_checkpoint_line_applies_only_to_a_directory_that_existed_at_startup() {
         let (there, gone) = (TopicPartition::new("a", 0), TopicPartition::new("b", 0));
         let mut lines = CheckpointOffsets::default();
         for (which, offset) in [(Checkpoint::RecoveryPoint, 9), (Checkpoint::LogStart, 5)] {

@@ -92,7 +92,7 @@ impl fmt::Display for AppendError {
 pub enum ReadError {
     /// The offset is below the log start offset or above the log end offset.
     OutOfRange,
-    /// The log has damaged bytes at this offset. The text says where.
+    /// The log is corrupt at this offset. The text gives the location.
     Corrupt(String),
     Fault(Fault),
 }

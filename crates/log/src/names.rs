@@ -73,7 +73,7 @@ impl FileKind {
         dir.join(format!("{:020}{}", offset.0, self.suffix()))
     }
 
-    /// The kind and offset that a plain file name (without `.deleted` and the like) stands for.
+    /// Parses the kind and offset from a plain file name (without a suffix such as `.deleted`).
     pub fn parse(name: &str) -> Option<(FileKind, Offset)> {
         let dot = name.find('.')?;
         let kind = FileKind::ALL
@@ -127,7 +127,7 @@ pub fn directory_as(partition: &TopicPartition, kind: DirectoryKind, unique: Uui
     format!("{topic}{tail}")
 }
 
-/// The partition and the state that a directory name stands for; `None` if it is not the name of a partition directory.
+/// Parses the partition and state from a directory name. Returns `None` if it is not a partition directory.
 pub fn parse_directory(name: &str) -> Option<(TopicPartition, DirectoryKind)> {
     let kinds = [
         ("-delete", DirectoryKind::Deleted),
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn other_files_are_not_taken_for_segments() {
+    fn other_files_are_not_mistaken_for_segments() {
         for name in [
             "00000000000000000042.log.deleted",
             "00000000000000000042.checkpoint",

@@ -9,7 +9,7 @@ pub struct LogOptions {
     pub segment_bytes: u32,
     /// `segment.ms`: a segment is closed when its records span a longer time.
     pub segment_ms: i64,
-    /// `preallocate`: a new segment's log file gets `segment_bytes` at once.
+    /// `preallocate`: a new segment's log file is created with a size of `segment_bytes`.
     pub preallocate: bool,
     /// `segment.jitter.ms`, as a random value: this log's segments are closed earlier by this time.
     pub segment_jitter_ms: i64,

@@ -68,7 +68,7 @@ pub struct CleanerOptions {
 pub enum CleanError {
     /// The log was truncated or deleted, or its log start offset has moved.
     Gone,
-    /// The log has batches that cannot be cleaned, now or later. The text says which.
+    /// The log has batches that can never be cleaned. The text identifies them.
     Uncleanable(String),
     Fault(Fault),
 }

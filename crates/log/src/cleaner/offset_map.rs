@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 
 const HASH_BYTES: usize = 16;
 const ENTRY_BYTES: usize = HASH_BYTES + 8;
-/// The first slots to try come from the hash. After these, the search goes on from slot to slot.
+/// The first slots to try come from the hash. After these, the search uses linear probing.
 const HASHED_PROBES: usize = HASH_BYTES / 4;
 
 pub(super) type HashSecret = [u8; 16];

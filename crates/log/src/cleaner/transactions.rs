@@ -1,5 +1,5 @@
-//! Decides which transactional batches a cleaning can remove, as Kafka's `CleanedTransactionMetadata`. Records of an
-//! aborted transaction go at once. A transaction marker goes when no other batch of its transaction is left.
+//! Decides which transactional batches a cleaning can remove, like Kafka's `CleanedTransactionMetadata`. Aborted
+//! records are removed immediately. A transaction marker is removed when no other batch of its transaction remains.
 
 use std::collections::{BTreeMap, BTreeSet};
 

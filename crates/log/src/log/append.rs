@@ -257,8 +257,8 @@ impl Log {
         }
     }
 
-    /// Messages of formats 0 and 1 have no leader epoch. Epochs before them would say that a log without an epoch at its
-    /// end is the same as the leader's, so they go, as in Kafka.
+    /// Messages of formats 0 and 1 have no leader epoch. Earlier epochs would wrongly suggest that this log matches the
+    /// leader's, so they are cleared, as in Kafka.
     fn forget_epochs(&mut self) {
         if self.shared.epochs.load().latest().is_some() {
             self.update_epochs(|epochs| {

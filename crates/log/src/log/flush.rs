@@ -101,7 +101,8 @@ impl Log {
         }
     }
 
-    /// Writes the leader epoch checkpoint at once. After a truncation, the old one would contradict the next records.
+    /// Writes the leader epoch checkpoint immediately. After a truncation, the old one would contradict the next
+    /// records.
     pub(crate) fn write_epochs(&mut self) -> Result<(), Fault> {
         let version = self.epochs_version.current;
         let text = format_epochs(&self.shared.epochs.load());

@@ -31,7 +31,7 @@ fn path(dir: &Path, upto: Offset) -> PathBuf {
     FileKind::TxnIndex.path(dir, Offset(i64::MAX - upto.0))
 }
 
-/// The offset up to which gaps are allowed, if this file is the one that says so.
+/// The offset up to which gaps are allowed, if this file is the gap marker.
 pub(in crate::log) fn gaps_allowed_by(kind: FileKind, offset: Offset) -> Option<Offset> {
     let is_note = kind == FileKind::TxnIndex && offset > NOTES_FROM;
     is_note.then(|| Offset(i64::MAX - offset.0))

@@ -45,7 +45,7 @@ use files::Listing;
 /// The largest size of a small text file.
 pub(crate) const TEXT_BYTES_MAX: u64 = 16 << 20;
 
-/// What the log directory's checkpoints say about a partition.
+/// A partition's entries in the log directory's checkpoints.
 #[derive(Clone, Copy, Debug)]
 pub struct OpenHints {
     /// Whether the log directory was closed by a clean stop. Then no log needs recovery.
@@ -65,7 +65,7 @@ impl OpenHints {
     };
 }
 
-/// What happened while a log was opened.
+/// A report of the work done to open a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Opened {
     /// Whether the directory was created.
@@ -384,7 +384,7 @@ impl LogLoader<'_> {
             self.producers = None;
         }
         let start = self.hints.log_start;
-        // Without records, only the file names hold a base offset other than 0. So the files are created at once.
+        // Without records, only the file names hold a base offset other than 0, so the files are created immediately.
         let segment = match start == Offset::ZERO && !self.options.preallocate {
             true => Segment::plan(&self.env, start),
             false => Segment::create(&self.env, start, self.options)?,

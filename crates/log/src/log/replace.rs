@@ -9,7 +9,7 @@ use crate::error::Fault;
 use crate::log::Log;
 
 impl Log {
-    /// Renames the partition's directory within the same log directory, durably. Readers and flushes can go on.
+    /// Durably renames the partition's directory within the same log directory. Reads and flushes can continue.
     pub fn rename_dir(&mut self, to: &Path) -> Result<(), Fault> {
         let renamed = self.shared.env.rename(to);
         self.guard(renamed)?;

@@ -21,7 +21,7 @@ use super::{Segment, scan};
 const TOGETHER_BYTES_MAX: u32 = 1 << 20;
 
 impl Segment {
-    /// The scan, if it begins with the batch that the index entry stands for.
+    /// The scan, if it begins with the batch that the index entry refers to.
     pub(super) fn if_at(
         &self,
         mut scan: Scan<SmallWindow>,

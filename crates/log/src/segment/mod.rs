@@ -151,7 +151,7 @@ impl Segment {
         segment
     }
 
-    /// Creates the files of an empty segment. With `preallocate`, the log file gets its full size at once.
+    /// Creates the files of an empty segment. With `preallocate`, the log file is created at its full size.
     pub(crate) fn create(
         env: &Arc<Env>,
         base: Offset,
@@ -243,7 +243,7 @@ impl Segment {
         Ok(self.scan_near(offset, self.size())?.position())
     }
 
-    /// The largest timestamp of the first batch; `None` where there is no batch.
+    /// The largest timestamp of the first batch, or `None` if there is no batch.
     pub(crate) fn first_timestamp(&self) -> io::Result<Option<Timestamp>> {
         let mut scan = Scan::small(self.log_file()?, 0, self.size());
         Ok(scan.next()?.map(|batch| batch.max_timestamp))
@@ -321,7 +321,7 @@ impl Segment {
         self.is_planned.load(Ordering::Acquire)
     }
 
-    /// Creates the missing files. Two threads may do this at once, and neither truncates the other's file.
+    /// Creates the missing files. Two threads may do this concurrently, and neither truncates the other's file.
     fn make_planned(&self, dir: &Path) -> io::Result<()> {
         for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::Log] {
             self.env

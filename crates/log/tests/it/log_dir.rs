@@ -94,7 +94,7 @@ fn checkpoints_of_a_deleted_topic_do_not_count_for_a_new_one_with_its_name() {
 }
 
 #[test]
-fn a_checkpoint_line_without_a_directory_counts_for_no_log() {
+fn a_checkpoint_line_without_a_directory_applies_to_no_log() {
     let disk = filled(&["kept"], &["old", "kept"]);
     let dir = load(&disk);
     assert_eq!((said(&dir, "old"), said(&dir, "kept")), (NOTHING, FIVE));

@@ -85,7 +85,7 @@ fn a_log_of_all_formats_is_read_found_by_time_cut_and_recovered() {
     let (mut log, opened) = home.open_after_crash(Offset::ZERO, Offset::ZERO);
     assert_eq!((opened.truncated_bytes, opened.dropped_segments), (0, 0));
     assert_eq!(offsets(&log), Vec::from_iter(0..500));
-    // Offset 245 lies within a wrapper, which goes as a whole.
+    // Offset 245 is within a wrapper, which is removed as a whole.
     log.truncate_to(Offset(245), at(2_000)).expect("it is cut");
     assert_eq!(offsets(&log), Vec::from_iter(0..240));
     assert_eq!(log.log_end(), Offset(245));

@@ -20,7 +20,7 @@ pub(super) struct Listing {
     pub snapshots: BTreeSet<Offset>,
     pub epochs_len: Option<u64>,
     pub metadata_len: Option<u64>,
-    /// The offset up to which gaps are allowed, if there is a file that says so.
+    /// The offset up to which gaps are allowed, if there is a gap marker file.
     pub gaps_allowed_to: Option<Offset>,
 }
 
