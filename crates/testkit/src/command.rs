@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    #[should_panic = "nobody reads [\"form\"]"]
+    #[should_panic = "unused arguments [\"form\"]"]
     fn a_misspelled_key_panics() {
         let command = Command::parse("fetch form=2");
         assert_eq!(command.find::<i32>("from"), None);

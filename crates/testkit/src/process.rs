@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    #[should_panic = "it said:\nonly this"]
+    #[should_panic = "output:\nonly this"]
     fn waiting_fails_immediately_if_the_process_exits_without_the_line() {
         let process = Process::start(Command::new("echo").arg("only this"));
         process.wait_for("ready", LIMIT);

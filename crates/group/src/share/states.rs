@@ -30,7 +30,7 @@ pub struct After(u64);
 #[derive(Debug)]
 pub(crate) struct Waiting {
     group: Str,
-    /// The group epoch in which the request was sent.
+    /// The leader epoch in which the request was sent.
     epoch: Option<Epoch>,
     partitions: Vec<(TopicIdPartition, StateOperation)>,
     then: Then,
