@@ -1,5 +1,5 @@
-//! Logging in by SASL: SaslHandshake names the mechanism, SaslAuthenticate carries its messages until both ends are content. A
-//! session may end after some time; the same exchange on the same connection prolongs it (KIP-368).
+//! SASL authentication. SaslHandshake selects the mechanism, and SaslAuthenticate carries its messages until the
+//! exchange is complete. If the session has a lifetime, the client re-authenticates on the same connection (KIP-368).
 
 use std::fmt;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use milena_protocol::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 
-/// After this part of a session's time the link logs in again; Apache Kafka's clients do it after 85 to 95 percent.
+/// The fraction of the session lifetime after which the link re-authenticates. Kafka's clients use 85 to 95 percent.
 const AGAIN_AFTER_PERCENT: u32 = 85;
 
 /// The client's side of a SASL mechanism.
@@ -18,23 +18,23 @@ pub trait Login: Send {
     /// The mechanism's name, for example `SCRAM-SHA-512`.
     fn mechanism(&self) -> &str;
 
-    /// Takes the server's message and says what comes next. `None` begins an exchange, the first one or a later one. An
-    /// error ends the connection; the sentence is shown to the user.
+    /// Processes the server's message and returns the next step. `None` starts an authentication or re-authentication.
+    /// An error closes the connection, and its message is shown to the user.
     fn step(&mut self, challenge: Option<&[u8]>, now: Instant) -> Result<LoginStep, String>;
 }
 
-/// What a mechanism does after a message of the server.
+/// A mechanism's next step after a server message.
 #[derive(Debug)]
 pub enum LoginStep {
     /// Sends this message.
     Send(Bytes),
-    /// Somebody else has to be asked first, such as a server that gives tickets.
+    /// External work is needed first, such as a request to a ticket server.
     Wait(LoginWork),
-    /// The server has let us in, and is who it has to be.
+    /// Authentication succeeded, and the server's identity is verified.
     Done,
 }
 
-/// A part of a login that may take long. It belongs to a thread that may wait: see [`Do::LogIn`](crate::Do::LogIn).
+/// A slow step of authentication. It must run on a thread that may block; see [`Do::LogIn`](crate::Do::LogIn).
 pub struct LoginWork(Box<dyn FnOnce() -> Result<LoginStep, String> + Send>);
 
 impl LoginWork {
@@ -42,7 +42,7 @@ impl LoginWork {
         LoginWork(Box::new(work))
     }
 
-    /// What the link is to be told by [`Link::go_on`](crate::Link::go_on).
+    /// The result to pass to [`Link::go_on`](crate::Link::go_on).
     pub fn carry_out(self) -> Result<LoginStep, String> {
         self.0()
     }
@@ -54,18 +54,18 @@ impl fmt::Debug for LoginWork {
     }
 }
 
-/// A [`Login`] and how far it is.
+/// A [`Login`] and its progress.
 pub(crate) struct Session {
     login: Box<dyn Login>,
     /// An exchange is under way: no other request may be sent before it ends.
     pub under_way: bool,
-    /// When the session has to be prolonged.
+    /// When to re-authenticate.
     again_at: Instant,
-    /// How long the exchange may wait for somebody else, where it does.
+    /// The deadline for external work, if the exchange is waiting for any.
     waits_until: Option<Instant>,
 }
 
-/// What follows a message of the server.
+/// The next step after a server message.
 pub(crate) enum NextStep {
     Ask(SaslAuthenticateRequest),
     Wait(LoginWork),
@@ -82,7 +82,7 @@ impl Session {
         }
     }
 
-    /// Forgets how far it was: the connection has ended.
+    /// Resets the state after the connection has closed.
     pub fn reset(&mut self) {
         self.under_way = false;
         self.again_at = Instant::NEVER;
@@ -97,7 +97,7 @@ impl Session {
         }
     }
 
-    /// The exchange waits for somebody else.
+    /// The exchange is waiting for external work.
     pub fn wait_until(&mut self, end: Instant) {
         self.waits_until = Some(end);
     }
@@ -114,7 +114,7 @@ impl Session {
         }
     }
 
-    /// The first message, where the server knows the mechanism.
+    /// Returns the first message, if the server supports the mechanism.
     pub fn on_handshake(
         &mut self,
         answer: &SaslHandshakeResponse,
@@ -123,7 +123,7 @@ impl Session {
         if answer.error_code != ErrorCode::None.code() {
             let (ours, theirs) = (self.login.mechanism(), answer.mechanisms.join(", "));
             return Err(format!(
-                "it takes no login by {ours}, only by these mechanisms: {theirs}"
+                "it does not support the SASL mechanism {ours}; enabled mechanisms: {theirs}"
             ));
         }
         self.step(None, now)

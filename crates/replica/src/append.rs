@@ -29,7 +29,7 @@ pub struct Appended {
 /// Why nothing was appended.
 #[derive(Debug)]
 pub enum AppendRefused {
-    /// The client made a mistake; the text says which.
+    /// A client error, described by the text.
     Refused(ErrorCode, String),
     /// The disk failed. The owner of the log directory decides what happens next.
     Fault(Fault),
@@ -116,7 +116,7 @@ impl Partition {
             reached("too few replicas are in sync for an append");
             let (have, want) = (leader.isr.len(), leader.min_isr(min_insync));
             let why = format!(
-                "{have} replicas of {} are in sync, {want} are wanted",
+                "{have} replicas of {} are in sync, but {want} are required",
                 self.name
             );
             return Err(AppendRefused::Refused(ErrorCode::NotEnoughReplicas, why));
@@ -190,7 +190,7 @@ impl Partition {
         })
     }
 
-    /// Raises the log start offset (DeleteRecords); −1 stands for the high watermark. Returns the new log start offset.
+    /// Raises the log start offset (DeleteRecords); −1 means the high watermark. Returns the new log start offset.
     pub fn delete_records(&self, before: Offset) -> Result<Offset, AppendRefused> {
         let mut inner = self.lock();
         let Inner { log, role, .. } = &mut *inner;

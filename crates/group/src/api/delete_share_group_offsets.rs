@@ -1,4 +1,4 @@
-//! DeleteShareGroupOffsets: a share group without members forgets how far it is in topics.
+//! DeleteShareGroupOffsets: deletes the offsets of an empty share group for the given topics.
 
 use milena_base::{ErrorCode, Now, TopicIdPartition};
 use milena_coordinator::{Request, RequestContext, Ticket};
@@ -13,7 +13,7 @@ use crate::kind::{GroupKind, Refusal};
 use crate::record::ShareTopics;
 use crate::shard::{After, GroupShard, Write};
 use crate::share::Then;
-use crate::turn::StateWish;
+use crate::turn::StateOperation;
 
 impl Request<GroupShard> for DeleteShareGroupOffsetsRequest {
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
@@ -53,9 +53,9 @@ impl ChangesOffsets for DeleteShareGroupOffsetsRequest {
                 answer.responses.push(unknown(name, id.is_some()));
                 continue;
             };
-            // What was begun before is done again, as a whole.
+            // An unfinished deletion is repeated in full.
             let count = shard.topics.partitions(&name).unwrap_or(0);
-            let all = (0..count).map(|p| (TopicIdPartition::new(id, p), StateWish::Delete));
+            let all = (0..count).map(|p| (TopicIdPartition::new(id, p), StateOperation::Delete));
             partitions.extend(all);
             topics.deleting.insert(id, name);
         }

@@ -1,4 +1,4 @@
-//! OffsetDelete (KIP-496): partitions that do not exist are refused before the group is asked.
+//! OffsetDelete (KIP-496). Unknown partitions are rejected before the request reaches the group.
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};
@@ -60,7 +60,7 @@ impl Question<GroupShard> for OffsetDeleteRequest {
     }
 }
 
-/// Leaves in the request what exists, and returns the answer for the rest.
+/// Keeps the existing partitions in the request and returns errors for the rest.
 fn split(request: &mut OffsetDeleteRequest, topics: &dyn Topics) -> Vec<OffsetDeleteResponseTopic> {
     let mut refused = Vec::new();
     request.topics.retain_mut(|topic| {
@@ -86,7 +86,7 @@ fn split(request: &mut OffsetDeleteRequest, topics: &dyn Topics) -> Vec<OffsetDe
     refused
 }
 
-/// What was refused first, then what the group answered.
+/// Appends the group's results to the rejected partitions.
 fn merge(
     refused: Vec<OffsetDeleteResponseTopic>,
     answer: OffsetDeleteResponse,

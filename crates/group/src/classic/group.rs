@@ -1,4 +1,4 @@
-//! The state of a classic group, and the questions about it that change nothing but its tables.
+//! The state of a classic group, with its queries and bookkeeping.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ use crate::kind::{Committing, ExpiresSince, GroupKind};
 use crate::record::GroupRecord;
 use crate::turn::{Timer, Turn, after_ms};
 
-/// The state of a classic group. A group that is gone (`Dead`) has no state here.
+/// The state of a classic group. A deleted (`Dead`) group has no state here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClassicState {
     Empty,
@@ -135,7 +135,7 @@ impl ClassicGroup {
         group
     }
 
-    /// A record that names a member or an instance twice is broken; the last one counts.
+    /// A record that names a member or an instance twice is invalid; the last entry wins.
     fn make_room_for(&mut self, member: &MemberMetadata) {
         self.remove(&member.member_id);
         let instance_id = member.group_instance_id.as_ref();
@@ -164,7 +164,7 @@ impl ClassicGroup {
         }
     }
 
-    /// What a group is recorded as before its first generation.
+    /// The record of a group before its first generation.
     pub(crate) fn to_empty_record(&self) -> GroupRecord {
         GroupRecord::Classic {
             group: self.id.clone(),
@@ -177,7 +177,7 @@ impl ClassicGroup {
         }
     }
 
-    // Questions.
+    // Queries.
 
     pub fn state(&self) -> ClassicState {
         self.state
@@ -234,7 +234,7 @@ impl ClassicGroup {
         timeouts.max().unwrap_or(0).max(0)
     }
 
-    // Which member may ask.
+    // Member validation.
 
     pub(crate) fn validate_member(
         &self,
@@ -273,14 +273,14 @@ impl ClassicGroup {
             return Err(ErrorCode::UnknownMemberId);
         }
         match self.state {
-            // The member has the new generation, but not yet its share of it.
+            // The member has the new generation, but not yet its assignment.
             ClassicState::CompletingRebalance => Err(ErrorCode::RebalanceInProgress),
             _ => Ok(()),
         }
     }
 
-    /// As [`ClassicGroup::validate_commit`], for producers: they may not know of members and generations, and they may commit
-    /// in a rebalance, too, since the offsets belong to the generation that is named.
+    /// Like [`ClassicGroup::validate_commit`], but for producers. They may omit the member and generation, and may
+    /// commit during a rebalance, because the offsets belong to the named generation.
     fn validate_transactional_commit(
         &self,
         member_id: &Str,
@@ -317,7 +317,8 @@ impl ClassicGroup {
         self.supported.get(protocol).copied().unwrap_or(0) == self.members.len()
     }
 
-    /// The protocol with the most votes among those that all support; of equals the one that the leader likes best.
+    /// Selects the protocol with the most votes among those that all members support. The leader's preference breaks
+    /// ties.
     pub(crate) fn select_protocol(&self) -> Option<Str> {
         let mut votes: BTreeMap<&Str, usize> = BTreeMap::new();
         for member in self.members.values() {
@@ -348,7 +349,7 @@ impl ClassicGroup {
         }
     }
 
-    /// What the members subscribe to, where they are consumers that say so readably.
+    /// The subscribed topics, if the members are consumers and their subscriptions can be parsed.
     fn compute_subscribed_topics(&self) -> Option<BTreeSet<Str>> {
         if !self.uses_consumer_protocol() {
             return None;
@@ -372,7 +373,7 @@ impl ClassicGroup {
         self.state_since = Some(turn.now.wall.0);
     }
 
-    /// The first member decides what kind of group it is.
+    /// The first member determines the group's protocol type.
     pub(crate) fn set_protocol_type_of(&mut self, request: &JoinGroupRequest) {
         if self.members.is_empty() {
             self.protocol_type = Some(request.protocol_type.detached());
@@ -394,7 +395,7 @@ impl ClassicGroup {
         self.members.insert(member.id.clone(), member);
     }
 
-    /// Takes a member out, pending or not. Its requests must have been answered.
+    /// Removes a member, pending or not. Its requests must already have been completed.
     pub(crate) fn remove(&mut self, member_id: &Str) {
         if let Some(member) = self.members.remove(member_id) {
             self.count_protocols(&member.protocols, false);
@@ -410,7 +411,7 @@ impl ClassicGroup {
         self.pending_sync.remove(member_id);
     }
 
-    /// Gives a member another id, and tells the client that used the old one.
+    /// Gives a member a new id and fences the client that used the old one.
     pub(crate) fn replace_member_id(&mut self, instance_id: &Str, old: &Str, new: &Str) {
         let Some(mut member) = self.members.remove(old) else {
             return;
@@ -425,7 +426,7 @@ impl ClassicGroup {
         self.static_members.insert(instance_id.clone(), new.clone());
     }
 
-    /// Takes over what a member says in a new JoinGroup.
+    /// Updates a member from a new JoinGroup request.
     pub(crate) fn update_member(
         &mut self,
         member_id: &Str,
@@ -443,7 +444,7 @@ impl ClassicGroup {
         self.count_protocols(&protocols, true);
     }
 
-    /// What the members agree on, without a new generation.
+    /// Sets the agreed protocol without starting a new generation.
     pub(crate) fn choose_protocol(&mut self) {
         self.protocol_name = self.select_protocol();
         self.subscribed_topics = self.compute_subscribed_topics();
@@ -463,7 +464,7 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Parks a member's JoinGroup. One that waited before is answered: its sender has sent another.
+    /// Parks a member's JoinGroup. An earlier parked request is superseded and completed.
     pub(crate) fn await_join(
         &mut self,
         member_id: &Str,
@@ -478,7 +479,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers the JoinGroup that a member waits with, if it does.
+    /// Completes the member's parked JoinGroup, if any.
     pub(crate) fn answer_join(
         &mut self,
         member_id: &Str,
@@ -504,7 +505,7 @@ impl ClassicGroup {
         self.pending_sync.clear();
     }
 
-    /// The current generation as JoinGroup tells it to a member; the members only to the leader.
+    /// The JoinGroup response for the current generation. Only the leader receives the member list.
     pub(crate) fn joined(&self, member_id: &Str) -> JoinGroupResponse {
         let members = match self.is_leader(member_id) {
             true => self.generation_members(),
@@ -536,7 +537,7 @@ impl ClassicGroup {
         turn.schedule(timer, after_ms(turn.now, timeout_ms));
     }
 
-    /// Begins a member's session anew: the member has shown that it is alive.
+    /// Restarts a member's session timeout.
     pub(crate) fn reschedule_session(&self, member_id: &Str, turn: &mut Turn<'_>) {
         if let Some(member) = self.members.get(member_id) {
             self.schedule_session(member_id, member.session_timeout_ms, turn);
@@ -547,7 +548,7 @@ impl ClassicGroup {
         turn.cancel(&Timer::Session(self.id.clone(), member_id.clone()));
     }
 
-    /// Panics where an invariant is broken; for tests.
+    /// Panics if an invariant is broken. For tests.
     #[doc(hidden)]
     pub fn check(&self) {
         let awaiting = self
@@ -607,7 +608,7 @@ impl GroupKind for ClassicGroup {
         self.members.len()
     }
 
-    /// Whether a topic's offsets are in use. Where the members cannot be understood, all are.
+    /// Whether a topic's offsets are in use. If the subscriptions cannot be parsed, all are.
     fn is_subscribed_to(&self, topic: &Str) -> bool {
         match &self.subscribed_topics {
             Some(topics) => topics.contains(topic),
@@ -643,7 +644,7 @@ impl GroupKind for ClassicGroup {
         }
     }
 
-    /// Offsets of a group with members can be deleted where their subscriptions are known.
+    /// Offsets of a group with members can be deleted only if their subscriptions are known.
     fn validate_offset_delete(&self) -> Result<(), ErrorCode> {
         match self.state == ClassicState::Empty || self.uses_consumer_protocol() {
             true => Ok(()),

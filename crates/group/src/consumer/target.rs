@@ -1,4 +1,4 @@
-//! A new target assignment: what the assignor says, as records of what changes.
+//! Computes a new target assignment and writes records for the changes.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(crate) fn is_homogeneous(regexes: &Counts, topics: &Subscriptions, members: 
     }
 }
 
-/// What the assignment is for.
+/// The inputs of the assignment.
 pub(crate) struct Targeting<'a> {
     pub(crate) group: &'a ConsumerGroup,
     pub(crate) topics: &'a dyn Topics,
@@ -33,16 +33,16 @@ pub(crate) struct Targeting<'a> {
     pub(crate) now: Now,
 }
 
-/// The group's members with one that changes.
+/// The group's members, including the one that changes.
 struct Members<'a> {
     /// In Kafka's order; one that is new comes last.
     all: Vec<&'a ConsumerMember>,
-    /// The target of that member until now.
+    /// The previous target of that member.
     target: Option<&'a Arc<Partitions>>,
 }
 
 impl Targeting<'_> {
-    /// Appends the records; the target of the member that is new or changed.
+    /// Appends the records and returns the target of the new or changed member.
     pub(crate) fn assign(
         &self,
         member: &ConsumerMember,

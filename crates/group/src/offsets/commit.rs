@@ -1,4 +1,4 @@
-//! The offsets of an OffsetCommit or TxnOffsetCommit that the group takes.
+//! Writes the accepted offsets of an OffsetCommit or TxnOffsetCommit.
 
 use milena_base::{ErrorCode, Now};
 use milena_protocol::offset_commit_request::OffsetCommitRequestPartition;
@@ -10,7 +10,7 @@ use milena_protocol::{OffsetCommitResponse, OffsetCommitValue};
 use crate::kind::Committing;
 use crate::record::{GroupRecord, OffsetKey};
 
-/// The records of a commit, and its answer.
+/// Returns the records of a commit and its response.
 pub(crate) fn commit(
     commit: &Committing<'_>,
     now: Now,

@@ -45,7 +45,7 @@ const OFFSET_COMMIT_VERSION: i16 = 4;
 /// The one version of `OffsetCommitValue` that has an expiry time of its own.
 const OFFSET_COMMIT_VERSION_WITH_EXPIRY: i16 = 1;
 
-/// What an offset is committed for. Ordered by group, then topic, then partition.
+/// The key of a committed offset. Ordered by group, then topic, then partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OffsetKey {
     pub group: Str,
@@ -54,7 +54,7 @@ pub struct OffsetKey {
 }
 
 impl OffsetKey {
-    /// A key with strings of its own.
+    /// A key with owned strings.
     pub fn new(group: &str, topic: &str, partition: i32) -> OffsetKey {
         OffsetKey {
             group: Str::copy(group),
@@ -63,7 +63,7 @@ impl OffsetKey {
         }
     }
 
-    /// Not above any key of the group.
+    /// A lower bound for all keys of the group.
     pub(crate) fn first_of(group: &Str) -> OffsetKey {
         OffsetKey {
             group: group.clone(),
@@ -76,29 +76,29 @@ impl OffsetKey {
 /// One record, parsed.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GroupRecord {
-    /// A committed offset, or its end.
+    /// A committed offset or its tombstone.
     Offset {
         key: OffsetKey,
         value: Option<OffsetCommitValue>,
     },
-    /// A classic group, or its end.
+    /// A classic group or its tombstone.
     Classic {
         group: Str,
         value: Option<GroupMetadataValue>,
     },
-    /// A part of a consumer group (KIP-848), or its end.
+    /// A consumer group record (KIP-848) or its tombstone.
     Consumer { group: Str, record: ConsumerRecord },
-    /// A part of a share group (KIP-932), or its end.
+    /// A share group record (KIP-932) or its tombstone.
     Share {
         group: Str,
         record: ShareGroupRecord,
     },
-    /// A part of a streams group (KIP-1071), or its end.
+    /// A streams group record (KIP-1071) or its tombstone.
     Streams { group: Str, record: StreamsRecord },
 }
 
 impl GroupRecord {
-    /// A classic group's end.
+    /// The tombstone of a classic group.
     pub fn classic_tombstone(group: &Str) -> GroupRecord {
         GroupRecord::Classic {
             group: group.clone(),
@@ -106,12 +106,12 @@ impl GroupRecord {
         }
     }
 
-    /// An offset's end.
+    /// The tombstone of an offset.
     pub fn offset_tombstone(key: OffsetKey) -> GroupRecord {
         GroupRecord::Offset { key, value: None }
     }
 
-    /// At today's versions. Fails on a string that is too long for a record.
+    /// Encodes in the current versions. Fails if a string is too long for a record.
     pub(crate) fn encode(&self) -> Result<KeyValue, EncodeError> {
         self.encode_as(ValueVersions::CURRENT)
     }
@@ -193,7 +193,7 @@ fn written<M: Message>(value: Option<&M>) -> Option<Result<Bytes, EncodeError>> 
     value.map(|value| encode_versioned(value, MODERN_VERSION))
 }
 
-/// Partitions as a record, or an answer, lists them.
+/// Partitions in the form that records and responses use.
 pub(crate) fn to_topics<T>(of: &Partitions, topic: impl Fn(Uuid, Vec<i32>) -> T) -> Vec<T> {
     let topics = of.iter();
     let topics = topics.map(|(id, partitions)| topic(*id, partitions.iter().copied().collect()));

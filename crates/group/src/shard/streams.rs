@@ -1,5 +1,5 @@
-//! Streams groups among the others: which group a request is for, and members whose time is over. An empty group changes between the
-//! classic and the streams protocol, and keeps its offsets.
+//! Streams groups within a shard: lookup and member timeouts. An empty group can switch between the classic and streams
+//! protocols, and keeps its offsets.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ impl GroupShard {
         self.streams.get(id).cloned()
     }
 
-    /// The group that a request is for; a new one where a member joins one that is not there, or is an empty classic group.
+    /// Returns the request's group. A join creates it if it does not exist or is an empty classic group.
     pub(crate) fn streams_group_for(&self, id: &Str, joins: bool) -> Result<Change, Refusal> {
         let new = |records| Change {
             group: Arc::new(StreamsGroup::new(id.detached())),
@@ -36,7 +36,7 @@ impl GroupShard {
             }),
             None if joins => Ok(new(Vec::new())),
             Some(Group::Classic(group)) if joins && group.is_empty() => {
-                tracing::info!(group = %id, "an empty classic group becomes a streams group");
+                tracing::info!(group = %id, "converting an empty classic group to a streams group");
                 Ok(new(vec![GroupRecord::classic_tombstone(&id.detached())]))
             }
             None => refuse(

@@ -1,5 +1,5 @@
-//! The description of a topology (KIP-1331): its nodes, for people to read. Apache Kafka hands it to a plugin. Here it stands in the topology's
-//! record, as the request that brought it, and a member is asked for it where it is missing.
+//! The human-readable description of a topology (KIP-1331). Apache Kafka passes it to a plugin. Milena stores the
+//! request in the topology record, and requests the description from a member if it is missing.
 
 use std::time::Duration;
 
@@ -23,12 +23,12 @@ const SOURCE: i8 = 1;
 const PROCESSOR: i8 = 2;
 const SINK: i8 = 3;
 
-/// A member that does not answer is asked again after this long, then after twice as long, up to an hour.
+/// The initial backoff before the description is requested again. It doubles, up to an hour.
 const AGAIN_AFTER: Duration = Duration::from_secs(30);
 const AGAIN_AFTER_MAX: Duration = Duration::from_secs(3600);
 
 impl StreamsGroups {
-    /// Whether the member that is answered is to send the description. One at a time is asked.
+    /// Whether this member should send the description. It is requested from one member at a time.
     pub(crate) fn wants_description(
         &mut self,
         group_id: &Str,

@@ -1,4 +1,4 @@
-//! How members of streams groups leave: by themselves, for a while, or because their time is over.
+//! Removes members of streams groups: on request, temporarily, or after a timeout.
 
 use std::sync::Arc;
 
@@ -53,7 +53,7 @@ impl StreamsGroups {
         Ok((self.remove(group, &member.id, turn), answer))
     }
 
-    /// Takes a member out. The group's epoch goes up, so that others get what it had.
+    /// Removes a member and bumps the group epoch, so that its tasks are reassigned.
     pub(crate) fn remove(
         &mut self,
         group: &Arc<StreamsGroup>,
@@ -80,7 +80,7 @@ impl StreamsGroups {
             soft.stopped_by = None;
             let value = StreamsGroupTargetAssignmentMetadataValue {
                 assignment_epoch: epoch,
-                // The next to join is not to wait for an assignment.
+                // The next member to join must not wait for the assignment interval.
                 assignment_timestamp: 0,
             };
             let record = StreamsRecord::TargetMetadata(Some(value));
@@ -89,7 +89,7 @@ impl StreamsGroups {
         Write::new(change.records)
     }
 
-    /// A member has said nothing for too long.
+    /// Handles a member's session timeout.
     pub(crate) fn session_over(
         &mut self,
         group: &Arc<StreamsGroup>,
@@ -101,7 +101,7 @@ impl StreamsGroups {
         Some(self.remove(group, member_id, turn))
     }
 
-    /// A member has not given back its tasks in time.
+    /// Handles a member that did not revoke its tasks in time.
     pub(crate) fn rebalance_over(
         &mut self,
         group: &Arc<StreamsGroup>,
@@ -113,11 +113,11 @@ impl StreamsGroups {
             return None;
         }
         reached("a member does not give back its tasks in time");
-        tracing::info!(group = %group.id, member = %member.id, "member is fenced: it keeps what was revoked");
+        tracing::info!(group = %group.id, member = %member.id, "member is fenced: it did not release its revoked tasks in time");
         Some(self.remove(group, member_id, turn))
     }
 
-    /// Sessions begin anew when a group is loaded.
+    /// Restarts all sessions after the group is loaded.
     pub(crate) fn load(&self, group: &StreamsGroup, turn: &mut Turn<'_>) {
         let timeout_ms = self.settings_of(&group.id).session_timeout_ms;
         for member in group.members() {
@@ -135,7 +135,7 @@ impl StreamsGroups {
 }
 
 impl Change {
-    /// The tombstones of a member, in the order that a replaying Kafka broker insists on.
+    /// The tombstones of a member, in the order that Kafka's replay requires.
     fn remove(&mut self, member_id: &Str) {
         let id = || member_id.clone();
         for record in [
