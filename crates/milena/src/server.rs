@@ -13,7 +13,7 @@ use milena_console::{Console, Own};
 use milena_disk::{Disk, OsDisk};
 use milena_node::zookeeper::Standing;
 use milena_node::{Clock, Ready};
-use milena_storage::format::{FormatRequest, InitialControllers, format};
+use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
 use milena_tools::settings;
 use tracing::{info, warn};
 

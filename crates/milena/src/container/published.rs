@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use milena_errands::blocking::Client;
-use milena_errands::{Options, Request, Url};
+use milena_http_client::blocking::Client;
+use milena_http_client::{Options, Request, Url};
 use serde_json::Value;
 
 pub const SOCKET: &str = "/var/run/docker.sock";

@@ -1,9 +1,9 @@
 //! Whose defaults apply to an automatically created topic if brokers and controller are separate nodes.
 
 use milena_base::Uuid;
+use milena_node_dirs::format::InitialControllers;
 use milena_protocol::MetadataRequest;
 use milena_protocol::metadata_request::MetadataRequestTopic;
-use milena_storage::format::InitialControllers;
 use milena_testkit::free_ports;
 
 use crate::cluster::{home, static_voters, until};

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use milena_base::{ErrorCode, Prng};
-use milena_net::call;
+use milena_connection::call;
 use milena_protocol::arbitrary::{Codec, Shape, codecs};
 use milena_protocol::describe_quorum_request::{PartitionData, TopicData};
 use milena_protocol::{

@@ -5,11 +5,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use milena_base::Uuid;
+use milena_node_dirs::format::InitialControllers;
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::describe_quorum_request::{PartitionData, TopicData};
 use milena_protocol::describe_quorum_response::PartitionData as Described;
 use milena_protocol::{CreateTopicsRequest, DescribeQuorumRequest};
-use milena_storage::format::InitialControllers;
 use milena_testkit::free_ports;
 
 use crate::node::{Home, Node, PATIENCE};

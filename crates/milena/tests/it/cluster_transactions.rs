@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use milena_base::Uuid;
+use milena_node_dirs::format::InitialControllers;
 use milena_protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use milena_protocol::{CreateTopicsRequest, FindCoordinatorRequest, Str};
-use milena_storage::format::InitialControllers;
 
 use crate::cluster::{home, static_voters, until};
 use crate::node::{Home, Node};

@@ -5,8 +5,8 @@ use std::net::TcpStream;
 
 use milena_auth::{ForwardedClient, ForwardingKey};
 use milena_base::{BrokerId, Timestamp, Uuid};
+use milena_node_dirs::format::InitialControllers;
 use milena_protocol::ApiVersionsRequest;
-use milena_storage::format::InitialControllers;
 use milena_testkit::free_ports;
 
 use crate::cluster::{self, static_voters, until};

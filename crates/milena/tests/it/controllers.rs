@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use milena_base::{ErrorCode, Uuid};
+use milena_node_dirs::format::InitialControllers;
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::update_features_request::FeatureUpdateKey;
 use milena_protocol::{
     CreateTopicsRequest, MetadataRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
     UpdateFeaturesRequest,
 };
-use milena_storage::format::InitialControllers;
 
 use crate::cluster::{all_caught_up, describe, home, static_voters, until};
 use crate::node::{Home, Node};

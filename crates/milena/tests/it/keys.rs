@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use milena_base::{ErrorCode, Uuid};
 use milena_config::Properties;
+use milena_node_dirs::format::InitialControllers;
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use milena_protocol::delete_topics_request::DeleteTopicState;
 use milena_protocol::describe_topic_partitions_request::TopicRequest;
@@ -17,7 +18,6 @@ use milena_protocol::{
     FetchResponse, MetadataRequest, MetadataResponse, Records, Str,
 };
 use milena_records::{Codec, Compression};
-use milena_storage::format::InitialControllers;
 
 use crate::cluster::{home, static_voters, until};
 use crate::node::{Home, Node};

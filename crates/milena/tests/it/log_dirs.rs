@@ -9,6 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use milena_base::{Prng, Uuid};
+use milena_node_dirs::format::InitialControllers;
 use milena_protocol::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
@@ -18,7 +19,6 @@ use milena_protocol::{
     AlterReplicaLogDirsRequest, DeleteTopicsRequest, DescribeLogDirsRequest, Str,
 };
 use milena_records::Codec;
-use milena_storage::format::InitialControllers;
 
 use crate::cluster::{home, static_voters, until};
 use crate::node::{Home, Node};

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use milena_base::{ErrorCode, Uuid};
+use milena_node_dirs::format::InitialControllers;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use milena_protocol::{CreateTopicsRequest, MetadataRequest};
-use milena_storage::format::InitialControllers;
 
 use crate::cluster::{describe, home, static_voters, until};
 use crate::node::Home;

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use milena_base::{Prng, Timestamp, Uuid};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, OsDisk};
-use milena_storage::format::{FormatRequest, InitialControllers, format};
+use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
 use tempfile::TempDir;
 
 /// How long a node may take to start, to stop and to refuse: machines that run tests are loaded.

@@ -128,7 +128,7 @@ fn keys_say_which_protocols_ciphers_and_hosts_a_node_takes() {
     const AES_128: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
     let authority = Authority::new();
     let (home, own) = home(&authority);
-    let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tls/tests/stores");
+    let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("../security/tls/tests/stores");
     let home = home.with("ssl.enabled.protocols", "TLSv1.2").with(
         "ssl.cipher.suites",
         &format!("{AES_128},TLS_AES_128_GCM_SHA256"),

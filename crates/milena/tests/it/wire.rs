@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::Timestamp;
-use milena_net::call;
+use milena_connection::call;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};

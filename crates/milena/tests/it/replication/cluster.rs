@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use milena_base::Uuid;
+use milena_node_dirs::format::InitialControllers;
 use milena_protocol::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
@@ -17,7 +18,6 @@ use milena_protocol::{
     CreateTopicsRequest, DescribeQuorumRequest, InitProducerIdRequest, InitProducerIdResponse,
     MetadataRequest, MetadataResponse, Request, Str,
 };
-use milena_storage::format::InitialControllers;
 
 use crate::cluster::{home, static_voters, until};
 use crate::node::{Home, Node};

@@ -4,10 +4,10 @@
 use std::sync::{Arc, Mutex};
 
 use milena_base::Uuid;
+use milena_node_dirs::format::InitialControllers;
 use milena_protocol::describe_topic_partitions_request::TopicRequest;
 use milena_protocol::update_features_request::FeatureUpdateKey;
 use milena_protocol::{DescribeTopicPartitionsRequest, UpdateFeaturesRequest};
-use milena_storage::format::InitialControllers;
 
 use super::cluster::Client;
 use super::write;

@@ -1,0 +1,459 @@
+//! One connection of a tool: a socket around a [`Link`], and typed calls. Several may be under way.
+//!
+//! Two tasks own the socket's halves; a [`Connection`] is a handle to them, and the socket closes when the last
+//! handle is dropped. An answer that nobody waits for any more is read and dropped. One that does not come in time ends
+//! the connection, as in Kafka's clients: its peer may be gone without a word.
+
+use std::future::poll_fn;
+use std::marker::PhantomData;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_base::{ErrorCode, Instant};
+use milena_connection::{
+    Answered, Closed, Do, Link, LinkOptions, LoginWork, NotSent, Unanswered, Versions, call,
+};
+use milena_protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, Request};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::AbortHandle;
+use tokio::time::timeout;
+
+use crate::security::{Security, Unsecured, tls_cause};
+use crate::{Address, ClientConfig, Error};
+
+/// What both tasks and all handles share.
+#[derive(Debug)]
+struct Shared {
+    /// Who is at the other end, for messages: `broker 1 host:9092`.
+    peer: String,
+    started: tokio::time::Instant,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    link: Link<oneshot::Sender<Answered>>,
+    logs_in: bool,
+    /// What the login waits for, until it is given to a thread.
+    login_work: Option<LoginWork>,
+    /// Told once calls can be made.
+    opened: Option<oneshot::Sender<Arc<Versions>>>,
+    /// Why the connection ended.
+    ended: Option<Error>,
+    /// Whether it ended since an answer did not come.
+    silent: bool,
+    /// All of them while the connection is open. Two have half of the socket each, which a silent peer would keep open.
+    tasks: Vec<AbortHandle>,
+}
+
+impl Shared {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("no task panics with the lock")
+    }
+
+    fn now(&self) -> Instant {
+        Instant::ZERO + self.started.elapsed()
+    }
+
+    /// The next frame to write, or how long there is nothing to do.
+    fn next_frame(&self) -> Result<Bytes, Duration> {
+        let mut state = self.lock();
+        let next = state.link.poll_transmit();
+        next.ok_or_else(|| state.link.deadline().since(self.now()))
+    }
+
+    /// Does what the link says.
+    fn carry_out(&self, state: &mut State) {
+        while let Some(next) = state.link.poll(self.now()) {
+            match next {
+                // Whoever waited may have gone.
+                Do::Answer(waits, Ok(answered)) => drop(waits.send(answered)),
+                // Whoever waits looks up why the connection ended.
+                Do::Answer(_, Err(_)) | Do::Connect => {}
+                Do::LogIn(work) => state.login_work = Some(work),
+                Do::Opened(versions) => {
+                    let opened = state.opened.take();
+                    drop(opened.map(|opened| opened.send(versions)));
+                }
+                Do::Close(why) => self.close(state, self.error(why)),
+            }
+        }
+    }
+
+    /// Notes why it ended, and closes the socket.
+    fn close(&self, state: &mut State, why: Error) {
+        state.ended.get_or_insert(why);
+        state.opened = None;
+        for task in state.tasks.drain(..) {
+            task.abort();
+        }
+    }
+
+    /// Ends it for everybody who waits.
+    fn end(&self, why: String) {
+        self.end_with(self.disconnected(why));
+    }
+
+    /// The same where the socket failed.
+    fn fail(&self, error: &std::io::Error) {
+        let peer = self.peer.clone();
+        self.end_with(match tls_cause(error) {
+            Some(why) => Error::Tls { peer, why },
+            None => self.disconnected(error.to_string()),
+        });
+    }
+
+    fn end_with(&self, why: Error) {
+        let mut state = self.lock();
+        self.close(&mut state, why);
+        state.link.ended(Unanswered::Unreachable, self.now());
+        self.carry_out(&mut state);
+    }
+
+    /// Ends it where an answer does not come.
+    fn fall_silent(&self, api: ApiKey, after: Duration) -> Error {
+        let error = Error::NoAnswer {
+            peer: self.peer.clone(),
+            api: api.name(),
+            after,
+        };
+        self.lock().silent = true;
+        self.end(error.to_string());
+        error
+    }
+
+    /// Why there will be no answer.
+    fn ended(&self) -> Error {
+        let ended = self.lock().ended.clone();
+        ended.unwrap_or_else(|| self.disconnected("the connection is closed".into()))
+    }
+
+    fn disconnected(&self, why: String) -> Error {
+        let peer = self.peer.clone();
+        Error::Disconnected { peer, why }
+    }
+
+    fn malformed(&self, api: ApiKey, why: &str) -> Error {
+        Error::Malformed {
+            peer: self.peer.clone(),
+            what: format!("an answer to {api} that can't be read: {why}"),
+        }
+    }
+
+    fn error(&self, why: Closed) -> Error {
+        match why {
+            Closed::Refused(_, code) => {
+                let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
+                Error::refused(code, None)
+            }
+            Closed::Malformed(api, why) => self.malformed(api, &why),
+            Closed::Login(why) => Error::Login {
+                peer: self.peer.clone(),
+                why,
+            },
+            why => self.disconnected(why.to_string()),
+        }
+    }
+}
+
+/// An open connection whose peer has said which versions it serves.
+#[derive(Debug)]
+pub struct Connection {
+    shared: Arc<Shared>,
+    request_timeout: Duration,
+    /// Wakes the task that writes, which ends with the last sender.
+    wake: mpsc::Sender<()>,
+    versions: Arc<Versions>,
+}
+
+impl Connection {
+    /// Connects, logs in and asks for the versions. `named` says who the peer is, for errors (`bootstrap server`), and
+    /// `advertised` whether the cluster has said its address.
+    pub async fn open(
+        address: &Address,
+        named: (&str, bool),
+        config: &ClientConfig,
+    ) -> Result<Connection, Error> {
+        Connection::open_by(address, named, config, &config.security).await
+    }
+
+    /// The same with other security than the configuration's.
+    pub(crate) async fn open_by(
+        address: &Address,
+        (named, advertised): (&str, bool),
+        config: &ClientConfig,
+        security: &Security,
+    ) -> Result<Connection, Error> {
+        let failed = |why: String| Error::Connect {
+            address: address.to_string(),
+            named: named.to_string(),
+            advertised,
+            why,
+        };
+        security.ready().await?;
+        let peer = format!("{named} {address}");
+        let (connecting, answering) = (config.connect_timeout, config.request_timeout);
+        let stream = config.reach(address).await;
+        let stream = stream.map_err(failed)?;
+        stream.set_nodelay(true).ok();
+        let secured = security.secure(stream, &address.host, connecting).await;
+        let (reading, writing) = secured.map_err(|why| match why {
+            Unsecured::Refused(why) => Error::Tls {
+                peer: peer.clone(),
+                why,
+            },
+            Unsecured::Ended(why) => Error::Disconnected {
+                peer: peer.clone(),
+                why: format!("no TLS handshake: {why}"),
+            },
+        })?;
+        let (opened, opening) = oneshot::channel();
+        let link = connected_link(config, security, &address.host);
+        let shared = Arc::new(Shared {
+            peer,
+            started: tokio::time::Instant::now(),
+            state: Mutex::new(State {
+                link,
+                logs_in: security.has_login(),
+                login_work: None,
+                opened: Some(opened),
+                ended: None,
+                silent: false,
+                tasks: Vec::new(),
+            }),
+        });
+        let (wake, woken) = mpsc::channel(1);
+        let tasks = [
+            tokio::spawn(write(writing, woken, shared.clone())),
+            tokio::spawn(read(reading, wake.downgrade(), shared.clone())),
+        ];
+        let keeper = security
+            .renewals()
+            .map(|renewals| tokio::spawn(renewals.clone().keep()));
+        let tasks = tasks.into_iter().chain(keeper);
+        shared.lock().tasks = tasks.map(|task| task.abort_handle()).collect();
+        match timeout(answering, opening).await {
+            Ok(Ok(versions)) => Ok(Connection {
+                shared,
+                request_timeout: answering,
+                wake,
+                versions,
+            }),
+            Ok(Err(_)) => Err(shared.ended()),
+            Err(_) => Err(shared.fall_silent(ApiVersionsRequest::API_KEY, answering)),
+        }
+    }
+
+    /// Who is at the other end, for messages: `broker 1 host:9092`.
+    pub fn peer(&self) -> &str {
+        &self.shared.peer
+    }
+
+    /// What the peer answered to ApiVersions.
+    pub fn api_versions(&self) -> &ApiVersionsResponse {
+        &self.versions.answer
+    }
+
+    pub fn is_open(&self) -> bool {
+        !self.wake.is_closed() && self.shared.lock().ended.is_none()
+    }
+
+    /// Whether it ended since its peer did not answer.
+    pub fn fell_silent(&self) -> bool {
+        self.shared.lock().silent
+    }
+
+    /// Ends it for everybody who uses it.
+    pub(crate) fn end(&self, why: &str) {
+        self.shared.end(why.to_string());
+    }
+
+    /// The highest version of an API that both ends know; `None` where there is none.
+    pub fn version(&self, api: ApiKey) -> Option<i16> {
+        self.versions.common(api, i16::MAX)
+    }
+
+    /// Sends a request in the highest common version, at most `version_max`.
+    pub fn send_capped<R: Request>(
+        &self,
+        request: &R,
+        version_max: i16,
+    ) -> Result<Pending<R>, Error> {
+        let (sender, receiver) = oneshot::channel();
+        Ok(Pending {
+            version: self.put(request, version_max, Some(sender))?,
+            shared: self.shared.clone(),
+            receiver,
+            timeout: self.request_timeout,
+            request: PhantomData,
+        })
+    }
+
+    pub fn send<R: Request>(&self, request: &R) -> Result<Pending<R>, Error> {
+        self.send_capped(request, i16::MAX)
+    }
+
+    /// Sends a request and waits for its answer, at most `request.timeout.ms`.
+    pub async fn call<R: Request>(&self, request: &R) -> Result<R::Response, Error> {
+        self.send(request)?.response().await
+    }
+
+    /// Sends a request that has no answer (Produce with acks=0).
+    pub fn send_unanswered<R: Request>(&self, request: &R) -> Result<(), Error> {
+        self.put(request, i16::MAX, None).map(|_| ())
+    }
+
+    /// Gives the version in which the request goes. Its time begins where somebody waits for the answer, so the link has none.
+    fn put<R: Request>(
+        &self,
+        request: &R,
+        version_max: i16,
+        answer: Option<oneshot::Sender<Answered>>,
+    ) -> Result<i16, Error> {
+        let (never, now) = (Instant::NEVER, self.shared.now());
+        let mut state = self.shared.lock();
+        let sent = state.link.send(request, version_max, never, answer, now);
+        drop(state);
+        let what = match sent {
+            Ok(version) => {
+                // Where it is woken already, it finds this frame, too.
+                self.wake.try_send(()).ok();
+                return Ok(version);
+            }
+            Err(NotSent::Closed) => return Err(self.shared.ended()),
+            Err(NotSent::Unsupported) => format!("the API {}", R::API_KEY),
+            Err(NotSent::Form(error)) => format!("{} as asked for: {error}", R::API_KEY),
+        };
+        Err(Error::Unsupported {
+            peer: self.shared.peer.clone(),
+            what,
+        })
+    }
+}
+
+/// Returns the link for a socket that has just been opened.
+fn connected_link<W>(config: &ClientConfig, security: &Security, host: &str) -> Link<W> {
+    let options = LinkOptions {
+        client_id: config.client_id.clone(),
+        ..LinkOptions::default()
+    };
+    let mut link = Link::new(options, security.login(host));
+    link.forward(config.forwarding.as_ref().map(|sign| sign.0()));
+    link.connected(Instant::ZERO);
+    link
+}
+
+/// An answer that is awaited.
+#[derive(Debug)]
+pub struct Pending<R> {
+    shared: Arc<Shared>,
+    receiver: oneshot::Receiver<Answered>,
+    version: i16,
+    timeout: Duration,
+    request: PhantomData<fn() -> R>,
+}
+
+impl<R: Request> Pending<R> {
+    /// The version that the request was sent in.
+    pub fn version(&self) -> i16 {
+        self.version
+    }
+
+    /// Waits at most this long instead of `request.timeout.ms`.
+    #[must_use]
+    pub fn within(mut self, timeout: Duration) -> Pending<R> {
+        self.timeout = timeout;
+        self
+    }
+
+    pub async fn response(self) -> Result<R::Response, Error> {
+        let Answered { version, frame } = match timeout(self.timeout, self.receiver).await {
+            Ok(Ok(answered)) => answered,
+            Ok(Err(_)) => return Err(self.shared.ended()),
+            Err(_) => return Err(self.shared.fall_silent(R::API_KEY, self.timeout)),
+        };
+        let response = call::decode::<R>(frame, version);
+        response.map_err(|error| self.shared.malformed(R::API_KEY, &error.to_string()))
+    }
+}
+
+async fn write(
+    mut socket: Box<dyn AsyncWrite + Send + Unpin>,
+    mut woken: mpsc::Receiver<()>,
+    shared: Arc<Shared>,
+) {
+    loop {
+        match shared.next_frame() {
+            Ok(frame) => {
+                let mut written = socket.write_all(&frame).await;
+                if written.is_ok() {
+                    // TLS may have kept a part.
+                    written = socket.flush().await;
+                }
+                if let Err(error) = written {
+                    return shared.fail(&error);
+                }
+            }
+            Err(pause) => match timeout(pause, woken.recv()).await {
+                Ok(Some(())) => {}
+                Ok(None) => break,
+                Err(_) => shared.carry_out(&mut shared.lock()),
+            },
+        }
+    }
+    socket.shutdown().await.ok();
+}
+
+async fn read(
+    mut socket: Box<dyn AsyncRead + Send + Unpin>,
+    wake: mpsc::WeakSender<()>,
+    shared: Arc<Shared>,
+) {
+    loop {
+        let read = poll_fn(|context| {
+            let mut state = shared.lock();
+            let reading = pin!(socket.read_buf(state.link.buffer()));
+            reading.poll(context)
+        });
+        match read.await {
+            Ok(0) => return shared.end("it closed the connection".to_string()),
+            Ok(_) => {
+                let mut state = shared.lock();
+                state.link.received(shared.now());
+                shared.carry_out(&mut state);
+                if let Some(work) = state.login_work.take() {
+                    tokio::spawn(log_in(work, wake.clone(), shared.clone()));
+                }
+                // The next message of a login follows from the answer.
+                if (state.logs_in || state.opened.is_some())
+                    && let Some(wake) = wake.upgrade()
+                {
+                    wake.try_send(()).ok();
+                }
+            }
+            Err(error) => return shared.fail(&error),
+        }
+    }
+}
+
+/// Goes on with a login once somebody else has answered, such as a server that gives tickets. The thread is not waited for when the
+/// tool ends.
+async fn log_in(work: LoginWork, wake: mpsc::WeakSender<()>, shared: Arc<Shared>) {
+    let (done, told) = oneshot::channel();
+    let thread = std::thread::Builder::new().name("login".into());
+    let started = thread.spawn(move || drop(done.send(work.carry_out())));
+    let step = match started {
+        Ok(_) => told.await,
+        Err(error) => Ok(Err(format!("no thread can be started: {error}"))),
+    };
+    let mut state = shared.lock();
+    let step = step.unwrap_or_else(|_| Err("the login broke an invariant".into()));
+    state.link.go_on(step, shared.now());
+    shared.carry_out(&mut state);
+    if let Some(wake) = wake.upgrade() {
+        wake.try_send(()).ok();
+    }
+}

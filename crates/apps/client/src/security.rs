@@ -1,0 +1,332 @@
+//! How connections are secured: TLS around the socket, and who logs in. Read once, from the properties of a client.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::fs::File;
+use std::io::{self, Read};
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_auth::jaas::{JaasFile, refuse_disallowed};
+use milena_auth::{Logins, SaslConfigError};
+use milena_base::{Instant, Now, Timestamp};
+use milena_config::{SecurityProtocol, SystemProperties};
+use milena_connection::Login;
+pub use milena_http_client::system_properties;
+use milena_tls::ClientTls;
+use rustls::{AlertDescription, CertificateError};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use crate::config::invalid;
+use crate::renewals::Renewals;
+use crate::{Error, now_millis};
+
+const PROTOCOL: &str = "security.protocol";
+const JAAS: &str = "sasl.jaas.config";
+/// Its section in a JAAS file for who connects.
+const JAAS_SECTION: &str = "KafkaClient";
+
+/// The two directions of an open socket.
+pub(crate) type Halves = (
+    Box<dyn AsyncRead + Send + Unpin>,
+    Box<dyn AsyncWrite + Send + Unpin>,
+);
+
+/// What `security.protocol` and the keys beside it ask for.
+#[derive(Clone)]
+pub(crate) struct Security {
+    protocol: SecurityProtocol,
+    tls: Option<Arc<ClientTls>>,
+    logins: Option<Arc<Logins>>,
+    renewals: Option<Renewals>,
+}
+
+/// Passwords are in it.
+impl fmt::Debug for Security {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.protocol.name())
+    }
+}
+
+/// Reads the `ssl.*` keys of a client. Without a trust store among them, `-Djavax.net.ssl.trustStore` applies.
+pub fn client_tls(properties: &BTreeMap<String, String>) -> Result<ClientTls, String> {
+    let system = system_properties();
+    let keys = |key: &str| system.tls_value(&|key| properties.get(key).cloned(), key);
+    ClientTls::new(&keys, &|path| std::fs::read(path)).map_err(|error| error.to_string())
+}
+
+impl Security {
+    /// Reads the certificates and the login.
+    pub fn new(properties: &BTreeMap<String, String>) -> Result<Security, Error> {
+        let text = properties.get(PROTOCOL).map_or("PLAINTEXT", |t| t.trim());
+        let protocol = SecurityProtocol::from_name(text).ok_or_else(|| {
+            let all = SecurityProtocol::ALL.map(SecurityProtocol::name).join(", ");
+            invalid(PROTOCOL, text, &format!("String must be one of: {all}"))
+        })?;
+        let mut security = Security {
+            protocol,
+            tls: None,
+            logins: None,
+            renewals: None,
+        };
+        let given = |key: &str| properties.get(key).cloned();
+        if security.has_tls() {
+            let tls = client_tls(properties);
+            security.tls = Some(Arc::new(tls.map_err(Error::Config)?));
+        }
+        if security.has_login() {
+            let system = system_properties();
+            let line = match given(JAAS) {
+                Some(line) => Some(line),
+                None => jaas_of_file(&system).map_err(Error::Config)?,
+            };
+            refuse_disallowed(line.as_deref().unwrap_or_default(), &system)
+                .map_err(|error| Error::Config(error.to_string()))?;
+            let keys = |key: &str| match key {
+                JAAS => line.clone(),
+                _ => given(key),
+            };
+            let random = random().map_err(Error::Config)?;
+            let invalid = |error: SaslConfigError| Error::Config(error.to_string());
+            let mut logins =
+                Logins::new(&keys, random, &milena_kerberos::system()).map_err(invalid)?;
+            if let Some(logins) = &mut logins {
+                logins
+                    .fetch_tokens(&keys, &system, random)
+                    .map_err(invalid)?;
+            }
+            security.renewals = logins.as_ref().and_then(Renewals::of);
+            security.logins = logins.map(Arc::new);
+        }
+        Ok(security)
+    }
+
+    /// The value of `security.protocol`.
+    pub fn name(&self) -> &'static str {
+        self.protocol.name()
+    }
+
+    /// Without TLS and login.
+    pub fn none() -> Security {
+        Security {
+            protocol: SecurityProtocol::Plaintext,
+            tls: None,
+            logins: None,
+            renewals: None,
+        }
+    }
+
+    pub fn has_tls(&self) -> bool {
+        matches!(
+            self.protocol,
+            SecurityProtocol::Ssl | SecurityProtocol::SaslSsl
+        )
+    }
+
+    pub fn has_login(&self) -> bool {
+        matches!(
+            self.protocol,
+            SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl
+        )
+    }
+
+    /// Waits for what a login needs.
+    pub async fn ready(&self) -> Result<(), Error> {
+        match &self.renewals {
+            Some(renewals) => renewals.ready().await,
+            None => Ok(()),
+        }
+    }
+
+    /// Where logins need tokens or tickets: who renews them.
+    pub fn renewals(&self) -> Option<&Renewals> {
+        self.renewals.as_ref()
+    }
+
+    /// The login of one connection.
+    pub fn login(&self, host: &str) -> Option<Box<dyn Login>> {
+        let now = Now {
+            mono: Instant::ZERO,
+            wall: Timestamp(now_millis()),
+        };
+        let logins = self.logins.as_ref()?;
+        Some(logins.begin(host, now))
+    }
+
+    /// Makes the socket secure.
+    pub async fn secure(
+        &self,
+        stream: TcpStream,
+        host: &str,
+        within: Duration,
+    ) -> Result<Halves, Unsecured> {
+        let Some(tls) = &self.tls else {
+            let (reading, writing) = stream.into_split();
+            return Ok((Box::new(reading), Box::new(writing)));
+        };
+        let name =
+            ClientTls::server_name(host).map_err(|error| Unsecured::Refused(error.into()))?;
+        let shaking = TlsConnector::from(tls.config()).connect(name, stream);
+        match timeout(within, shaking).await {
+            Ok(Ok(stream)) => {
+                let (reading, writing) = tokio::io::split(stream);
+                Ok((Box::new(reading), Box::new(writing)))
+            }
+            Ok(Err(error)) => Err(match tls_cause(&error) {
+                Some(why) => Unsecured::Refused(why),
+                None => Unsecured::Ended(error.to_string()),
+            }),
+            Err(_) => Err(Unsecured::Ended("no answer to the TLS handshake".into())),
+        }
+    }
+}
+
+/// Whether a port speaks TLS, whoever it is.
+pub(crate) async fn speaks_tls(stream: TcpStream, host: &str, within: Duration) -> bool {
+    let keys = |_: &str| None;
+    let Ok(tls) = ClientTls::new(&keys, &|path| std::fs::read(path)) else {
+        return false;
+    };
+    let asking = Security {
+        protocol: SecurityProtocol::Ssl,
+        tls: Some(Arc::new(tls)),
+        logins: None,
+        renewals: None,
+    };
+    let secured = asking.secure(stream, host, within).await;
+    // Also a certificate that is not trusted shows that there is TLS.
+    !matches!(secured, Err(Unsecured::Ended(_)))
+}
+
+/// Why there is no TLS over a connection.
+#[derive(Debug)]
+pub(crate) enum Unsecured {
+    /// One end does not accept the other.
+    Refused(String),
+    /// The connection ended, or what came was no TLS.
+    Ended(String),
+}
+
+/// The section for clients of the file that `KAFKA_OPTS` names.
+fn jaas_of_file(system: &SystemProperties) -> Result<Option<String>, String> {
+    let Some(path) = &system.login_config else {
+        return Ok(None);
+    };
+    let wrong = |why: String| format!("{}: {why}", path.display());
+    let text = std::fs::read_to_string(path).map_err(|error| wrong(error.to_string()))?;
+    let file = JaasFile::parse(&text).map_err(|error| wrong(error.to_string()))?;
+    let section = file.section(JAAS_SECTION).map(str::to_owned);
+    let missing = || wrong(format!("the file has no section {JAAS_SECTION}"));
+    section.ok_or_else(missing).map(Some)
+}
+
+fn random() -> Result<[u8; 32], String> {
+    let mut bytes = [0; 32];
+    let read = File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut bytes));
+    read.map_err(|error| format!("no randomness: {error}"))?;
+    Ok(bytes)
+}
+
+/// What TLS says about an error, with what to do. `None` where the connection itself failed, or the peer speaks no TLS.
+pub(crate) fn tls_cause(error: &io::Error) -> Option<String> {
+    let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
+    Some(match error {
+        rustls::Error::InvalidCertificate(why) => certificate_cause(why),
+        rustls::Error::AlertReceived(alert) => alert_cause(*alert),
+        rustls::Error::InvalidMessage(_) => return None,
+        rustls::Error::PeerIncompatible(_) => {
+            format!("{error}: see ssl.enabled.protocols and ssl.cipher.suites on both ends")
+        }
+        other => other.to_string(),
+    })
+}
+
+fn certificate_cause(why: &CertificateError) -> String {
+    match why {
+        CertificateError::UnknownIssuer => {
+            "its certificate is signed by a CA that is not trusted here: name the right CA in ssl.truststore.location".into()
+        }
+        CertificateError::NotValidForNameContext {
+            expected,
+            presented,
+        } => {
+            let names: Vec<&str> = presented.iter().map(|name| bare(name)).collect();
+            format!(
+                "its certificate is for {} and not for {}: connect by a name that the certificate has, or give the server one with this name",
+                names.join(", "),
+                expected.to_str()
+            )
+        }
+        CertificateError::NotValidForName => {
+            "its certificate is for another host: connect by a name that the certificate has".into()
+        }
+        CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
+            "its certificate has ended: the server needs a new one".into()
+        }
+        CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
+            "its certificate does not count yet: compare the clocks of both machines".into()
+        }
+        CertificateError::Other(cause) => format!("its certificate is rejected: {cause}"),
+        other => format!("its certificate is not accepted: {other}"),
+    }
+}
+
+/// A name of rustls's list: `DnsName("kafka")` or `IpAddress(…)`.
+fn bare(name: &str) -> &str {
+    let inner = name
+        .split_once('(')
+        .and_then(|(_, rest)| rest.strip_suffix(')'));
+    inner.unwrap_or(name).trim_matches('"')
+}
+
+fn alert_cause(alert: AlertDescription) -> String {
+    match alert {
+        AlertDescription::CertificateRequired => {
+            "it wants a certificate of the client: set ssl.keystore.location".into()
+        }
+        AlertDescription::UnknownCA
+        | AlertDescription::BadCertificate
+        | AlertDescription::CertificateUnknown
+        | AlertDescription::CertificateExpired
+        | AlertDescription::AccessDenied => format!(
+            "it wants a certificate of the client that it trusts ({alert:?}): name one in ssl.keystore.location"
+        ),
+        AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion => format!(
+            "it refused the TLS handshake ({alert:?}): it may want a certificate (ssl.keystore.location) or another of ssl.enabled.protocols"
+        ),
+        other => format!("it refused the TLS handshake ({other:?})"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_of_another_host_is_told_with_both_names() {
+        let why = CertificateError::NotValidForNameContext {
+            expected: ClientTls::server_name("k1").expect("it is a name"),
+            presented: vec!["DnsName(\"kafka\")".into(), "IpAddress(10.0.0.1)".into()],
+        };
+        let told = certificate_cause(&why);
+        let begins = "its certificate is for kafka, 10.0.0.1 and not for k1: ";
+        assert!(told.starts_with(begins), "{told}");
+    }
+
+    #[test]
+    fn passwords_do_not_show_in_a_client() {
+        let jaas = "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"a\" password=\"secret\";";
+        let keys = [
+            (PROTOCOL, "SASL_PLAINTEXT"),
+            ("sasl.mechanism", "PLAIN"),
+            (JAAS, jaas),
+        ];
+        let keys = keys.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let security = Security::new(&BTreeMap::from(keys)).expect("it is complete");
+        assert_eq!(format!("{security:?}"), "SASL_PLAINTEXT");
+        assert!(security.login("h").is_some());
+    }
+}

@@ -1,0 +1,136 @@
+//! What a share group has left to do, as the leaders of its partitions know it. Kafka has no request for that: `crates/wire/protocol/messages/README.md`
+//! says how it is carried.
+
+use std::collections::BTreeMap;
+
+use milena_base::ErrorCode;
+use milena_protocol::describe_producers_request::TopicRequest;
+use milena_protocol::describe_producers_response::{PartitionResponse, ShareRecords};
+use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use milena_protocol::{DescribeProducersRequest, DescribeShareGroupOffsetsRequest, Str};
+
+use crate::consumer::TopicPartition;
+use crate::{Client, Error, Target};
+
+/// Some records of a partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Pile {
+    pub records: i64,
+    /// Offset of the oldest.
+    pub first_offset: Option<i64>,
+    /// When it was made, in milliseconds since 1970. Not known where the log has it no more.
+    pub first_made: Option<i64>,
+}
+
+/// What a share group has left to do in a partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Backlog {
+    /// To be delivered to the next who asks.
+    pub ready: Pile,
+    /// A member has them.
+    pub locked: Pile,
+    /// They were released, and wait for their time.
+    pub delayed: Pile,
+    /// The group has given them up.
+    pub dead: Pile,
+}
+
+/// The backlog of each partition that a share group knows. `None` where it can't be told: an Apache Kafka broker leads the partition.
+pub async fn backlog(
+    client: &mut Client,
+    group: &str,
+) -> Result<BTreeMap<TopicPartition, Option<Backlog>>, Error> {
+    let group = Str::copy(group);
+    let call = "describeShareGroupBacklog";
+    let mut missing = client
+        .retry(call, async |client: &mut Client| {
+            partitions(client, &group).await
+        })
+        .await?;
+    let mut found = BTreeMap::new();
+    client
+        .retry(call, async |client: &mut Client| {
+            while let Some(topic) = missing.first().map(|(topic, _)| topic.clone()) {
+                let its = missing.iter().filter(|(name, _)| *name == topic);
+                let its: Vec<i32> = its.map(|(_, partition)| *partition).collect();
+                for (partition, backlog) in of_topic(client, &group, &topic, its).await? {
+                    found.insert((topic.clone(), partition), backlog);
+                }
+                // Also what a leader's answer leaves out: it would be asked for again without end.
+                missing.retain(|(name, _)| *name != topic);
+            }
+            Ok(())
+        })
+        .await?;
+    Ok(found)
+}
+
+/// The partitions that the group's coordinator knows.
+async fn partitions(client: &mut Client, group: &Str) -> Result<Vec<TopicPartition>, Error> {
+    let request = DescribeShareGroupOffsetsRequest {
+        groups: vec![DescribeShareGroupOffsetsRequestGroup {
+            group_id: group.clone(),
+            topics: None,
+        }],
+    };
+    let node = client.coordinator_once(group).await?;
+    let connection = client.connection(Target::Node(node.id)).await?;
+    let answer = connection.call(&request).await?;
+    let group = answer.groups.first();
+    let group = group.ok_or_else(|| Error::refused(ErrorCode::GroupIdNotFound, None))?;
+    Error::check(group.error_code, group.error_message.as_deref())?;
+    let topics = group.topics.iter().flat_map(|topic| {
+        let known = topic.partitions.iter().filter(|part| part.error_code == 0);
+        known.map(|part| (topic.topic_name.detached(), part.partition_index))
+    });
+    Ok(topics.collect())
+}
+
+/// Asks the leaders of these partitions.
+async fn of_topic(
+    client: &mut Client,
+    group: &Str,
+    topic: &Str,
+    partitions: Vec<i32>,
+) -> Result<Vec<(i32, Option<Backlog>)>, Error> {
+    client
+        .metadata_once(Some(std::slice::from_ref(topic)), false)
+        .await?;
+    let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
+    for partition in partitions {
+        let leader = client.leader(topic, partition)?;
+        by_leader.entry(leader.node).or_default().push(partition);
+    }
+    let mut found = Vec::new();
+    for (leader, partition_indexes) in by_leader {
+        let request = DescribeProducersRequest {
+            topics: vec![TopicRequest {
+                name: topic.clone(),
+                partition_indexes,
+            }],
+            share_group: Some(group.clone()),
+        };
+        let connection = client.connection(Target::Node(leader)).await?;
+        let answer = connection.call(&request).await?;
+        for part in answer.topics.iter().flat_map(|topic| &topic.partitions) {
+            Error::check(part.error_code, part.error_message.as_deref())?;
+            found.push((part.partition_index, told(part)));
+        }
+    }
+    Ok(found)
+}
+
+fn told(part: &PartitionResponse) -> Option<Backlog> {
+    let pile = |told: &ShareRecords| Pile {
+        records: told.records,
+        first_offset: Some(told.first_offset).filter(|offset| *offset >= 0),
+        first_made: Some(told.first_timestamp).filter(|made| *made >= 0),
+    };
+    let [ready, locked, delayed, dead] = part.share_backlog.first_chunk::<4>()?;
+    Some(Backlog {
+        ready: pile(ready),
+        locked: pile(locked),
+        delayed: pile(delayed),
+        dead: pile(dead),
+    })
+}

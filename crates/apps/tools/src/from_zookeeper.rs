@@ -1,0 +1,121 @@
+//! `kafka-storage format --from-zookeeper`: takes over a cluster that kept its metadata in a ZooKeeper.
+//!
+//! With the old brokers' own properties file it does what the first start of Milena would do. With a file for KRaft it formats the
+//! directories for any Apache Kafka 4.
+
+use std::path::Path;
+
+use milena_config::NodeConfig;
+use milena_config::zookeeper::{Place, ZooKeeperStart};
+use milena_node_dirs::format::FormatRequest;
+use milena_node_dirs::old_cluster::{FindOldCluster, Look, OldCluster};
+use milena_node_dirs::takeover::{Options, TakenOver};
+
+use crate::say::out;
+use crate::settings;
+use crate::storage;
+use crate::subcommands::Parsed;
+
+pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> {
+    let path = parsed.value("config").unwrap_or_default();
+    let properties = settings::load(Path::new(path))?;
+    let named = ZooKeeperStart::named(&properties).map_err(|error| error.to_string())?;
+    let Some((mut start, _)) = named else {
+        return Err(format!(
+            "--from-zookeeper needs the key zookeeper.connect, which {path} lacks"
+        ));
+    };
+    settings::look_beside(Path::new(path), &mut start);
+    let roles = properties.get("process.roles");
+    let is_old_file = roles.is_none_or(|roles| roles.trim().is_empty());
+    let config = match is_old_file {
+        true => NodeConfig::from_properties(&start.node_properties(&Place::default())),
+        false => NodeConfig::from_properties(&properties),
+    };
+    let (config, _) = config.map_err(|error| error.to_string())?;
+    let mut request = storage::request(parsed, &config)?;
+    if let (true, Some(node)) = (is_old_file, storage::known_node(&request)?) {
+        request.node = node;
+    }
+    let connect = start.connect.clone();
+    let mut cluster = find(start)?;
+    let mut options = cluster.options(&config);
+    options.takes_remote_storage = !is_old_file;
+    let look = cluster.look(&request, &options)?;
+    tell(&look, &connect);
+    if parsed.has("dry-run") {
+        if is_old_file {
+            tell_port(&*cluster);
+            out(format_args!("{}\n", quorum_limit(&look)));
+        }
+        out("Nothing was changed.\n".to_owned());
+        return Ok(0);
+    }
+    if is_old_file {
+        cluster.enter()?;
+        out(format_args!(
+            "Taken over. Start the node: kafka-server-start.sh {path}\n"
+        ));
+        return Ok(0);
+    }
+    by_hand(cluster, request, &options)
+}
+
+fn tell_port(cluster: &dyn OldCluster) {
+    let (port, wanted) = cluster.controller_port();
+    out(format_args!(
+        "Port of this node's controller, which the other nodes have to reach: {port}. Another one: zookeeper.controller.port in the \
+         properties file\n"
+    ));
+    if port != wanted {
+        out(format_args!(
+            "Port {wanted} would be taken if it were free. If a broker of this machine has it, add zookeeper.controller.port={port}\n"
+        ));
+    }
+}
+
+/// Describes which failures the cluster survives after the takeover.
+fn quorum_limit(look: &Look) -> &'static str {
+    if look.found.brokers.len().max(look.running.len()) < 3 {
+        "Metadata quorum: with fewer than three nodes, only the node that starts first is a voter. While it is down, no \
+         leader is elected and metadata cannot change. Add a third node to survive the failure of any one node."
+    } else {
+        "Metadata quorum: three nodes become voters. Two of them must run to elect leaders and change metadata."
+    }
+}
+
+fn by_hand(
+    cluster: Box<dyn OldCluster>,
+    request: FormatRequest,
+    options: &Options,
+) -> Result<i32, String> {
+    let (_, formatted) = cluster.format(request, options)?;
+    for line in formatted.lines() {
+        out(format_args!("{line}\n"));
+    }
+    out(
+        "Format every node of the cluster in this way, and start them all. When all replicas are in sync, Milena turns eligible leader \
+         replicas on. With Apache Kafka do it by hand:\n  kafka-features.sh --bootstrap-server HOST:PORT upgrade --feature \
+         eligible.leader.replicas.version=1\n"
+            .to_owned(),
+    );
+    Ok(0)
+}
+
+fn tell(look: &Look, connect: &str) {
+    let found: &TakenOver = &look.found;
+    out(format_args!(
+        "Apache Kafka cluster {} in {connect}: {}\nTaken over: {}\n",
+        found.cluster_id,
+        found.size(),
+        found.counts()
+    ));
+    for line in found.left_out.lines() {
+        out(format_args!("Not taken: {line}\n"));
+    }
+    for (id, address) in &look.running {
+        out(format_args!(
+            "Broker {id} at {address} still runs: stop it before the cluster is taken over\n"
+        ));
+    }
+}

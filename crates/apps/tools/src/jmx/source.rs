@@ -1,0 +1,168 @@
+//! Where the numbers come from: the page `/metrics` of a node, in the form that names MBeans.
+
+use std::path::Path;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use milena_auth::Secret;
+use milena_http_client::{self as http, Client, Request, Tls, Url};
+use serde_json::Value;
+
+use super::Look;
+use crate::options::Options;
+use crate::settings;
+
+pub const DEFAULT: &str = "localhost:9404";
+/// A node with 40,000 partitions answers with this much, if all is asked for.
+const PAGE_BYTES_MAX: u64 = 512 << 20;
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+pub struct Source {
+    /// As the command line has it.
+    pub name: String,
+    url: Url,
+    client: Client,
+    /// The value of the `Authorization` header.
+    login: Option<Secret>,
+}
+
+/// Why there are no numbers.
+pub struct Failure {
+    pub why: String,
+    /// It is of no use to ask again.
+    pub is_final: bool,
+}
+
+impl Source {
+    pub fn of(options: &Options, queries: &[String]) -> Result<Source, String> {
+        let name = options.value("jmx-url")?.unwrap_or(DEFAULT);
+        let by_tls = options.value("jmx-ssl-enable")? == Some("true");
+        let address = address(name).ok_or_else(|| format!("{name} names no host and port"))?;
+        let scheme = match by_tls || name.starts_with("https://") {
+            true => "https",
+            false => "http",
+        };
+        let mut path = String::new();
+        for query in queries {
+            let joint = if path.is_empty() { '?' } else { '&' };
+            path += &format!("{joint}mbean[]={}", percent_encode(query));
+        }
+        let url = Url::parse(&format!("{scheme}://{address}/metrics{path}"))
+            .map_err(|why| format!("{name} {why}"))?;
+        let login = options.value("jmx-auth-prop")?.map(|login| {
+            let (user, password) = login.split_once('=').unwrap_or((login, ""));
+            let login = BASE64_STANDARD.encode(format!("{user}:{password}"));
+            format!("Basic {login}").into()
+        });
+        Ok(Source {
+            name: name.to_owned(),
+            url,
+            client: Client::new(http::Options {
+                tls: tls(options.value("command-config")?)?,
+                ..http::Options::default()
+            }),
+            login,
+        })
+    }
+
+    pub async fn ask(&self) -> Result<Look, Failure> {
+        let mut request = Request::get(self.url.clone())
+            .header("Accept", "application/json")
+            .timeout(TIMEOUT)
+            .response_bytes_max(PAGE_BYTES_MAX);
+        if let Some(login) = &self.login {
+            request = request.secret_header("Authorization", login.reveal());
+        }
+        let retriable = |error: http::Error| Failure {
+            why: error.to_string(),
+            is_final: false,
+        };
+        let response = self.client.send(request).await.map_err(retriable)?;
+        let failed = |why: &str| Failure {
+            why: format!("{} {why}", self.name),
+            is_final: true,
+        };
+        match response.status().as_u16() {
+            200 => {}
+            401 | 403 => return Err(failed("wants a login: --jmx-auth-prop username=password")),
+            503 => {
+                let why = "is busy".into();
+                return Err(Failure {
+                    why,
+                    is_final: false,
+                });
+            }
+            status => return Err(failed(&format!("answers with status {status}"))),
+        }
+        let body = response.bytes().await.map_err(retriable)?;
+        let page = String::from_utf8_lossy(&body);
+        let look: Option<Look> = page.lines().map(read).collect();
+        look.ok_or_else(|| {
+            failed("is no metrics.listener of a Milena node. Kafka's own tool reads the JMX port of Apache Kafka")
+        })
+    }
+}
+
+fn read(line: &str) -> Option<(String, String)> {
+    let series: Value = serde_json::from_str(line).ok()?;
+    let (bean, attribute) = (series["bean"].as_str()?, series["attribute"].as_str()?);
+    let value = match &series["value"] {
+        Value::String(text) => text.clone(),
+        value => value.to_string(),
+    };
+    Some((format!("{bean}:{attribute}"), value))
+}
+
+/// Host and port, also of `service:jmx:rmi:///jndi/rmi://host:port/jmxrmi`. No host is this machine.
+fn address(name: &str) -> Option<String> {
+    let rest = name.rsplit_once("://").map_or(name, |(_, rest)| rest);
+    let address = rest.split('/').next()?;
+    let (host, port) = address.rsplit_once(':')?;
+    let port: u16 = port.parse().ok()?;
+    let host = if host.is_empty() { "localhost" } else { host };
+    Some(format!("{host}:{port}"))
+}
+
+fn tls(file: Option<&str>) -> Result<Tls, String> {
+    let properties = file
+        .map(|file| settings::load(Path::new(file)))
+        .transpose()?
+        .unwrap_or_default();
+    let system = settings::system_properties();
+    Ok(Tls::from_keys(move |key| {
+        system.tls_value(&|key| properties.get(key).map(str::to_owned), key)
+    }))
+}
+
+fn percent_encode(text: &str) -> String {
+    let encode = |byte: u8| match byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    text.bytes().map(encode).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_and_port_are_taken_from_every_kind_of_address() {
+        for (name, expected) in [
+            (
+                "service:jmx:rmi:///jndi/rmi://10.0.0.1:9999/jmxrmi",
+                Some("10.0.0.1:9999"),
+            ),
+            (
+                "service:jmx:rmi:///jndi/rmi://:9999/jmxrmi",
+                Some("localhost:9999"),
+            ),
+            ("https://[::1]:9404/metrics", Some("[::1]:9404")),
+            ("broker:9404", Some("broker:9404")),
+            ("broker", None),
+        ] {
+            assert_eq!(address(name).as_deref(), expected, "{name}");
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! `tools` has Kafka's command-line tools, with the same names, flags, tables, output streams and exit
+//! statuses. The help texts are our own. Each tool has its own file.
+//!
+//! They use `client` for requests to a cluster, and the crates with the file formats for files. Nothing here
+//! decides what a record or a request means. Start at [`run`].
+#![forbid(unsafe_code)]
+
+mod acls;
+mod api_versions;
+mod back_to_zookeeper;
+pub mod certs;
+mod client_metrics;
+mod cluster;
+pub mod completion;
+mod configs;
+mod connect;
+mod console_consumer;
+mod console_producer;
+mod console_share_consumer;
+mod consumer_groups;
+mod delegation_tokens;
+mod delete_records;
+pub mod doctor;
+mod dump_log;
+mod exceptions;
+mod features;
+mod filter;
+mod from_zookeeper;
+mod get_offsets;
+mod groups;
+mod jmx;
+mod leader_election;
+mod log_dirs;
+mod metadata_quorum;
+mod metadata_shell;
+mod migration;
+mod offsets;
+mod options;
+mod perf;
+mod pretty;
+mod progress;
+mod reassign;
+mod replica_verification;
+mod reset_offsets;
+mod say;
+pub mod secure;
+pub mod settings;
+mod share_groups;
+mod storage;
+mod streams_groups;
+mod streams_reset;
+mod subcommands;
+mod topics;
+mod transactions;
+#[cfg(test)]
+mod transcripts;
+
+use std::ffi::OsString;
+
+use milena_node_dirs::old_cluster::FindOldCluster;
+
+pub use say::{command, err, out, version};
+
+type Tool = fn(Vec<String>, FindOldCluster) -> i32;
+
+macro_rules! tools {
+    ($($name:literal => $main:path $(, with $find:ident)?;)*) => {
+        /// The names that [`run`] knows: those of the scripts in `bin/`, without `.sh`.
+        pub const NAMES: &[&str] = &[$($name),*];
+        const MAINS: &[Tool] = &[$(|args, _find| {
+            $(let $find = _find;)?
+            $main(args $(, $find)?)
+        }),*];
+    };
+}
+
+tools! {
+    "kafka-acls" => acls::main;
+    "kafka-broker-api-versions" => api_versions::main;
+    "kafka-client-metrics" => client_metrics::main;
+    "kafka-cluster" => cluster::main;
+    "kafka-configs" => configs::main;
+    "kafka-console-consumer" => console_consumer::main;
+    "kafka-console-producer" => console_producer::main;
+    "kafka-console-share-consumer" => console_share_consumer::main;
+    "kafka-consumer-groups" => consumer_groups::main;
+    "kafka-consumer-perf-test" => perf::consumer::main;
+    "kafka-delegation-tokens" => delegation_tokens::main;
+    "kafka-delete-records" => delete_records::main;
+    "kafka-dump-log" => dump_log::main;
+    "kafka-e2e-latency" => perf::e2e::main;
+    "kafka-features" => features::main;
+    "kafka-get-offsets" => get_offsets::main;
+    "kafka-groups" => groups::main;
+    "kafka-jmx" => jmx::main;
+    "kafka-leader-election" => leader_election::main;
+    "kafka-log-dirs" => log_dirs::main;
+    "kafka-metadata-quorum" => metadata_quorum::main;
+    "kafka-metadata-shell" => metadata_shell::main;
+    "kafka-producer-perf-test" => perf::producer::main;
+    "kafka-reassign-partitions" => reassign::main;
+    "kafka-replica-verification" => replica_verification::main;
+    "kafka-share-consumer-perf-test" => perf::share_consumer::main;
+    "kafka-share-groups" => share_groups::main;
+    "kafka-storage" => storage::main, with find;
+    "kafka-streams-application-reset" => streams_reset::main;
+    "kafka-streams-groups" => streams_groups::main;
+    "kafka-topics" => topics::main;
+    "kafka-transactions" => transactions::main;
+    "kafka-verifiable-consumer" => perf::verifiable_consumer::main;
+    "kafka-verifiable-producer" => perf::verifiable_producer::main;
+    "kafka-verifiable-share-consumer" => perf::verifiable_share_consumer::main;
+}
+
+/// Runs a tool to its end and returns its exit status. The name is one of [`NAMES`], with or without `.sh`. `find` is
+/// how `kafka-storage` reaches a ZooKeeper.
+pub fn run(name: &str, args: Vec<OsString>, find: FindOldCluster) -> i32 {
+    let name = name.strip_suffix(".sh").unwrap_or(name);
+    let Some(at) = NAMES.iter().position(|known| *known == name) else {
+        say::err(format_args!(
+            "There is no tool {name}. There are: {}.\n",
+            NAMES.join(", ")
+        ));
+        return 2;
+    };
+    let args = args
+        .into_iter()
+        .map(|arg| arg.to_string_lossy().into_owned());
+    let args: Vec<String> = args.collect();
+    // All tools have this flag here. Half of Kafka's tools lack it.
+    if args == ["--version"] {
+        say::out(format_args!("{}\n", version()));
+        return 0;
+    }
+    MAINS[at](args, find)
+}

@@ -1,0 +1,493 @@
+//! The commands of the shell, with paths, wildcards and a current directory.
+
+use std::fmt::Write as _;
+
+use regex_lite::Regex;
+
+use super::nodes::Node;
+
+/// A command: its name, arguments and description, and whether only the interactive shell has it.
+struct Command {
+    name: &'static str,
+    follows: &'static str,
+    does: &'static str,
+    shell_only: bool,
+}
+
+/// Blanks between two columns of names.
+const GAP: usize = 2;
+
+const fn command(name: &'static str, follows: &'static str, does: &'static str) -> Command {
+    Command {
+        name,
+        follows,
+        does,
+        shell_only: false,
+    }
+}
+
+const fn shell_only(name: &'static str, follows: &'static str, does: &'static str) -> Command {
+    Command {
+        shell_only: true,
+        ..command(name, follows, does)
+    }
+}
+
+const COMMANDS: [Command; 10] = [
+    command("cat", "targets [targets ...]", "Show what is in files."),
+    shell_only(
+        "cd",
+        "[target]",
+        "Go to a directory; without one to the root.",
+    ),
+    shell_only("exit", "", "Leave the shell."),
+    command(
+        "find",
+        "[paths [paths ...]]",
+        "List everything below paths.",
+    ),
+    shell_only("help", "", "Show this."),
+    shell_only("history", "[numEntriesToShow]", "List what was typed."),
+    command(
+        "ls",
+        "[targets [targets ...]]",
+        "List what is in directories.",
+    ),
+    shell_only("man", "cmd", "Show what a command does."),
+    shell_only("pwd", "", "Show the directory that we are in."),
+    command(
+        "tree",
+        "targets [targets ...]",
+        "Show what is in files, with the directories above them.",
+    ),
+];
+
+/// The result of a command.
+pub enum Done {
+    Said(String),
+    Exit,
+}
+
+impl Done {
+    pub fn text(self) -> String {
+        match self {
+            Done::Said(text) => text,
+            Done::Exit => String::new(),
+        }
+    }
+}
+
+pub struct Shell {
+    root: Node,
+    directory: Vec<String>,
+    typed: Vec<String>,
+    /// The width of the terminal. Without a terminal, each name has its own line.
+    pub columns: Option<usize>,
+}
+
+/// A node that a path leads to.
+struct NodeAtPath<'a> {
+    path: Vec<String>,
+    node: &'a Node,
+}
+
+impl Shell {
+    pub fn new(root: Node) -> Shell {
+        Shell {
+            root,
+            directory: Vec::new(),
+            typed: Vec::new(),
+            columns: None,
+        }
+    }
+
+    /// The lines that were typed so far.
+    pub fn typed(&self) -> &[String] {
+        &self.typed
+    }
+
+    /// The completions for the last word of a text: commands or paths.
+    pub fn completions(&self, text: &str) -> Vec<String> {
+        let Some((_, word)) = text.trim_start().rsplit_once(' ') else {
+            let names = COMMANDS.iter().map(|command| command.name);
+            let matching = names.filter(|name| name.starts_with(text.trim_start()));
+            return matching.map(|name| format!("{name} ")).collect();
+        };
+        let (parent, start) = word.split_at(word.rfind('/').map_or(0, |slash| slash + 1));
+        let found = self.found(parent);
+        let children = found.iter().filter_map(|at| at.node.children()).flatten();
+        let matching = children.filter(|(name, _)| name.starts_with(start));
+        let shown = matching.map(|(name, node)| {
+            let end = if node.children().is_some() { '/' } else { ' ' };
+            format!("{parent}{name}{end}")
+        });
+        shown.collect()
+    }
+
+    /// Names in columns, as many as fit.
+    pub fn table(&self, names: &[String]) -> String {
+        let fits = |lines: &usize| {
+            let widths = names.chunks(*lines).map(|column| width(column) + GAP);
+            let room = self.columns.unwrap_or_default();
+            widths.sum::<usize>() <= room
+        };
+        let all = names.len();
+        let mut by_columns = (1..=all).rev().map(|columns| all.div_ceil(columns));
+        let lines = by_columns.find(fits).unwrap_or(all);
+        let columns: Vec<&[String]> = names.chunks(lines.max(1)).collect();
+        let mut text = String::new();
+        for line in 0..lines {
+            for (at, column) in columns.iter().enumerate() {
+                let Some(name) = column.get(line) else { break };
+                let last = at + 1 == columns.len();
+                let room = if last { 0 } else { width(column) + GAP };
+                let _ = write!(text, "{name:<room$}");
+            }
+            text.push('\n');
+        }
+        text
+    }
+
+    /// Runs a typed line.
+    pub fn type_line(&mut self, line: &str) -> Done {
+        let words = words(line);
+        if words.is_empty() {
+            return Done::Said(String::new());
+        }
+        self.typed.push(line.to_owned());
+        self.run(&words, true)
+    }
+
+    /// Runs a command.
+    pub fn run(&mut self, words: &[String], interactive: bool) -> Done {
+        let known = |command: &&Command| interactive || !command.shell_only;
+        let Some((name, rest)) = words.split_first() else {
+            return Done::Said(String::new());
+        };
+        if !COMMANDS
+            .iter()
+            .filter(known)
+            .any(|command| command.name == name)
+        {
+            let all = COMMANDS.iter().filter(known);
+            let all: Vec<String> = all.map(|command| format!("'{}'", command.name)).collect();
+            let text = format!(
+                "invalid choice: '{name}' (choose from {})\n",
+                all.join(", ")
+            );
+            return Done::Said(text);
+        }
+        let here = [".".to_owned()];
+        let paths: &[String] = if rest.is_empty() { &here } else { rest };
+        Done::Said(match (&name[..], rest) {
+            ("exit", _) => return Done::Exit,
+            ("cat" | "tree" | "man", []) => "too few arguments\n".into(),
+            ("cat", _) => self.cat(rest),
+            ("tree", _) => self.tree(rest),
+            ("ls", _) => self.ls(paths),
+            ("find", _) => self.find(paths),
+            ("cd", _) => self.cd(rest.first().map_or("/", String::as_str)),
+            ("pwd", _) => format!("/{}\n", self.directory.join("/")),
+            ("history", _) => self.history(rest.first()),
+            ("man", [name, ..]) => man(name),
+            _ => help(),
+        })
+    }
+
+    /// The nodes that match a path with wildcards.
+    fn found(&self, path: &str) -> Vec<NodeAtPath<'_>> {
+        let mut parts = match path.starts_with('/') {
+            true => Vec::new(),
+            false => self.directory.clone(),
+        };
+        for part in path.split('/') {
+            match part {
+                "" | "." => {}
+                ".." => drop(parts.pop()),
+                part => parts.push(part.to_owned()),
+            }
+        }
+        let mut found = vec![NodeAtPath {
+            path: Vec::new(),
+            node: &self.root,
+        }];
+        for part in &parts {
+            found = found.iter().flat_map(|at| step(at, part)).collect();
+        }
+        found
+    }
+
+    /// Appends the output of `show` for each node that the paths match.
+    fn each(
+        &self,
+        command: &str,
+        paths: &[String],
+        missing: &str,
+        mut show: impl FnMut(&str, &NodeAtPath, &mut String),
+    ) -> String {
+        let mut text = String::new();
+        for path in paths {
+            let found = self.found(path);
+            if found.is_empty() {
+                let _ = writeln!(text, "{command}: {path}: {missing}");
+            }
+            found.iter().for_each(|found| show(path, found, &mut text));
+        }
+        text
+    }
+
+    fn cat(&self, paths: &[String]) -> String {
+        let missing = "No such file or directory.";
+        self.each("cat", paths, missing, |path, found, text| {
+            match found.node {
+                Node::Directory(_) => drop(writeln!(text, "cat: {path}: Is a directory")),
+                Node::File(_) => found.node.print(0, text),
+            }
+        })
+    }
+
+    fn tree(&self, paths: &[String]) -> String {
+        let missing = "No such file or directory.";
+        self.each("tree", paths, missing, |_, found, text| {
+            found.node.print(0, text)
+        })
+    }
+
+    fn find(&self, paths: &[String]) -> String {
+        fn below(path: &str, node: &Node, text: &mut String) {
+            let _ = writeln!(text, "{path}");
+            for (name, child) in node.children().into_iter().flatten() {
+                let parent = if path == "/" { "" } else { path };
+                below(&format!("{parent}/{name}"), child, text);
+            }
+        }
+        let missing = "no such file or directory.";
+        self.each("find", paths, missing, |path, found, text| {
+            below(path, found.node, text)
+        })
+    }
+
+    fn ls(&self, paths: &[String]) -> String {
+        let mut files = Vec::new();
+        let mut directories: Vec<(String, Vec<String>)> = Vec::new();
+        let missing = "no such file or directory.";
+        let mut text = self.each("ls", paths, missing, |_, found, _| {
+            let name = found.path.last().map_or("/", String::as_str).to_owned();
+            match found.node.children() {
+                Some(children) => directories.push((name, children.keys().cloned().collect())),
+                None => files.push(name),
+            }
+        });
+        text += &self.table(&files);
+        let titled = !files.is_empty() || directories.len() > 1;
+        for (at, (name, children)) in directories.iter().enumerate() {
+            if titled && !children.is_empty() {
+                let before = if at > 0 || !files.is_empty() {
+                    "\n"
+                } else {
+                    ""
+                };
+                let _ = writeln!(text, "{before}{name}:");
+            }
+            text += &self.table(children);
+        }
+        text
+    }
+
+    fn cd(&mut self, path: &str) -> String {
+        let found = self.found(path);
+        let (mut text, mut to) = (String::new(), None);
+        if found.is_empty() {
+            let _ = writeln!(text, "cd: {path}: no such directory.");
+        }
+        for found in found {
+            match found.node {
+                Node::Directory(_) => to = Some(found.path),
+                Node::File(_) => drop(writeln!(text, "cd: {path}: not a directory.")),
+            }
+        }
+        if let Some(to) = to {
+            self.directory = to;
+        }
+        text
+    }
+
+    fn history(&self, count: Option<&String>) -> String {
+        let count = match count.map(|text| text.parse::<usize>()) {
+            None => usize::MAX,
+            Some(Ok(count)) => count,
+            Some(Err(_)) => return "history takes a number\n".into(),
+        };
+        let skipped = self.typed.len().saturating_sub(count);
+        let typed = self.typed.iter().enumerate().skip(skipped);
+        typed
+            .map(|(at, line)| format!("{at:5}  {line}\n"))
+            .collect()
+    }
+}
+
+/// The children that match one part of a path.
+fn step<'a>(at: &NodeAtPath<'a>, part: &str) -> Vec<NodeAtPath<'a>> {
+    let found = |name: &str, node: &'a Node| NodeAtPath {
+        path: at.path.iter().cloned().chain([name.to_owned()]).collect(),
+        node,
+    };
+    match wildcard(part) {
+        None => at
+            .node
+            .child(part)
+            .map(|node| found(part, node))
+            .into_iter()
+            .collect(),
+        Some(pattern) => {
+            let children = at.node.children().into_iter().flatten();
+            let matching = children.filter(|(name, _)| pattern.is_match(name));
+            matching.map(|(name, node)| found(name, node)).collect()
+        }
+    }
+}
+
+/// The pattern of a part with `*`, `?` or `{a,b}`; `None` for a plain name.
+fn wildcard(part: &str) -> Option<Regex> {
+    let (mut pattern, mut plain, mut group) = (String::from("^"), true, false);
+    let mut letters = part.chars();
+    while let Some(letter) = letters.next() {
+        let word = match letter {
+            '*' => ".*",
+            '?' => ".",
+            '{' if !group => "(?:",
+            '}' if group => ")",
+            ',' if group => "|",
+            _ => {
+                let plain = match letter {
+                    '\\' => letters.next().unwrap_or('\\'),
+                    letter => letter,
+                };
+                pattern += &regex_lite::escape(&plain.to_string());
+                continue;
+            }
+        };
+        group = (group || letter == '{') && letter != '}';
+        plain = false;
+        pattern += word;
+    }
+    // What is no pattern as a whole means itself too.
+    if plain {
+        None
+    } else {
+        Regex::new(&(pattern + "$")).ok()
+    }
+}
+
+fn width(names: &[String]) -> usize {
+    let widths = names.iter().map(|name| name.chars().count());
+    widths.max().unwrap_or(0)
+}
+
+/// Splits a line into words at blanks. Quotes and backslashes work as in a shell.
+fn words(line: &str) -> Vec<String> {
+    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut letters = line.chars();
+    while let Some(letter) = letters.next() {
+        match (letter, quote) {
+            ('\\', _) => word.get_or_insert_default().extend(letters.next()),
+            ('\'' | '"', None) => {
+                quote = Some(letter);
+                word.get_or_insert_default();
+            }
+            (letter, Some(open)) if letter == open => quote = None,
+            (letter, None) if letter.is_whitespace() => words.extend(word.take()),
+            (letter, _) => word.get_or_insert_default().push(letter),
+        }
+    }
+    words.extend(word);
+    words
+}
+
+fn help() -> String {
+    let mut text = String::from("Commands of the metadata shell:\n\n");
+    for command in &COMMANDS {
+        let _ = writeln!(text, "  {:<10} {}", command.name, command.does);
+    }
+    text
+}
+
+fn man(name: &str) -> String {
+    match COMMANDS.iter().find(|command| command.name == name) {
+        Some(command) => {
+            let usage = format!("{name} {}", command.follows);
+            format!("{name}: {}\n\nusage: {}\n", command.does, usage.trim_end())
+        }
+        None => format!("man: unknown command {name}. Type help to get a list of commands.\n"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use milena_testkit::check;
+
+    /// The metadata of a small cluster, by records as a log has them.
+    fn shell() -> Shell {
+        use milena_protocol::{ConfigRecord, FeatureLevelRecord, MetadataRecord, TopicRecord};
+        let mut image = milena_metadata::Image::default();
+        let feature = |name: &str, feature_level| {
+            MetadataRecord::FeatureLevel(FeatureLevelRecord {
+                name: name.to_string().into(),
+                feature_level,
+            })
+        };
+        let records = [
+            feature("metadata.version", 30),
+            feature("group.version", 1),
+            MetadataRecord::Topic(TopicRecord {
+                name: "orders".to_string().into(),
+                topic_id: milena_base::Uuid::DIRECTORY_LOST,
+            }),
+            MetadataRecord::Config(ConfigRecord {
+                resource_type: 2,
+                resource_name: "orders".to_string().into(),
+                name: "retention.ms".to_string().into(),
+                value: Some("1000".to_string().into()),
+            }),
+        ];
+        records
+            .iter()
+            .for_each(|record| image.replay(record).expect("it fits"));
+        Shell::new(Node::root(&image))
+    }
+
+    #[test]
+    fn commands_walk_the_tree() {
+        let mut shell = shell();
+        check("metadata_shell.txt", |line| shell.type_line(line).text());
+    }
+
+    #[test]
+    fn names_stand_in_columns_where_there_is_a_terminal() {
+        let mut shell = shell();
+        let mut ls = |columns| {
+            shell.columns = Some(columns);
+            shell.type_line("ls image").text()
+        };
+        let wide = "acls          configs          producerIds  topics\n\
+                    clientQuotas  delegationToken  provenance   \n\
+                    cluster       features         scram        \n";
+        assert_eq!(ls(52), wide);
+        assert_eq!(ls(51).lines().count(), 4);
+        assert_eq!(ls(104).lines().count(), 2);
+        assert_eq!(ls(105).lines().count(), 1);
+        assert_eq!(ls(29).lines().count(), 10);
+    }
+
+    #[test]
+    fn commands_and_paths_are_completed() {
+        let shell = shell();
+        assert_eq!(shell.completions("pw"), ["pwd "]);
+        assert_eq!(shell.completions("ls im"), ["image/"]);
+        assert_eq!(shell.completions("ls /image/to"), ["/image/topics/"]);
+        let file = "cat image/features/meta";
+        assert_eq!(shell.completions(file), ["image/features/metadataVersion "]);
+        assert!(shell.completions("ls nope/x").is_empty());
+    }
+}

@@ -1,0 +1,315 @@
+//! The active controller. It takes requests, the time, and the records that were appended.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use milena_base::{ErrorCode, Instant, Now, Offset, Prng};
+use milena_config::{Layers, NodeConfig};
+use milena_metadata::{ConfigResource, Image, ReplayError, VersionedRecord};
+use milena_protocol::MetadataRecord;
+use milena_quota::Allowance;
+
+use crate::comparing::LogComparison;
+use crate::decision::{Decision, RECORDS_PER_BATCH_MAX};
+use crate::heartbeats::Heartbeats;
+use crate::placement::UsableBroker;
+use crate::state::ControllerState;
+use crate::timers::Timers;
+use crate::tokens::TokenIndex;
+use crate::{ControllerRequest, Refusal, RequestContext, refuse};
+
+/// The options of a controller.
+#[derive(Clone, Debug)]
+pub struct Options {
+    pub cluster_id: String,
+    /// The configuration of the node at its start.
+    pub config: NodeConfig,
+    /// The records of the bootstrap checkpoint, with which an empty log begins.
+    pub bootstrap: Vec<VersionedRecord>,
+    /// The seed for topic ids and the placement of replicas.
+    pub seed: u64,
+}
+
+/// The controller of a node. Its decisions take all appended records into account, committed or not. The owner appends
+/// the records of a decision, replays them here, and sends the answer when they are committed.
+#[derive(Debug)]
+pub struct Controller {
+    pub(crate) node_id: i32,
+    pub(crate) cluster_id: String,
+    /// Ids of the static voters; empty in a dynamic quorum.
+    pub(crate) voters: Vec<i32>,
+    pub(crate) bootstrap: Vec<VersionedRecord>,
+    /// The configuration of this node with the dynamic values from the metadata.
+    pub(crate) layers: Layers,
+    pub(crate) state: ControllerState,
+    pub(crate) heartbeats: Heartbeats,
+    pub(crate) comparing: LogComparison,
+    pub(crate) tokens: TokenIndex,
+    pub(crate) prng: Prng,
+    pub(crate) kraft_version: i16,
+    /// Why the quorum cannot raise `kraft.version` now.
+    pub(crate) static_because: Option<String>,
+    /// What the client of the next request may change; `None` where no quota says so.
+    allowance: Option<Allowance>,
+    pub(crate) is_followed: bool,
+    /// The broker whose last heartbeat began its controlled shutdown, until the end of the batch is known.
+    pub(crate) leaving: Option<i32>,
+    pub(crate) timers: Timers,
+    epoch: Option<i32>,
+    /// The active controller, as this node knows it while it is not active itself.
+    leader: Option<i32>,
+}
+
+impl Controller {
+    /// A controller that is not active yet.
+    pub fn new(options: Options) -> Controller {
+        let image = Image::default();
+        let config = options.config;
+        let mut controller = Controller {
+            node_id: config.node_id().0,
+            cluster_id: options.cluster_id,
+            voters: config.voters().iter().map(|voter| voter.id.0).collect(),
+            bootstrap: options.bootstrap,
+            heartbeats: Heartbeats::new(Duration::ZERO, &image, Instant::ZERO),
+            state: ControllerState::new(image, Offset::ZERO),
+            comparing: LogComparison::default(),
+            tokens: TokenIndex::new(None, &Image::default()),
+            layers: Layers::new(config),
+            prng: Prng::new(options.seed),
+            kraft_version: 0,
+            static_because: None,
+            allowance: None,
+            is_followed: true,
+            leaving: None,
+            timers: Timers::default(),
+            epoch: None,
+            leader: None,
+        };
+        controller.reset(Image::default(), Offset::ZERO, Instant::ZERO);
+        controller
+    }
+
+    /// Builds the whole state from an image, as after an election.
+    fn reset(&mut self, image: Image, next_offset: Offset, now: Instant) {
+        self.heartbeats = Heartbeats::new(self.session_timeout(), &image, now);
+        self.tokens = TokenIndex::new(self.layers.fixed().token_secret(), &image);
+        self.state = ControllerState::new(image, next_offset);
+        self.begin_comparing();
+        self.leaving = None;
+        self.lay_configs();
+    }
+
+    pub(crate) fn session_timeout(&self) -> Duration {
+        self.layers.fixed().millis("broker.session.timeout.ms")
+    }
+
+    /// Applies the dynamic broker configuration. Invalid values are ignored; the broker on this node logs them.
+    fn lay_configs(&mut self) {
+        let configs = |resource| -> BTreeMap<String, String> {
+            let values = self.state.image.configs.get(&resource);
+            values
+                .iter()
+                .map(|(k, v)| (k.to_string(), v.to_string()))
+                .collect()
+        };
+        let default = configs(ConfigResource::default_broker());
+        let own = configs(ConfigResource::broker(self.node_id));
+        self.layers = self.layers.with_dynamic(&default, &own).0;
+    }
+
+    /// Becomes active, since this node leads the quorum in `epoch`. `committed` has all records below the start of the
+    /// epoch, except those of an open metadata transaction; `in_transaction` says whether there is one. `next_offset`
+    /// is the log end offset.
+    pub fn on_elected(
+        &mut self,
+        epoch: i32,
+        committed: Image,
+        in_transaction: bool,
+        next_offset: Offset,
+        now: Now,
+    ) -> Decision {
+        self.reset(committed, next_offset, now.mono);
+        self.epoch = Some(epoch);
+        self.leader = Some(self.node_id);
+        self.timers = Timers::start(self, now.mono);
+        if self.comparing.is_needed() {
+            self.timers.compare_logs_at(now.mono);
+        }
+        self.activation(in_transaction)
+    }
+
+    /// Stops being active. `leader` is the new leader, if it is known. The state is forgotten, since some records may
+    /// never be committed. The next election begins with the committed image.
+    pub fn on_resigned(&mut self, leader: Option<i32>) {
+        self.epoch = None;
+        self.leader = leader;
+        self.timers = Timers::default();
+        self.reset(Image::default(), Offset::ZERO, Instant::ZERO);
+    }
+
+    /// Sets whether the quorum can raise `kraft.version`. The owner calls this before an UpdateFeatures request.
+    pub fn set_static_because(&mut self, why: Option<String>) {
+        self.static_because = why;
+    }
+
+    /// Sets how many partitions the client of the next request may create and delete. The owner calls this before a request, and
+    /// [`Controller::take_allowance`] after it.
+    pub fn set_allowance(&mut self, allowance: Option<Allowance>) {
+        self.allowance = allowance;
+    }
+
+    /// What is left of it.
+    pub fn take_allowance(&mut self) -> Option<Allowance> {
+        self.allowance.take()
+    }
+
+    /// Counts partitions that are created or deleted, unless the client has exceeded its quota.
+    pub(crate) fn spend(&mut self, partitions: usize) -> Result<(), Refusal> {
+        let allowance = self.allowance.as_mut();
+        match allowance.is_none_or(|allowance| allowance.take(partitions as f64)) {
+            true => Ok(()),
+            false => Err(Refusal::bare(ErrorCode::ThrottlingQuotaExceeded)),
+        }
+    }
+
+    /// Sets the finalized `kraft.version` of the quorum.
+    pub fn set_kraft_version(&mut self, version: i16) {
+        self.kraft_version = version;
+    }
+
+    /// Sets whether other nodes read the metadata log. The owner calls this before [`Controller::tick`].
+    pub fn set_followed(&mut self, is_followed: bool) {
+        self.is_followed = is_followed;
+    }
+
+    /// The epoch in which this controller is active; `None` if it is not.
+    pub fn active_epoch(&self) -> Option<i32> {
+        self.epoch
+    }
+
+    /// The metadata with all appended records, committed or not. Clients get the published image instead.
+    pub fn image(&self) -> &Image {
+        &self.state.image
+    }
+
+    /// Decides about one request. The owner appends and replays the records before the next call.
+    pub fn handle(
+        &mut self,
+        request: &ControllerRequest,
+        ctx: &RequestContext,
+        now: Now,
+    ) -> Decision {
+        if self.epoch.is_none() {
+            return refuse::all(request, &self.not_controller(), ctx.version);
+        }
+        let decision = self.decide(request, ctx, now);
+        match decision {
+            Err(refusal) => refuse::all(request, &refusal, ctx.version),
+            Ok(decision) if decision.atomic && decision.records.len() > RECORDS_PER_BATCH_MAX => {
+                let text = "Unable to perform excessively large batch operation.";
+                let refusal = Refusal::new(ErrorCode::PolicyViolation, text);
+                refuse::all(request, &refusal, ctx.version)
+            }
+            Ok(decision) => decision,
+        }
+    }
+
+    fn decide(
+        &mut self,
+        request: &ControllerRequest,
+        ctx: &RequestContext,
+        now: Now,
+    ) -> Result<Decision, Refusal> {
+        use ControllerRequest as R;
+        match request {
+            R::CreateTopics(r) => self.create_topics(r, ctx),
+            R::DeleteTopics(r) => self.delete_topics(r, ctx),
+            R::CreatePartitions(r) => self.create_partitions(r),
+            R::AlterPartition(r) => self.alter_partition(r, ctx),
+            R::AlterPartitionReassignments(r) => Ok(self.alter_reassignments(r)),
+            R::ListPartitionReassignments(r) => Ok(self.list_reassignments(r)),
+            R::ElectLeaders(r) => self.elect_leaders(r),
+            R::IncrementalAlterConfigs(r) => Ok(self.incremental_alter_configs(r, ctx)),
+            R::AlterConfigs(r) => Ok(self.alter_configs(r, ctx)),
+            R::AlterClientQuotas(r) => Ok(self.alter_client_quotas(r)),
+            R::AlterUserScramCredentials(r) => Ok(self.alter_scram(r)),
+            R::BrokerRegistration(r) => self.register_broker(r, ctx, now.mono),
+            R::BrokerHeartbeat(r) => self.heartbeat(r, now.mono),
+            R::UnregisterBroker(r) => self.unregister_broker(r),
+            R::ControllerRegistration(r) => self.register_controller(r),
+            R::UnregisterController(r) => self.unregister_controller(r),
+            R::AllocateProducerIds(r) => self.allocate_producer_ids(r),
+            R::UpdateFeatures(r) => Ok(self.update_features(r, ctx)),
+            R::AssignReplicasToDirs(r) => self.assign_replicas_to_dirs(r),
+            R::CreateAcls(r) => self.create_acls(r),
+            R::DeleteAcls(r) => self.delete_acls(r),
+            R::CreateDelegationToken(r) => Ok(self.answer_token(r, ctx, now.wall)),
+            R::RenewDelegationToken(r) => self.renew_token(r, ctx, now.wall),
+            R::ExpireDelegationToken(r) => self.expire_token(r, ctx, now.wall),
+        }
+    }
+
+    fn not_controller(&self) -> Refusal {
+        let text = match self.leader {
+            Some(leader) => format!("The active controller appears to be node {leader}."),
+            None => "No controller appears to be active.".to_owned(),
+        };
+        Refusal::new(ErrorCode::NotController, text)
+    }
+
+    /// Replays one record that was appended at `offset`.
+    pub fn replay(&mut self, record: &MetadataRecord, offset: Offset) -> Result<(), ReplayError> {
+        use MetadataRecord as R;
+        self.state.replay(record, offset)?;
+        self.compare_again_after(record);
+        self.tokens.replay(record);
+        match record {
+            R::RegisterBroker(r) => {
+                self.heartbeats.remove(r.broker_id);
+                self.heartbeats.register(r.broker_id, r.fenced);
+            }
+            R::UnregisterBroker(r) => self.heartbeats.remove(r.broker_id),
+            R::BrokerRegistrationChange(r) => {
+                let broker = self.state.broker(r.broker_id);
+                let fenced = broker.is_some_and(|b| b.fenced);
+                self.heartbeats.register(r.broker_id, fenced);
+            }
+            R::Config(r) if r.resource_type == ConfigResource::BROKER => self.lay_configs(),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Ends a batch, after all records of a decision were replayed, even if there were none. The log end offset is
+    /// `next_offset`.
+    pub fn batch_end(&mut self, next_offset: Offset) {
+        self.state.next_offset = next_offset;
+        if let Some(broker) = self.leaving.take() {
+            self.heartbeats
+                .set_shutdown_offset(broker, next_offset.0 - 1);
+        }
+    }
+
+    /// When [`Controller::tick`] has something to do.
+    pub fn next_deadline(&self) -> Instant {
+        self.timers.next_deadline()
+    }
+
+    /// For tests and the simulator: panics if the index differs from the image, or if a partition has an impossible
+    /// state.
+    pub fn check_invariants(&self) {
+        self.state.check();
+    }
+
+    pub(crate) fn usable_brokers(&self) -> Vec<UsableBroker> {
+        let usable = |(id, fenced)| {
+            let broker = self.state.broker(id)?;
+            broker.has_uncordoned_dirs().then(|| UsableBroker {
+                id,
+                rack: broker.rack.clone(),
+                fenced,
+            })
+        };
+        self.heartbeats.staying().filter_map(usable).collect()
+    }
+}

@@ -1,0 +1,65 @@
+//! The result of a decision: records and an answer.
+
+use milena_metadata::VersionedRecord;
+use milena_protocol::MetadataRecord;
+
+use crate::ControllerAnswer;
+
+/// The largest number of records in an atomic batch, and in one client request.
+pub const RECORDS_PER_BATCH_MAX: usize = 10_000;
+
+/// Records to append, and the answer to send when they and all earlier records are committed.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Decision {
+    pub records: Vec<VersionedRecord>,
+    /// `None` if there was no request, as for timers.
+    pub answer: Option<ControllerAnswer>,
+    /// Whether all records have to be in one batch. Otherwise they may be split at [`RECORDS_PER_BATCH_MAX`].
+    pub atomic: bool,
+    /// Whether the quorum has to raise `kraft.version` to 1 before the records.
+    pub raises_kraft_version: bool,
+}
+
+impl Decision {
+    pub(crate) fn answer(answer: impl Into<ControllerAnswer>) -> Decision {
+        Decision {
+            answer: Some(answer.into()),
+            ..Decision::default()
+        }
+    }
+
+    pub(crate) fn records(records: RecordList) -> Decision {
+        Decision {
+            records: records.0,
+            ..Decision::default()
+        }
+    }
+
+    pub(crate) fn with_answer(mut self, answer: impl Into<ControllerAnswer>) -> Decision {
+        self.answer = Some(answer.into());
+        self
+    }
+
+    pub(crate) fn atomic(mut self) -> Decision {
+        self.atomic = true;
+        self
+    }
+}
+
+/// A list of records that is being built.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RecordList(pub Vec<VersionedRecord>);
+
+impl RecordList {
+    pub fn push(&mut self, record: impl Into<MetadataRecord>, version: i16) {
+        self.0.push((record.into(), version));
+    }
+
+    pub fn append(&mut self, mut other: RecordList) {
+        self.0.append(&mut other.0);
+    }
+
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+}

@@ -1,0 +1,327 @@
+//! The sessions of brokers: which ones are alive, and which ones are stopping (Kafka's `BrokerHeartbeatManager`).
+//!
+//! This state is in memory only. After an election, the sessions of all unfenced brokers begin again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use milena_base::Instant;
+use milena_metadata::Image;
+
+/// The state of a broker, which its heartbeats change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BrokerState {
+    Fenced,
+    Unfenced,
+    ControlledShutdown,
+    ShutdownNow,
+}
+
+impl BrokerState {
+    pub fn is_fenced(self) -> bool {
+        matches!(self, BrokerState::Fenced | BrokerState::ShutdownNow)
+    }
+}
+
+#[derive(Clone, Debug)]
+struct KnownBroker {
+    fenced: bool,
+    /// The offset up to which the broker has read the metadata log; −1 if unknown.
+    metadata_offset: i64,
+    /// Last offset of the batch that moved the broker's leaderships to others; −1 if it is not stopping.
+    shutdown_offset: i64,
+}
+
+impl KnownBroker {
+    fn leaving(&self) -> bool {
+        self.shutdown_offset >= 0
+    }
+}
+
+/// What a broker asks for in its heartbeat.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Heartbeat {
+    pub fence: bool,
+    pub shut_down: bool,
+    pub metadata_offset: i64,
+    /// Offset of the broker's registration record.
+    pub registered_at: i64,
+    pub has_leaderships: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Heartbeats {
+    session_timeout: Duration,
+    brokers: BTreeMap<i32, KnownBroker>,
+    /// The last heartbeat by broker id and broker epoch, since a session belongs to one registration.
+    contacts: BTreeMap<(i32, i64), Instant>,
+    /// Sessions that end early, since their process has ended.
+    gone: BTreeSet<(i32, i64)>,
+}
+
+/// A broker is silent if there was no heartbeat for this part of its session timeout.
+const SILENT_PART: u32 = 3;
+
+impl Heartbeats {
+    pub fn new(session_timeout: Duration, image: &Image, now: Instant) -> Heartbeats {
+        let mut heartbeats = Heartbeats {
+            session_timeout,
+            brokers: BTreeMap::new(),
+            contacts: BTreeMap::new(),
+            gone: BTreeSet::new(),
+        };
+        for broker in image.cluster.brokers.values() {
+            heartbeats.register(broker.id, broker.fenced);
+            if !broker.fenced {
+                heartbeats.contact(broker.id, broker.epoch, now);
+            }
+        }
+        heartbeats
+    }
+
+    pub fn contact(&mut self, broker: i32, epoch: i64, now: Instant) {
+        self.contacts.insert((broker, epoch), now);
+        self.gone.remove(&(broker, epoch));
+    }
+
+    /// Ends a session, so that the next process of the broker can register at once.
+    pub fn end_session(&mut self, broker: i32, epoch: i64) {
+        self.contacts.remove(&(broker, epoch));
+        self.gone.remove(&(broker, epoch));
+    }
+
+    fn is_silent(&self, contact: Instant, now: Instant) -> bool {
+        now > contact + self.session_timeout / SILENT_PART
+    }
+
+    /// The last heartbeat of each session.
+    pub fn contacts(&self) -> impl Iterator<Item = (i32, Instant)> + '_ {
+        self.contacts.iter().map(|((id, _), at)| (*id, *at))
+    }
+
+    /// Unfenced brokers without a heartbeat for longer than their heartbeat interval should be.
+    pub fn silent(&self, now: Instant) -> impl Iterator<Item = i32> + '_ {
+        let silent = move |(_, at): &(&(i32, i64), &Instant)| self.is_silent(**at, now);
+        self.contacts.iter().filter(silent).map(|((id, _), _)| *id)
+    }
+
+    /// Ends the sessions of a broker whose process has probably ended: there was no heartbeat since its connection was
+    /// lost, or, if that time is unknown, the broker is silent. Returns whether there was a session.
+    pub fn presume_gone(&mut self, broker: i32, lost_at: Option<Instant>, now: Instant) -> bool {
+        let of_broker = self.contacts.range((broker, i64::MIN)..=(broker, i64::MAX));
+        let silent = of_broker.filter(|(_, at)| match lost_at {
+            Some(lost_at) => **at <= lost_at,
+            None => self.is_silent(**at, now),
+        });
+        let silent: Vec<_> = silent.map(|(key, _)| *key).collect();
+        self.gone.extend(&silent);
+        !silent.is_empty()
+    }
+
+    pub fn has_session(&self, broker: i32, epoch: i64, now: Instant) -> bool {
+        let contact = self.contacts.get(&(broker, epoch));
+        let gone = self.gone.contains(&(broker, epoch));
+        contact.is_some_and(|at| !gone && !self.is_expired(*at, now))
+    }
+
+    fn is_expired(&self, contact: Instant, now: Instant) -> bool {
+        now > contact + self.session_timeout
+    }
+
+    /// The time in which no session ends. The oldest session ends first.
+    pub fn until_next_end(&self, now: Instant) -> Duration {
+        let oldest = self.contacts.values().min().copied().unwrap_or(now);
+        // A session ends after its timeout, not exactly at it.
+        (oldest + self.session_timeout).since(now) + Duration::from_millis(1)
+    }
+
+    /// Removes one session that has timed out, and returns its broker.
+    pub fn take_expired(&mut self, now: Instant) -> Option<(i32, i64)> {
+        let expired = self
+            .contacts
+            .iter()
+            .find(|(key, at)| self.gone.contains(*key) || self.is_expired(**at, now));
+        let (broker, epoch) = *expired?.0;
+        self.end_session(broker, epoch);
+        Some((broker, epoch))
+    }
+
+    /// Takes a registration, or a change of it, that was replayed.
+    pub fn register(&mut self, broker: i32, fenced: bool) {
+        let known = self.brokers.get(&broker);
+        let metadata_offset = match known {
+            Some(known) if known.fenced != fenced => known.metadata_offset,
+            _ => -1,
+        };
+        self.brokers.entry(broker).or_insert(KnownBroker {
+            fenced,
+            metadata_offset: -1,
+            shutdown_offset: -1,
+        });
+        self.touch(broker, fenced, metadata_offset);
+    }
+
+    pub fn touch(&mut self, broker: i32, fenced: bool, metadata_offset: i64) {
+        if let Some(known) = self.brokers.get_mut(&broker) {
+            known.fenced = fenced;
+            known.metadata_offset = metadata_offset;
+            if fenced {
+                known.shutdown_offset = -1;
+            }
+        }
+    }
+
+    pub fn remove(&mut self, broker: i32) {
+        self.brokers.remove(&broker);
+    }
+
+    pub fn fence(&mut self, broker: i32) {
+        if let Some(known) = self.brokers.get_mut(&broker) {
+            known.fenced = true;
+        }
+    }
+
+    /// Notes the end of the batch that began a controlled shutdown. Only the first one counts.
+    pub fn set_shutdown_offset(&mut self, broker: i32, offset: i64) {
+        if let Some(known) = self.brokers.get_mut(&broker)
+            && !known.leaving()
+        {
+            known.shutdown_offset = offset;
+        }
+    }
+
+    /// Brokers that are not stopping, and whether they are fenced.
+    pub fn staying(&self) -> impl Iterator<Item = (i32, bool)> + '_ {
+        let staying = self.brokers.iter().filter(|(_, known)| !known.leaving());
+        staying.map(|(id, known)| (*id, known.fenced))
+    }
+
+    /// The current and the next state of a broker after its heartbeat. `None` if the broker was never registered.
+    pub fn next_state(
+        &self,
+        broker: i32,
+        heartbeat: Heartbeat,
+    ) -> Option<(BrokerState, BrokerState)> {
+        let known = self.brokers.get(&broker)?;
+        Some(if known.leaving() {
+            (
+                BrokerState::ControlledShutdown,
+                self.when_leaving(known, heartbeat),
+            )
+        } else if known.fenced {
+            (BrokerState::Fenced, when_fenced(heartbeat))
+        } else {
+            (BrokerState::Unfenced, when_unfenced(heartbeat))
+        })
+    }
+
+    /// A stopping broker may exit when it leads no partition, and all active brokers know the new leaders.
+    fn when_leaving(&self, known: &KnownBroker, heartbeat: Heartbeat) -> BrokerState {
+        let active = self.brokers.values().filter(|h| !h.fenced && !h.leaving());
+        let lowest = active.map(|h| h.metadata_offset).min().unwrap_or(i64::MAX);
+        if !heartbeat.has_leaderships && known.shutdown_offset <= lowest {
+            return BrokerState::ShutdownNow;
+        }
+        BrokerState::ControlledShutdown
+    }
+}
+
+fn when_fenced(heartbeat: Heartbeat) -> BrokerState {
+    match heartbeat {
+        Heartbeat {
+            shut_down: true, ..
+        } => BrokerState::ShutdownNow,
+        Heartbeat { fence: true, .. } => BrokerState::Fenced,
+        _ if heartbeat.metadata_offset >= heartbeat.registered_at => BrokerState::Unfenced,
+        _ => BrokerState::Fenced,
+    }
+}
+
+fn when_unfenced(heartbeat: Heartbeat) -> BrokerState {
+    match (heartbeat.fence, heartbeat.shut_down) {
+        (true, true) => BrokerState::ShutdownNow,
+        (true, false) => BrokerState::Fenced,
+        (false, true) if heartbeat.has_leaderships => BrokerState::ControlledShutdown,
+        (false, true) => BrokerState::ShutdownNow,
+        (false, false) => BrokerState::Unfenced,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn heartbeats(brokers: &[i32]) -> Heartbeats {
+        let timeout = Duration::from_secs(9);
+        let mut heartbeats = Heartbeats::new(timeout, &Image::default(), Instant::ZERO);
+        for id in brokers {
+            heartbeats.register(*id, false);
+            heartbeats.touch(*id, false, 100);
+        }
+        heartbeats
+    }
+
+    const LEAVE: Heartbeat = Heartbeat {
+        fence: false,
+        shut_down: true,
+        metadata_offset: 100,
+        registered_at: 5,
+        has_leaderships: false,
+    };
+
+    #[test]
+    fn a_stopping_broker_waits_until_the_others_know_the_new_leaders() {
+        let mut heartbeats = heartbeats(&[1, 2]);
+        heartbeats.set_shutdown_offset(1, 120);
+        heartbeats.set_shutdown_offset(1, 500);
+        let next = |h: &Heartbeats| h.next_state(1, LEAVE).unwrap().1;
+        assert_eq!(next(&heartbeats), BrokerState::ControlledShutdown);
+        heartbeats.touch(2, false, 120);
+        assert_eq!(next(&heartbeats), BrokerState::ShutdownNow);
+        heartbeats.remove(2);
+        assert_eq!(next(&heartbeats), BrokerState::ShutdownNow);
+    }
+
+    #[test]
+    fn a_session_ends_once_and_after_its_timeout() {
+        let mut heartbeats = heartbeats(&[1]);
+        heartbeats.contact(1, 7, Instant::from_millis(1000));
+        let (at, late) = (Instant::from_millis(10_000), Instant::from_millis(10_001));
+        assert!(heartbeats.has_session(1, 7, at) && !heartbeats.has_session(1, 8, at));
+        assert_eq!(heartbeats.take_expired(at), None);
+        assert_eq!(heartbeats.take_expired(late), Some((1, 7)));
+        assert_eq!(heartbeats.take_expired(late), None);
+    }
+
+    #[test]
+    fn the_session_of_a_silent_broker_ends_when_its_process_has_ended() {
+        let mut heartbeats = heartbeats(&[1, 2]);
+        heartbeats.contact(1, 7, Instant::from_millis(1000));
+        heartbeats.contact(2, 8, Instant::from_millis(3000));
+        let (early, at) = (Instant::from_millis(4000), Instant::from_millis(4001));
+        assert!(
+            !heartbeats.presume_gone(1, None, early) && heartbeats.silent(early).next().is_none()
+        );
+        assert!(heartbeats.silent(at).eq([1]));
+        assert!(heartbeats.presume_gone(1, None, at) && !heartbeats.presume_gone(2, None, at));
+        // A heartbeat before the fencing shows that the broker is alive.
+        heartbeats.contact(1, 7, at);
+        assert_eq!(heartbeats.take_expired(at), None);
+        let later = Instant::from_millis(8000);
+        assert!(heartbeats.presume_gone(1, None, later));
+        assert!(!heartbeats.has_session(1, 7, later));
+        assert_eq!(heartbeats.take_expired(later), Some((1, 7)));
+        assert_eq!(heartbeats.take_expired(later), None);
+    }
+
+    #[test]
+    fn the_session_of_a_lost_broker_ends_at_once_without_a_later_heartbeat() {
+        let mut heartbeats = heartbeats(&[1]);
+        let (lost, after) = (Instant::from_millis(1000), Instant::from_millis(1001));
+        heartbeats.contact(1, 7, after);
+        assert!(!heartbeats.presume_gone(1, Some(lost), after));
+        heartbeats.contact(1, 7, lost);
+        assert!(heartbeats.presume_gone(1, Some(lost), after));
+        assert_eq!(heartbeats.take_expired(after), Some((1, 7)));
+    }
+}

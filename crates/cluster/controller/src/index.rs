@@ -1,0 +1,203 @@
+//! An index of the metadata, for fast lookups. It is built from the image only, and changes when records are replayed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_base::{TopicIdPartition, Uuid};
+use milena_metadata::{Image, NO_LEADER, Partition};
+use milena_protocol::AccessControlEntryRecord;
+
+use crate::acls::{AclContent, content};
+
+/// Invariant: it is equal to [`Index::of`] the current image.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Index {
+    /// Partitions by the brokers in their ISR.
+    in_isr: BTreeMap<i32, BTreeSet<TopicIdPartition>>,
+    in_elr: BTreeMap<i32, BTreeSet<TopicIdPartition>>,
+    leads: BTreeMap<i32, BTreeSet<TopicIdPartition>>,
+    leaderless: BTreeSet<TopicIdPartition>,
+    /// Partitions whose leader is not the preferred replica, or that have no leader.
+    imbalanced: BTreeSet<TopicIdPartition>,
+    reassigning: BTreeSet<TopicIdPartition>,
+    in_directory: BTreeMap<Uuid, BTreeSet<TopicIdPartition>>,
+    directory_owner: BTreeMap<Uuid, i32>,
+    /// Topic names by their name in metrics.
+    colliding: BTreeMap<String, BTreeSet<String>>,
+    /// By what ACLs say: their ids.
+    acls: BTreeMap<AclContent, BTreeSet<Uuid>>,
+}
+
+/// The name of a topic in metrics, where dots and underscores are the same.
+pub(crate) fn unified(name: &str) -> Option<String> {
+    let collides = name.contains(['.', '_']);
+    collides.then(|| name.replace('.', "_"))
+}
+
+fn add<K: Ord, V: Ord>(map: &mut BTreeMap<K, BTreeSet<V>>, key: K, value: V) {
+    map.entry(key).or_default().insert(value);
+}
+
+fn remove<K: Ord, V: Ord>(map: &mut BTreeMap<K, BTreeSet<V>>, key: &K, value: &V) {
+    if let Some(values) = map.get_mut(key) {
+        values.remove(value);
+        if values.is_empty() {
+            map.remove(key);
+        }
+    }
+}
+
+impl Index {
+    pub fn of(image: &Image) -> Index {
+        let mut index = Index::default();
+        for topic in image.topics.iter() {
+            index.add_topic(&topic.name);
+            for (id, partition) in &topic.partitions {
+                index.add_partition(TopicIdPartition::new(topic.id, *id), partition);
+            }
+        }
+        for broker in image.cluster.brokers.values() {
+            index.add_directories(broker.id, &broker.directories);
+        }
+        for acl in image.security.acls.values() {
+            index.add_acl(acl);
+        }
+        index
+    }
+
+    pub fn add_acl(&mut self, acl: &AccessControlEntryRecord) {
+        add(&mut self.acls, content(acl), acl.id);
+    }
+
+    pub fn remove_acl(&mut self, acl: &AccessControlEntryRecord) {
+        remove(&mut self.acls, &content(acl), &acl.id);
+    }
+
+    pub fn has_acl(&self, content: &AclContent) -> bool {
+        self.acls.contains_key(content)
+    }
+
+    pub fn add_topic(&mut self, name: &str) {
+        if let Some(unified) = unified(name) {
+            add(&mut self.colliding, unified, name.to_owned());
+        }
+    }
+
+    pub fn remove_topic(&mut self, name: &str) {
+        if let Some(unified) = unified(name) {
+            remove(&mut self.colliding, &unified, &name.to_owned());
+        }
+    }
+
+    pub fn add_partition(&mut self, key: TopicIdPartition, partition: &Partition) {
+        for broker in &partition.isr {
+            add(&mut self.in_isr, *broker, key);
+        }
+        for broker in &partition.elr {
+            add(&mut self.in_elr, *broker, key);
+        }
+        for directory in partition
+            .directories
+            .iter()
+            .filter(|d| !d.is_reserved_directory())
+        {
+            add(&mut self.in_directory, *directory, key);
+        }
+        match partition.leader {
+            NO_LEADER => drop(self.leaderless.insert(key)),
+            leader => add(&mut self.leads, leader, key),
+        }
+        if !partition.has_preferred_leader() {
+            self.imbalanced.insert(key);
+        }
+        if partition.is_reassigning() {
+            self.reassigning.insert(key);
+        }
+    }
+
+    pub fn remove_partition(&mut self, key: TopicIdPartition, partition: &Partition) {
+        for broker in &partition.isr {
+            remove(&mut self.in_isr, broker, &key);
+        }
+        for broker in &partition.elr {
+            remove(&mut self.in_elr, broker, &key);
+        }
+        for directory in &partition.directories {
+            remove(&mut self.in_directory, directory, &key);
+        }
+        remove(&mut self.leads, &partition.leader, &key);
+        self.leaderless.remove(&key);
+        self.imbalanced.remove(&key);
+        self.reassigning.remove(&key);
+    }
+
+    pub fn add_directories(&mut self, broker: i32, directories: &[Uuid]) {
+        for directory in directories {
+            self.directory_owner.insert(*directory, broker);
+        }
+    }
+
+    pub fn remove_directories(&mut self, directories: &[Uuid]) {
+        for directory in directories {
+            self.directory_owner.remove(directory);
+        }
+    }
+
+    pub fn in_isr(&self, broker: i32) -> Vec<TopicIdPartition> {
+        self.in_isr
+            .get(&broker)
+            .into_iter()
+            .flatten()
+            .copied()
+            .collect()
+    }
+
+    pub fn in_elr(&self, broker: i32) -> Vec<TopicIdPartition> {
+        self.in_elr
+            .get(&broker)
+            .into_iter()
+            .flatten()
+            .copied()
+            .collect()
+    }
+
+    /// Partitions with eligible leader replicas, of one topic or of all.
+    pub fn with_elr(&self, topic: Option<Uuid>) -> BTreeSet<TopicIdPartition> {
+        let all = self.in_elr.values().flatten().copied();
+        all.filter(|key| topic.is_none_or(|id| key.topic_id == id))
+            .collect()
+    }
+
+    pub fn leads_any(&self, broker: i32) -> bool {
+        self.leads.contains_key(&broker)
+    }
+
+    pub fn leaderless(&self) -> Vec<TopicIdPartition> {
+        self.leaderless.iter().copied().collect()
+    }
+
+    pub fn imbalanced(&self) -> impl Iterator<Item = TopicIdPartition> + '_ {
+        self.imbalanced.iter().copied()
+    }
+
+    pub fn reassigning(&self) -> impl Iterator<Item = TopicIdPartition> + '_ {
+        self.reassigning.iter().copied()
+    }
+
+    pub fn in_directory(&self, directory: Uuid) -> Vec<TopicIdPartition> {
+        self.in_directory
+            .get(&directory)
+            .into_iter()
+            .flatten()
+            .copied()
+            .collect()
+    }
+
+    pub fn directory_owner(&self, directory: Uuid) -> Option<i32> {
+        self.directory_owner.get(&directory).copied()
+    }
+
+    /// An existing topic with the same name in metrics, which may be this topic itself.
+    pub fn colliding(&self, name: &str) -> Option<&String> {
+        self.colliding.get(&unified(name)?)?.first()
+    }
+}

@@ -1,0 +1,451 @@
+//! Lines for the server's log about a decision: which topics, configurations and users have changed, which brokers have
+//! come or gone, and which leaders are new. The owner adds who has asked for the change. Many changes share one line,
+//! even ten thousand topics.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
+use milena_base::{TopicIdPartition, Uuid};
+use milena_config::Scope;
+use milena_metadata::{ConfigResource, LeaderRecoveryState, NO_LEADER, NO_LEADER_CHANGE};
+use milena_protocol::{
+    AccessControlEntryRecord, BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord,
+    DelegationTokenRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, Str,
+};
+
+use crate::Controller;
+use crate::state::ControllerState;
+
+/// The largest number of things that one line names. The others are counted.
+const NAMED_MAX: usize = 100;
+/// The largest number of partitions that are named for one topic.
+const PARTITIONS_NAMED_MAX: usize = 5;
+
+/// One line for the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogLine {
+    pub text: String,
+    /// Whether records may be lost.
+    pub warns: bool,
+}
+
+impl Controller {
+    /// The lines for records that will be replayed next.
+    pub fn log_lines(&self, records: &[(MetadataRecord, i16)]) -> Vec<LogLine> {
+        let mut change_log = ChangeLog::default();
+        for (record, _) in records {
+            change_log.take(&self.state, record);
+        }
+        change_log.lines(&self.state)
+    }
+}
+
+/// The new partitions of a topic.
+#[derive(Default)]
+struct Added {
+    name: Str,
+    /// Whether the topic is new, too.
+    is_new: bool,
+    partitions: usize,
+    replicas: usize,
+}
+
+/// Partitions by topic.
+type Partitions = BTreeMap<Str, Vec<i32>>;
+
+#[derive(Default)]
+struct ChangeLog {
+    /// In the order of the records.
+    added: Vec<(Uuid, Added)>,
+    deleted: Vec<String>,
+    configs: Vec<(ConfigResource, Vec<String>)>,
+    quotas: Vec<String>,
+    users: Vec<String>,
+    acls: Vec<String>,
+    tokens: Vec<String>,
+    features: Vec<String>,
+    brokers: Vec<String>,
+    /// Partitions by their new leader.
+    led: BTreeMap<i32, Partitions>,
+    unclean: Partitions,
+    replaced: Vec<String>,
+}
+
+impl ChangeLog {
+    fn take(&mut self, state: &ControllerState, record: &MetadataRecord) {
+        use MetadataRecord as R;
+        match record {
+            R::Topic(r) => {
+                let added = self.added(r.topic_id, &r.name);
+                added.is_new = true;
+            }
+            R::Partition(r) => self.partition(state, r),
+            R::PartitionChange(r) => self.partition_change(state, r),
+            R::RemoveTopic(r) => {
+                let name = state.topic(r.topic_id).map(|topic| topic.name.clone());
+                let name = name.unwrap_or_default();
+                self.deleted.push(format!("{name} (id {})", r.topic_id));
+            }
+            R::Config(r) => self.config(r),
+            R::ClientQuota(r) => self.quotas.push(quota(r)),
+            R::UserScramCredential(r) => self.users.push(format!("{} set", r.name)),
+            R::RemoveUserScramCredential(r) => self.users.push(format!("{} removed", r.name)),
+            R::AccessControlEntry(r) => self.acls.push(format!("{} added", acl(r))),
+            R::RemoveAccessControlEntry(r) => {
+                let removed = state.image.security.acls.get(&r.id);
+                let removed = removed.map_or_else(|| r.id.to_string(), |r| acl(r));
+                self.acls.push(format!("{removed} removed"));
+            }
+            R::DelegationToken(r) => self.tokens.push(token(state, r)),
+            R::RemoveDelegationToken(r) => self.tokens.push(format!("{} removed", r.token_id)),
+            R::FeatureLevel(r) => self
+                .features
+                .push(format!("{}={}", r.name, r.feature_level)),
+            R::RegisterBroker(r) => {
+                let at = r.end_points.first();
+                let at = at.map_or(String::new(), |at| format!(" at {}:{}", at.host, at.port));
+                self.brokers
+                    .push(format!("broker {} has registered{at}", r.broker_id));
+            }
+            R::UnregisterBroker(r) => self
+                .brokers
+                .push(format!("broker {} is registered no more", r.broker_id)),
+            R::BrokerRegistrationChange(r) => self.brokers.extend(registration_change(r)),
+            _ => {}
+        }
+    }
+
+    fn added(&mut self, id: Uuid, name: &Str) -> &mut Added {
+        // All records of a topic follow one another.
+        if self.added.last().is_none_or(|(last, _)| *last != id) {
+            let name = name.clone();
+            self.added.push((
+                id,
+                Added {
+                    name,
+                    ..Added::default()
+                },
+            ));
+        }
+        &mut self.added.last_mut().expect("it was just pushed").1
+    }
+
+    fn partition(&mut self, state: &ControllerState, record: &PartitionRecord) {
+        let known = state.topic(record.topic_id);
+        let name = known.map(|topic| topic.name.clone()).unwrap_or_default();
+        let added = self.added(record.topic_id, &name);
+        added.partitions += 1;
+        added.replicas = record.replicas.len();
+    }
+
+    fn partition_change(&mut self, state: &ControllerState, record: &PartitionChangeRecord) {
+        let topic = state.topic(record.topic_id);
+        let topic = topic.map(|topic| topic.name.clone()).unwrap_or_default();
+        let add_to = |partitions: &mut Partitions| {
+            let of_topic = partitions.entry(topic.clone()).or_default();
+            of_topic.push(record.partition_id);
+        };
+        if record.leader != NO_LEADER_CHANGE {
+            let key = TopicIdPartition::new(record.topic_id, record.partition_id);
+            let before = state.partition(key).map(|partition| partition.leader);
+            if before != Some(record.leader) {
+                add_to(self.led.entry(record.leader).or_default());
+            }
+        }
+        if record.leader_recovery_state == LeaderRecoveryState::Recovering.value() {
+            add_to(&mut self.unclean);
+        }
+        if let Some(replicas) = &record.replicas {
+            let partition = record.partition_id;
+            self.replaced
+                .push(format!("{topic}-{partition} to {replicas:?}"));
+        }
+    }
+
+    fn config(&mut self, record: &ConfigRecord) {
+        let resource = ConfigResource::new(record.resource_type, record.resource_name.clone());
+        let scope = match record.resource_type {
+            ConfigResource::TOPIC => Scope::Topic,
+            ConfigResource::GROUP => Scope::Group,
+            ConfigResource::CLIENT_METRICS => Scope::ClientMetrics,
+            _ => Scope::Broker,
+        };
+        let key = milena_config::keys(scope).get(&record.name);
+        let text = match &record.value {
+            None => format!("{} unset", record.name),
+            Some(value) if key.is_some_and(|key| !key.is_sensitive()) => {
+                format!("{}={value}", record.name)
+            }
+            Some(_) => format!("{} set", record.name),
+        };
+        match self.configs.last_mut() {
+            Some((last, changes)) if *last == resource => changes.push(text),
+            _ => self.configs.push((resource, vec![text])),
+        }
+    }
+
+    fn lines(self, state: &ControllerState) -> Vec<LogLine> {
+        let of = |is_new: bool| {
+            let added = self.added.iter().filter(move |(_, a)| a.is_new == is_new);
+            added.map(|(id, added)| (*id, added))
+        };
+        let created = of(true).map(|(id, topic)| {
+            format!(
+                "{} (id {id}, {}, replication factor {})",
+                topic.name,
+                counted(topic.partitions, "partition"),
+                topic.replicas
+            )
+        });
+        let grown = of(false).map(|(id, topic)| {
+            let before = state.topic(id).map_or(0, |topic| topic.partitions.len());
+            let now = before + topic.partitions;
+            format!("{} (from {before} to {now})", topic.name)
+        });
+        let configs = self.configs.iter().map(|(resource, changes)| {
+            let named = resource_name(resource);
+            format!("{named}: {}", named_of(changes))
+        });
+        let led = self.led.iter().map(|(leader, partitions)| match *leader {
+            NO_LEADER => format!("nobody leads {}", by_topic(partitions)),
+            leader => format!("broker {leader} leads {}", by_topic(partitions)),
+        });
+        let mut lines = Vec::new();
+        let mut tell = |what: &str, things: Vec<String>| {
+            if !things.is_empty() {
+                let text = format!("{what}: {}", named_of(&things));
+                lines.push(LogLine { text, warns: false });
+            }
+        };
+        tell("topics were created", created.collect());
+        tell("partitions were added", grown.collect());
+        tell("topics were deleted", self.deleted);
+        tell("configs were changed", configs.collect());
+        tell("quotas were changed", self.quotas);
+        tell("SCRAM credentials were changed", self.users);
+        tell("ACLs were changed", self.acls);
+        tell("delegation tokens were changed", self.tokens);
+        tell("features were changed", self.features);
+        tell("replicas were reassigned", self.replaced);
+        let plain = |text| LogLine { text, warns: false };
+        lines.extend(self.brokers.into_iter().map(plain));
+        lines.extend(led.map(plain));
+        if !self.unclean.is_empty() {
+            let text = format!(
+                "unclean election: the new leader was not in sync, and records that only other replicas have may be lost: {}",
+                by_topic(&self.unclean)
+            );
+            lines.push(LogLine { text, warns: true });
+        }
+        lines
+    }
+}
+
+/// Who may or may not do what. Names are quoted as a client may have chosen them.
+fn acl(acl: &AccessControlEntryRecord) -> String {
+    let name = |name: Option<&'static str>| name.unwrap_or("UNKNOWN");
+    format!(
+        "{} {} {:?} from {:?} on {} {} {:?}",
+        name(Permission::from_code(acl.permission_type).map(Permission::name)),
+        name(AclOperation::from_code(acl.operation).map(AclOperation::name)),
+        acl.principal,
+        acl.host,
+        name(PatternType::from_code(acl.pattern_type).map(PatternType::name)),
+        name(ResourceType::from_code(acl.resource_type).map(ResourceType::name)),
+        acl.resource_name,
+    )
+}
+
+fn token(state: &ControllerState, token: &DelegationTokenRecord) -> String {
+    let id = &token.token_id;
+    match state.image.security.tokens.contains_key(id) {
+        true => format!(
+            "{id} of {:?} ends at {}",
+            token.owner, token.expiration_timestamp
+        ),
+        false => format!("{id} made for {:?} by {:?}", token.owner, token.requester),
+    }
+}
+
+/// Names a topic's partitions if they are few, or else their number.
+fn by_topic(partitions: &Partitions) -> String {
+    let named = partitions.iter().flat_map(|(topic, ids)| match ids.len() {
+        ..=PARTITIONS_NAMED_MAX => ids.iter().map(|id| format!("{topic}-{id}")).collect(),
+        count => vec![format!("{count} partitions of {topic}")],
+    });
+    named_of(&named.collect::<Vec<_>>())
+}
+
+fn registration_change(record: &BrokerRegistrationChangeRecord) -> Option<String> {
+    let id = record.broker_id;
+    match (record.fenced, record.in_controlled_shutdown) {
+        (-1, _) => Some(format!("broker {id} is unfenced: it may lead")),
+        (1, _) => Some(format!("broker {id} is fenced: it leads nothing")),
+        (_, 1) => Some(format!("broker {id} is about to stop")),
+        _ => None,
+    }
+}
+
+fn resource_name(resource: &ConfigResource) -> String {
+    match (resource.kind, resource.name.as_str()) {
+        (ConfigResource::TOPIC, name) => format!("topic {name}"),
+        (ConfigResource::BROKER, "") => "all brokers".into(),
+        (ConfigResource::BROKER, id) => format!("broker {id}"),
+        (ConfigResource::GROUP, name) => format!("group {name}"),
+        (ConfigResource::CLIENT_METRICS, name) => format!("client metrics {name}"),
+        (kind, name) => format!("{name} (resource type {kind})"),
+    }
+}
+
+fn quota(record: &ClientQuotaRecord) -> String {
+    let entity = record.entity.iter().map(|part| {
+        let name = part.entity_name.as_deref().unwrap_or("<default>");
+        format!("{}={name}", part.entity_type)
+    });
+    let entity: Vec<String> = entity.collect();
+    let value = match record.remove {
+        true => "removed".to_owned(),
+        false => record.value.to_string(),
+    };
+    format!("{} {} {value}", entity.join(","), record.key)
+}
+
+fn counted(count: usize, what: &str) -> String {
+    match count {
+        1 => format!("1 {what}"),
+        count => format!("{count} {what}s"),
+    }
+}
+
+/// The first names, and the number of the others.
+pub fn named_of(things: &[impl Display]) -> String {
+    let named = things.iter().take(NAMED_MAX).map(ToString::to_string);
+    let named = named.collect::<Vec<_>>().join(", ");
+    match things.len().saturating_sub(NAMED_MAX) {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_base::Offset;
+    use milena_metadata::Image;
+    use milena_protocol::{RemoveTopicRecord, TopicRecord};
+
+    use super::*;
+
+    const ID: Uuid = Uuid::DIRECTORY_LOST;
+
+    fn told(state: &ControllerState, records: &[MetadataRecord]) -> Vec<String> {
+        let mut change_log = ChangeLog::default();
+        records
+            .iter()
+            .for_each(|record| change_log.take(state, record));
+        let lines = change_log.lines(state).into_iter();
+        let shown = |told: LogLine| format!("{}{}", if told.warns { "! " } else { "" }, told.text);
+        lines.map(shown).collect()
+    }
+
+    fn topic() -> Vec<MetadataRecord> {
+        let topic = TopicRecord {
+            name: "orders".into(),
+            topic_id: ID,
+        };
+        let partition = |partition_id| PartitionRecord {
+            partition_id,
+            topic_id: ID,
+            replicas: vec![1, 2],
+            isr: vec![1, 2],
+            leader: 1,
+            directories: vec![Uuid::DIRECTORY_UNASSIGNED; 2],
+            ..PartitionRecord::default()
+        };
+        vec![
+            MetadataRecord::Topic(topic),
+            MetadataRecord::Partition(partition(0)),
+            MetadataRecord::Partition(partition(1)),
+        ]
+    }
+
+    fn with_topic() -> ControllerState {
+        let mut state = ControllerState::new(Image::default(), Offset::ZERO);
+        for (at, record) in topic().iter().enumerate() {
+            let replayed = state.replay(record, Offset(at as i64));
+            replayed.expect("a good record");
+        }
+        state
+    }
+
+    #[test]
+    fn creating_changing_and_deleting_a_topic_is_logged() {
+        let empty = ControllerState::new(Image::default(), Offset::ZERO);
+        let created =
+            format!("topics were created: orders (id {ID}, 2 partitions, replication factor 2)");
+        assert_eq!(told(&empty, &topic()), [created]);
+        let state = with_topic();
+        let more = &topic()[1..2];
+        assert_eq!(
+            told(&state, more),
+            ["partitions were added: orders (from 2 to 3)"]
+        );
+        let removed = MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id: ID });
+        let deleted = format!("topics were deleted: orders (id {ID})");
+        assert_eq!(told(&state, &[removed]), [deleted]);
+    }
+
+    #[test]
+    fn values_of_secret_and_unknown_keys_are_not_logged() {
+        let config = |name: &'static str, value: Option<&'static str>| {
+            MetadataRecord::Config(ConfigRecord {
+                resource_type: ConfigResource::BROKER,
+                resource_name: "1".into(),
+                name: name.into(),
+                value: value.map(Str::from),
+            })
+        };
+        let changes = [
+            config("ssl.key.password", Some("secret")),
+            config("no.such.key", Some("secret")),
+            config("log.retention.ms", Some("1000")),
+            config("log.segment.bytes", None),
+        ];
+        assert_eq!(
+            told(&with_topic(), &changes),
+            [
+                "configs were changed: broker 1: ssl.key.password set, no.such.key set, log.retention.ms=1000, log.segment.bytes unset"
+            ]
+        );
+    }
+
+    #[test]
+    fn new_leaders_are_logged_and_an_unclean_election_is_a_warning() {
+        let change = |partition_id, leader, recovery| {
+            MetadataRecord::PartitionChange(PartitionChangeRecord {
+                partition_id,
+                topic_id: ID,
+                leader,
+                leader_recovery_state: recovery,
+                ..PartitionChangeRecord::default()
+            })
+        };
+        let same = LeaderRecoveryState::NO_CHANGE;
+        let recovering = LeaderRecoveryState::Recovering.value();
+        let changes = [change(0, NO_LEADER, same), change(1, 2, recovering)];
+        let lines = told(&with_topic(), &changes);
+        assert_eq!(
+            lines[..2],
+            ["nobody leads orders-0", "broker 2 leads orders-1"]
+        );
+        assert!(lines[2].starts_with("! unclean election") && lines[2].ends_with("orders-1"));
+        let unchanged = [change(0, NO_LEADER_CHANGE, same), change(0, 1, same)];
+        assert!(told(&with_topic(), &unchanged).is_empty());
+    }
+
+    #[test]
+    fn a_long_log_line_counts_the_things_that_it_does_not_name() {
+        let names: Vec<usize> = (0..NAMED_MAX + 7).collect();
+        assert!(named_of(&names).ends_with("99 and 7 more"));
+    }
+}

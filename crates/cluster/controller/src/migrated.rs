@@ -1,0 +1,54 @@
+//! Clusters that were taken over from a ZooKeeper. They begin without eligible leader replicas: with them, the first registration of
+//! each broker would count as an unclean stop, and leave its partitions no leader.
+
+use milena_metadata::{ConfigResource, ELR_VERSION, MIGRATION_UNFINISHED, feature};
+use milena_protocol::update_features_request::FeatureUpdateKey;
+use milena_protocol::{MetadataRecord, Str, UpdateFeaturesRequest};
+
+use crate::Controller;
+use crate::decision::RecordList;
+
+const UPGRADE: i8 = 1;
+
+impl Controller {
+    /// Also before the first records are there.
+    pub(crate) fn was_migrated(&self) -> bool {
+        let says_so = |record: &MetadataRecord| match record {
+            MetadataRecord::Config(config) => {
+                config.resource_type == ConfigResource::BROKER
+                    && *config.name == *MIGRATION_UNFINISHED
+            }
+            _ => false,
+        };
+        self.state.image.configs.is_migration_unfinished()
+            || self.bootstrap.iter().any(|(record, _)| says_so(record))
+    }
+
+    /// Turns them on once every replica is in sync: then every broker has registered, and whoever stops has all records.
+    pub(crate) fn elr_after_migration(&self) -> RecordList {
+        let image = &self.state.image;
+        if image.features.elr_enabled() || !image.configs.is_migration_unfinished() {
+            return RecordList::default();
+        }
+        let mut partitions = image.topics.by_name().flat_map(|t| t.partitions.values());
+        let is_whole = |p: &std::sync::Arc<milena_metadata::Partition>| {
+            p.has_leader() && p.isr.len() == p.replicas.len()
+        };
+        if !partitions.all(is_whole) {
+            return RecordList::default();
+        }
+        let level = feature(ELR_VERSION).map_or(0, |feature| feature.supported().max);
+        let update = FeatureUpdateKey {
+            feature: Str::from_static(ELR_VERSION),
+            max_version_level: level,
+            upgrade_type: UPGRADE,
+            ..FeatureUpdateKey::default()
+        };
+        let request = UpdateFeaturesRequest {
+            feature_updates: vec![update],
+            ..UpdateFeaturesRequest::default()
+        };
+        // A node that does not know the feature yet keeps it off.
+        self.feature_records(&request).unwrap_or_default()
+    }
+}

@@ -1,0 +1,406 @@
+//! Changes of one partition: its next state, and the PartitionChangeRecord for it (Kafka's `PartitionChangeBuilder`).
+//!
+//! For example, a partition has the replicas 1, 2 and 3, and `min.insync.replicas` is 2. ISR are the in-sync replicas.
+//! ELR are the eligible leader replicas: they left the ISR when it was too small, and still have all committed records
+//! (KIP-966).
+//!
+//! | Event | Leader | ISR | ELR |
+//! |---|---|---|---|
+//! | | 1 | 1, 2, 3 | |
+//! | Brokers 2 and 3 stop | 1 | 1 | 2, 3 |
+//! | Broker 1 stops | none | | 1, 2, 3 |
+//! | Broker 2 comes back | 2 | 2 | 1, 3 |
+//!
+//! A broker that did not stop cleanly leaves the ELR, since it may have lost records. If no replica is left in ISR and
+//! ELR, only an unclean election finds a leader.
+//!
+//! A caller creates a [`PartitionChangeBuilder`] from the partition and sets what it wants, for example a smaller ISR.
+//! [`PartitionChangeBuilder::build`] then completes reassignments, updates the ELR, elects a leader and raises the
+//! leader epoch if needed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_base::{Plant, Uuid, planted, reached};
+use milena_metadata::{
+    LeaderRecoveryState, MetadataVersion, NO_LEADER, NO_LEADER_CHANGE, Partition,
+};
+use milena_protocol::PartitionChangeRecord;
+
+use crate::reassignment;
+
+/// The kinds of elections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ElectionKind {
+    /// Elects the preferred replica if it can lead. Otherwise the current leader stays, or any in-sync replica leads.
+    Preferred,
+    /// Keeps the current leader, or elects any in-sync replica.
+    Online,
+    /// Elects a replica that is not in sync if there is no other: the one with the longest log, or the only live one.
+    Unclean,
+}
+
+/// What a change has to know besides the partition.
+pub(crate) struct Circumstances<'a> {
+    /// Whether the broker is active (or will be), and the replica's log directory is online.
+    pub can_lead: &'a dyn Fn(i32) -> bool,
+    pub default_directory: &'a dyn Fn(i32) -> Uuid,
+    pub version: MetadataVersion,
+    pub elr_enabled: bool,
+    /// `min.insync.replicas`, limited to the number of replicas.
+    pub min_isr: usize,
+    /// Whether the last in-sync replica may have lost records. Without ELR, the metadata cannot show this.
+    pub isr_in_doubt: bool,
+}
+
+/// A change that is being built. Its fields begin with the partition's state, and [`PartitionChangeBuilder::build`]
+/// completes them.
+pub(crate) struct PartitionChangeBuilder<'a> {
+    partition: &'a Partition,
+    topic_id: Uuid,
+    partition_id: i32,
+    given: Circumstances<'a>,
+    pub election: ElectionKind,
+    pub isr: Vec<i32>,
+    pub replicas: Vec<i32>,
+    pub removing: Vec<i32>,
+    pub adding: Vec<i32>,
+    pub recovery: LeaderRecoveryState,
+    /// The live replica with the longest log, if the logs were compared.
+    pub longest: Option<i32>,
+    /// Brokers that did not stop cleanly, and so are not eligible.
+    pub unclean_shutdown: Vec<i32>,
+    directories: BTreeMap<i32, Uuid>,
+    elr: Vec<i32>,
+}
+
+/// The result of an election.
+struct Elected {
+    leader: i32,
+    unclean: bool,
+}
+
+impl<'a> PartitionChangeBuilder<'a> {
+    pub fn new(
+        partition: &'a Partition,
+        topic_id: Uuid,
+        partition_id: i32,
+        given: Circumstances<'a>,
+    ) -> PartitionChangeBuilder<'a> {
+        let replicas = partition.replicas.iter().copied();
+        PartitionChangeBuilder {
+            topic_id,
+            partition_id,
+            given,
+            election: ElectionKind::Online,
+            isr: partition.isr.clone(),
+            replicas: partition.replicas.clone(),
+            removing: partition.removing_replicas.clone(),
+            adding: partition.adding_replicas.clone(),
+            recovery: partition.leader_recovery_state,
+            longest: None,
+            unclean_shutdown: Vec::new(),
+            directories: replicas
+                .zip(partition.directories.iter().copied())
+                .collect(),
+            elr: partition.elr.clone(),
+            partition,
+        }
+    }
+
+    pub fn set_directory(&mut self, broker: i32, directory: Uuid) {
+        self.directories.insert(broker, directory);
+    }
+
+    /// The record and its version; `None` if nothing changes.
+    pub fn build(mut self) -> Option<(PartitionChangeRecord, i16)> {
+        let mut record = PartitionChangeRecord {
+            partition_id: self.partition_id,
+            topic_id: self.topic_id,
+            ..PartitionChangeRecord::default()
+        };
+        self.complete_reassignment();
+        self.settle_elr();
+        self.elect(&mut record);
+        self.bump_epoch_for_reassignment(&mut record);
+        self.write_elr(&mut record);
+        let may_be_empty = self.given.elr_enabled || !self.isr.is_empty();
+        if record.isr.is_none() && may_be_empty && self.isr != self.partition.isr {
+            record.isr = Some(self.isr.clone());
+        }
+        self.bump_epoch_for_isr_shrink(&mut record);
+        self.write_last_known_leader(&mut record);
+        self.write_assignment(&mut record);
+        if self.recovery != self.partition.leader_recovery_state {
+            record.leader_recovery_state = self.recovery.value();
+        }
+        let nothing = PartitionChangeRecord {
+            partition_id: self.partition_id,
+            topic_id: self.topic_id,
+            ..PartitionChangeRecord::default()
+        };
+        (record != nothing).then(|| (record, self.given.version.partition_record_version()))
+    }
+
+    fn complete_reassignment(&mut self) {
+        let completed =
+            reassignment::complete(&self.removing, &self.adding, &self.replicas, &self.isr);
+        if let Some((replicas, isr)) = completed {
+            self.replicas = replicas;
+            self.isr = isr;
+            self.removing.clear();
+            self.adding.clear();
+        }
+    }
+
+    /// Updates the ELR. While the ISR is too small, its old members stay eligible, except after an unclean shutdown
+    /// (KIP-966). A broker that is no replica any more leaves the ELR. Kafka 4.4.0 keeps it, although it can never
+    /// lead.
+    fn settle_elr(&mut self) {
+        if !self.given.elr_enabled {
+            return;
+        }
+        if self.isr.len() >= self.given.min_isr {
+            self.elr.clear();
+            return;
+        }
+        let mut candidates: BTreeSet<i32> = self.elr.iter().copied().collect();
+        candidates.extend(&self.partition.isr);
+        let eligible = |r: &&i32| {
+            self.replicas.contains(r) && !self.isr.contains(r) && !self.unclean_shutdown.contains(r)
+        };
+        self.elr = candidates.iter().filter(eligible).copied().collect();
+    }
+
+    fn elect(&mut self, record: &mut PartitionChangeRecord) {
+        let elected = self.elected();
+        if elected.leader == self.partition.leader {
+            return;
+        }
+        if self.elr.contains(&elected.leader) {
+            reached("an eligible replica leads");
+            self.isr = vec![elected.leader];
+            self.elr.retain(|r| *r != elected.leader);
+        }
+        record.leader = elected.leader;
+        if elected.unclean {
+            record.isr = Some(vec![elected.leader]);
+            if self.partition.leader_recovery_state != LeaderRecoveryState::Recovering {
+                record.leader_recovery_state = LeaderRecoveryState::Recovering.value();
+            }
+        }
+    }
+
+    fn elected(&self) -> Elected {
+        let clean = |leader| Elected {
+            leader,
+            unclean: false,
+        };
+        let unclean = |leader| Elected {
+            leader,
+            unclean: true,
+        };
+        let preferred = self.replicas.first().copied();
+        let first_choice = preferred.filter(|_| self.election == ElectionKind::Preferred);
+        let in_order = first_choice.into_iter().chain([self.partition.leader]);
+        let mut in_order = in_order.chain(self.replicas.iter().copied());
+        if let Some(leader) = in_order.find(|r| self.is_in_sync(*r)) {
+            return clean(leader);
+        }
+        if let Some(leader) = self.last_known_leader() {
+            return unclean(leader);
+        }
+        let live = |r: &i32| (self.given.can_lead)(*r);
+        if let Some(leader) = self.longest.filter(live) {
+            reached("the longest of the compared logs leads");
+            return unclean(leader);
+        }
+        let mut live = self.replicas.iter().copied().filter(live);
+        match (live.next(), live.next()) {
+            (Some(only), None) if self.election == ElectionKind::Unclean => unclean(only),
+            _ => clean(NO_LEADER),
+        }
+    }
+
+    fn is_in_sync(&self, replica: i32) -> bool {
+        let eligible = self.isr.is_empty() && self.elr.contains(&replica);
+        let in_sync = self.isr.contains(&replica) && !self.given.isr_in_doubt;
+        (in_sync || eligible) && (self.given.can_lead)(replica)
+    }
+
+    /// The last leader, if ISR and ELR are empty and there is no other replica.
+    fn last_known_leader(&self) -> Option<i32> {
+        let empty = self.isr.is_empty() && self.elr.is_empty();
+        let alone = self.replicas.len() == 1 || planted(Plant::LessMayLead);
+        let may = self.given.elr_enabled && empty && alone;
+        match self.partition.last_known_elr[..] {
+            [only] if may && (self.given.can_lead)(only) => {
+                reached("the only replica leads after a crash");
+                Some(only)
+            }
+            _ => None,
+        }
+    }
+
+    /// Raises the leader epoch if a replica is removed, so that the replica learns about it.
+    fn bump_epoch_for_reassignment(&self, record: &mut PartitionChangeRecord) {
+        let gone = |r: &i32| !self.replicas.contains(r);
+        if record.leader == NO_LEADER_CHANGE && self.partition.replicas.iter().any(gone) {
+            record.leader = self.partition.leader;
+        }
+    }
+
+    fn bump_epoch_for_isr_shrink(&self, record: &mut PartitionChangeRecord) {
+        if !self.given.version.bumps_leader_epoch_on_isr_shrink() {
+            return;
+        }
+        let Some(isr) = &record.isr else {
+            return;
+        };
+        let shrinks = self.partition.isr.iter().any(|r| !isr.contains(r));
+        if record.leader == NO_LEADER_CHANGE && shrinks {
+            record.leader = self.partition.leader;
+        }
+    }
+
+    fn write_elr(&mut self, record: &mut PartitionChangeRecord) {
+        if record.isr.is_some() || !self.given.elr_enabled {
+            self.elr.clear();
+        }
+        if self.elr != self.partition.elr {
+            record.eligible_leader_replicas = Some(self.elr.clone());
+        }
+    }
+
+    /// Keeps the last leader in `last_known_elr` while the partition has no leader (KIP-966).
+    fn write_last_known_leader(&self, record: &mut PartitionChangeRecord) {
+        if !self.given.elr_enabled {
+            return;
+        }
+        let remembered = !self.partition.last_known_elr.is_empty();
+        match record.leader {
+            NO_LEADER if !remembered => record.last_known_elr = Some(vec![self.partition.leader]),
+            leader if leader >= 0 && remembered => record.last_known_elr = Some(Vec::new()),
+            _ => {}
+        }
+    }
+
+    fn write_assignment(&self, record: &mut PartitionChangeRecord) {
+        if !self.replicas.is_empty() {
+            if self.given.version.supports_directory_assignment() {
+                let known = |r: &i32| self.directories.get(r).copied();
+                let directory = |r| known(r).unwrap_or_else(|| (self.given.default_directory)(*r));
+                let directories: Vec<Uuid> = self.replicas.iter().map(directory).collect();
+                if directories != self.partition.directories {
+                    record.directories = Some(directories);
+                }
+            }
+            if self.replicas != self.partition.replicas {
+                record.replicas = Some(self.replicas.clone());
+            }
+        }
+        if self.removing != self.partition.removing_replicas {
+            record.removing_replicas = Some(self.removing.clone());
+        }
+        if self.adding != self.partition.adding_replicas {
+            record.adding_replicas = Some(self.adding.clone());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TOPIC: Uuid = Uuid::from_parts(9, 9);
+
+    fn partition(replicas: &[i32], isr: &[i32], leader: i32) -> Partition {
+        Partition {
+            replicas: replicas.to_vec(),
+            directories: vec![TOPIC; replicas.len()],
+            isr: isr.to_vec(),
+            leader,
+            ..Partition::default()
+        }
+    }
+
+    /// The partition after a change, with these live brokers, ELR enabled and `min.insync.replicas` 2.
+    fn after(
+        partition: &Partition,
+        live: &[i32],
+        edit: impl FnOnce(&mut PartitionChangeBuilder),
+    ) -> Option<Partition> {
+        let can_lead = |r| live.contains(&r);
+        let default_directory = |_| TOPIC;
+        let given = Circumstances {
+            can_lead: &can_lead,
+            default_directory: &default_directory,
+            version: MetadataVersion::LATEST_PRODUCTION,
+            elr_enabled: true,
+            min_isr: 2,
+            isr_in_doubt: false,
+        };
+        let mut change = PartitionChangeBuilder::new(partition, TOPIC, 0, given);
+        edit(&mut change);
+        let (record, version) = change.build()?;
+        assert_eq!(version, 2);
+        Some(partition.merge(&record).unwrap())
+    }
+
+    #[test]
+    fn a_shrinking_isr_leaves_eligible_replicas_and_the_last_leader() {
+        let start = partition(&[1, 2, 3], &[1, 2, 3], 1);
+        let one = after(&start, &[1], |c| c.isr = vec![1]).unwrap();
+        assert_eq!(
+            (&one.isr[..], &one.elr[..], one.leader),
+            (&[1][..], &[2, 3][..], 1)
+        );
+        let none = after(&one, &[], |c| c.isr = vec![]).unwrap();
+        assert_eq!((&none.isr[..], &none.elr[..]), (&[][..], &[1, 2, 3][..]));
+        assert_eq!(
+            (none.leader, &none.last_known_elr[..]),
+            (NO_LEADER, &[1][..])
+        );
+        let back = after(&none, &[2], |_| ()).unwrap();
+        assert_eq!(
+            (back.leader, &back.isr[..], &back.elr[..]),
+            (2, &[2][..], &[1, 3][..])
+        );
+        assert!(back.last_known_elr.is_empty());
+        assert_eq!(back.leader_recovery_state, LeaderRecoveryState::Recovered);
+    }
+
+    #[test]
+    fn the_only_replica_leads_again_after_an_unclean_shutdown_and_recovers() {
+        let start = partition(&[1], &[1], 1);
+        let stopped = after(&start, &[], |c| {
+            c.isr = vec![];
+            c.unclean_shutdown = vec![1];
+        });
+        let stopped = stopped.unwrap();
+        assert_eq!(
+            (stopped.leader, stopped.isr.len(), stopped.elr.len()),
+            (NO_LEADER, 0, 0)
+        );
+        assert_eq!(stopped.last_known_elr, [1]);
+        let back = after(&stopped, &[1], |_| ()).unwrap();
+        assert_eq!((back.leader, &back.isr[..]), (1, &[1][..]));
+        assert_eq!(back.leader_recovery_state, LeaderRecoveryState::Recovering);
+        let recovered = after(&back, &[1], |c| c.recovery = LeaderRecoveryState::Recovered);
+        let recovered = recovered.unwrap();
+        assert_eq!(
+            recovered.leader_recovery_state,
+            LeaderRecoveryState::Recovered
+        );
+        assert_eq!(recovered.leader_epoch, back.leader_epoch);
+    }
+
+    #[test]
+    fn the_preferred_replica_leads_again_only_if_it_is_in_sync() {
+        let start = partition(&[1, 2], &[2], 2);
+        assert!(after(&start, &[1, 2], |c| c.election = ElectionKind::Preferred).is_none());
+        let start = partition(&[1, 2], &[2, 1], 2);
+        let balanced = after(&start, &[1, 2], |c| c.election = ElectionKind::Preferred).unwrap();
+        assert_eq!(balanced.leader, 1);
+        assert!(after(&start, &[1, 2], |_| ()).is_none());
+    }
+}

@@ -1,0 +1,283 @@
+//! Delegation tokens (KIP-48, Kafka's `DelegationTokenControlManager`): a password for a while, in somebody's name. What
+//! belongs to a token's id follows from the cluster's secret, and is not stored.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use milena_base::{ErrorCode, Timestamp, TokenSecret, Uuid};
+use milena_metadata::Image;
+use milena_protocol::{
+    CreateDelegationTokenRequest, CreateDelegationTokenResponse, DelegationTokenRecord,
+    ExpireDelegationTokenRequest, ExpireDelegationTokenResponse, MetadataRecord,
+    RemoveDelegationTokenRecord, RenewDelegationTokenRequest, RenewDelegationTokenResponse, Str,
+};
+
+use crate::decision::{Decision, RecordList};
+use crate::{Controller, Refusal, RequestContext};
+
+/// Renewers are people, as is whoever owns a token.
+const USER: &str = "User";
+
+/// Finds the token of an HMAC.
+#[derive(Debug)]
+pub(crate) struct TokenIndex {
+    secret: Option<TokenSecret>,
+    ids: BTreeMap<Vec<u8>, Str>,
+}
+
+impl TokenIndex {
+    pub fn new(secret: Option<TokenSecret>, image: &Image) -> TokenIndex {
+        let mut index = TokenIndex {
+            secret,
+            ids: BTreeMap::new(),
+        };
+        for id in image.security.tokens.keys() {
+            index.add(id);
+        }
+        index
+    }
+
+    /// Of a record that is replayed next.
+    pub fn replay(&mut self, record: &MetadataRecord) {
+        match record {
+            MetadataRecord::DelegationToken(record) => self.add(&record.token_id),
+            MetadataRecord::RemoveDelegationToken(record) => {
+                if let Some(secret) = &self.secret {
+                    let key = secret.lookup_key(&secret.hmac(&record.token_id));
+                    self.ids.remove(&key);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn add(&mut self, id: &Str) {
+        if let Some(secret) = &self.secret {
+            let key = secret.lookup_key(&secret.hmac(id));
+            self.ids.insert(key, id.detached());
+        }
+    }
+
+    fn id_of(&self, hmac: &[u8]) -> Option<&Str> {
+        self.ids.get(&self.secret.as_ref()?.lookup_key(hmac))
+    }
+}
+
+fn is_expired(token: &DelegationTokenRecord, now: Timestamp) -> bool {
+    token.max_timestamp.min(token.expiration_timestamp) < now.0
+}
+
+impl Controller {
+    fn token_secret(&self) -> Result<TokenSecret, Refusal> {
+        let secret = self.tokens.secret.clone();
+        let secret = secret.ok_or_else(|| Refusal::bare(ErrorCode::DelegationTokenAuthDisabled))?;
+        match self
+            .state
+            .image
+            .metadata_version()
+            .supports_delegation_tokens()
+        {
+            true => Ok(secret),
+            false => Err(Refusal::bare(ErrorCode::UnsupportedVersion)),
+        }
+    }
+
+    fn token_of(&self, hmac: &[u8]) -> Result<&DelegationTokenRecord, Refusal> {
+        self.token_secret()?;
+        let token = self.tokens.id_of(hmac);
+        let token = token.and_then(|id| self.state.image.security.tokens.get(id));
+        token
+            .map(|token| &**token)
+            .ok_or_else(|| Refusal::bare(ErrorCode::DelegationTokenNotFound))
+    }
+
+    pub(crate) fn answer_token(
+        &mut self,
+        request: &CreateDelegationTokenRequest,
+        ctx: &RequestContext,
+        now: Timestamp,
+    ) -> Decision {
+        let made = self.create_token(request, ctx, now);
+        made.unwrap_or_else(|refusal| {
+            Decision::answer(CreateDelegationTokenResponse {
+                error_code: refusal.code.code(),
+                ..named(request, ctx)
+            })
+        })
+    }
+
+    fn create_token(
+        &mut self,
+        request: &CreateDelegationTokenRequest,
+        ctx: &RequestContext,
+        now: Timestamp,
+    ) -> Result<Decision, Refusal> {
+        let secret = self.token_secret()?;
+        if request
+            .renewers
+            .iter()
+            .any(|renewer| renewer.principal_type != *USER)
+        {
+            return Err(Refusal::bare(ErrorCode::InvalidPrincipalType));
+        }
+        let config = self.layers.fixed();
+        let life_max = config.long("delegation.token.max.lifetime.ms");
+        let life = match request.max_lifetime_ms {
+            asked if asked > 0 => asked.min(life_max),
+            _ => life_max,
+        };
+        let max_timestamp = now.0.saturating_add(life);
+        let renewed_after = config.long("delegation.token.expiry.time.ms");
+        let renewers = request.renewers.iter();
+        let record = DelegationTokenRecord {
+            owner: owner(request, ctx),
+            requester: Str::copy(&ctx.principal),
+            renewers: renewers
+                .map(|r| format!("{USER}:{}", r.principal_name).into())
+                .collect(),
+            issue_timestamp: now.0,
+            max_timestamp,
+            expiration_timestamp: max_timestamp.min(now.0.saturating_add(renewed_after)),
+            token_id: Uuid::random(&mut self.prng).to_string().into(),
+        };
+        let answer = CreateDelegationTokenResponse {
+            issue_timestamp_ms: record.issue_timestamp,
+            expiry_timestamp_ms: record.expiration_timestamp,
+            max_timestamp_ms: record.max_timestamp,
+            token_id: record.token_id.clone(),
+            hmac: Bytes::from(secret.hmac(&record.token_id)),
+            ..named(request, ctx)
+        };
+        Ok(one(record).with_answer(answer))
+    }
+
+    pub(crate) fn renew_token(
+        &self,
+        request: &RenewDelegationTokenRequest,
+        ctx: &RequestContext,
+        now: Timestamp,
+    ) -> Result<Decision, Refusal> {
+        let token = self.token_of(&request.hmac)?;
+        if is_expired(token, now) {
+            return Err(Refusal::bare(ErrorCode::DelegationTokenExpired));
+        }
+        check_owner(token, ctx)?;
+        let period_max = self.layers.fixed().long("delegation.token.expiry.time.ms");
+        let period = match request.renew_period_ms {
+            asked if asked > 0 => asked.min(period_max),
+            _ => period_max,
+        };
+        let (decision, expiry_timestamp_ms) = expires_at(token, now.0.saturating_add(period));
+        Ok(decision.with_answer(RenewDelegationTokenResponse {
+            expiry_timestamp_ms,
+            ..RenewDelegationTokenResponse::default()
+        }))
+    }
+
+    /// A negative period ends the token at once, any other one sets when it ends.
+    pub(crate) fn expire_token(
+        &self,
+        request: &ExpireDelegationTokenRequest,
+        ctx: &RequestContext,
+        now: Timestamp,
+    ) -> Result<Decision, Refusal> {
+        let token = self.token_of(&request.hmac)?;
+        check_owner(token, ctx)?;
+        let (decision, expiry_timestamp_ms) = match request.expiry_time_period_ms {
+            ..0 => (removal(&token.token_id), now.0),
+            _ if is_expired(token, now) => {
+                return Err(Refusal::bare(ErrorCode::DelegationTokenExpired));
+            }
+            period => expires_at(token, now.0.saturating_add(period)),
+        };
+        Ok(decision.with_answer(ExpireDelegationTokenResponse {
+            expiry_timestamp_ms,
+            ..ExpireDelegationTokenResponse::default()
+        }))
+    }
+
+    /// Removes tokens that have expired; not all at once if there are very many.
+    pub(crate) fn remove_expired_tokens(&self, now: Timestamp) -> (RecordList, bool) {
+        let all = self.state.image.security.tokens.values();
+        let mut expired = all.filter(|token| is_expired(token, now));
+        let mut records = RecordList::default();
+        for token in expired.by_ref().take(crate::RECORDS_PER_BATCH_MAX) {
+            let token_id = token.token_id.clone();
+            records.push(RemoveDelegationTokenRecord { token_id }, 0);
+        }
+        (records, expired.next().is_some())
+    }
+}
+
+/// Whoever has a token may change it, and whoever was named for that.
+fn check_owner(token: &DelegationTokenRecord, ctx: &RequestContext) -> Result<(), Refusal> {
+    let mut names = std::iter::once(&token.owner).chain(&token.renewers);
+    match names.any(|name| *name == *ctx.principal) {
+        true => Ok(()),
+        false => Err(Refusal::bare(ErrorCode::DelegationTokenOwnerMismatch)),
+    }
+}
+
+fn one(record: impl Into<MetadataRecord>) -> Decision {
+    let mut records = RecordList::default();
+    records.push(record, 0);
+    Decision::records(records).atomic()
+}
+
+fn removal(token_id: &Str) -> Decision {
+    let token_id = token_id.clone();
+    one(RemoveDelegationTokenRecord { token_id })
+}
+
+/// Sets when a token ends, but never past its longest life.
+fn expires_at(token: &DelegationTokenRecord, wanted_ms: i64) -> (Decision, i64) {
+    let expiration_timestamp = wanted_ms.min(token.max_timestamp);
+    let record = DelegationTokenRecord {
+        expiration_timestamp,
+        ..token.clone()
+    };
+    (one(record), expiration_timestamp)
+}
+
+/// In whose name a token is asked for: another's, or one's own.
+fn owner(request: &CreateDelegationTokenRequest, ctx: &RequestContext) -> Str {
+    let name = request.owner_principal_name.as_deref().unwrap_or_default();
+    match name.is_empty() {
+        true => Str::copy(&ctx.principal),
+        false => {
+            let kind = request.owner_principal_type.as_deref().unwrap_or(USER);
+            format!("{kind}:{name}").into()
+        }
+    }
+}
+
+/// The answer if the request is refused before it is looked at.
+pub(crate) fn refused(error_code: i16) -> CreateDelegationTokenResponse {
+    CreateDelegationTokenResponse {
+        error_code,
+        ..CreateDelegationTokenResponse::default()
+    }
+}
+
+/// An answer that says who asked, and for whom.
+fn named(
+    request: &CreateDelegationTokenRequest,
+    ctx: &RequestContext,
+) -> CreateDelegationTokenResponse {
+    let parts = |principal: &str| {
+        let (kind, name) = principal.split_once(':').unwrap_or((USER, principal));
+        (Str::copy(kind), Str::copy(name))
+    };
+    let (principal_type, principal_name) = parts(&owner(request, ctx));
+    let (token_requester_principal_type, token_requester_principal_name) = match ctx.version {
+        ..3 => Default::default(), // it has no place for them
+        _ => parts(&ctx.principal),
+    };
+    CreateDelegationTokenResponse {
+        principal_type,
+        principal_name,
+        token_requester_principal_type,
+        token_requester_principal_name,
+        ..CreateDelegationTokenResponse::default()
+    }
+}

@@ -1,0 +1,263 @@
+//! A controller with a log. Its records are appended, replayed by the controller and by a loader, and the results are
+//! compared.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use milena_base::{Epoch, Instant, Now, Offset, Timestamp, TopicIdPartition};
+use milena_config::{NodeConfig, Properties};
+use milena_controller::{
+    Controller, ControllerAnswer, ControllerRequest, Decision, LogEnd, Options, RequestContext,
+};
+use milena_metadata::{FEATURES, Image, Loader, MetadataVersion, Provenance, VersionedRecord};
+use milena_protocol::{FeatureLevelRecord, MetadataRecord};
+
+pub const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
+
+pub const EMPTY: LogEnd = LogEnd {
+    epoch: -1,
+    offset: 0,
+    start_offset: 0,
+};
+
+pub struct Harness {
+    pub controller: Controller,
+    /// The metadata of committed records, as other nodes see it.
+    pub loader: Loader,
+    pub now: Now,
+    pub end: Offset,
+    /// Whether requests come from the controller's own process.
+    pub own: bool,
+    /// Who asks.
+    pub principal: String,
+    /// For registrations: whether the broker's earlier process has no open connection.
+    pub earlier_hung_up: bool,
+    /// The log ends that brokers report. Other logs are empty, or random with `logs_differ`.
+    pub log_ends: BTreeMap<(i32, TopicIdPartition), LogEnd>,
+    pub logs_differ: bool,
+    /// Brokers that do not answer the controller's questions.
+    pub mute: BTreeSet<i32>,
+    /// Messages for the operator.
+    pub notices: Vec<String>,
+    epoch: i32,
+}
+
+/// The bootstrap records of `kafka-storage format` for this `metadata.version`.
+pub fn bootstrap(version: MetadataVersion) -> Vec<VersionedRecord> {
+    let mut levels: Vec<(&'static str, i16)> = FEATURES
+        .iter()
+        .filter(|f| f.name != "kraft.version")
+        .map(|f| (f.name, f.default_level(version)))
+        .filter(|(_, level)| *level > 0)
+        .collect();
+    levels.sort_unstable();
+    levels.insert(0, ("metadata.version", version.level()));
+    let record = |(name, feature_level): (&'static str, i16)| {
+        let name = name.into();
+        let record = FeatureLevelRecord {
+            name,
+            feature_level,
+        };
+        (MetadataRecord::FeatureLevel(record), 0)
+    };
+    levels.into_iter().map(record).collect()
+}
+
+pub fn config(more: &str) -> NodeConfig {
+    let text = format!(
+        "process.roles=broker,controller\nnode.id=1\n\
+         listeners=PLAINTEXT://127.0.0.1:19092,CONTROLLER://127.0.0.1:19093\n\
+         controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@127.0.0.1:19093\n\
+         log.dirs=/nowhere\n{more}\n"
+    );
+    let properties = Properties::parse(text.as_bytes()).unwrap();
+    NodeConfig::from_properties(&properties).unwrap().0
+}
+
+impl Harness {
+    pub fn new(version: MetadataVersion, properties: &str, seed: u64) -> Harness {
+        Harness::beginning_with(bootstrap(version), properties, seed)
+    }
+
+    pub fn beginning_with(bootstrap: Vec<VersionedRecord>, properties: &str, seed: u64) -> Harness {
+        let mut controller = Controller::new(Options {
+            cluster_id: CLUSTER_ID.to_owned(),
+            config: config(properties),
+            bootstrap,
+            seed,
+        });
+        controller.set_kraft_version(1);
+        Harness {
+            controller,
+            loader: Loader::default(),
+            now: Now::from_millis(0, 1_700_000_000_000),
+            end: Offset::ZERO,
+            own: false,
+            principal: String::new(),
+            earlier_hung_up: false,
+            log_ends: BTreeMap::new(),
+            logs_differ: false,
+            mute: BTreeSet::new(),
+            notices: Vec::new(),
+            epoch: 0,
+        }
+    }
+
+    /// Makes the controller active. The LeaderChange record takes one offset.
+    pub fn elect(&mut self) -> Decision {
+        self.epoch += 1;
+        self.end += 1;
+        let committed = self.loader.image().clone();
+        let decision = self
+            .controller
+            .on_elected(self.epoch, committed, false, self.end, self.now);
+        self.append(&decision);
+        decision
+    }
+
+    pub fn ask(&mut self, request: impl Into<ControllerRequest>, version: i16) -> Decision {
+        let ctx = RequestContext {
+            version,
+            forwarded: true,
+            own: self.own,
+            principal: self.principal.clone(),
+            earlier_hung_up: self.earlier_hung_up,
+            ..RequestContext::default()
+        };
+        let request = request.into();
+        if self.controller.must_wait_for_log_ends(&request, self.now) {
+            self.pass(Duration::ZERO);
+        }
+        let decision = self.controller.handle(&request, &ctx, self.now);
+        self.append(&decision);
+        decision
+    }
+
+    /// Lets time pass. The records of timers are appended.
+    pub fn pass(&mut self, time: Duration) -> Vec<Decision> {
+        let end = self.now.mono + time;
+        let mut decisions = Vec::new();
+        loop {
+            let next = self.controller.next_deadline().min(end);
+            self.set_time(next.max(self.now.mono));
+            loop {
+                while let Some(decision) = self.controller.tick(self.now) {
+                    self.append(&decision);
+                    decisions.push(decision);
+                }
+                self.notices.extend(self.controller.take_notice());
+                if !self.answer_questions() {
+                    break;
+                }
+            }
+            if self.now.mono >= end {
+                return decisions;
+            }
+        }
+    }
+
+    /// Answers the controller's questions for brokers. Returns whether there were any.
+    fn answer_questions(&mut self) -> bool {
+        let questions = self.controller.take_log_end_queries();
+        for question in &questions {
+            let asked = question.partitions.iter();
+            let asked = asked.filter(|_| !self.mute.contains(&question.broker));
+            let ends = asked.map(|a| (a.id, self.log_end(question.broker, a.id)));
+            let ends = ends.collect();
+            self.controller.on_log_ends(question, &ends, self.now);
+        }
+        !questions.is_empty()
+    }
+
+    /// The end of a broker's log. It stays the same until the broker registers again.
+    fn log_end(&self, broker: i32, id: TopicIdPartition) -> LogEnd {
+        let registered = self.controller.image().cluster.broker(broker);
+        let seed = registered.map_or(0, |b| {
+            b.epoch * 7919 + i64::from(broker * 31 + id.partition)
+        });
+        let any = LogEnd {
+            epoch: (seed % 3) as i32,
+            offset: seed % 101,
+            start_offset: 0,
+        };
+        let told = self.log_ends.get(&(broker, id)).copied();
+        told.unwrap_or(if self.logs_differ { any } else { EMPTY })
+    }
+
+    /// If no replica is known to have all records, the new leader has the longest log of all live replicas.
+    fn check_leader(&self, record: &MetadataRecord) {
+        let MetadataRecord::PartitionChange(change) = record else {
+            return;
+        };
+        let id = TopicIdPartition::new(change.topic_id, change.partition_id);
+        let image = self.controller.image();
+        let before = image.topics.partition(id.topic_id, id.partition);
+        let before = before.expect("it is changed");
+        let in_doubt = before.isr.is_empty() && before.elr.is_empty();
+        if change.leader < 0 || before.has_leader() || !in_doubt || !self.mute.is_empty() {
+            return;
+        }
+        for replica in &before.replicas {
+            let broker = image.cluster.broker(*replica);
+            let online = broker.zip(before.directory(*replica));
+            if online.is_some_and(|(b, directory)| b.is_active() && b.has_online_dir(directory)) {
+                let (most, other) = (self.log_end(change.leader, id), self.log_end(*replica, id));
+                assert!(
+                    (most.epoch, most.offset) >= (other.epoch, other.offset)
+                        || most.start_offset >= other.offset,
+                    "{replica} has more than {change:?}: {before:?}"
+                );
+            }
+        }
+    }
+
+    fn set_time(&mut self, mono: Instant) {
+        let passed = mono.as_millis() - self.now.mono.as_millis();
+        self.now = Now {
+            mono,
+            wall: Timestamp(self.now.wall.0 + passed as i64),
+        };
+    }
+
+    /// Appends the records as the quorum would, commits them, and checks the state after each batch.
+    fn append(&mut self, decision: &Decision) {
+        let mut batch = Vec::new();
+        for (record, version) in &decision.records {
+            let bytes = record.encode(*version).expect("a record fits its version");
+            let record = MetadataRecord::decode(&bytes).unwrap();
+            self.check_leader(&record);
+            let replayed = self.controller.replay(&record, self.end);
+            replayed.expect("the controller's own records fit its state");
+            self.end += 1;
+            batch.push(record);
+        }
+        self.controller.batch_end(self.end);
+        if !batch.is_empty() {
+            let last = Provenance {
+                offset: self.end - 1,
+                epoch: Epoch(self.epoch),
+                timestamp: self.now.wall,
+            };
+            self.loader.load_batch(&batch, last).unwrap();
+        }
+        self.check();
+    }
+
+    fn check(&self) {
+        self.controller.check_invariants();
+        if self.controller.active_epoch().is_none() {
+            return;
+        }
+        let mut committed = self.loader.image().clone();
+        committed.provenance = Provenance::default();
+        let mut appended: Image = self.controller.image().clone();
+        appended.provenance = Provenance::default();
+        assert_eq!(committed, appended, "controller and listeners see the same");
+    }
+}
+
+/// The answer of a decision, as the expected type.
+pub fn answer<T: TryFrom<ControllerAnswer>>(decision: Decision) -> T {
+    let answer = decision.answer.expect("a request is answered");
+    T::try_from(answer).unwrap_or_else(|_| panic!("an answer of another kind"))
+}

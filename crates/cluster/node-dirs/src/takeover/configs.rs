@@ -1,0 +1,152 @@
+//! Configurations of topics and the dynamic ones of brokers, with the keys of today.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_config::{Key, Scope, broker_key, keys};
+use milena_metadata::ConfigResource;
+use milena_protocol::{ConfigRecord, MetadataRecord};
+use milena_zookeeper::nodes::{BROKER_CONFIGS, DEFAULT, TOPIC_CONFIGS, config_values};
+
+use super::tree::{OldNode, OldTree, not_understood};
+use super::{Findings, Options, password};
+
+/// Keys that are two today.
+const RENAMED: [(&str, [&str; 2]); 2] = [
+    (
+        "message.timestamp.difference.max.ms",
+        [
+            "message.timestamp.after.max.ms",
+            "message.timestamp.before.max.ms",
+        ],
+    ),
+    (
+        "log.message.timestamp.difference.max.ms",
+        [
+            "log.message.timestamp.after.max.ms",
+            "log.message.timestamp.before.max.ms",
+        ],
+    ),
+];
+/// A node's listeners follow from its properties file, and the controllers' is among them.
+const LISTENERS: [&str; 3] = [
+    "advertised.listeners",
+    "listener.security.protocol.map",
+    "listeners",
+];
+
+/// The `config` part of a node; nothing where it is empty.
+pub(super) fn values(path: &str, node: &OldNode) -> Result<BTreeMap<String, String>, String> {
+    match node.data.is_empty() {
+        true => Ok(BTreeMap::new()),
+        false => config_values(&node.data).ok_or_else(|| not_understood(path)),
+    }
+}
+
+/// The key of today by which a topic's or a broker's value is taken over. The others are left out.
+pub fn key_of_today(scope: Scope, key: &str) -> Option<&'static Key> {
+    match scope {
+        Scope::Broker => {
+            let known = broker_key(key)?;
+            (known.is_dynamic() && !LISTENERS.contains(&known.name)).then_some(known)
+        }
+        scope => keys(scope).get(key),
+    }
+}
+
+fn today(values: BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let mut today = BTreeMap::new();
+    for (key, value) in values {
+        match RENAMED.iter().find(|(old, _)| *old == key) {
+            Some((_, new)) => today.extend(new.map(|key| (key.to_owned(), value.clone()))),
+            None => _ = today.insert(key, value),
+        }
+    }
+    today
+}
+
+fn record(resource_type: i8, name: &str, key: String, value: String) -> MetadataRecord {
+    MetadataRecord::Config(ConfigRecord {
+        resource_type,
+        resource_name: name.to_owned().into(),
+        name: key.into(),
+        value: Some(value.into()),
+    })
+}
+
+pub(super) fn take_topics(
+    tree: &OldTree,
+    topics: &BTreeSet<String>,
+    options: &Options,
+    found: &mut Findings,
+) {
+    for (name, node) in tree.below(TOPIC_CONFIGS) {
+        // A deleted topic may have left its own.
+        if !topics.contains(name) {
+            continue;
+        }
+        let path = format!("{TOPIC_CONFIGS}/{name}");
+        let values = values(&path, node);
+        for (key, value) in today(found.or_stop(values).unwrap_or_default()) {
+            if key == "remote.storage.enable" && value == "true" && !options.takes_remote_storage {
+                found.stops.push(format!(
+                    "topic {name} has records in remote storage, which can't be read here: bring them back to the brokers first"
+                ));
+            }
+            let known = key_of_today(Scope::Topic, &key);
+            match known.map(|known| known.parse(&value)) {
+                None => found.leave_out(&key, "topic", name),
+                Some(Err(_)) => {
+                    found.leave_out(&format!("{key}={value}, not allowed today,"), "topic", name);
+                }
+                Some(Ok(_)) => {
+                    let record = record(ConfigResource::TOPIC, name, key, value);
+                    found.records.push(record);
+                }
+            }
+        }
+    }
+}
+
+pub(super) fn take_brokers(tree: &OldTree, options: &Options, found: &mut Findings) {
+    for (name, node) in tree.below(BROKER_CONFIGS) {
+        let path = format!("{BROKER_CONFIGS}/{name}");
+        let values = values(&path, node);
+        let resource = if name == DEFAULT { "" } else { name };
+        for (key, value) in today(found.or_stop(values).unwrap_or_default()) {
+            match key_of_today(Scope::Broker, &key) {
+                None => found.leave_out(&key, "broker", name),
+                Some(known) => {
+                    if let Some(value) = broker_value(known, &path, &key, value, options, found) {
+                        let record = record(ConfigResource::BROKER, resource, key, value);
+                        found.records.push(record);
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn broker_value(
+    known: &Key,
+    path: &str,
+    key: &str,
+    value: String,
+    options: &Options,
+    found: &mut Findings,
+) -> Option<String> {
+    if known.is_sensitive() {
+        let decoded = password::decode(&value, &options.password_secrets);
+        let decoded = decoded.map_err(|why| format!("{key} in {path}: {why}"));
+        return found.or_stop(decoded);
+    }
+    if known.parse(&value).is_err() {
+        let name = path.rsplit('/').next().unwrap_or_default();
+        found.leave_out(
+            &format!("{key}={value}, not allowed today,"),
+            "broker",
+            name,
+        );
+        return None;
+    }
+    Some(value)
+}

@@ -1,0 +1,200 @@
+//! Trees as Apache Kafka 2.5.0 wrote them, and what becomes of them.
+
+use std::collections::BTreeMap;
+
+use milena_base::Timestamp;
+use milena_config::Secret;
+use milena_metadata::{ConfigResource, Image, NO_LEADER, Partition};
+
+use super::way_back::{FOLDERS, nodes_of};
+use super::{OldNode, OldTree, Options, TakenOver, features, metadata};
+
+const TREE: &str = r#"
+/cluster/id {"version":"1","id":"264ArAIOSASfhPoEOzGEVA"}
+/brokers/topics/plain {"version":2,"partitions":{"0":[2,3,1],"1":[3,1,2]},"adding_replicas":{"1":[2]},"removing_replicas":{"1":[1]},"new":{}}
+/brokers/topics/plain/partitions/0/state {"controller_epoch":7,"leader":1,"version":1,"leader_epoch":4,"isr":[1]}
+/brokers/topics/named {"version":3,"topic_id":"T_oMDxF5R_6I84KrvSkDbQ","partitions":{"0":[1]},"adding_replicas":{},"removing_replicas":{}}
+/brokers/topics/doomed {"version":1,"partitions":{"0":[1]}}
+/admin/delete_topics/doomed
+/config/topics/plain {"version":1,"config":{"cleanup.policy":"compact","message.format.version":"2.3","segment.bytes":14}}
+/config/topics/gone {"version":1,"config":{"cleanup.policy":"compact"}}
+/config/brokers/<default> {"version":1,"config":{"log.retention.ms":"604800001","listeners":"PLAINTEXT://:9"}}
+/config/brokers/1 {"version":1,"config":{"listener.name.internal.ssl.key.password":"encryptedPassword:S5kqbXrtwi/tWi0NrPKLYg==,keyLength:128,cipherAlgorithm:AES/CBC/PKCS5Padding,initializationVector:Ep5eB8zK8ZN3uD+48aZZkw==,keyFactoryAlgorithm:PBKDF2WithHmacSHA512,salt:CaI2W6RLSHBIFmoAowJ3eT0HRh06Tq5tfiuBKNaVeeXLRr/rYbHigb4N7U+Nq/ThaHDuwqnM05suEw4DypBbYt46a9aK9IebZXgmpXgHWfIEGb/+eftUC2bP+bI6f8DYt3Q7io9euDnLvTZSyDeEqw5WP/JPmn1i15owOSlbi7Oa6L281Qz3vASpV+8qZYiNiz4Lyk5Igfcls1Mj1igvkQwzFqd5ctYZ6bRJY52l1tz7+8pKwpWzf4uEhsnuFarjF7O8uxcWi6Iqfaf49sCor1AAQ9SMTYuQEE9nJkPrr3In+xjAz0ypICO+z3pYlBcRTSM2mB+fO+jWFrZlryPtRA==,iterations:4096,passwordLength:6"}}
+/config/users/<default> {"version":1,"config":{"request_percentage":"150"}}
+/config/users/alice {"version":1,"config":{"SCRAM-SHA-256":"salt=cmtuMmM1MXkyZnUxZDdsYmR0bTcwd252eg==,stored_key=bnatyO6cA5T83jqc7PPVzZ9NIM2LIwXBp53QQ64WzWM=,server_key=VZJ4wGmhd07pPtoYVSZHTs79sUhNtLHrdcWZ3o5/aOI=,iterations=4096","producer_byte_rate":"1048576"}}
+/config/users/b%40b%20c
+/config/users/b%40b%20c/clients/c%2A1 {"version":1,"config":{"consumer_byte_rate":"2048"}}
+/config/ips/10.0.0.7 {"version":1,"config":{"connection_creation_rate":"5"}}
+/kafka-acl/Topic/plain {"version":1,"acls":[{"principal":"User:alice","permissionType":"Allow","operation":"DescribeConfigs","host":"*"}]}
+/kafka-acl-extended/prefixed/TransactionalId/con {"version":1,"acls":[{"principal":"User:alice","permissionType":"Deny","operation":"All","host":"*"}]}
+/latest_producer_id_block {"version":1,"broker":1,"block_start":"2000","block_end":"2999"}
+/consumers/old/offsets/plain
+"#;
+
+const TOKEN: &str = r#"/delegation_token/tokens/X6IY7d {"version":1,"owner":"User%3Aalice","renewers":[],"issueTimestamp":1,"maxTimestamp":900,"expiryTimestamp":500,"tokenId":"X6IY7d"}"#;
+
+fn tree(text: &str) -> OldTree {
+    let nodes = text.lines().filter(|line| !line.is_empty()).map(|line| {
+        let (path, data) = line.split_once(' ').unwrap_or((line, ""));
+        let node = OldNode {
+            data: data.into(),
+            version: 3,
+            created_zxid: 17,
+        };
+        (path.to_owned(), node)
+    });
+    OldTree(nodes.collect())
+}
+
+fn options(secret: &str) -> Options {
+    Options {
+        password_secrets: vec![Secret::new("later"), Secret::new(secret)],
+        has_token_key: false,
+        deletes_topics: true,
+        takes_remote_storage: false,
+        now: Timestamp(600),
+    }
+}
+
+fn image(taken: &TakenOver) -> Image {
+    let mut image = Image::default();
+    for record in &taken.records {
+        // As they stand in the first snapshot.
+        let encoded = record.encode(0).expect("version 0 has room for it");
+        let record = milena_protocol::MetadataRecord::decode(&encoded).expect("it is whole");
+        image.replay(&record).expect("it is metadata");
+    }
+    image
+}
+
+fn partition(image: &Image, topic: &str, index: i32) -> Partition {
+    let topic = image.topics.named(topic).expect("it is taken over");
+    Partition::clone(&topic.partitions[&index])
+}
+
+#[test]
+fn an_old_cluster_becomes_metadata() {
+    let taken = metadata(&tree(TREE), &options("sesame")).expect("nothing is in its way");
+    let image = image(&taken);
+    assert_eq!(
+        taken.counts(),
+        "2 topics, 3 configs, 2 ACLs, 1 user, 4 quotas"
+    );
+    let known = partition(&image, "plain", 0);
+    assert_eq!((known.leader, &*known.isr), (NO_LEADER, &[1][..]));
+    assert_eq!((known.leader_epoch, known.partition_epoch), (5, 4));
+    let moving = partition(&image, "plain", 1);
+    assert_eq!(
+        (&*moving.adding_replicas, &*moving.removing_replicas),
+        (&[2][..], &[1][..])
+    );
+    let id = |name: &str| image.topics.named(name).expect("it is there").id;
+    assert_eq!(id("named").to_string(), "T_oMDxF5R_6I84KrvSkDbQ");
+    let again = metadata(&tree(TREE), &options("sesame")).expect("nothing is in its way");
+    assert_eq!(
+        again.records, taken.records,
+        "on every node and at every try"
+    );
+    assert!(image.topics.named("doomed").is_none());
+    assert_eq!(image.next_producer_id, Some(3000));
+    let key = "listener.name.internal.ssl.key.password";
+    let password = image.configs.value(&ConfigResource::broker(1), key);
+    assert_eq!(password.map(|value| &**value), Some("geheim"));
+    let quotas: Vec<_> = image.quotas.iter().collect();
+    let quotas = format!("{quotas:?}");
+    for name in ["b@b c", "c*1", "10.0.0.7"] {
+        assert!(quotas.contains(name), "{quotas}");
+    }
+    let left_out: Vec<String> = taken.left_out.lines().collect();
+    let expected = [
+        "listeners of broker <default>",
+        "message.format.version of topic plain",
+        "offsets of clients before Kafka 0.9 of group old",
+        "segment.bytes=14, not allowed today, of topic plain",
+        "the rest, after its deletion had begun, of topic doomed",
+    ];
+    assert_eq!(left_out, expected);
+    assert!(features().iter().all(|(_, level)| *level == 0));
+}
+
+#[test]
+fn users_quotas_rights_and_tokens_go_back_as_they_came() {
+    let old = || {
+        let by_another = TOKEN.replace("X6IY7d", "other").replace(
+            "\"version\":1,",
+            "\"version\":3,\"tokenRequester\":\"User%3Abob\",",
+        );
+        tree(&format!("{TREE}\n{TOKEN}\n{by_another}"))
+    };
+    let mut options = options("sesame");
+    (options.now, options.has_token_key) = (Timestamp(400), true);
+    let taken = metadata(&old(), &options).expect("nothing is in its way");
+    let told = nodes_of(&image(&taken));
+    let json = |data: &[u8]| -> serde_json::Value {
+        let mut value: serde_json::Value = serde_json::from_slice(data).expect("it is JSON");
+        // Whichever broker took the last producer ids.
+        value.as_object_mut().expect("an object").remove("broker");
+        value
+    };
+    let known = old().0.into_iter().filter(|(path, node)| {
+        let goes_back = FOLDERS.iter().any(|folder| path.starts_with(folder));
+        (goes_back || path.ends_with("_block")) && !node.data.is_empty()
+    });
+    let known: BTreeMap<_, _> = known.map(|(path, node)| (path, json(&node.data))).collect();
+    let told: BTreeMap<_, _> = told
+        .into_iter()
+        .map(|(path, data)| (path, json(&data)))
+        .collect();
+    assert_eq!(told, known);
+}
+
+#[test]
+fn what_may_not_be_lost_stops_it() {
+    let with = |more: &str| tree(&format!("{TREE}\n{more}"));
+    let mut valid = options("sesame");
+    valid.now = Timestamp(400);
+    for (tree, options, word) in [
+        (with(""), options("wrong"), "password.encoder.secret"),
+        (with(TOKEN), valid, "delegation.token.master.key"),
+        (
+            with("/brokers/topics/x {"),
+            options("sesame"),
+            "/brokers/topics/x",
+        ),
+        (
+            with(r#"/brokers/topics/x {"partitions":{"0":["a"]}}"#),
+            options("sesame"),
+            "/brokers/topics/x",
+        ),
+        (
+            with("/kafka-acl/Moon/x {}"),
+            options("sesame"),
+            "/kafka-acl/Moon",
+        ),
+        (
+            with(r#"/config/topics/named {"config":{"remote.storage.enable":"true"}}"#),
+            options("sesame"),
+            "remote storage",
+        ),
+    ] {
+        let stops = metadata(&tree, &options).map(|_| ()).expect_err(word);
+        assert!(stops.len() == 1 && stops[0].contains(word), "{stops:?}");
+    }
+    assert!(
+        metadata(&with(TOKEN), &options("sesame")).is_ok(),
+        "the token has expired"
+    );
+}
+
+/// Tools of before Kafka 2.4 left a node that the controller obeys.
+#[test]
+fn reassignments_under_way_go_on() {
+    let wish = r#"/admin/reassign_partitions {"version":1,"partitions":[{"topic":"named","partition":0,"replicas":[2,3]}]}"#;
+    let taken = metadata(&tree(&format!("{TREE}\n{wish}")), &options("sesame"));
+    let moving = partition(&image(&taken.expect("nothing is in its way")), "named", 0);
+    assert_eq!(moving.replicas, [2, 3, 1]);
+    assert_eq!(
+        (&*moving.adding_replicas, &*moving.removing_replicas),
+        (&[2, 3][..], &[1][..])
+    );
+}

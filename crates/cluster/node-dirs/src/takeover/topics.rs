@@ -1,0 +1,184 @@
+//! Topics and their partitions. Nobody leads a partition at first, and each has a higher epoch than the old brokers knew: the first
+//! of the in-sync replicas that comes back is chosen.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_base::{ScramMechanism, Uuid};
+use milena_metadata::NO_LEADER;
+use milena_protocol::{PartitionRecord, TopicRecord};
+use milena_zookeeper::nodes::{BROKER_TOPICS, DELETIONS, REASSIGNMENTS};
+use serde_json::Value;
+
+use super::tree::{OldNode, OldTree, not_understood, parse, state_path};
+use super::{Findings, Options};
+
+/// Replicas by a partition's number.
+type Replicas = BTreeMap<i32, Vec<i32>>;
+
+/// Reassignments that were asked for by a node in ZooKeeper.
+type Wishes = BTreeMap<(String, i32), Vec<i32>>;
+
+/// The names of the topics that are taken over.
+pub(super) fn take(
+    tree: &OldTree,
+    cluster_id: &str,
+    options: &Options,
+    found: &mut Findings,
+) -> BTreeSet<String> {
+    let wishes = found.or_stop(wishes(tree)).unwrap_or_default();
+    let mut taken = BTreeSet::new();
+    for (name, node) in tree.below(BROKER_TOPICS) {
+        let is_doomed = tree.0.contains_key(&format!("{DELETIONS}/{name}"));
+        if is_doomed && options.deletes_topics {
+            found.leave_out("the rest, after its deletion had begun,", "topic", name);
+            continue;
+        }
+        let read = topic(tree, cluster_id, name, node, &wishes);
+        if let Some((topic, partitions)) = found.or_stop(read) {
+            found.records.push(topic.into());
+            let partitions = partitions.into_iter().map(Into::into);
+            found.records.extend(partitions);
+            taken.insert(name.to_owned());
+        }
+    }
+    taken
+}
+
+fn topic(
+    tree: &OldTree,
+    cluster_id: &str,
+    name: &str,
+    node: &OldNode,
+    wishes: &Wishes,
+) -> Result<(TopicRecord, Vec<PartitionRecord>), String> {
+    let path = format!("{BROKER_TOPICS}/{name}");
+    let value = parse(&path, node)?;
+    let wrong = || not_understood(&path);
+    let topic_id = match value["topic_id"].as_str() {
+        Some(id) => id.parse().map_err(|_| wrong())?,
+        None => id_of(cluster_id, name, node.created_zxid),
+    };
+    let replicas = replicas(&value["partitions"]).ok_or_else(wrong)?;
+    let adding = replicas_or_none(&value["adding_replicas"]).ok_or_else(wrong)?;
+    let removing = replicas_or_none(&value["removing_replicas"]).ok_or_else(wrong)?;
+    let mut partitions = Vec::new();
+    for (index, replicas) in replicas {
+        let mut record = PartitionRecord {
+            partition_id: index,
+            topic_id,
+            adding_replicas: adding.get(&index).cloned().unwrap_or_default(),
+            removing_replicas: removing.get(&index).cloned().unwrap_or_default(),
+            leader: NO_LEADER,
+            ..PartitionRecord::default()
+        };
+        read_state(tree, name, &replicas, &mut record)?;
+        record.replicas = replicas;
+        if let Some(wish) = wishes.get(&(name.to_owned(), index)) {
+            begin_reassignment(&mut record, wish);
+        }
+        partitions.push(record);
+    }
+    let topic = TopicRecord {
+        name: name.to_owned().into(),
+        topic_id,
+    };
+    Ok((topic, partitions))
+}
+
+/// Brokers before 2.8 gave none. Every node that reads the tree, and every try, has to come to the same one.
+fn id_of(cluster_id: &str, name: &str, created_zxid: i64) -> Uuid {
+    hashed(&format!("{cluster_id}/{name}/{created_zxid}"))
+}
+
+/// An id that depends on this text alone.
+pub(super) fn hashed(text: &str) -> Uuid {
+    let hash = ScramMechanism::Sha256.hash(text.as_bytes());
+    let mut bytes = [0; 16];
+    bytes.copy_from_slice(&hash[..16]);
+    // As of a random id: none begins with a minus, which the tools would take for a flag.
+    bytes[0] &= 0x7f;
+    Uuid(bytes)
+}
+
+/// Epochs and in-sync replicas. A partition that never had a leader has no node for them.
+fn read_state(
+    tree: &OldTree,
+    topic: &str,
+    replicas: &[i32],
+    record: &mut PartitionRecord,
+) -> Result<(), String> {
+    let path = state_path(topic, &record.partition_id.to_string());
+    let Some(node) = tree.0.get(&path) else {
+        record.isr = replicas.to_vec();
+        (record.leader_epoch, record.partition_epoch) = (0, 0);
+        return Ok(());
+    };
+    let value = parse(&path, node)?;
+    let wrong = || not_understood(&path);
+    let epoch = value["leader_epoch"].as_i64();
+    let epoch = epoch.and_then(|epoch| i32::try_from(epoch).ok());
+    let next = epoch.and_then(|epoch| epoch.checked_add(1));
+    let mut isr = ids(&value["isr"]).ok_or_else(wrong)?;
+    isr.retain(|id| replicas.contains(id));
+    record.isr = isr;
+    record.leader_epoch = next.ok_or_else(wrong)?;
+    record.partition_epoch = node.version.checked_add(1).ok_or_else(wrong)?;
+    record.leader_recovery_state = value["leader_recovery_state"].as_i64().unwrap_or(0) as i8;
+    Ok(())
+}
+
+/// A tool of before Kafka 2.4 asked for these replicas. Whether the old controller had begun can't be seen: until 2.3 it only made the
+/// list longer.
+fn begin_reassignment(record: &mut PartitionRecord, wish: &[i32]) {
+    if !record.adding_replicas.is_empty() || !record.removing_replicas.is_empty() {
+        return;
+    }
+    let without = |all: &[i32], others: &[i32]| -> Vec<i32> {
+        let left = all.iter().filter(|id| !others.contains(id));
+        left.copied().collect()
+    };
+    let removing = without(&record.replicas, wish);
+    let new = without(wish, &record.replicas);
+    record.adding_replicas = match new.is_empty() && !removing.is_empty() {
+        true => without(wish, &record.isr),
+        false => new,
+    };
+    record.replicas = [wish, &removing].concat();
+    record.removing_replicas = removing;
+}
+
+fn wishes(tree: &OldTree) -> Result<Wishes, String> {
+    let value = tree.json(REASSIGNMENTS)?;
+    let mut wishes = Wishes::new();
+    for wish in value["partitions"].as_array().into_iter().flatten() {
+        let topic = wish["topic"].as_str();
+        let partition = wish["partition"].as_i64();
+        let partition = partition.and_then(|partition| i32::try_from(partition).ok());
+        let wish = topic.zip(partition).zip(ids(&wish["replicas"]));
+        let ((topic, partition), replicas) = wish.ok_or_else(|| not_understood(REASSIGNMENTS))?;
+        wishes.insert((topic.to_owned(), partition), replicas);
+    }
+    Ok(wishes)
+}
+
+fn replicas_or_none(value: &Value) -> Option<Replicas> {
+    match value.is_null() {
+        true => Some(Replicas::new()),
+        false => replicas(value),
+    }
+}
+
+fn replicas(value: &Value) -> Option<Replicas> {
+    let each = value.as_object()?.iter();
+    let each = each.map(|(index, replicas)| {
+        let index = index.parse().ok().filter(|index| *index >= 0)?;
+        Some((index, ids(replicas)?))
+    });
+    each.collect()
+}
+
+fn ids(value: &Value) -> Option<Vec<i32>> {
+    let ids = value.as_array()?.iter();
+    let ids = ids.map(|id| id.as_i64()?.try_into().ok());
+    ids.collect()
+}

@@ -1,0 +1,158 @@
+//! The way back: what the tree has to say of users, quotas, rights, delegation tokens and producer ids when old brokers read it again.
+//! Topics and configurations are shown there all the time.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use milena_base::ScramMechanism;
+use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
+use milena_metadata::Image;
+use milena_protocol::{DelegationTokenRecord, Str};
+use milena_zookeeper::nodes::{
+    self, ADDRESSES, CLIENTS, DEFAULT, LITERAL_ACLS, PREFIXED_ACLS, PRODUCER_IDS, TOKENS, USERS,
+};
+use serde_json::{Value, json};
+
+/// A broker takes so many producer ids at once.
+const PRODUCER_IDS_BLOCK: i64 = 1000;
+
+/// Below them nothing stays that [`nodes_of`] does not name.
+pub const FOLDERS: [&str; 6] = [
+    USERS,
+    CLIENTS,
+    ADDRESSES,
+    LITERAL_ACLS,
+    PREFIXED_ACLS,
+    TOKENS,
+];
+
+/// Paths with their data.
+pub fn nodes_of(image: &Image) -> BTreeMap<String, Vec<u8>> {
+    let mut found = BTreeMap::new();
+    let mut configs: BTreeMap<String, BTreeMap<String, String>> = BTreeMap::new();
+    for ((mechanism, name), known) in &image.security.scram {
+        let Some(mechanism) = ScramMechanism::from_id(*mechanism) else {
+            continue;
+        };
+        let text = format!(
+            "salt={},stored_key={},server_key={},iterations={}",
+            STANDARD.encode(&known.salt),
+            STANDARD.encode(&known.stored_key),
+            STANDARD.encode(&known.server_key),
+            known.iterations
+        );
+        let path = format!("{USERS}/{}", encoded(name));
+        let of_user = configs.entry(path).or_default();
+        of_user.insert(mechanism.name().to_owned(), text);
+    }
+    for (entity, values) in image.quotas.iter() {
+        if let Some(path) = quota_path(entity) {
+            let values = values.iter().map(|(k, v)| (k.to_string(), v.to_string()));
+            configs.entry(path).or_default().extend(values);
+        }
+    }
+    for (path, values) in configs {
+        let values = values.iter().map(|(key, value)| (&**key, &**value));
+        found.insert(path, nodes::config(values));
+    }
+    for (path, acls) in acls(image) {
+        let text = json!({ "version": 1, "acls": acls });
+        found.insert(path, text.to_string().into_bytes());
+    }
+    for token in image.security.tokens.values() {
+        let path = format!("{TOKENS}/{}", token.token_id);
+        found.insert(path, token_node(token).to_string().into_bytes());
+    }
+    if let Some(next) = image.next_producer_id {
+        let text = json!({
+            "version": 1,
+            "broker": 0,
+            "block_start": (next - PRODUCER_IDS_BLOCK).max(0).to_string(),
+            "block_end": (next - 1).to_string(),
+        });
+        found.insert(PRODUCER_IDS.to_owned(), text.to_string().into_bytes());
+    }
+    found
+}
+
+/// Without the token itself: brokers make it of the id by `delegation.token.master.key`.
+fn token_node(token: &DelegationTokenRecord) -> Value {
+    let renewers = token.renewers.iter().map(|name| encoded(name));
+    let mut node = json!({
+        "version": 1,
+        "owner": encoded(&token.owner),
+        "renewers": renewers.collect::<Vec<_>>(),
+        "issueTimestamp": token.issue_timestamp,
+        "maxTimestamp": token.max_timestamp,
+        "expiryTimestamp": token.expiration_timestamp,
+        "tokenId": token.token_id.as_str(),
+    });
+    // Since Kafka 3.3 somebody else may have asked for it. Older brokers read no such node.
+    if token.requester != token.owner {
+        node["version"] = 3.into();
+        node["tokenRequester"] = encoded(&token.requester).into();
+    }
+    node
+}
+
+/// As in a URL; so do brokers write the names of users and clients.
+fn encoded(name: &str) -> String {
+    let mut text = String::new();
+    for byte in name.bytes() {
+        match byte {
+            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'.' | b'-' | b'_' => text.push(byte.into()),
+            _ => write!(text, "%{byte:02X}").expect("a String takes every write"),
+        }
+    }
+    text
+}
+
+fn quota_path(entity: &[(Str, Option<Str>)]) -> Option<String> {
+    let name = |kind: &str| {
+        let part = entity.iter().find(|(own, _)| *own == *kind)?;
+        let name = part.1.as_deref();
+        Some(name.map_or_else(|| DEFAULT.to_owned(), encoded))
+    };
+    match (name("user"), name("client-id"), name("ip")) {
+        (Some(user), Some(client), _) => Some(format!("{USERS}/{user}/clients/{client}")),
+        (Some(user), None, _) => Some(format!("{USERS}/{user}")),
+        (None, Some(client), _) => Some(format!("{CLIENTS}/{client}")),
+        (None, None, Some(ip)) => Some(format!("{ADDRESSES}/{ip}")),
+        (None, None, None) => None,
+    }
+}
+
+fn acls(image: &Image) -> BTreeMap<String, Vec<Value>> {
+    let mut found: BTreeMap<String, Vec<Value>> = BTreeMap::new();
+    for acl in image.security.acls.values() {
+        let kind = ResourceType::from_code(acl.resource_type);
+        let operation = AclOperation::from_code(acl.operation);
+        let permission = Permission::from_code(acl.permission_type);
+        let (Some(kind), Some(operation), Some(permission)) = (kind, operation, permission) else {
+            continue;
+        };
+        let root = match acl.pattern_type == PatternType::Prefixed.code() {
+            true => PREFIXED_ACLS,
+            false => LITERAL_ACLS,
+        };
+        let path = format!("{root}/{}/{}", in_java(kind.name()), acl.resource_name);
+        found.entry(path).or_default().push(json!({
+            "principal": acl.principal.as_str(),
+            "permissionType": in_java(permission.name()),
+            "operation": in_java(operation.name()),
+            "host": acl.host.as_str(),
+        }));
+    }
+    found
+}
+
+/// `TransactionalId` for `TRANSACTIONAL_ID`.
+fn in_java(name: &str) -> String {
+    let words = name.split('_').map(|word| {
+        let (first, rest) = word.split_at(word.len().min(1));
+        first.to_owned() + &rest.to_lowercase()
+    });
+    words.collect()
+}

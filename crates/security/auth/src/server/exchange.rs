@@ -1,0 +1,75 @@
+//! The message exchange of one login, independent of the mechanism.
+
+use bytes::Bytes;
+use milena_base::{Now, Timestamp};
+use milena_metadata::Security;
+
+use super::ServerLogins;
+use crate::Principal;
+
+/// The inputs of a mechanism's decision.
+pub struct Known<'a> {
+    pub logins: &'a ServerLogins,
+    /// SCRAM users and delegation tokens.
+    pub security: &'a Security,
+    pub now: Now,
+}
+
+/// The server's side of a SASL mechanism.
+pub trait Exchange: Send {
+    /// Processes the client's next message.
+    fn step(&mut self, message: &[u8], known: &Known<'_>) -> Result<Step, Failure>;
+}
+
+/// The result of processing a message.
+pub enum Step {
+    Send(Bytes),
+    /// Sends a message, after which the login will fail for this reason. The client may disconnect before that.
+    Refusing(Bytes, String),
+    /// The client is authenticated. These bytes are the last message.
+    Done(Bytes, Proven),
+}
+
+/// The identity that a client has proven.
+pub struct Proven {
+    pub principal: Principal,
+    /// When the credential expires.
+    pub until: Option<Timestamp>,
+}
+
+/// Why a login failed.
+#[derive(Debug)]
+pub struct Failure {
+    /// The message for the client, in Kafka's words. `None` means the generic message about invalid credentials.
+    pub told: Option<String>,
+    /// The reason for the log.
+    pub reason: String,
+}
+
+impl Failure {
+    /// The client learns only that its credentials are invalid, not whether the user exists.
+    pub fn quiet(reason: impl Into<String>) -> Failure {
+        Failure {
+            told: None,
+            reason: reason.into(),
+        }
+    }
+
+    pub fn told(text: impl Into<String>) -> Failure {
+        let text = text.into();
+        Failure {
+            told: Some(text.clone()),
+            reason: text,
+        }
+    }
+}
+
+/// Kafka does not allow a client to act as another user.
+pub fn check_authorization_id(asked: &str, name: &str) -> Result<(), Failure> {
+    match asked.is_empty() || asked == name {
+        true => Ok(()),
+        false => Err(Failure::told(
+            "Authentication failed: Client requested an authorization id that is different from username",
+        )),
+    }
+}

@@ -1,0 +1,59 @@
+//! Chooses the mechanism for a login at the console, which has only a user name and a password.
+
+use milena_base::ScramMechanism;
+use milena_metadata::Security;
+use milena_protocol::Str;
+
+use super::{Kind, ServerLogins};
+use crate::PLAIN;
+use crate::secret::same;
+
+/// How well a password fits the credentials of a mechanism.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Fit {
+    UnknownUser,
+    WrongPassword,
+    Correct,
+}
+
+impl Fit {
+    pub(super) fn of(is_correct: Option<bool>) -> Fit {
+        match is_correct {
+            None => Fit::UnknownUser,
+            Some(false) => Fit::WrongPassword,
+            Some(true) => Fit::Correct,
+        }
+    }
+}
+
+impl ServerLogins {
+    /// Returns the enabled mechanism that fits best, so that a single attempt decides the login and a correct password
+    /// causes no failed one. This authenticates no client. `None` if neither SCRAM nor PLAIN is enabled.
+    pub fn mechanism_for(
+        &self,
+        user: &str,
+        password: &str,
+        security: &Security,
+    ) -> Option<&'static str> {
+        // The last one wins a tie: SCRAM does not send the password.
+        let names = [PLAIN, "SCRAM-SHA-256", "SCRAM-SHA-512"];
+        let fits = names.into_iter().filter_map(|name| {
+            let fit = match &self.mechanism(name)?.kind {
+                Kind::Plain(users) => users.fit(user, password),
+                Kind::Scram(mechanism) => scram_fit(*mechanism, user, password, security),
+                Kind::Bearer(_) | Kind::Kerberos(_) => return None,
+            };
+            Some((name, fit))
+        });
+        fits.max_by_key(|(_, fit)| *fit).map(|(name, _)| name)
+    }
+}
+
+fn scram_fit(mechanism: ScramMechanism, user: &str, password: &str, security: &Security) -> Fit {
+    let record = security.scram.get(&(mechanism.id(), Str::copy(user)));
+    Fit::of(record.map(|record| {
+        let salted =
+            mechanism.salted_password(password.as_bytes(), &record.salt, record.iterations);
+        same(&mechanism.stored_key(&salted), &record.stored_key)
+    }))
+}

@@ -1,0 +1,459 @@
+//! The authentication state of a connection.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use milena_base::{Instant, Now};
+use milena_connection::Expects;
+use milena_metadata::Security;
+use milena_protocol::ApiKey;
+
+use crate::server::{Exchange, Failure, Known, Proven, ServerLogins, Step};
+use crate::{ForwardedClient, GSSAPI, Principal};
+
+/// The minimum time between two re-authentications.
+const AGAIN_AFTER: Duration = Duration::from_secs(1);
+
+/// The identity of a connection's peer. Each connection has one session, and its requests are authorized for the
+/// session's principal.
+#[derive(Debug)]
+pub struct Session {
+    principal: ArcSwap<Principal>,
+    software: OnceLock<Software>,
+    /// Set if a console opened the connection on behalf of a user.
+    forwarded: OnceLock<ForwardedClient>,
+    /// `None` on a listener without SASL.
+    login: Option<Login>,
+}
+
+/// The client's software name and version from ApiVersions.
+#[derive(Debug)]
+struct Software {
+    name: String,
+    version: String,
+}
+
+/// The software name and version are each truncated to this length.
+const SOFTWARE_BYTES_MAX: usize = 128;
+/// Kafka's value for clients that have not sent their software name.
+const UNKNOWN_SOFTWARE: &str = "unknown";
+
+/// The login of a connection on a listener with SASL.
+struct Login {
+    logins: Arc<ServerLogins>,
+    /// When the session expires, in nanoseconds as an [`Instant`]: immediately before the first login, and never if
+    /// there is no limit. Every request reads it without taking the lock.
+    ends: AtomicU64,
+    state: Mutex<State>,
+}
+
+impl fmt::Debug for Login {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Login")
+            .field("logins", &self.logins)
+            .finish_non_exhaustive()
+    }
+}
+
+struct State {
+    /// The address that is logged if the login fails.
+    peer: IpAddr,
+    stage: Stage,
+    /// The mechanism of the last login.
+    mechanism: String,
+    /// Whether SASL messages are sent as bare frames, without a request header (SaslHandshake v0).
+    raw: bool,
+    /// The time of the last re-authentication.
+    prolonged: Option<Instant>,
+}
+
+enum Stage {
+    /// SaslHandshake is expected.
+    Outside,
+    UnderWay {
+        exchange: Box<dyn Exchange>,
+        /// Whether this is a re-authentication.
+        again: bool,
+    },
+    /// A SASL message is being processed, which may block.
+    Looking,
+    Inside,
+    /// The login has failed, and the connection will be closed.
+    Refused,
+}
+
+/// The result of a SaslHandshake request.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Handshake {
+    /// The mechanism's messages follow.
+    Begun,
+    /// A handshake is not valid on this listener, or at this point. The connection stays open.
+    Illegal,
+    /// The mechanism is not enabled. The connection is closed.
+    Unsupported,
+}
+
+/// The response to a SASL message.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// The server's message and, once the client is authenticated, the session's lifetime in milliseconds if it is
+    /// limited.
+    Next(Bytes, i64),
+    /// This error is returned, and the connection is closed.
+    Refused(String),
+    /// No SASL message was expected. The connection stays open.
+    Illegal,
+}
+
+impl Session {
+    /// A session on a listener without SASL. The principal comes from the client's certificate, or is anonymous.
+    pub fn open(principal: Principal) -> Session {
+        Session {
+            principal: ArcSwap::from_pointee(principal),
+            software: OnceLock::new(),
+            forwarded: OnceLock::new(),
+            login: None,
+        }
+    }
+
+    /// A session on a listener that requires a login.
+    pub fn closed(logins: Arc<ServerLogins>, peer: IpAddr) -> Session {
+        Session {
+            principal: ArcSwap::from_pointee(Principal::ANONYMOUS),
+            software: OnceLock::new(),
+            forwarded: OnceLock::new(),
+            login: Some(Login {
+                logins,
+                ends: AtomicU64::new(0),
+                state: Mutex::new(State {
+                    peer,
+                    stage: Stage::Outside,
+                    mechanism: String::new(),
+                    raw: false,
+                    prolonged: None,
+                }),
+            }),
+        }
+    }
+
+    pub fn principal(&self) -> Arc<Principal> {
+        self.principal.load_full()
+    }
+
+    /// Attributes the connection to the client of a verified claim. Returns false, and changes nothing, if the
+    /// connection already has a claim, its login has begun, or its principal is another user.
+    pub fn forward(&self, client: ForwardedClient) -> bool {
+        let Some(login) = &self.login else {
+            return self.principal().name() == client.user && self.forwarded.set(client).is_ok();
+        };
+        let (mut state, address) = (login.state(), client.address);
+        let is_set = matches!(state.stage, Stage::Outside) && self.forwarded.set(client).is_ok();
+        if is_set {
+            state.peer = address;
+        }
+        is_set
+    }
+
+    /// The address of the browser, if a console opened the connection.
+    pub fn forwarded_address(&self) -> Option<IpAddr> {
+        self.forwarded.get().map(|client| client.address)
+    }
+
+    /// Records the client's software. Only the first call has an effect.
+    pub fn know_software(&self, name: &str, version: &str) {
+        let cut = |text: &str| text[..text.floor_char_boundary(SOFTWARE_BYTES_MAX)].to_owned();
+        self.software.get_or_init(|| Software {
+            name: cut(name),
+            version: cut(version),
+        });
+    }
+
+    /// The name and the version of the client's software.
+    pub fn software(&self) -> (&str, &str) {
+        let known = self.software.get();
+        known.map_or((UNKNOWN_SOFTWARE, UNKNOWN_SOFTWARE), |software| {
+            (&software.name, &software.version)
+        })
+    }
+
+    /// Whether a request is accepted now: only authentication requests before the login, and none after the session has
+    /// expired. `now` is called only if the session can expire.
+    pub fn takes(&self, api: ApiKey, now: impl FnOnce() -> Instant) -> bool {
+        let login = self.login.as_ref();
+        login.is_none_or(|login| login.is_endless() || login.takes(api, now()))
+    }
+
+    /// The kind of frame that the connection may receive next.
+    pub fn expects(&self) -> Expects {
+        let Some(login) = self.login.as_ref().filter(|login| !login.is_endless()) else {
+            return Expects::Request;
+        };
+        let bytes_max = login.logins.message_bytes_max;
+        let state = login.state();
+        match &state.stage {
+            Stage::Inside => Expects::Request,
+            Stage::UnderWay { .. } | Stage::Looking if state.raw => Expects::Token { bytes_max },
+            _ => Expects::Login { bytes_max },
+        }
+    }
+
+    /// Whether the login has failed. The failure has already been passed to the log.
+    pub fn is_refused(&self) -> bool {
+        let login = self.login.as_ref();
+        login.is_some_and(|login| matches!(login.state().stage, Stage::Refused))
+    }
+
+    /// The delay before a failed login is answered.
+    pub fn delay(&self) -> Duration {
+        self.login
+            .as_ref()
+            .map_or(Duration::ZERO, |login| login.logins.delay)
+    }
+
+    /// Whether processing the next SASL message may block. Kerberos reads keys from files.
+    pub fn may_take_long(&self) -> bool {
+        let login = self.login.as_ref().filter(|login| !login.is_endless());
+        login.is_some_and(|login| {
+            let state = login.state();
+            matches!(state.stage, Stage::UnderWay { .. }) && state.mechanism == GSSAPI
+        })
+    }
+
+    /// Whether this listener uses SASL.
+    pub fn has_login(&self) -> bool {
+        self.login.is_some()
+    }
+
+    /// The mechanisms that are enabled on this listener.
+    pub fn mechanisms(&self) -> impl Iterator<Item = &str> {
+        self.login
+            .iter()
+            .flat_map(|login| login.logins.mechanisms())
+    }
+
+    /// Whether SASL messages are sent as bare frames, without a response header.
+    pub fn is_raw(&self) -> bool {
+        self.login.as_ref().is_some_and(|login| login.state().raw)
+    }
+
+    /// Handles SaslHandshake, in which the client chooses a mechanism.
+    pub fn handshake(&self, mechanism: &str, version: i16, now: Instant) -> Handshake {
+        match &self.login {
+            Some(login) => login.handshake(mechanism, version, now),
+            None => Handshake::Illegal,
+        }
+    }
+
+    /// Handles a message of the chosen mechanism.
+    pub fn authenticate(&self, message: &[u8], security: &Security, now: Now) -> Answer {
+        let Some(login) = &self.login else {
+            return Answer::Illegal;
+        };
+        let mut state = login.state();
+        let stage = std::mem::replace(&mut state.stage, Stage::Refused);
+        let Stage::UnderWay {
+            mut exchange,
+            again,
+        } = stage
+        else {
+            state.stage = stage;
+            return Answer::Illegal;
+        };
+        state.stage = Stage::Looking;
+        drop(state);
+        let known = Known {
+            logins: &login.logins,
+            security,
+            now,
+        };
+        let step = exchange.step(message, &known);
+        let mut state = login.state();
+        let stage = std::mem::replace(&mut state.stage, Stage::Refused);
+        if !matches!(stage, Stage::Looking) {
+            return Answer::Illegal; // another request has ended the login
+        }
+        if let Ok(Step::Refusing(_, why)) = &step {
+            let (logins, mechanism) = (&login.logins, &state.mechanism);
+            logins
+                .failures
+                .say(state.peer, &logins.listener, mechanism, why, now.mono);
+        }
+        let done = match step {
+            Ok(Step::Send(answer) | Step::Refusing(answer, _)) => {
+                state.stage = Stage::UnderWay { exchange, again };
+                return Answer::Next(answer, 0);
+            }
+            Ok(Step::Done(answer, proven)) => {
+                let same = self.check_same(&proven.principal, again);
+                same.map(|()| (answer, proven))
+            }
+            Err(failure) => Err(failure),
+        };
+        match done {
+            Ok((answer, proven)) => {
+                let lifetime_ms = login.let_in(&mut state, &proven, now);
+                self.principal.store(Arc::new(proven.principal));
+                Answer::Next(answer, lifetime_ms)
+            }
+            Err(failure) => Answer::Refused(login.refuse(&state, again, failure, now.mono)),
+        }
+    }
+
+    /// A forwarded address applies only to the user it was signed for, and re-authentication cannot change the user.
+    fn check_same(&self, principal: &Principal, again: bool) -> Result<(), Failure> {
+        let forwarded = self.forwarded.get();
+        if forwarded.is_some_and(|client| client.user != principal.name()) {
+            return Err(Failure::quiet(format!(
+                "the forwarded address was not signed for {principal}"
+            )));
+        }
+        let before = self.principal.load();
+        if !again || **before == *principal {
+            return Ok(());
+        }
+        Err(Failure::told(format!(
+            "Cannot change principals during re-authentication from {}.{}: {}.{}",
+            before.kind(),
+            before.name(),
+            principal.kind(),
+            principal.name()
+        )))
+    }
+}
+
+impl Login {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("no panic while held")
+    }
+
+    fn ends(&self) -> Instant {
+        Instant(self.ends.load(Ordering::Acquire))
+    }
+
+    fn is_endless(&self) -> bool {
+        self.ends() == Instant::NEVER
+    }
+
+    fn takes(&self, api: ApiKey, now: Instant) -> bool {
+        let mut state = self.state();
+        let why = match &state.stage {
+            Stage::Outside if matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake) => {
+                return true;
+            }
+            Stage::Outside => format!("{api} came before the login"),
+            Stage::UnderWay { .. } if api == ApiKey::SaslAuthenticate => return true,
+            Stage::UnderWay { .. } | Stage::Looking => {
+                format!("{api} came in the middle of the login")
+            }
+            Stage::Inside if now < self.ends() => return true,
+            Stage::Inside if api == ApiKey::SaslHandshake && state.may_prolong(now) => return true,
+            Stage::Inside => {
+                // An expired session is not a failed login.
+                state.stage = Stage::Refused;
+                return false;
+            }
+            Stage::Refused => return false,
+        };
+        state.stage = Stage::Refused;
+        let logins = &self.logins;
+        logins
+            .failures
+            .say(state.peer, &logins.listener, &state.mechanism, &why, now);
+        false
+    }
+
+    fn handshake(&self, mechanism: &str, version: i16, now: Instant) -> Handshake {
+        let mut state = self.state();
+        let again = match state.stage {
+            Stage::Outside => false,
+            Stage::Inside if !self.is_endless() && state.may_prolong(now) => true,
+            _ => return Handshake::Illegal,
+        };
+        let Some(exchange) = self.logins.begin(mechanism) else {
+            state.stage = Stage::Refused;
+            let (logins, why) = (
+                &self.logins,
+                "the mechanism is not in sasl.enabled.mechanisms",
+            );
+            logins
+                .failures
+                .say(state.peer, &logins.listener, mechanism, why, now);
+            return Handshake::Unsupported;
+        };
+        let exchange = match again && state.mechanism != mechanism {
+            true => Box::new(OtherMechanism {
+                asked: mechanism.to_owned(),
+                before: state.mechanism.clone(),
+            }),
+            false => exchange,
+        };
+        state.raw = version == 0;
+        state.mechanism = mechanism.to_owned();
+        state.prolonged = again.then_some(now);
+        state.stage = Stage::UnderWay { exchange, again };
+        Handshake::Begun
+    }
+
+    /// Starts or extends the session. Returns its lifetime in milliseconds, or 0 if it is unlimited.
+    fn let_in(&self, state: &mut State, proven: &Proven, now: Now) -> i64 {
+        let own = proven
+            .until
+            .map(|until| until.0.saturating_sub(now.wall.0).max(0) as u64);
+        let own = own.map(Duration::from_millis);
+        let limits = [own, self.logins.session_max(&state.mechanism)];
+        let lifetime = limits.into_iter().flatten().min();
+        let ends = lifetime.map_or(Instant::NEVER, |lifetime| now.mono + lifetime);
+        state.stage = Stage::Inside;
+        self.ends.store(ends.0, Ordering::Release);
+        lifetime.map_or(0, |lifetime| {
+            lifetime.as_millis().min(i64::MAX as u128) as i64
+        })
+    }
+
+    /// Logs the reason, and returns the message for the client.
+    fn refuse(&self, state: &State, again: bool, failure: Failure, now: Instant) -> String {
+        let (logins, mechanism) = (&self.logins, &state.mechanism);
+        logins.failures.say(
+            state.peer,
+            &logins.listener,
+            mechanism,
+            &failure.reason,
+            now,
+        );
+        let doing = if again {
+            "re-authentication"
+        } else {
+            "authentication"
+        };
+        failure.told.unwrap_or_else(|| {
+            format!("Authentication failed during {doing} due to invalid credentials with SASL mechanism {mechanism}")
+        })
+    }
+}
+
+impl State {
+    fn may_prolong(&self, now: Instant) -> bool {
+        self.prolonged
+            .is_none_or(|last| now.since(last) >= AGAIN_AFTER)
+    }
+}
+
+/// A re-authentication with a different mechanism. It fails at the client's next message.
+struct OtherMechanism {
+    asked: String,
+    before: String,
+}
+
+impl Exchange for OtherMechanism {
+    fn step(&mut self, _: &[u8], _: &Known<'_>) -> Result<Step, Failure> {
+        let OtherMechanism { asked, before } = self;
+        Err(Failure::told(format!(
+            "SASL mechanism '{asked}' requested by client is not supported for re-authentication of mechanism '{before}'"
+        )))
+    }
+}

@@ -1,0 +1,107 @@
+use std::time::Duration;
+
+use milena_auth::Answer;
+use milena_base::Timestamp;
+use milena_connection::Expects;
+use milena_protocol::ApiKey;
+use milena_testkit::check_each;
+
+use crate::host::{Host, TOKEN, token_password};
+
+/// `\0` and `\x01` stand for these bytes.
+fn bytes(text: &str) -> Vec<u8> {
+    let text = text.replace("\\0", "\0").replace("\\x01", "\x01");
+    text.into_bytes()
+}
+
+fn answer(host: &mut Host, line: &str) -> String {
+    let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
+    match command {
+        "connect" => {
+            host.connect();
+            String::new()
+        }
+        "pass" => {
+            host.pass(rest.parse().unwrap());
+            String::new()
+        }
+        "handshake" => {
+            let (mechanism, version) = rest.split_once(' ').unwrap_or((rest, "1"));
+            format!("{:?}", host.handshake(mechanism, version.parse().unwrap()))
+        }
+        "say" => match host.say(&bytes(rest)) {
+            Answer::Next(message, lifetime_ms) => {
+                let message = String::from_utf8_lossy(&message).into_owned();
+                format!("{message:?}, {lifetime_ms} ms")
+            }
+            other => format!("{other:?}"),
+        },
+        "login" => {
+            let (mechanism, options) = rest.split_once(' ').unwrap();
+            let options = options.replace("TOKEN_PASSWORD", &token_password());
+            let options = options.replace("TOKEN", TOKEN);
+            let module = match mechanism {
+                "PLAIN" => "PlainLoginModule",
+                "OAUTHBEARER" => "OAuthBearerLoginModule",
+                _ => "ScramLoginModule",
+            };
+            let line = format!("{module} required {options};");
+            host.log_in(mechanism, &line).unwrap_or_else(|why| why)
+        }
+        "takes" => {
+            let api = [
+                ApiKey::Metadata,
+                ApiKey::ApiVersions,
+                ApiKey::SaslHandshake,
+                ApiKey::SaslAuthenticate,
+            ];
+            let api = api.into_iter().find(|api| api.to_string() == rest);
+            let now = host.now.mono;
+            host.session.takes(api.unwrap(), || now).to_string()
+        }
+        "expects" => format!("{:?}", host.session.expects()),
+        "who" => host.session.principal().to_string(),
+        other => panic!("no command {other}"),
+    }
+}
+
+#[test]
+fn transcripts_of_logins_hold() {
+    check_each("sessions", || {
+        let mut host = Host::new();
+        move |line: &str| answer(&mut host, line)
+    });
+}
+
+#[test]
+fn a_deleted_user_and_a_swept_token_let_nobody_in() {
+    let mut host = Host::new();
+    let carol = "ScramLoginModule required username=carol password=carol-pw;";
+    host.log_in("SCRAM-SHA-512", carol).unwrap();
+    host.security.scram.clear();
+    host.connect();
+    host.log_in("SCRAM-SHA-512", carol).unwrap_err();
+    let password = token_password();
+    let token =
+        format!("ScramLoginModule required username={TOKEN} password='{password}' tokenauth=true;");
+    host.connect();
+    host.log_in("SCRAM-SHA-512", &token).unwrap();
+    host.now.wall = Timestamp(100_000);
+    host.connect();
+    host.log_in("SCRAM-SHA-512", &token).unwrap_err();
+}
+
+#[test]
+fn keys_limit_a_login_and_its_session() {
+    let mut host = Host::with(
+        "connections.max.reauth.ms=7000\n\
+         sasl.server.max.receive.size=900\n\
+         connection.failed.authentication.delay.ms=250\n",
+    );
+    assert_eq!(host.session.expects(), Expects::Login { bytes_max: 900 });
+    assert_eq!(host.session.delay(), Duration::from_millis(250));
+    let bob = "PlainLoginModule required username=bob password=bob-pw;";
+    assert_eq!(host.log_in("PLAIN", bob).unwrap(), "User:bob, 7000 ms");
+    host.pass(7001);
+    assert!(!host.session.takes(ApiKey::Metadata, || host.now.mono));
+}

@@ -1,0 +1,150 @@
+//! A misconfigured listener that would accept all clients, or none, prevents the node from starting.
+
+use std::sync::Arc;
+
+use milena_auth::SaslConfigError::{
+    Jaas, Missing, NoPlainUsers, RestartRequired, UnsupportedClass,
+};
+use milena_auth::jaas::JaasError;
+use milena_auth::{Answer, ServerLogins, Session};
+use milena_base::{Instant, Now};
+use milena_config::SystemProperties;
+use milena_metadata::Security;
+
+use crate::host::{ALL, PEER, config, error, logins};
+use crate::kerberos::realm;
+
+#[test]
+fn a_listener_without_users_does_not_start() {
+    let key = "listener.name.sasl_plaintext.";
+    let plain = "sasl.enabled.mechanisms=PLAIN\n";
+    let with_line = |line: &str| error(&format!("{plain}{key}plain.sasl.jaas.config={line}"));
+    assert!(matches!(error(plain), NoPlainUsers { .. }));
+    assert!(matches!(
+        with_line("PlainLoginModule required;"),
+        NoPlainUsers { .. }
+    ));
+    for error in [
+        with_line("com.example.Ldap required user_a=b;"),
+        with_line("com.example.PlainLoginModule required user_a=b;"),
+        error(&format!(
+            "{ALL}{key}scram-sha-256.sasl.jaas.config=com.example.Ldap required;"
+        )),
+    ] {
+        assert!(
+            matches!(
+                error,
+                Jaas {
+                    cause: JaasError::UnknownModule(_),
+                    ..
+                }
+            ),
+            "{error}"
+        );
+    }
+    for more in [
+        format!("{plain}{key}plain.sasl.server.callback.handler.class=a.B"),
+        format!("{ALL}sasl.oauthbearer.jwt.validator.class=a.B"),
+    ] {
+        assert!(matches!(error(&more), UnsupportedClass { class, .. } if class == "a.B"));
+    }
+    let more = format!(
+        "sasl.enabled.mechanisms=PLAIN,OAUTHBEARER\n{key}plain.sasl.jaas.config=PlainLoginModule required user_a=b;"
+    );
+    assert!(matches!(
+        error(&more),
+        Jaas {
+            cause: JaasError::MissingModule { .. },
+            ..
+        }
+    ));
+    let more = format!("{ALL}sasl.oauthbearer.jwks.endpoint.url=https://example.com/keys");
+    assert!(
+        matches!(error(&more), Missing { key, .. } if key == "sasl.oauthbearer.expected.issuer")
+    );
+    assert!(logins(ALL).is_ok());
+    let kafkas = "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler";
+    assert!(
+        logins(&format!(
+            "{ALL}{key}plain.sasl.server.callback.handler.class={kafkas}"
+        ))
+        .is_ok()
+    );
+}
+
+#[test]
+fn users_and_mechanisms_change_while_the_node_runs() {
+    let key = "listener.name.sasl_plaintext.";
+    let line = |user: &str| {
+        format!("{key}plain.sasl.jaas.config=PlainLoginModule required user_{user}=pw;\n")
+    };
+    let with = |mechanisms: &str, user: &str| {
+        config(&format!(
+            "sasl.enabled.mechanisms={mechanisms}\n{}",
+            line(user)
+        ))
+        .unwrap()
+    };
+    let before = with("PLAIN", "ann");
+    let first = Arc::new(ServerLogins::new(&before, "SASL_PLAINTEXT", [1; 32], &realm()).unwrap());
+    let lets_in = |logins: &Arc<ServerLogins>, user: &str| {
+        let session = Session::closed(logins.clone(), PEER);
+        session.handshake("PLAIN", 1, Instant::ZERO);
+        let message = format!("\0{user}\0pw");
+        let answer = session.authenticate(message.as_bytes(), &Security::default(), Now::default());
+        matches!(answer, Answer::Next(..))
+    };
+    let after = with("PLAIN,SCRAM-SHA-512", "bob");
+    let is_same = |other| ServerLogins::is_same_at(first.listener(), &before, other);
+    assert!(is_same(&before) && !is_same(&after));
+    let second = Arc::new(first.renewed(&after).unwrap());
+    let users = ["ann", "bob"];
+    assert_eq!(users.map(|user| lets_in(&first, user)), [true, false]);
+    assert_eq!(users.map(|user| lets_in(&second, user)), [false, true]);
+    assert_eq!(
+        second.mechanisms().collect::<Vec<_>>(),
+        ["PLAIN", "SCRAM-SHA-512"]
+    );
+    let nobody = config(&format!(
+        "sasl.enabled.mechanisms=PLAIN\n{key}plain.sasl.jaas.config=PlainLoginModule required;"
+    ))
+    .unwrap();
+    assert!(matches!(
+        second.renewed(&nobody).unwrap_err().root(),
+        NoPlainUsers { .. }
+    ));
+    let tokens = with("PLAIN,OAUTHBEARER", "ann");
+    assert!(matches!(
+        second.renewed(&tokens).unwrap_err().root(),
+        RestartRequired { .. }
+    ));
+}
+
+#[test]
+fn kafka_opts_allow_and_disallow_login_modules() {
+    const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
+    let more = format!(
+        "sasl.enabled.mechanisms=PLAIN\nlistener.name.sasl_plaintext.plain.sasl.jaas.config={PLAIN} required user_a=b;"
+    );
+    for (option, modules, starts) in [
+        ("allowed", PLAIN, true),
+        ("allowed", "a.B", false),
+        ("disallowed", PLAIN, false),
+        ("disallowed", "a.B", true),
+    ] {
+        let options = format!("-Dorg.apache.kafka.{option}.login.modules={modules}");
+        let system = SystemProperties::of_options(&options);
+        let config = config(&more).unwrap().with_system_properties(system);
+        let made = ServerLogins::new(&config, "SASL_PLAINTEXT", [1; 32], &realm());
+        let is_refused = made.err().map(|error| {
+            matches!(
+                error.root(),
+                Jaas {
+                    cause: JaasError::DisallowedModule(_),
+                    ..
+                }
+            )
+        });
+        assert_eq!(is_refused, (!starts).then_some(true), "{options}");
+    }
+}

@@ -1,0 +1,303 @@
+//! AlterConfigs and IncrementalAlterConfigs: a broker checks whether it could take the change of its own resource, or of all
+//! brokers'. Resources that it refuses are answered here; the others are the controller's, which looks at the rights again.
+
+use std::collections::BTreeSet;
+
+use milena_base::ErrorCode;
+use milena_config::alter::{self, AlterOp, ConfigChanges, ConfigValues, Refused, ResourceType};
+use milena_controller::ControllerRequest;
+use milena_metadata::ConfigResource;
+use milena_protocol::alter_configs_request::AlterConfigsResource as Replaced;
+use milena_protocol::incremental_alter_configs_request::AlterConfigsResource as Altered;
+use milena_protocol::{ApiKey, Refuse, Str};
+
+use super::{Amends, Broker, Caller, Operation, Outbox, Reply, Resource};
+use super::{controller_ask, refuse_some};
+use crate::view::View;
+use crate::view::configs::own;
+use crate::view::loggers::Refusal;
+use crate::view::settings::ListenerKind;
+
+/// A request that changes the configs of resources.
+pub(super) trait Alteration: Refuse + Into<ControllerRequest> {
+    /// What is asked of one resource.
+    type Asked;
+    /// What is answered of one resource.
+    type Answered: Send + Sync + 'static;
+
+    fn asked(&mut self) -> &mut Vec<Self::Asked>;
+    fn answered(answer: &mut Self::Response) -> &mut Vec<Self::Answered>;
+
+    /// The type of a resource, and its name.
+    fn resource(asked: &Self::Asked) -> (i8, &Str);
+    fn answer(asked: &Self::Asked, error_code: i16, why: Option<Str>) -> Self::Answered;
+
+    /// Answers what this node decides by itself. `None`: the controller decides.
+    fn decide(&self, asked: &Self::Asked, view: &View, from: ListenerKind) -> Option<Decided>;
+}
+
+/// The parts of an [`Alteration`] that AlterConfigs and IncrementalAlterConfigs have in common, as types of their own.
+macro_rules! common_parts {
+    ($asked:ty, $answered:ident) => {
+        type Asked = $asked;
+        type Answered = $answered;
+
+        fn asked(&mut self) -> &mut Vec<$asked> {
+            &mut self.resources
+        }
+
+        fn answered(answer: &mut Self::Response) -> &mut Vec<$answered> {
+            &mut answer.responses
+        }
+
+        fn resource(asked: &$asked) -> (i8, &Str) {
+            (asked.resource_type, &asked.resource_name)
+        }
+
+        fn answer(asked: &$asked, error_code: i16, error_message: Option<Str>) -> $answered {
+            $answered {
+                error_code,
+                error_message,
+                resource_type: asked.resource_type,
+                resource_name: asked.resource_name.clone(),
+            }
+        }
+    };
+}
+pub(super) use common_parts;
+
+/// What this node has done with a resource, or why not.
+pub(super) type Decided = Result<(), Refusal>;
+
+/// `last`: changes to the whole answer.
+pub(super) fn alter<Q: Alteration>(
+    broker: &Broker,
+    caller: &Caller,
+    mut request: Q,
+    last: Amends,
+    out: &mut Outbox,
+) -> Reply {
+    let mut amends = Amends::default();
+    let from = broker.view.listener_kind(caller.listener);
+    let right = |asked: &Q::Asked| match (Q::resource(asked), from) {
+        // AlterConfigs knows no loggers, and says so to every client.
+        ((ConfigResource::BROKER_LOGGER, _), ListenerKind::Broker)
+            if Q::API_KEY == ApiKey::AlterConfigs =>
+        {
+            Ok(())
+        }
+        ((ConfigResource::BROKER_LOGGER, _), ListenerKind::Controller) => {
+            caller.need(Operation::ClusterAction, Resource::Cluster)
+        }
+        ((kind, name), _) => right(caller, Operation::AlterConfigs, kind, name),
+    };
+    refuse_some(
+        caller,
+        &mut request,
+        Q::asked,
+        Q::answered,
+        right,
+        &mut amends,
+    );
+    let mut answered = Vec::new();
+    let asked = std::mem::take(request.asked());
+    let twice = match from {
+        ListenerKind::Broker => named_twice::<Q>(&asked),
+        // The controller has an answer of its own.
+        ListenerKind::Controller => BTreeSet::new(),
+    };
+    for asked in asked {
+        let (kind, name) = Q::resource(&asked);
+        let decided = match twice.contains(&(kind, name.clone())) {
+            true => Some(refuse("Each resource must appear at most once.")),
+            false => request.decide(&asked, &broker.view, from),
+        };
+        match decided {
+            Some(Ok(())) => answered.push(Q::answer(&asked, ErrorCode::None.code(), None)),
+            Some(Err((code, why))) => {
+                answered.push(Q::answer(&asked, code.code(), Some(why.into())));
+            }
+            None => request.asked().push(asked),
+        }
+    }
+    amends.add(|answer: &mut Q::Response| Q::answered(answer).extend(answered));
+    amends.extend(last);
+    if request.asked().is_empty() {
+        return caller.answer_with(Q::Response::default(), amends);
+    }
+    let ask = controller_ask(&broker.view, caller, request, None, amends);
+    out.posts.push(broker.view.route(ask));
+    Reply::Parked
+}
+
+fn named_twice<Q: Alteration>(asked: &[Q::Asked]) -> BTreeSet<(i8, Str)> {
+    let mut seen = BTreeSet::new();
+    let named = asked.iter().map(Q::resource);
+    named
+        .filter(|resource| !seen.insert(*resource))
+        .map(|(kind, name)| (kind, name.clone()))
+        .collect()
+}
+
+/// The right that a resource's configs need. Names and values are looked at only after it.
+pub(super) fn right(
+    caller: &Caller,
+    operation: Operation,
+    kind: i8,
+    name: &str,
+) -> Result<(), ErrorCode> {
+    let resource = match kind {
+        ConfigResource::TOPIC => Resource::Topic(name),
+        ConfigResource::GROUP => Resource::Group(name),
+        _ => Resource::Cluster,
+    };
+    caller.need(operation, resource)
+}
+
+fn refuse<T>(why: impl Into<String>) -> Result<T, Refusal> {
+    Err((ErrorCode::InvalidRequest, why.into()))
+}
+
+fn refusal(refused: Refused) -> Refusal {
+    (refused.code, refused.message)
+}
+
+/// What holds for every kind of resource: a key is named once, and a value is given wherever it is not deleted. `None` as
+/// a value would delete a key that was to be set.
+fn check_entries<'a>(entries: impl Iterator<Item = (&'a str, bool)>) -> Result<(), Refusal> {
+    let (mut seen, mut without_value) = (BTreeSet::new(), Vec::new());
+    for (name, lacks_value) in entries {
+        if !seen.insert(name) {
+            return refuse("Error due to duplicate config keys");
+        }
+        if lacks_value {
+            without_value.push(name);
+        }
+    }
+    match without_value.is_empty() {
+        true => Ok(()),
+        false => refuse(format!(
+            "Null value not supported for : {}",
+            without_value.join(",")
+        )),
+    }
+}
+
+pub(super) fn check_altered_entries(resource: &Altered) -> Result<(), Refusal> {
+    let configs = resource.configs.iter();
+    check_entries(configs.map(|c| {
+        let deletes = AlterOp::from_id(c.config_operation) == Some(AlterOp::Delete);
+        (c.name.as_str(), c.value.is_none() && !deletes)
+    }))
+}
+
+/// The resource of a broker, or of all brokers, that this broker may speak for.
+fn broker_resource(view: &View, kind: i8, name: &str) -> Result<Option<ConfigResource>, Refusal> {
+    match (ResourceType::from_id(kind), name) {
+        // IncrementalAlterConfigs does not come here with loggers, and Kafka's AlterConfigs does not know them.
+        (ResourceType::Unknown | ResourceType::BrokerLogger, _) => {
+            refuse(format!("Unknown resource type {kind}"))
+        }
+        (ResourceType::Broker, "") => Ok(Some(ConfigResource::default_broker())),
+        (ResourceType::Broker, _) => {
+            let me = view.node().0;
+            match name.parse::<i32>() {
+                Ok(id) if id == me => Ok(Some(ConfigResource::broker(me))),
+                Ok(_) => refuse(format!(
+                    "Unexpected broker id, expected {me}, but received {name}"
+                )),
+                Err(_) => refuse(not_a_number(name)),
+            }
+        }
+        _ => Ok(None),
+    }
+}
+
+fn not_a_number(name: &str) -> String {
+    format!("Node id must be an integer, but it is: {name}")
+}
+
+/// Changes log levels of this node, or says why not.
+pub(super) fn alter_loggers(view: &View, resource: &Altered, dry: bool) -> Result<(), Refusal> {
+    let (name, me) = (&resource.resource_name, view.node().0);
+    match name.parse::<i32>() {
+        Err(_) => return refuse(not_a_number(name)),
+        Ok(id) if id != me => {
+            return refuse(format!(
+                "Unexpected node id. Expected {me}, but received {name}"
+            ));
+        }
+        Ok(_) => {}
+    }
+    match view.loggers() {
+        Some(loggers) => loggers.alter(resource, dry),
+        None => refuse("This process has no log whose levels could be set."),
+    }
+}
+
+pub(super) fn check_altered(view: &View, resource: &Altered) -> Result<(), Refusal> {
+    let name = &resource.resource_name;
+    let Some(target) = broker_resource(view, resource.resource_type, name)? else {
+        return Ok(());
+    };
+    let mut ops = Vec::with_capacity(resource.configs.len());
+    for config in &resource.configs {
+        let Some(op) = AlterOp::from_id(config.config_operation) else {
+            return Ok(()); // the controller has the words for it
+        };
+        let value = config.value.as_ref().map(|value| value.to_string());
+        ops.push((config.name.to_string(), op, value));
+    }
+    let current = own(&view.image(), &target);
+    let layers = view.layers();
+    let changes = layers
+        .check_broker_ops(!name.is_empty(), &current, &ops)
+        .map_err(refusal)?;
+    check_security(view, &target, &current, &changes)
+}
+
+/// Opens the stores that a change names, and looks who could log in behind it, so that a wrong one is refused before it is stored.
+fn check_security(
+    view: &View,
+    target: &ConfigResource,
+    current: &ConfigValues,
+    changes: &ConfigChanges,
+) -> Result<(), Refusal> {
+    let is_default = *target == ConfigResource::default_broker();
+    let is_about = |what: &str| changes.iter().any(|(key, _)| key.contains(what));
+    if is_default || !(is_about(".ssl.") || is_about("sasl.")) {
+        return Ok(());
+    }
+    let default = own(&view.image(), &ConfigResource::default_broker());
+    let new = alter::apply(current, changes);
+    let (layers, _) = view.layers().with_dynamic(&default, &new);
+    let config = layers.current();
+    let checked = match is_about(".ssl.") {
+        true => view.check_certificates(config),
+        false => Ok(()),
+    };
+    checked
+        .and_then(|()| view.check_logins(config))
+        .map_err(|why| (ErrorCode::InvalidRequest, why))
+}
+
+pub(super) fn check_replaced(view: &View, resource: &Replaced) -> Result<(), Refusal> {
+    let configs = resource.configs.iter();
+    check_entries(configs.map(|c| (c.name.as_str(), c.value.is_none())))?;
+    let name = &resource.resource_name;
+    let Some(target) = broker_resource(view, resource.resource_type, name)? else {
+        return Ok(());
+    };
+    let new: Vec<_> = resource
+        .configs
+        .iter()
+        .map(|c| (c.name.to_string(), c.value.as_ref().map(|v| v.to_string())))
+        .collect();
+    let current = own(&view.image(), &target);
+    let changes = alter::replace(ResourceType::Broker, &current, &new);
+    let layers = view.layers();
+    layers
+        .check_broker_change(!name.is_empty(), &current, &changes)
+        .map_err(refusal)?;
+    check_security(view, &target, &current, &changes)
+}

@@ -1,0 +1,154 @@
+//! ApiVersions. v3: flexible body, features, client software. v4: levels of 0 in supported features. v5: the client
+//! may name the node that it means to reach.
+//!
+//! A version that is not spoken is answered in version 0, so that the client can come back with one that is
+//! (KIP-35, KIP-511).
+
+use std::collections::BTreeMap;
+
+use milena_base::ErrorCode;
+use milena_connection::Frame;
+use milena_metadata::{Features, KRAFT_VERSION, METADATA_VERSION};
+use milena_protocol::api_versions_response::{
+    ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
+};
+use milena_protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, Refuse, Str};
+
+use super::{Api, Broker, Caller, On, Outbox, Reply};
+use crate::view::View;
+
+pub(super) const API: Api = Api {
+    on: On::Both,
+    quick: false,
+};
+
+pub(super) fn handle(
+    broker: &Broker,
+    caller: &Caller,
+    request: ApiVersionsRequest,
+    _: &mut Outbox,
+) -> Reply {
+    if caller.version() >= 3 && !names_software(&request) {
+        return caller.refuse(&request, ErrorCode::InvalidRequest);
+    }
+    if let Some(session) = caller.session.as_ref().filter(|_| caller.version() >= 3) {
+        session.know_software(
+            &request.client_software_name,
+            &request.client_software_version,
+        );
+    }
+    if let Some(code) = wrong_node(&broker.view, &request) {
+        return caller.refuse(&request, code);
+    }
+    if let Some(claim) = &request.forwarded_client
+        && let Err(why) = forward(&broker.view, caller, claim)
+    {
+        // Serving the connection under the console's own address would bypass host ACLs.
+        return Reply::Close(format!("its forwarded address was rejected: {why}"));
+    }
+    let image = broker.view.image();
+    let response = ApiVersionsResponse {
+        api_keys: served(&broker.view, caller.listener),
+        supported_features: supported(caller.version()),
+        finalized_features_epoch: image.provenance.offset.0,
+        finalized_features: finalised(&image.features, broker.view.kraft_version()),
+        ..ApiVersionsResponse::default()
+    };
+    caller.answer(&response)
+}
+
+/// Attributes the connection to the browser that a broker's console has signed for.
+fn forward(view: &View, caller: &Caller, claim: &[u8]) -> Result<(), String> {
+    let client = view.verify_claim(claim, caller.now.wall);
+    let client = client.map_err(|why| why.to_string())?;
+    let session = caller.session.as_ref();
+    if session.is_some_and(|session| session.forward(client)) {
+        Ok(())
+    } else {
+        Err("it does not belong to this connection".into())
+    }
+}
+
+/// Each API that this listener serves, ascending by key.
+fn served(view: &View, listener: usize) -> Vec<ApiVersion> {
+    let kind = view.listener_kind(listener);
+    let all = super::all(kind).map(|api| row(api, view.settings.max_version(api)));
+    all.collect()
+}
+
+/// Features that are on, with those that are kept elsewhere: `metadata.version` and `kraft.version`.
+fn finalised(features: &Features, kraft_version: i16) -> Vec<FinalizedFeatureKey> {
+    let others = features
+        .finalized()
+        .map(|(name, level)| (name.clone(), level));
+    let metadata = features.metadata_version().map_or(0, |v| v.level());
+    let apart = [(METADATA_VERSION, metadata), (KRAFT_VERSION, kraft_version)];
+    let apart = apart.map(|(name, level)| (Str::from_static(name), level));
+    let all: BTreeMap<Str, i16> = others.chain(apart).collect();
+    let on = all.into_iter().filter(|(_, level)| *level > 0);
+    on.map(|(name, level)| FinalizedFeatureKey {
+        name,
+        max_version_level: level,
+        min_version_level: level,
+    })
+    .collect()
+}
+
+/// The answer to a version that is not spoken: version 0, with the versions that are.
+pub(crate) fn unsupported(caller: &Caller) -> Reply {
+    let mut body = ApiVersionsRequest::default().refusal(ErrorCode::UnsupportedVersion);
+    body.api_keys = vec![row(ApiKey::ApiVersions, ApiKey::ApiVersions.max_version())];
+    let frame = Frame::response(
+        ApiKey::ApiVersions,
+        0,
+        caller.to.correlation_id,
+        &body,
+        Vec::new(),
+    );
+    frame.map_or_else(|error| Reply::Close(error.to_string()), Reply::Now)
+}
+
+/// Kafka's pattern for software names and versions: letters, digits, dots and dashes, neither first nor last.
+fn names_software(request: &ApiVersionsRequest) -> bool {
+    let valid = |text: &str| {
+        let inner = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
+        let edge = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
+        edge(text.chars().next()) && edge(text.chars().last()) && text.chars().all(inner)
+    };
+    valid(&request.client_software_name) && valid(&request.client_software_version)
+}
+
+/// A client that names another cluster or node has been led astray (KIP-1242).
+fn wrong_node(view: &View, request: &ApiVersionsRequest) -> Option<ErrorCode> {
+    let other_cluster = request
+        .cluster_id
+        .as_ref()
+        .is_some_and(|id| id.as_str() != view.settings.cluster_id);
+    let other_node = request.node_id >= 0 && request.node_id != view.node().0;
+    (other_cluster || other_node).then_some(ErrorCode::RebootstrapRequired)
+}
+
+fn row(api: ApiKey, max_version: i16) -> ApiVersion {
+    ApiVersion {
+        api_key: api.code(),
+        // Old librdkafka wants to see Produce 0 (KAFKA-18659); versions below 3 are refused when sent.
+        min_version: if api == ApiKey::Produce {
+            0
+        } else {
+            api.min_version()
+        },
+        max_version,
+    }
+}
+
+fn supported(version: i16) -> Vec<SupportedFeatureKey> {
+    let all = milena_metadata::supported_features().into_iter();
+    // Before version 4 a client can't read a lowest level of 0 (KAFKA-17011).
+    all.filter(|(_, range)| version >= 4 || range.min > 0)
+        .map(|(name, range)| SupportedFeatureKey {
+            name: name.into(),
+            min_version: range.min,
+            max_version: range.max,
+        })
+        .collect()
+}

@@ -1,0 +1,36 @@
+//! CreatePartitions (KIP-195). v2: flexible. v3: throttled by a code (KIP-599).
+
+use milena_controller::ControllerRequest;
+use milena_metadata::Image;
+use milena_protocol::CreatePartitionsRequest;
+
+use super::{Amends, Api, Broker, Caller, Needs, On, Operation, Outbox, Reply, Resource};
+use super::{refuse_some_of, to_controller};
+
+pub(super) const API: Api = Api {
+    on: On::Both,
+    quick: false,
+};
+
+pub(super) fn handle(
+    broker: &Broker,
+    caller: &Caller,
+    request: CreatePartitionsRequest,
+    out: &mut Outbox,
+) -> Reply {
+    to_controller(broker, caller, request, Needs::Each(rights), out)
+}
+
+fn rights(caller: &Caller, _: &Image, request: &mut ControllerRequest, amends: &mut Amends) {
+    let ControllerRequest::CreatePartitions(request) = request else {
+        return;
+    };
+    refuse_some_of(
+        caller,
+        request,
+        |q| &mut q.topics,
+        |a| &mut a.results,
+        |topic| caller.need(Operation::Alter, Resource::Topic(&topic.name)),
+        amends,
+    );
+}

@@ -1,0 +1,62 @@
+//! DeleteTopics. v3: TOPIC_DELETION_DISABLED. v5: throttled by a code (KIP-599), and messages. v6: topics by id.
+
+use milena_controller::ControllerRequest;
+use milena_metadata::Image;
+use milena_protocol::DeleteTopicsRequest;
+
+use super::{Amends, Api, Broker, Caller, Needs, On, Operation, Outbox, Reply, Resource};
+use super::{refuse_some_of, to_controller};
+
+pub(super) const API: Api = Api {
+    on: On::Both,
+    quick: false,
+};
+
+pub(super) fn handle(
+    broker: &Broker,
+    caller: &Caller,
+    request: DeleteTopicsRequest,
+    out: &mut Outbox,
+) -> Reply {
+    to_controller(broker, caller, request, Needs::Each(rights), out)
+}
+
+fn rights(caller: &Caller, image: &Image, request: &mut ControllerRequest, amends: &mut Amends) {
+    let ControllerRequest::DeleteTopics(request) = request else {
+        return;
+    };
+    // A client that may describe a name is told that there is no such topic. An unknown id is told to every client.
+    let right = |name: &str| {
+        let operation = match image.topics.named(name) {
+            Some(_) => Operation::Delete,
+            None => Operation::Describe,
+        };
+        match caller.may(Operation::Delete, Resource::Cluster) {
+            true => Ok(()),
+            false => caller.need(operation, Resource::Topic(name)),
+        }
+    };
+    refuse_some_of(
+        caller,
+        request,
+        |q| &mut q.topics,
+        |a| &mut a.responses,
+        |topic| {
+            let by_id = image.topics.get(topic.topic_id).map(|topic| &topic.name);
+            topic
+                .name
+                .as_ref()
+                .or(by_id)
+                .map_or(Ok(()), |name| right(name))
+        },
+        amends,
+    );
+    refuse_some_of(
+        caller,
+        request,
+        |q| &mut q.topic_names,
+        |a| &mut a.responses,
+        |name| right(name),
+        amends,
+    );
+}

@@ -1,0 +1,67 @@
+//! DescribeAcls. v1: patterns of names (KIP-290). Answered from this node's image.
+
+use std::collections::BTreeMap;
+
+use milena_base::ErrorCode;
+use milena_metadata::{AclFilter, Image};
+use milena_protocol::describe_acls_response::{AclDescription, DescribeAclsResource};
+use milena_protocol::{DescribeAclsRequest, DescribeAclsResponse, Str};
+
+use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+
+pub(super) const API: Api = Api {
+    on: On::Both,
+    quick: false,
+};
+
+pub(super) fn handle(
+    broker: &Broker,
+    caller: &Caller,
+    request: DescribeAclsRequest,
+    _: &mut Outbox,
+) -> Reply {
+    if let Err(code) = caller.need(Operation::Describe, Resource::Cluster) {
+        return caller.refuse(&request, code);
+    }
+    let refuse = |code: ErrorCode, why: &'static str| {
+        caller.answer(&DescribeAclsResponse {
+            error_code: code.code(),
+            error_message: Some(why.into()),
+            ..DescribeAclsResponse::default()
+        })
+    };
+    if broker.view.authorizer().is_none() {
+        let why = "No Authorizer is configured on the broker";
+        return refuse(ErrorCode::SecurityDisabled, why);
+    }
+    match AclFilter::try_from(&request) {
+        Ok(filter) => caller.answer(&DescribeAclsResponse {
+            resources: found(&broker.view.image(), &filter),
+            ..DescribeAclsResponse::default()
+        }),
+        Err(why) => refuse(ErrorCode::InvalidRequest, why),
+    }
+}
+
+/// The ACLs of each pattern that has some, in the order of types and names.
+fn found(image: &Image, filter: &AclFilter<'_>) -> Vec<DescribeAclsResource> {
+    let mut patterns: BTreeMap<(i8, &Str, i8), Vec<AclDescription>> = BTreeMap::new();
+    let all = image.security.acls.values();
+    for acl in all.filter(|acl| filter.matches(acl)) {
+        let pattern = (acl.resource_type, &acl.resource_name, acl.pattern_type);
+        patterns.entry(pattern).or_default().push(AclDescription {
+            principal: acl.principal.clone(),
+            host: acl.host.clone(),
+            operation: acl.operation,
+            permission_type: acl.permission_type,
+        });
+    }
+    let resource =
+        |((resource_type, name, pattern_type), acls): ((i8, &Str, i8), _)| DescribeAclsResource {
+            resource_type,
+            resource_name: name.clone(),
+            pattern_type,
+            acls,
+        };
+    patterns.into_iter().map(resource).collect()
+}

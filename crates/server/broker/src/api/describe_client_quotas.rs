@@ -1,0 +1,130 @@
+//! DescribeClientQuotas (KIP-546). v1: flexible. Answered from the image.
+
+use std::collections::BTreeMap;
+
+use milena_base::ErrorCode;
+use milena_metadata::{Image, QuotaEntity};
+use milena_protocol::describe_client_quotas_request::ComponentData;
+use milena_protocol::describe_client_quotas_response::{EntityData, EntryData, ValueData};
+use milena_protocol::{DescribeClientQuotasRequest, DescribeClientQuotasResponse, Str, denial};
+
+use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+
+const TYPES: [&str; 3] = ["user", "client-id", "ip"];
+const MATCH_EXACT: i8 = 0;
+const MATCH_DEFAULT: i8 = 1;
+const MATCH_SPECIFIED: i8 = 2;
+
+type Refusal = (ErrorCode, String);
+
+/// What the name of an entity of one type has to be.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum NameMatch {
+    /// This name; `None` is the type's default entity.
+    Named(Option<Str>),
+    /// Any name, the default entity too.
+    Any,
+}
+
+pub(super) const API: Api = Api {
+    on: On::Brokers,
+    quick: false,
+};
+
+pub(super) fn handle(
+    broker: &Broker,
+    caller: &Caller,
+    request: DescribeClientQuotasRequest,
+    _: &mut Outbox,
+) -> Reply {
+    let needed = caller.need(Operation::DescribeConfigs, Resource::Cluster);
+    let needed = needed.map_err(|code| (code, denial(code).unwrap_or_default().into()));
+    let answer = match needed.and_then(|()| filter(&request.components)) {
+        Ok(filter) => DescribeClientQuotasResponse {
+            entries: Some(matching(&broker.view.image(), &filter, request.strict)),
+            ..DescribeClientQuotasResponse::default()
+        },
+        Err((code, why)) => DescribeClientQuotasResponse {
+            error_code: code.code(),
+            error_message: Some(Str::from(why)),
+            entries: None,
+            ..DescribeClientQuotasResponse::default()
+        },
+    };
+    caller.answer(&answer)
+}
+
+fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, Refusal> {
+    let invalid = |why: String| (ErrorCode::InvalidRequest, why);
+    let mut filter = BTreeMap::new();
+    for component in components {
+        let kind = component.entity_type.as_str();
+        if kind.is_empty() {
+            return Err(invalid("Invalid empty entity type.".into()));
+        }
+        if filter.contains_key(kind) {
+            let why = format!("Entity type {kind} cannot appear more than once in the filter.");
+            return Err(invalid(why));
+        }
+        if !TYPES.contains(&kind) {
+            let why = format!("Unsupported entity type {kind}");
+            return Err((ErrorCode::UnsupportedVersion, why));
+        }
+        let needless = |name: &str| {
+            invalid(format!(
+                "Request specified {name}, but also specified a match string."
+            ))
+        };
+        let wanted = match (component.match_type, &component.r#match) {
+            (MATCH_EXACT, Some(name)) => NameMatch::Named(Some(name.clone())),
+            (MATCH_EXACT, None) => {
+                let why = "Request specified MATCH_TYPE_EXACT, but set match string to null.";
+                return Err(invalid(why.into()));
+            }
+            (MATCH_DEFAULT, None) => NameMatch::Named(None),
+            (MATCH_DEFAULT, Some(_)) => return Err(needless("MATCH_TYPE_DEFAULT")),
+            (MATCH_SPECIFIED, None) => NameMatch::Any,
+            (MATCH_SPECIFIED, Some(_)) => return Err(needless("MATCH_TYPE_SPECIFIED")),
+            (other, _) => return Err(invalid(format!("Unknown match type {other}"))),
+        };
+        filter.insert(kind, wanted);
+    }
+    if filter.contains_key("ip") && filter.len() > 1 {
+        let why = "Invalid entity filter component combination. IP filter component should not be used with user or clientId filter component.";
+        return Err(invalid(why.into()));
+    }
+    Ok(filter)
+}
+
+fn matching(image: &Image, filter: &BTreeMap<&str, NameMatch>, strict: bool) -> Vec<EntryData> {
+    let fits = |entity: &QuotaEntity| {
+        let each = filter.iter().all(|(kind, wanted)| {
+            let part = entity.iter().find(|(known, _)| known.as_str() == *kind);
+            part.is_some_and(|(_, name)| match wanted {
+                NameMatch::Any => true,
+                NameMatch::Named(wanted) => name == wanted,
+            })
+        });
+        // A strict filter without components matches nothing.
+        each && (!strict || (entity.len() == filter.len()))
+    };
+    let entries = image.quotas.iter().filter(|(entity, _)| fits(entity));
+    entries
+        .map(|(entity, values)| EntryData {
+            entity: entity
+                .iter()
+                .map(|(kind, name)| EntityData {
+                    entity_type: kind.clone(),
+                    entity_name: name.clone(),
+                })
+                .collect(),
+            values: values
+                .iter()
+                .map(|(key, value)| ValueData {
+                    key: key.clone(),
+                    value: *value,
+                })
+                .collect(),
+        })
+        .collect()
+}

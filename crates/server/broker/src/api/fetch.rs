@@ -1,0 +1,575 @@
+//! Fetch. v4: isolation level and aborted transactions. v5: log start. v7: sessions (KIP-227). v9: leader epochs.
+//! v11: rack. v12: truncation by epoch. v13: topic ids. v15: replica state. v16: leaders' endpoints. v18: the
+//! fetcher's high watermark.
+//!
+//! On controllers' listeners it is the quorum's. What is read are file slices; the edge sends them. A fetch that finds less than `min_bytes` is parked.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_base::{BrokerId, ErrorCode, Offset, TopicIdPartition};
+use milena_disk::FileSlice;
+use milena_metadata::Image;
+use milena_protocol::fetch_response::{
+    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, PartitionData,
+};
+use milena_protocol::{FetchRequest, FetchResponse, Records, Str};
+use milena_raft::RaftRequest;
+use milena_replica::{
+    FetchNote, Isolation, Offsets, PartitionRead, ReadAnswer, ReadFrom, ReadRefused,
+};
+
+use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, to_quorum};
+use crate::counts::topics::TopicCounts;
+use crate::events::replication::InSyncEvent;
+use crate::events::reply::ReplyTo;
+use crate::partitions::hosted::Hosted;
+use crate::partitions::permit::ReadPermit;
+use crate::view::View;
+use crate::view::quotas::{Kind, Share};
+use crate::view::settings::{ListenerKind, Settings};
+use crate::waiting::Waiting;
+use crate::waiting::parked::{Cause, DelayedOperation, Parked, Place};
+use crate::waiting::sessions::{
+    AskedPartition, FetchContext, FetchKey, FetchParameters, FetchRights, Looked,
+};
+
+pub(super) const API: Api = Api {
+    on: On::Both,
+    quick: false,
+};
+
+pub(super) fn handle(
+    broker: &Broker,
+    caller: &Caller,
+    request: FetchRequest,
+    out: &mut Outbox,
+) -> Reply {
+    out.is_follower_fetch = request.replica_id.max(request.replica_state.replica_id) >= 0;
+    if broker.view.listener_kind(caller.listener) == ListenerKind::Controller {
+        let request = RaftRequest::Fetch(request);
+        return to_quorum(broker, caller, request, Operation::ClusterAction, out);
+    }
+    let sessions = &broker.waiting.sessions;
+    let context = match sessions.open(
+        &request,
+        caller.version(),
+        &caller.principal,
+        caller.now.mono,
+    ) {
+        Ok(context) => context,
+        Err(code) => {
+            return caller.answer(&FetchResponse {
+                error_code: code.code(),
+                ..FetchResponse::default()
+            });
+        }
+    };
+    let reader = Reader::of(&broker.view.settings, caller, &request);
+    if let Some(authorizer) = &caller.authorizer {
+        context.authorize_by(FetchRights {
+            host: caller.host,
+            is_follower: out.is_follower_fetch,
+            revision: authorizer.revision(),
+        });
+    }
+    let share = match &reader {
+        Reader::Consumer { .. } => broker.view.quotas.share(Kind::Fetched, caller),
+        Reader::Follower(..) => None,
+    };
+    let all_windows = share
+        .as_ref()
+        .map(|s| broker.view.quotas.fetch_bytes_max(s));
+    let max_bytes = bounded(request.max_bytes, broker.view.settings.fetch_bytes_max);
+    let max_bytes = max_bytes.min(all_windows.unwrap_or(usize::MAX));
+    let fetch = Fetch {
+        caller: caller.for_parking(),
+        min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
+        max_bytes,
+        reader,
+        share,
+        context,
+    };
+    if caller.to.throttle_time_ms > 0 {
+        return fetch.empty_answer(&broker.waiting, caller.to);
+    }
+    let attempt = fetch.attempt(&broker.waiting, Look::First, out);
+    let waits = request.max_wait_ms > 0 && !fetch.context.is_empty();
+    if !waits || fetch.is_answered_by(&attempt) {
+        return fetch.answer(&broker.waiting, attempt);
+    }
+    let deadline = caller.now.mono + Duration::from_millis(request.max_wait_ms as u64);
+    let (of, causes) = (Some(caller.to.connection), fetch.causes(&broker.view));
+    broker.waiting.park(fetch, of, causes, deadline, out);
+    Reply::Parked
+}
+
+/// The consumer or follower that fetches.
+enum Reader {
+    Consumer {
+        from: ReadFrom,
+        /// Where it stands, if it may be sent to a replica nearby (KIP-392).
+        rack: Option<Str>,
+        listener: usize,
+    },
+    /// With its broker epoch; −1 where the request does not say.
+    Follower(BrokerId, i64),
+}
+
+impl Reader {
+    fn of(settings: &Settings, caller: &Caller, request: &FetchRequest) -> Reader {
+        let state = &request.replica_state;
+        let replica = request.replica_id.max(state.replica_id);
+        if replica >= 0 {
+            return Reader::Follower(BrokerId(replica), state.replica_epoch);
+        }
+        let isolation = match request.isolation_level {
+            1 => Isolation::ReadCommitted,
+            _ => Isolation::ReadUncommitted,
+        };
+        let by_rack = settings.reads_by_rack && !request.rack_id.is_empty();
+        Reader::Consumer {
+            from: match caller.version() {
+                11.. => ReadFrom::Nearest(isolation),
+                _ => ReadFrom::Consumer(isolation),
+            },
+            rack: by_rack.then(|| request.rack_id.detached()),
+            listener: caller.listener,
+        }
+    }
+
+    fn permit<'a>(&self, caller: &'a Caller, topic: &'a str) -> Result<ReadPermit<'a>, ErrorCode> {
+        let permit = match self {
+            Reader::Follower(..) => ReadPermit::for_follower(caller),
+            Reader::Consumer { .. } => ReadPermit::for_consumer(caller, topic),
+        };
+        permit.map_err(|_| ErrorCode::TopicAuthorizationFailed)
+    }
+
+    /// The partition that the key names, and the permit to read it.
+    fn authorize<'a>(
+        &self,
+        caller: &'a Caller,
+        image: &'a Image,
+        key: &FetchKey,
+    ) -> Result<(TopicIdPartition, ReadPermit<'a>), ErrorCode> {
+        match key.resolve_with_name(image) {
+            Ok((id, topic)) => Ok((id, self.permit(caller, topic)?)),
+            // An unknown id has no name to authorize.
+            Err(code) if key.topic.is_empty() && matches!(self, Reader::Consumer { .. }) => {
+                Err(code)
+            }
+            // An unauthorized client must not learn whether the topic exists.
+            Err(code) => self.permit(caller, &key.topic).and(Err(code)),
+        }
+    }
+}
+
+/// A fetch is counted, and a follower's position is recorded, only when the request arrives.
+#[derive(Clone, Copy)]
+enum Look {
+    First,
+    Again,
+}
+
+fn bounded(asked: i32, most: usize) -> usize {
+    (asked.max(0) as usize).min(most)
+}
+
+/// A Fetch request that is being answered, or that waits for data.
+struct Fetch {
+    caller: Caller,
+    min_bytes: usize,
+    max_bytes: usize,
+    reader: Reader,
+    /// The consumer's quota, if it has one.
+    share: Option<Share>,
+    context: FetchContext,
+}
+
+impl Parked for Fetch {
+    fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
+        let attempt = self.attempt(place.waiting, Look::Again, out);
+        if (place.expired || self.is_answered_by(&attempt)) && place.leave() {
+            if place.expired {
+                let waits = &place.waiting.partitions.view.counts.waits;
+                match self.reader {
+                    Reader::Consumer { .. } => waits.expired_consumer_fetches.one(),
+                    Reader::Follower(..) => waits.expired_follower_fetches.one(),
+                }
+            }
+            let reply = self.answer(place.waiting, attempt);
+            out.replies.push((self.caller.to, reply));
+        }
+    }
+
+    fn operation(&self) -> Option<DelayedOperation> {
+        Some(DelayedOperation::Fetch)
+    }
+}
+
+/// What one look at all wanted partitions gave.
+struct Attempt {
+    results: Vec<Looked>,
+    slices: Vec<FileSlice>,
+    /// The partition of each slice.
+    read: Vec<Arc<Hosted>>,
+    bytes: usize,
+    /// An error or a divergence is told at once.
+    must_answer: bool,
+}
+
+impl Fetch {
+    /// What completes a fetch: something that its session hears of, or that happens to one of its partitions.
+    fn causes(&self, view: &View) -> Vec<Cause> {
+        match self.context.session_id() {
+            0 => {
+                let image = view.image();
+                let asked = self.context.asked().into_iter();
+                let ids = asked.filter_map(|asked| asked.key.resolve(&image).ok());
+                ids.map(Cause::Partition).collect()
+            }
+            session => vec![Cause::Session(session)],
+        }
+    }
+
+    /// Whether there is enough for an answer.
+    fn is_answered_by(&self, attempt: &Attempt) -> bool {
+        attempt.must_answer || attempt.bytes >= self.min_bytes
+    }
+
+    fn attempt(&self, waiting: &Waiting, look: Look, out: &mut Outbox) -> Attempt {
+        let asked = self.context.asked();
+        let image = waiting.partitions.view.image();
+        let find = |asked: &AskedPartition| {
+            let (id, permit) = self.reader.authorize(&self.caller, &image, &asked.key)?;
+            let hosted = waiting.partitions.find(id)?;
+            Ok(HostedPartition { id, hosted, permit })
+        };
+        let found: Vec<Result<HostedPartition<'_>, ErrorCode>> = asked.iter().map(find).collect();
+        let here = asked.iter().zip(&found);
+        let here = here.filter_map(|(asked, found)| Some((asked, found.as_ref().ok()?.id)));
+        waiting.sessions.watch(&self.context, here);
+        let mut attempt = Attempt {
+            results: Vec::with_capacity(asked.len()),
+            slices: Vec::new(),
+            read: Vec::new(),
+            bytes: 0,
+            must_answer: false,
+        };
+        for (asked, found) in asked.into_iter().zip(found) {
+            let one = One {
+                fetch: self,
+                waiting,
+                wanted: &asked.wanted,
+                taken: attempt.bytes,
+                look,
+            };
+            let partition = asked.key.partition;
+            let mut at_rest = false;
+            let read = found.and_then(|found| Ok((one.read(&found, out)?, found.hosted)));
+            let data = match read {
+                Ok((Read::Here(answer, rests), hosted)) => {
+                    at_rest = rests;
+                    attempt.take(partition, answer, hosted)
+                }
+                Ok((Read::At(replica, offsets), _)) => attempt.send_to(partition, replica, offsets),
+                Err(code) => {
+                    attempt.must_answer = true;
+                    error_data(partition, code)
+                }
+            };
+            attempt.results.push(Looked {
+                asked,
+                data,
+                at_rest,
+            });
+        }
+        self.context.looked(&attempt.results);
+        attempt
+    }
+
+    /// The answer with what was found. Where that is more than the consumer may have now, an empty one.
+    fn answer(&self, waiting: &Waiting, attempt: Attempt) -> Reply {
+        let quotas = &waiting.partitions.view.quotas;
+        let counted = self.share.as_ref().map(|share| {
+            let bytes = attempt.bytes;
+            quotas.fetch(share, bytes, self.caller.now.mono)
+        });
+        let held_back = |throttle_time_ms| ReplyTo {
+            throttle_time_ms,
+            ..self.caller.to
+        };
+        match counted {
+            None => self.whole_answer(waiting, self.caller.to, attempt),
+            Some(Ok(ms)) => self.whole_answer(waiting, held_back(ms), attempt),
+            Some(Err(ms)) => self.empty_answer(waiting, held_back(ms)),
+        }
+    }
+
+    /// Consumers take an empty answer for a pause alone: a session begins with a whole one.
+    fn empty_answer(&self, waiting: &Waiting, to: ReplyTo) -> Reply {
+        let response = FetchResponse {
+            session_id: waiting.sessions.say_nothing(&self.context),
+            ..FetchResponse::default()
+        };
+        to.answer(&response, Vec::new())
+    }
+
+    /// Counts what goes out.
+    fn count(&self, counts: &TopicCounts, attempt: &Attempt) {
+        for (slice, hosted) in attempt.slices.iter().zip(&attempt.read) {
+            match self.reader {
+                Reader::Consumer { .. } => hosted.traffic.bytes_out.add(slice.length.into()),
+                Reader::Follower(..) => counts.replicated_out.add(slice.length.into()),
+            }
+        }
+    }
+
+    fn whole_answer(&self, waiting: &Waiting, to: ReplyTo, attempt: Attempt) -> Reply {
+        self.count(&waiting.partitions.view.counts.topics, &attempt);
+        let mut results = attempt.results;
+        self.context.tell(&mut results);
+        let mut responses: Vec<FetchableTopicResponse> = Vec::new();
+        for Looked { asked, data, .. } in results {
+            let key = &*asked.key;
+            let same = |topic: &FetchableTopicResponse| {
+                topic.topic_id == key.topic_id && topic.topic == key.topic
+            };
+            match responses.last_mut().filter(|topic| same(topic)) {
+                Some(topic) => topic.partitions.push(data),
+                None => responses.push(FetchableTopicResponse {
+                    topic: key.topic.clone(),
+                    topic_id: key.topic_id,
+                    partitions: vec![data],
+                }),
+            }
+        }
+        let response = FetchResponse {
+            session_id: self.context.session_id(),
+            responses,
+            ..FetchResponse::default()
+        };
+        to.answer(&response, attempt.slices)
+    }
+}
+
+/// A partition that is held here, and that the client may read.
+struct HostedPartition<'a> {
+    permit: ReadPermit<'a>,
+    id: TopicIdPartition,
+    hosted: Arc<Hosted>,
+}
+
+/// One partition, while a fetch looks at it.
+struct One<'a> {
+    fetch: &'a Fetch,
+    waiting: &'a Waiting,
+    wanted: &'a FetchParameters,
+    /// Bytes that partitions before this one have given.
+    taken: usize,
+    look: Look,
+}
+
+/// What is read here, or the replica that is nearer to the reader.
+enum Read {
+    /// With whether the reader has all there is: nothing new comes before the next append or change of a role.
+    Here(ReadAnswer, bool),
+    At(BrokerId, Offsets),
+}
+
+impl One<'_> {
+    fn read(&self, found: &HostedPartition<'_>, out: &mut Outbox) -> Result<Read, ErrorCode> {
+        let (id, hosted) = (found.id, &*found.hosted);
+        if matches!(self.look, Look::First) {
+            hosted.traffic.fetches.one();
+        }
+        let partitions = &self.waiting.partitions;
+        let read = match &self.fetch.reader {
+            Reader::Follower(follower, epoch) => {
+                let note = FetchNote {
+                    follower: *follower,
+                    offset: Offset(self.wanted.offset),
+                    log_start: Offset(self.wanted.log_start),
+                    broker_epoch: *epoch,
+                };
+                self.replicate(found, &note, out)
+            }
+            Reader::Consumer {
+                from,
+                rack,
+                listener,
+            } => {
+                let near = rack.as_ref().and_then(|rack| {
+                    let offset = Offset(self.wanted.offset);
+                    replica_near(&partitions.view, id, hosted, rack, *listener, offset)
+                });
+                if let Some(replica) = near {
+                    hosted
+                        .partition
+                        .leader_for(self.wanted.current_leader_epoch)?;
+                    return Ok(Read::At(replica, hosted.partition.offsets()));
+                }
+                let answer = found.permit.read(&hosted.partition, self.whole(*from));
+                answer.map(|answer| {
+                    let rests = answer.at_bound;
+                    (answer, rests)
+                })
+            }
+        };
+        let read = read.map(|(answer, rests)| Read::Here(answer, rests));
+        read.map_err(|refused| match refused {
+            ReadRefused::Code(code) => {
+                hosted.traffic.not_fetched(code);
+                code
+            }
+            ReadRefused::Fault(fault) => {
+                partitions.on_fault(fault, out);
+                ErrorCode::KafkaStorageError
+            }
+        })
+    }
+
+    fn whole(&self, from: ReadFrom) -> PartitionRead {
+        let left = self.fetch.max_bytes.saturating_sub(self.taken);
+        PartitionRead {
+            offset: Offset(self.wanted.offset),
+            bytes_max: (self.wanted.max_bytes.max(0) as usize).min(left) as u32,
+            at_least_one: self.taken == 0,
+            current_leader_epoch: self.wanted.current_leader_epoch,
+            last_fetched_epoch: self.wanted.last_fetched_epoch,
+            from,
+        }
+    }
+
+    fn replicate(
+        &self,
+        found: &HostedPartition<'_>,
+        note: &FetchNote,
+        out: &mut Outbox,
+    ) -> Result<(ReadAnswer, bool), ReadRefused> {
+        let (id, hosted, permit) = (found.id, &*found.hosted, found.permit);
+        let mut wanted = self.whole(ReadFrom::Replica);
+        let partitions = &self.waiting.partitions;
+        let throttles = &partitions.throttles;
+        if throttles.holds_back_from(hosted, note.follower, self.fetch.caller.now) {
+            (wanted.bytes_max, wanted.at_least_one) = (0, false);
+        }
+        let partition = &hosted.partition;
+        if partitions.is_slow(hosted) {
+            // To note a fetch takes the partition's lock, which an append may hold until the device answers.
+            (wanted.bytes_max, wanted.at_least_one) = (0, false);
+            return Ok((permit.read(partition, wanted)?, false));
+        }
+        let answer = match self.look {
+            Look::Again => permit.read(partition, wanted)?,
+            Look::First => {
+                let (answer, noted) =
+                    permit.read_for_replication(partition, wanted, note, self.fetch.caller.now)?;
+                if noted.high_watermark_moved {
+                    self.waiting.high_watermark_moved(id, hosted, out);
+                }
+                if noted.may_join {
+                    out.post(InSyncEvent::Look(id));
+                }
+                answer
+            }
+        };
+        let bytes = answer
+            .slice
+            .as_ref()
+            .map_or(0, |slice| slice.length as usize);
+        throttles.note_read(hosted, bytes, self.fetch.caller.now);
+        // A follower that is not in sync is looked at with each fetch: it may be refused now and let in later.
+        let rests = answer.at_bound && partition.is_in_sync(note.follower);
+        Ok((answer, rests))
+    }
+}
+
+/// The replica that a reader in this rack is to read at instead of its leader here: in sync, alive, in the rack,
+/// and with the offset; of several the one that has most (Kafka's `RackAwareReplicaSelector`).
+fn replica_near(
+    view: &View,
+    id: TopicIdPartition,
+    hosted: &Hosted,
+    rack: &Str,
+    listener: usize,
+    offset: Offset,
+) -> Option<BrokerId> {
+    let image = view.image();
+    let in_rack = |id: BrokerId| {
+        let broker = image.cluster.broker(id.0)?;
+        let reachable = broker.listeners.contains_key(view.listener_name(listener));
+        let there = broker.rack.as_ref() == Some(rack);
+        (!broker.fenced && reachable && there).then_some(id)
+    };
+    in_rack(view.node()).is_none().then_some(())?;
+    image.topics.partition(id.topic_id, id.partition)?;
+    let readable = hosted.partition.readable_at(offset).into_iter();
+    let near = readable.filter(|(id, _)| in_rack(*id).is_some());
+    near.max_by_key(|(id, end)| (*end, std::cmp::Reverse(*id)))
+        .map(|(id, _)| id)
+}
+
+impl Attempt {
+    /// Tells the reader which replica to read from, and no records.
+    fn send_to(&mut self, partition: i32, replica: BrokerId, offsets: Offsets) -> PartitionData {
+        self.must_answer = true;
+        PartitionData {
+            partition_index: partition,
+            high_watermark: offsets.high_watermark.0,
+            last_stable_offset: offsets.last_stable.0,
+            log_start_offset: offsets.log_start.0,
+            records: Some(Records::default()),
+            preferred_read_replica: replica.0,
+            ..PartitionData::default()
+        }
+    }
+
+    fn take(&mut self, partition: i32, answer: ReadAnswer, hosted: Arc<Hosted>) -> PartitionData {
+        let mut data = PartitionData {
+            partition_index: partition,
+            high_watermark: answer.high_watermark.0,
+            last_stable_offset: answer.last_stable.0,
+            log_start_offset: answer.log_start.0,
+            records: Some(Records::default()),
+            aborted_transactions: answer.aborted.map(|aborted| {
+                let aborted = aborted.into_iter();
+                aborted
+                    .map(|(producer_id, first)| AbortedTransaction {
+                        producer_id,
+                        first_offset: first.0,
+                    })
+                    .collect()
+            }),
+            ..PartitionData::default()
+        };
+        if let Some(divergence) = answer.divergence {
+            self.must_answer = true;
+            data.diverging_epoch = EpochEndOffset {
+                epoch: divergence.epoch.0,
+                end_offset: divergence.end_offset.0,
+            };
+        }
+        if let Some(slice) = answer.slice {
+            self.bytes += slice.length as usize;
+            data.records = Some(Records::External {
+                id: self.slices.len() as u64,
+                length: slice.length,
+            });
+            self.slices.push(slice);
+            self.read.push(hosted);
+        }
+        data
+    }
+}
+
+fn error_data(partition: i32, code: ErrorCode) -> PartitionData {
+    PartitionData {
+        partition_index: partition,
+        error_code: code.code(),
+        high_watermark: -1,
+        records: Some(Records::default()),
+        ..PartitionData::default()
+    }
+}

@@ -1,0 +1,52 @@
+//! IncrementalAlterConfigs (KIP-339). v1: flexible. Log levels are this node's own.
+
+use milena_metadata::ConfigResource;
+use milena_protocol::incremental_alter_configs_request::AlterConfigsResource;
+use milena_protocol::incremental_alter_configs_response::AlterConfigsResourceResponse;
+use milena_protocol::{IncrementalAlterConfigsRequest, Str};
+
+use super::altering::{
+    Alteration, Decided, alter, alter_loggers, check_altered, check_altered_entries, common_parts,
+};
+use super::{Api, Broker, Caller, On, Outbox, Reply, own_keys};
+use crate::view::View;
+use crate::view::settings::ListenerKind;
+
+pub(super) const API: Api = Api {
+    on: On::Both,
+    quick: false,
+};
+
+pub(super) fn handle(
+    broker: &Broker,
+    caller: &Caller,
+    mut request: IncrementalAlterConfigsRequest,
+    out: &mut Outbox,
+) -> Reply {
+    let last = own_keys::redirect(&broker.view, caller, &mut request);
+    alter(broker, caller, request, last, out)
+}
+
+impl Alteration for IncrementalAlterConfigsRequest {
+    common_parts!(AlterConfigsResource, AlterConfigsResourceResponse);
+
+    fn decide(
+        &self,
+        asked: &AlterConfigsResource,
+        view: &View,
+        from: ListenerKind,
+    ) -> Option<Decided> {
+        let is_logger = asked.resource_type == ConfigResource::BROKER_LOGGER;
+        let checked = match from {
+            ListenerKind::Broker => check_altered_entries(asked),
+            // Controllers take entries as they come.
+            ListenerKind::Controller => Ok(()),
+        };
+        match (checked, from) {
+            (Err(refusal), _) => Some(Err(refusal)),
+            (Ok(()), _) if is_logger => Some(alter_loggers(view, asked, self.validate_only)),
+            (Ok(()), ListenerKind::Broker) => check_altered(view, asked).err().map(Err),
+            (Ok(()), ListenerKind::Controller) => None,
+        }
+    }
+}

@@ -1,0 +1,258 @@
+//! Metadata. v1: null asks for all topics, cluster id and racks follow. v4: auto-creation by leave. v5: offline
+//! replicas. v7: leader epochs. v8: authorized operations. v10: topic ids. v12: topics by id alone. v13: an error of
+//! the whole answer.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use milena_base::{ErrorCode, Uuid};
+use milena_coordinator::TopicRights;
+use milena_metadata::{Image, Partition, Topic};
+use milena_protocol::metadata_request::MetadataRequestTopic;
+use milena_protocol::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use milena_protocol::{MetadataRequest, MetadataResponse, Str};
+
+use super::create_topics::{Unheard, creation_right, make_for};
+use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use crate::events::caller::OPERATIONS_UNASKED;
+use crate::view::auto_create::creation;
+use crate::view::topics;
+
+pub(super) const API: Api = Api {
+    on: On::Brokers,
+    quick: false,
+};
+
+pub(super) fn handle(
+    broker: &Broker,
+    caller: &Caller,
+    request: MetadataRequest,
+    out: &mut Outbox,
+) -> Reply {
+    let image = broker.view.image();
+    let view = View {
+        node: &broker.view,
+        image: &image,
+        listener: broker.view.listener_name(caller.listener),
+        caller,
+        operations: request.include_topic_authorized_operations,
+        creates: request.allow_auto_topic_creation && broker.view.settings.auto_create_topics,
+    };
+    let wanted = match &request.topics {
+        Some(topics) if caller.version() > 0 || !topics.is_empty() => Some(topics),
+        _ => None,
+    };
+    if let Some(refused) = wanted.and_then(|wanted| refuse_ids(caller, wanted)) {
+        return refused;
+    }
+    let mut missing = Vec::new();
+    let topics = match wanted {
+        None => {
+            let seen = image
+                .topics
+                .by_name()
+                .filter(|topic| caller.may_describe(&topic.name));
+            seen.map(|topic| view.topic(topic)).collect()
+        }
+        Some(wanted) => {
+            let mut answered = BTreeSet::new();
+            // Duplicates are dropped first, because each row lists all partitions of its topic.
+            let mut asked = BTreeSet::new();
+            let distinct = wanted
+                .iter()
+                .filter(|&topic| asked.insert(identity(&image, topic)));
+            let rows = distinct.map(|topic| view.wanted(topic));
+            rows.filter(|row| answered.insert((row.name.clone(), row.topic_id)))
+                .inspect(|row| missing.extend(missing_name(row)))
+                .collect()
+        }
+    };
+    if request.allow_auto_topic_creation
+        && let Some(request) = creation(&broker.view, &missing, caller.now)
+    {
+        make_for(&broker.view, caller, request, Arc::new(Unheard), out);
+    }
+    let cluster_asked = request.include_cluster_authorized_operations;
+    caller.answer(&MetadataResponse {
+        brokers: view.brokers(),
+        cluster_id: Some(broker.view.settings.cluster_id.to_owned().into()),
+        controller_id: broker.view.any_alive_broker(&image),
+        topics,
+        cluster_authorized_operations: match cluster_asked {
+            true if caller.may(Operation::Describe, Resource::Cluster) => {
+                caller.operations(Resource::Cluster)
+            }
+            true => 0,
+            false => OPERATIONS_UNASKED,
+        },
+        ..MetadataResponse::default()
+    })
+}
+
+/// What makes two requested topics the same. The name is ignored next to the id of an existing topic.
+fn identity<'a>(image: &Image, topic: &'a MetadataRequestTopic) -> (Uuid, Option<&'a Str>) {
+    let is_known_id = image.topics.get(topic.topic_id).is_some();
+    (topic.topic_id, topic.name.as_ref().filter(|_| !is_known_id))
+}
+
+/// The name of a topic that is not there and could be made.
+fn missing_name(row: &MetadataResponseTopic) -> Option<Str> {
+    let missing = ErrorCode::UnknownTopicOrPartition.code();
+    row.name.clone().filter(|_| row.error_code == missing)
+}
+
+/// Answers have topic ids from v10 on, requests from v12 on: before that such a request as a whole is refused.
+fn refuse_ids(caller: &Caller, wanted: &[MetadataRequestTopic]) -> Option<Reply> {
+    let by_id = |topic: &MetadataRequestTopic| topic.name.is_none() || !topic.topic_id.is_zero();
+    if caller.version() >= 12 || !wanted.iter().any(by_id) {
+        return None;
+    }
+    let refused = |topic: &MetadataRequestTopic| MetadataResponseTopic {
+        error_code: ErrorCode::InvalidRequest.code(),
+        name: Some(topic.name.clone().unwrap_or_default()),
+        topic_id: topic.topic_id,
+        ..MetadataResponseTopic::default()
+    };
+    Some(caller.answer(&MetadataResponse {
+        topics: wanted.iter().map(refused).collect(),
+        ..MetadataResponse::default()
+    }))
+}
+
+/// The metadata as a client sees it: by its listener, its version and its rights.
+struct View<'a> {
+    node: &'a crate::view::View,
+    image: &'a Image,
+    listener: &'a str,
+    caller: &'a Caller,
+    operations: bool,
+    /// Topics that are missing are created.
+    creates: bool,
+}
+
+impl View<'_> {
+    fn brokers(&self) -> Vec<MetadataResponseBroker> {
+        let alive = self.image.cluster.brokers.values().filter(|b| !b.fenced);
+        let rows = alive.filter_map(|broker| {
+            let (host, port) = self.node.endpoint(broker, self.caller)?;
+            Some(MetadataResponseBroker {
+                node_id: broker.id,
+                host,
+                port: i32::from(port),
+                rack: broker.rack.clone(),
+            })
+        });
+        rows.collect()
+    }
+
+    fn wanted(&self, topic: &MetadataRequestTopic) -> MetadataResponseTopic {
+        let by_id = !topic.topic_id.is_zero();
+        let found = match (&topic.name, by_id) {
+            (_, true) => self.image.topics.get(topic.topic_id),
+            (Some(name), false) => self.image.topics.named(name),
+            (None, false) => None,
+        };
+        // Beside an id a name says nothing, and nobody needs a right to hear that there is no such id.
+        let asked = topic.name.as_ref().filter(|_| !by_id);
+        let name = found.map(|found| &found.name).or(asked);
+        let right = name.map_or(Ok(()), |name| self.caller.need_describe(name));
+        if let (Some(found), Ok(())) = (found, right) {
+            return self.topic(found);
+        }
+        let code = match (right, &topic.name) {
+            (Err(code), _) => code,
+            (_, None) => ErrorCode::UnknownTopicId,
+            _ if by_id => ErrorCode::UnknownTopicId,
+            (_, Some(name)) if !topics::is_legal(name) => ErrorCode::InvalidTopicException,
+            (_, Some(name)) if self.creates && creation_right(self.caller, name).is_err() => {
+                ErrorCode::TopicAuthorizationFailed
+            }
+            _ => ErrorCode::UnknownTopicOrPartition,
+        };
+        let operations = match (code, &topic.name) {
+            (ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopicException, Some(name)) => {
+                self.operations_on(name)
+            }
+            _ => OPERATIONS_UNASKED,
+        };
+        MetadataResponseTopic {
+            error_code: code.code(),
+            topic_authorized_operations: operations,
+            name: match by_id && self.caller.version() >= 12 {
+                true => None,
+                false => Some(topic.name.clone().unwrap_or_default()),
+            },
+            topic_id: topic.topic_id,
+            is_internal: topic.name.as_deref().is_some_and(topics::is_internal),
+            ..MetadataResponseTopic::default()
+        }
+    }
+
+    fn topic(&self, topic: &Topic) -> MetadataResponseTopic {
+        let partitions = topic.partitions.iter();
+        MetadataResponseTopic {
+            error_code: ErrorCode::None.code(),
+            name: Some(topic.name.clone()),
+            topic_id: topic.id,
+            is_internal: topics::is_internal(&topic.name),
+            partitions: partitions
+                .map(|(index, partition)| self.partition(*index, partition))
+                .collect(),
+            topic_authorized_operations: self.operations_on(&topic.name),
+        }
+    }
+
+    fn operations_on(&self, topic: &str) -> i32 {
+        match self.operations {
+            true => self.caller.operations(Resource::Topic(topic)),
+            false => OPERATIONS_UNASKED,
+        }
+    }
+
+    fn partition(&self, index: i32, partition: &Partition) -> MetadataResponsePartition {
+        let code = leader_error(self.image, self.listener, partition);
+        MetadataResponsePartition {
+            error_code: code.code(),
+            partition_index: index,
+            leader_id: match code {
+                ErrorCode::None => partition.leader,
+                _ => -1,
+            },
+            leader_epoch: partition.leader_epoch,
+            replica_nodes: partition.replicas.clone(),
+            isr_nodes: partition.isr.clone(),
+            offline_replicas: offline_replicas(self.image, self.listener, partition),
+        }
+    }
+}
+
+/// Why a partition's leader can't be named to a client of this listener.
+pub(super) fn leader_error(image: &Image, listener: &str, partition: &Partition) -> ErrorCode {
+    let leader = image.cluster.broker(partition.leader);
+    match leader.filter(|broker| !broker.fenced) {
+        None => ErrorCode::LeaderNotAvailable,
+        Some(broker) if !broker.listeners.contains_key(listener) => ErrorCode::ListenerNotFound,
+        Some(_) => ErrorCode::None,
+    }
+}
+
+/// Replicas on brokers that are fenced, gone, not on this listener, or whose directory is lost.
+pub(super) fn offline_replicas(image: &Image, listener: &str, partition: &Partition) -> Vec<i32> {
+    let is_offline = |id: &i32| {
+        let online = image.cluster.broker(*id).is_some_and(|broker| {
+            let directory = partition.directory(*id).unwrap_or(Uuid::ZERO);
+            !broker.fenced
+                && broker.listeners.contains_key(listener)
+                && broker.has_online_dir(directory)
+        });
+        !online
+    };
+    partition
+        .replicas
+        .iter()
+        .copied()
+        .filter(|id| is_offline(id))
+        .collect()
+}

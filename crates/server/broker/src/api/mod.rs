@@ -1,0 +1,298 @@
+//! The table of APIs: one row for each that is served, one file for each handler.
+//!
+//! Every file has the same form: what each version added; on which listeners the API is served; the rights that it needs, first;
+//! then the decision, or the way to the mailbox that decides (`ways.rs`).
+
+mod add_offsets_to_txn;
+mod add_partitions_to_txn;
+mod add_raft_voter;
+mod allocate_producer_ids;
+mod alter_client_quotas;
+mod alter_configs;
+mod alter_partition;
+mod alter_partition_reassignments;
+mod alter_replica_log_dirs;
+mod alter_share_group_offsets;
+mod alter_user_scram_credentials;
+mod altering;
+mod api_versions;
+mod assign_replicas_to_dirs;
+mod begin_quorum_epoch;
+mod broker_heartbeat;
+mod broker_registration;
+mod consumer_group_describe;
+mod consumer_group_heartbeat;
+mod controller_registration;
+mod create_acls;
+mod create_delegation_token;
+mod create_partitions;
+mod create_topics;
+mod delete_acls;
+mod delete_groups;
+mod delete_records;
+mod delete_share_group_offsets;
+mod delete_share_group_state;
+mod delete_topics;
+mod describe_acls;
+mod describe_client_quotas;
+mod describe_cluster;
+mod describe_configs;
+mod describe_delegation_token;
+mod describe_groups;
+mod describe_log_dirs;
+mod describe_producers;
+mod describe_quorum;
+mod describe_share_group_offsets;
+mod describe_topic_partitions;
+mod describe_transactions;
+mod describe_user_scram_credentials;
+mod elect_leaders;
+mod end_quorum_epoch;
+mod end_txn;
+mod envelope;
+mod expire_delegation_token;
+mod fetch;
+mod fetch_snapshot;
+mod find_coordinator;
+mod get_telemetry_subscriptions;
+mod group_acls;
+mod heartbeat;
+mod incremental_alter_configs;
+mod init_producer_id;
+mod initialize_share_group_state;
+mod join_group;
+mod kept_back;
+mod leave_group;
+mod list_config_resources;
+mod list_groups;
+mod list_offsets;
+mod list_partition_reassignments;
+mod list_transactions;
+mod metadata;
+mod offset_commit;
+mod offset_delete;
+mod offset_fetch;
+mod offset_for_leader_epoch;
+mod own_keys;
+mod produce;
+mod push_telemetry;
+mod read_share_group_state;
+mod read_share_group_state_summary;
+mod remove_raft_voter;
+mod renew_delegation_token;
+mod sasl_authenticate;
+mod sasl_handshake;
+mod share_acknowledge;
+mod share_backlog;
+mod share_fetch;
+mod share_group_describe;
+mod share_group_heartbeat;
+mod streams_group_describe;
+mod streams_group_heartbeat;
+mod streams_group_topology_description_update;
+mod sync_group;
+mod txn_offset_commit;
+mod unregister_broker;
+mod unregister_controller;
+mod update_features;
+mod update_raft_voter;
+mod vote;
+mod ways;
+mod write_share_group_state;
+mod write_txn_markers;
+
+use milena_connection::Incoming;
+use milena_protocol::{ApiKey, Message};
+
+use crate::broker::Broker;
+use crate::events::ask::Needs;
+use crate::events::caller::{Amends, Caller, Operation, Resource};
+use crate::events::mailbox::Post;
+use crate::events::reply::{Outbox, Reply};
+use crate::view::View;
+use crate::view::settings::ListenerKind;
+use ways::{
+    controller_ask, may_ask_for_tokens, refuse_some, refuse_some_by, refuse_some_of, to_controller,
+    to_coordinator, to_quorum, to_share_state, topic_right,
+};
+
+/// Where an API is served, and how.
+struct Api {
+    on: On,
+    /// Whether the mailbox that decides takes about as long as an append: then the network thread that brings the request may step it.
+    quick: bool,
+}
+
+/// On which listeners an API is served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum On {
+    Brokers,
+    Controllers,
+    Both,
+}
+
+macro_rules! apis {
+    ($($key:ident => $module:ident,)*) => {
+        fn api(key: ApiKey) -> &'static Api {
+            match key {
+                $(ApiKey::$key => &$module::API,)*
+            }
+        }
+
+        fn dispatch(broker: &Broker, caller: &Caller, incoming: Incoming, out: &mut Outbox) -> Reply {
+            match incoming.api {
+                $(ApiKey::$key => run($module::handle, broker, caller, incoming, out),)*
+            }
+        }
+    };
+}
+
+apis! {
+    Produce => produce,
+    Fetch => fetch,
+    ListOffsets => list_offsets,
+    Metadata => metadata,
+    OffsetCommit => offset_commit,
+    OffsetFetch => offset_fetch,
+    FindCoordinator => find_coordinator,
+    JoinGroup => join_group,
+    Heartbeat => heartbeat,
+    LeaveGroup => leave_group,
+    SyncGroup => sync_group,
+    DescribeGroups => describe_groups,
+    ListGroups => list_groups,
+    SaslHandshake => sasl_handshake,
+    ApiVersions => api_versions,
+    CreateTopics => create_topics,
+    DeleteTopics => delete_topics,
+    DeleteRecords => delete_records,
+    InitProducerId => init_producer_id,
+    OffsetForLeaderEpoch => offset_for_leader_epoch,
+    AddPartitionsToTxn => add_partitions_to_txn,
+    AddOffsetsToTxn => add_offsets_to_txn,
+    EndTxn => end_txn,
+    WriteTxnMarkers => write_txn_markers,
+    TxnOffsetCommit => txn_offset_commit,
+    DescribeAcls => describe_acls,
+    CreateAcls => create_acls,
+    DeleteAcls => delete_acls,
+    DescribeConfigs => describe_configs,
+    AlterConfigs => alter_configs,
+    AlterReplicaLogDirs => alter_replica_log_dirs,
+    DescribeLogDirs => describe_log_dirs,
+    SaslAuthenticate => sasl_authenticate,
+    CreatePartitions => create_partitions,
+    CreateDelegationToken => create_delegation_token,
+    RenewDelegationToken => renew_delegation_token,
+    ExpireDelegationToken => expire_delegation_token,
+    DescribeDelegationToken => describe_delegation_token,
+    DeleteGroups => delete_groups,
+    ElectLeaders => elect_leaders,
+    IncrementalAlterConfigs => incremental_alter_configs,
+    AlterPartitionReassignments => alter_partition_reassignments,
+    ListPartitionReassignments => list_partition_reassignments,
+    OffsetDelete => offset_delete,
+    DescribeClientQuotas => describe_client_quotas,
+    AlterClientQuotas => alter_client_quotas,
+    DescribeUserScramCredentials => describe_user_scram_credentials,
+    AlterUserScramCredentials => alter_user_scram_credentials,
+    Vote => vote,
+    BeginQuorumEpoch => begin_quorum_epoch,
+    EndQuorumEpoch => end_quorum_epoch,
+    DescribeQuorum => describe_quorum,
+    AlterPartition => alter_partition,
+    UpdateFeatures => update_features,
+    Envelope => envelope,
+    FetchSnapshot => fetch_snapshot,
+    DescribeCluster => describe_cluster,
+    DescribeProducers => describe_producers,
+    BrokerRegistration => broker_registration,
+    BrokerHeartbeat => broker_heartbeat,
+    UnregisterBroker => unregister_broker,
+    DescribeTransactions => describe_transactions,
+    ListTransactions => list_transactions,
+    AllocateProducerIds => allocate_producer_ids,
+    ConsumerGroupHeartbeat => consumer_group_heartbeat,
+    ConsumerGroupDescribe => consumer_group_describe,
+    ControllerRegistration => controller_registration,
+    GetTelemetrySubscriptions => get_telemetry_subscriptions,
+    PushTelemetry => push_telemetry,
+    ShareFetch => share_fetch,
+    ShareAcknowledge => share_acknowledge,
+    AssignReplicasToDirs => assign_replicas_to_dirs,
+    ListConfigResources => list_config_resources,
+    DescribeTopicPartitions => describe_topic_partitions,
+    AddRaftVoter => add_raft_voter,
+    RemoveRaftVoter => remove_raft_voter,
+    UpdateRaftVoter => update_raft_voter,
+    ShareGroupHeartbeat => share_group_heartbeat,
+    ShareGroupDescribe => share_group_describe,
+    InitializeShareGroupState => initialize_share_group_state,
+    ReadShareGroupState => read_share_group_state,
+    WriteShareGroupState => write_share_group_state,
+    DeleteShareGroupState => delete_share_group_state,
+    ReadShareGroupStateSummary => read_share_group_state_summary,
+    StreamsGroupHeartbeat => streams_group_heartbeat,
+    StreamsGroupDescribe => streams_group_describe,
+    DescribeShareGroupOffsets => describe_share_group_offsets,
+    AlterShareGroupOffsets => alter_share_group_offsets,
+    DeleteShareGroupOffsets => delete_share_group_offsets,
+    StreamsGroupTopologyDescriptionUpdate => streams_group_topology_description_update,
+    UnregisterController => unregister_controller,
+}
+
+/// Decodes the body; a body that does not have its form closes the connection, as in Kafka.
+fn run<Q: Message>(
+    handle: fn(&Broker, &Caller, Q, &mut Outbox) -> Reply,
+    broker: &Broker,
+    caller: &Caller,
+    incoming: Incoming,
+    out: &mut Outbox,
+) -> Reply {
+    match Q::from_bytes(incoming.body, incoming.version) {
+        Ok(request) => handle(broker, caller, request, out),
+        Err(error) => Reply::Close(format!("{} v{}: {error}", Q::NAME, incoming.version)),
+    }
+}
+
+/// Executes one request.
+pub fn handle(broker: &Broker, caller: &Caller, incoming: Incoming, out: &mut Outbox) -> Reply {
+    if incoming.unsupported_version {
+        return api_versions::unsupported(caller);
+    }
+    match broker.view.quotas.hold_back(caller, &incoming) {
+        0 => dispatch(broker, caller, incoming, out),
+        ms => dispatch(broker, &caller.held_back(ms), incoming, out),
+    }
+}
+
+fn is_quick(key: ApiKey) -> bool {
+    api(key).quick
+}
+
+/// Whether an API is served on a kind of listener.
+fn is_served(kind: ListenerKind, key: ApiKey) -> bool {
+    match api(key).on {
+        On::Both => true,
+        On::Brokers => kind == ListenerKind::Broker,
+        On::Controllers => kind == ListenerKind::Controller,
+    }
+}
+
+/// Every API that is served on a kind of listener, ascending by key.
+fn all(kind: ListenerKind) -> impl Iterator<Item = ApiKey> {
+    let every = (0..=i16::from(u8::MAX)).filter_map(ApiKey::from_code);
+    every.filter(move |key| is_served(kind, *key))
+}
+
+/// Whether a listener serves an API at a version.
+pub fn serves(view: &View, listener: usize, key: ApiKey, version: i16) -> bool {
+    is_served(view.listener_kind(listener), key)
+        && (key.min_version()..=view.settings.max_version(key)).contains(&version)
+}
+
+/// What is served on a kind of listener: each API with its lowest and highest version, ascending by key.
+pub fn served_apis(kind: ListenerKind) -> Vec<(ApiKey, i16, i16)> {
+    let all = all(kind).map(|key| (key, key.min_version(), key.max_version()));
+    all.collect()
+}

@@ -1,0 +1,357 @@
+//! Keys of groups and topics that are ours (`share.release.delay.ms`, `retention.on.full` …): whoever changes them at a group or topic changes
+//! the configs of all brokers, where also an Apache Kafka controller stores them. So they need the right to alter the cluster's configs.
+
+mod new_topics;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_base::{ErrorCode, Uuid};
+use milena_config::alter::AlterOp;
+use milena_config::{
+    ConfigEntry, ConfigSource, EntrySynonym, OwnKey, Owner, RETENTION_ON_FULL, TopicSettings,
+    switch,
+};
+use milena_metadata::{ConfigResource, Image};
+use milena_protocol::alter_configs_response::AlterConfigsResourceResponse as Replaced;
+use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use milena_protocol::incremental_alter_configs_response::AlterConfigsResourceResponse;
+use milena_protocol::{
+    AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse, Str,
+};
+
+use super::altering::right;
+use super::{Amends, Caller, Operation, Resource};
+use crate::view::View;
+use crate::view::configs::{Own, own};
+use crate::view::loggers::Refusal;
+use crate::view::topics;
+pub(super) use new_topics::take_from_new_topics;
+
+/// A group or topic whose keys of ours are asked for, by type and name; and whether something else is asked of it, or why it is refused.
+type OwnKeyResources = BTreeMap<(i8, Str), Result<bool, Refusal>>;
+
+fn owner(resource_type: i8, name: &str) -> Option<Owner> {
+    match resource_type {
+        _ if name.is_empty() => None,
+        ConfigResource::GROUP => Some(Owner::Group),
+        ConfigResource::TOPIC => Some(Owner::Topic),
+        _ => None,
+    }
+}
+
+/// Moves our keys from groups and topics to all brokers, and the answer back.
+pub(super) fn redirect(
+    view: &View,
+    caller: &Caller,
+    request: &mut IncrementalAlterConfigsRequest,
+) -> Amends {
+    let mut amends = Amends::default();
+    let mut moved = Vec::new();
+    let mut asked = OwnKeyResources::new();
+    let image = view.image();
+    for resource in &mut request.resources {
+        let Some(owner) = owner(resource.resource_type, &resource.resource_name) else {
+            continue;
+        };
+        let is_ours = |config: &mut AlterableConfig| OwnKey::of(owner, &config.name).is_some();
+        let ours: Vec<AlterableConfig> = resource.configs.extract_if(.., is_ours).collect();
+        if ours.is_empty() {
+            continue;
+        }
+        let mut seen = BTreeSet::new();
+        let stored = ours.into_iter().map(|config| {
+            // Each key is checked against all other configs, so duplicates would cost quadratic time.
+            if !seen.insert(config.name.clone()) {
+                return Err((
+                    ErrorCode::InvalidRequest,
+                    "Error due to duplicate config keys".into(),
+                ));
+            }
+            let key = OwnKey::of(owner, &config.name).expect("it was found above");
+            check(key, &config)?;
+            stored(view, &image, resource, key, config)
+        });
+        let stored: Result<Vec<AlterableConfig>, Refusal> = stored.collect();
+        if stored.is_err() && !may_know(caller, resource) {
+            // It stays in the request, and is refused there for the lack of rights.
+            continue;
+        }
+        let has_more = stored.map(|stored| {
+            moved.extend(stored);
+            !resource.configs.is_empty()
+        });
+        let name = (resource.resource_type, resource.resource_name.clone());
+        asked.insert(name, has_more);
+    }
+    if asked.is_empty() {
+        return amends;
+    }
+    if !moved.is_empty() {
+        moved.extend(of_deleted_topics(&image));
+    }
+    let is_asked = |resource: &AlterConfigsResource| {
+        let asked = asked.get(&(resource.resource_type, resource.resource_name.clone()));
+        asked.is_none_or(|has_more| matches!(has_more, Ok(true)))
+    };
+    request.resources.retain(is_asked);
+    let is_added = add_to_all_brokers(request, moved);
+    amends.add(move |answer: &mut IncrementalAlterConfigsResponse| {
+        tell_owners(answer, asked, is_added);
+    });
+    amends
+}
+
+/// Whether a caller may hear why a change is refused: that tells whether a topic exists, and what kind it is of.
+fn may_know(caller: &Caller, resource: &AlterConfigsResource) -> bool {
+    let (kind, name) = (resource.resource_type, &resource.resource_name);
+    let alters = Operation::AlterConfigs;
+    right(caller, alters, kind, name).is_ok() || caller.need(alters, Resource::Cluster).is_ok()
+}
+
+/// Whether the request did not name all brokers before.
+fn add_to_all_brokers(
+    request: &mut IncrementalAlterConfigsRequest,
+    moved: Vec<AlterableConfig>,
+) -> bool {
+    let all = |resource: &AlterConfigsResource| {
+        resource.resource_type == ConfigResource::BROKER && resource.resource_name.is_empty()
+    };
+    match request.resources.iter_mut().find(|resource| all(resource)) {
+        Some(all) => {
+            all.configs.extend(moved);
+            false
+        }
+        None => {
+            if !moved.is_empty() {
+                request.resources.push(AlterConfigsResource {
+                    resource_type: ConfigResource::BROKER,
+                    resource_name: Str::EMPTY,
+                    configs: moved,
+                });
+            }
+            true
+        }
+    }
+}
+
+fn invalid(why: String) -> Refusal {
+    (ErrorCode::InvalidConfig, why)
+}
+
+fn check(key: &OwnKey, config: &AlterableConfig) -> Result<(), Refusal> {
+    match (AlterOp::from_id(config.config_operation), &config.value) {
+        (Some(AlterOp::Delete), _) => Ok(()),
+        (Some(AlterOp::Set), Some(value)) => key.check(value).map_err(|why| invalid(why.0)),
+        _ => Err(invalid(format!(
+            "{} can only be set or deleted.",
+            config.name
+        ))),
+    }
+}
+
+/// The change as all brokers get it.
+fn stored(
+    view: &View,
+    image: &Image,
+    resource: &AlterConfigsResource,
+    key: &OwnKey,
+    config: AlterableConfig,
+) -> Result<AlterableConfig, Refusal> {
+    let name = &resource.resource_name;
+    let of = match key.owner {
+        Owner::Group => name.to_string(),
+        Owner::Topic => {
+            let id = image.topics.id(name);
+            let id = id.ok_or_else(|| (ErrorCode::UnknownTopicOrPartition, String::new()))?;
+            let mut own = own(image, &ConfigResource::topic(name));
+            for other in &resource.configs {
+                match (AlterOp::from_id(other.config_operation), &other.value) {
+                    (Some(AlterOp::Set), Some(value)) => {
+                        own.insert(other.name.to_string(), value.to_string());
+                    }
+                    (Some(AlterOp::Delete), _) => drop(own.remove(other.name.as_str())),
+                    _ => {}
+                }
+            }
+            check_topic(view, name, &own, key, config.value.as_deref())?;
+            id.to_string()
+        }
+    };
+    Ok(AlterableConfig {
+        name: key.stored(&of).into(),
+        ..config
+    })
+}
+
+/// Refuses what would have no effect. `own`: the topic's other configs.
+fn check_topic(
+    view: &View,
+    topic: &str,
+    own: &Own,
+    key: &OwnKey,
+    value: Option<&str>,
+) -> Result<(), Refusal> {
+    if key.name != RETENTION_ON_FULL || value.and_then(switch) != Some(true) {
+        return Ok(());
+    }
+    let (settings, _) = TopicSettings::resolve_lenient(view.layers().current(), own);
+    let kind = match (topics::is_internal(topic), settings.cleanup_policy.compact) {
+        (true, _) => "internal",
+        (_, true) => "compacted",
+        _ => return Ok(()),
+    };
+    Err(invalid(format!(
+        "{topic} is {kind}: {} is for topics whose old records may go",
+        key.name
+    )))
+}
+
+/// Deletes what is still stored for topics that are gone.
+fn of_deleted_topics(image: &Image) -> Vec<AlterableConfig> {
+    let all = image.configs.get(&ConfigResource::default_broker());
+    let is_gone = |stored: &&Str| match OwnKey::parse_stored(stored) {
+        Some((key, id)) if key.owner == Owner::Topic => {
+            let id = id.parse::<Uuid>().ok();
+            id.is_none_or(|id| image.topics.get(id).is_none())
+        }
+        _ => false,
+    };
+    let gone = all.keys().filter(is_gone).map(|stored| AlterableConfig {
+        name: stored.clone(),
+        config_operation: AlterOp::Delete as i8,
+        value: None,
+    });
+    gone.collect()
+}
+
+/// What was answered for all brokers holds for the groups and topics.
+fn tell_owners(
+    answer: &mut IncrementalAlterConfigsResponse,
+    asked: OwnKeyResources,
+    is_added: bool,
+) {
+    let all = answer.responses.iter().position(|response| {
+        response.resource_type == ConfigResource::BROKER && response.resource_name.is_empty()
+    });
+    let all = match (all, is_added) {
+        (Some(at), true) => Some(answer.responses.remove(at)),
+        (Some(at), false) => Some(answer.responses[at].clone()),
+        (None, _) => None,
+    };
+    let mut places = BTreeMap::new();
+    for (place, response) in answer.responses.iter().enumerate() {
+        places
+            .entry((response.resource_type, response.resource_name.clone()))
+            .or_insert(place);
+    }
+    for (resource, has_more) in asked {
+        let already = places
+            .get(&resource)
+            .map(|&place| &mut answer.responses[place]);
+        let (resource_type, resource_name) = resource;
+        let (error_code, error_message) = match (has_more, &all) {
+            (Err((code, why)), _) => (code.code(), Some(why.into())),
+            (Ok(_), Some(all)) => (all.error_code, all.error_message.clone()),
+            (Ok(_), None) => (0, None),
+        };
+        let told = AlterConfigsResourceResponse {
+            error_code,
+            error_message,
+            resource_type,
+            resource_name,
+        };
+        match already {
+            Some(response) if told.error_code != 0 => *response = told,
+            Some(_) => {}
+            None => answer.responses.push(told),
+        }
+    }
+}
+
+/// AlterConfigs replaces all configs of a resource by what its client has read before, with our keys among them. They stay as they are.
+pub(super) fn leave_out(view: &View, caller: &Caller, request: &mut AlterConfigsRequest) -> Amends {
+    let image = view.image();
+    let mut refused = Vec::new();
+    request.resources.retain_mut(|resource| {
+        let (kind, name) = (resource.resource_type, &resource.resource_name);
+        let Some(owner) = owner(kind, name) else {
+            return true;
+        };
+        let is = entries(&image, owner, name);
+        let mut changed = None;
+        resource.configs.retain(|config| {
+            let Some(key) = OwnKey::of(owner, &config.name) else {
+                return true;
+            };
+            let is = is.iter().find(|entry| entry.name == key.name);
+            if is.and_then(|entry| entry.value.as_deref()) != config.value.as_deref() {
+                changed = Some(key.name);
+            }
+            false
+        });
+        let Some(key) = changed else {
+            return true;
+        };
+        if right(caller, Operation::AlterConfigs, kind, name).is_err() {
+            // It is refused for that later, and nobody learns whether the value was another.
+            return true;
+        }
+        refused.push(Replaced {
+            error_code: ErrorCode::InvalidConfig.code(),
+            error_message: Some(format!("{key} is changed by IncrementalAlterConfigs only").into()),
+            resource_type: kind,
+            resource_name: name.clone(),
+        });
+        false
+    });
+    let mut amends = Amends::default();
+    if !refused.is_empty() {
+        amends.add(|answer: &mut AlterConfigsResponse| answer.responses.extend(refused));
+    }
+    amends
+}
+
+/// Our keys as far as they are set for a group or a topic.
+pub(super) fn entries(image: &Image, owner: Owner, name: &str) -> Vec<ConfigEntry> {
+    let of = match owner {
+        Owner::Group => Some(name.to_owned()),
+        Owner::Topic => image.topics.id(name).map(|id| id.to_string()),
+    };
+    let Some(of) = of else {
+        return Vec::new();
+    };
+    let all = image.configs.get(&ConfigResource::default_broker());
+    let set = OwnKey::all(owner).filter_map(|key| {
+        let value = all.get(key.stored(&of).as_str())?;
+        let source = match owner {
+            Owner::Group => ConfigSource::Group,
+            Owner::Topic => ConfigSource::DynamicTopic,
+        };
+        Some(ConfigEntry {
+            name: key.name.to_owned(),
+            value: Some(value.to_string()),
+            source,
+            read_only: false,
+            sensitive: false,
+            synonyms: vec![EntrySynonym {
+                name: key.name.to_owned(),
+                value: Some(value.to_string()),
+                source,
+            }],
+            kind: Some(key.kind()),
+            documentation: Some(key.documentation),
+        })
+    });
+    set.collect()
+}
+
+/// The groups for which such keys are set.
+pub(super) fn groups(image: &Image) -> BTreeSet<Str> {
+    let all = image.configs.get(&ConfigResource::default_broker());
+    let groups = all.keys().filter_map(|key| {
+        let (key, group) = OwnKey::parse_stored(key)?;
+        (key.owner == Owner::Group).then(|| Str::copy(group))
+    });
+    groups.collect()
+}

@@ -1,0 +1,161 @@
+//! Our keys among the configs of a topic that is to be created. They are stored once the topic has its id, just after the answer.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use milena_base::{ErrorCode, Uuid};
+use milena_config::{OwnKey, Owner};
+use milena_controller::ControllerAnswer;
+use milena_metadata::ConfigResource;
+use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use milena_protocol::create_topics_response::CreatableTopicResult;
+use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use milena_protocol::{
+    ApiKey, CreateTopicsRequest, CreateTopicsResponse, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse, Str,
+};
+use tracing::warn;
+
+use super::{check_topic, invalid};
+use crate::api::{Amends, Broker, Caller, Operation, Outbox, Resource, controller_ask};
+use crate::events::ask::Then;
+use crate::view::View;
+use crate::view::configs::Own;
+use crate::view::loggers::Refusal;
+
+/// From this version on the answer has the topics' ids.
+const IDS_FROM: i16 = 7;
+
+/// The keys of each topic, by its name.
+type Taken = BTreeMap<Str, Vec<CreatableTopicConfig>>;
+
+/// Takes our keys out of the request, since a controller of Apache Kafka would refuse the topic. What is returned stores them.
+pub(in crate::api) fn take_from_new_topics(
+    broker: &Broker,
+    caller: &Caller,
+    request: &mut CreateTopicsRequest,
+) -> Amends {
+    let (mut taken, mut refused) = (Taken::new(), Vec::new());
+    request.topics.retain_mut(|topic| {
+        let is_ours =
+            |config: &mut CreatableTopicConfig| OwnKey::of(Owner::Topic, &config.name).is_some();
+        // The last value of a key applies, as for Kafka's own keys.
+        let ours = topic.configs.extract_if(.., is_ours);
+        let ours: BTreeMap<_, _> = ours.map(|config| (config.name.clone(), config)).collect();
+        let ours: Vec<_> = ours.into_values().collect();
+        if ours.is_empty() {
+            return true;
+        }
+        match check(&broker.view, caller, topic, &ours) {
+            Ok(()) => {
+                taken.insert(topic.name.clone(), ours);
+                true
+            }
+            Err((code, why)) => {
+                refused.push(CreatableTopicResult {
+                    name: topic.name.clone(),
+                    error_code: code.code(),
+                    error_message: Some(why.into()),
+                    ..CreatableTopicResult::default()
+                });
+                false
+            }
+        }
+    });
+    let mut amends = Amends::default();
+    if !refused.is_empty() {
+        amends.add(|answer: &mut CreateTopicsResponse| answer.topics.extend(refused));
+    }
+    if !taken.is_empty() && !request.validate_only {
+        let (view, caller) = (broker.view.clone(), caller.clone());
+        amends.add_with(move |answer: &mut CreateTopicsResponse, out| {
+            store(&view, &caller, answer, taken, out);
+        });
+    }
+    amends
+}
+
+fn check(
+    view: &View,
+    caller: &Caller,
+    topic: &CreatableTopic,
+    ours: &[CreatableTopicConfig],
+) -> Result<(), Refusal> {
+    let name = &ours[0].name;
+    if caller.version() < IDS_FROM {
+        let why = format!("{name} can be set once the topic is there");
+        return Err(invalid(why));
+    }
+    let right = caller.need(Operation::AlterConfigs, Resource::Cluster);
+    right.map_err(|code| {
+        let why = format!("{name} needs the right to alter the cluster's configs");
+        (code, why)
+    })?;
+    let others = topic.configs.iter();
+    let own: Own = others
+        .filter_map(|config| Some((config.name.to_string(), config.value.as_ref()?.to_string())))
+        .collect();
+    for config in ours {
+        let key = OwnKey::of(Owner::Topic, &config.name).expect("these are ours");
+        let value = config.value.as_deref();
+        let value = value.ok_or_else(|| invalid(format!("{} has no value", key.name)))?;
+        key.check(value).map_err(|why| invalid(why.0))?;
+        check_topic(view, &topic.name, &own, key, Some(value))?;
+    }
+    Ok(())
+}
+
+/// Stores the keys of the topics that were created.
+fn store(
+    view: &View,
+    caller: &Caller,
+    answer: &CreateTopicsResponse,
+    mut taken: Taken,
+    out: &mut Outbox,
+) {
+    let mut configs = Vec::new();
+    for topic in &answer.topics {
+        let ours = taken.remove(&topic.name).unwrap_or_default();
+        if topic.error_code != ErrorCode::None.code() || topic.topic_id == Uuid::ZERO {
+            continue;
+        }
+        configs.extend(ours.into_iter().filter_map(|config| {
+            let key = OwnKey::of(Owner::Topic, &config.name)?;
+            Some(AlterableConfig {
+                name: key.stored(&topic.topic_id.to_string()).into(),
+                value: config.value,
+                ..AlterableConfig::default()
+            })
+        }));
+    }
+    if configs.is_empty() {
+        return;
+    }
+    let request = IncrementalAlterConfigsRequest {
+        resources: vec![AlterConfigsResource {
+            resource_type: ConfigResource::BROKER,
+            resource_name: Str::EMPTY,
+            configs,
+        }],
+        ..IncrementalAlterConfigsRequest::default()
+    };
+    let caller = caller.asking(ApiKey::IncrementalAlterConfigs);
+    let mut ask = controller_ask(view, &caller, request, None, Amends::default());
+    ask.then = Some(Arc::new(Stored));
+    out.posts.push(view.route(ask));
+}
+
+/// The client has its answer already: only the log can tell of a failure.
+#[derive(Debug)]
+struct Stored;
+
+impl Then for Stored {
+    fn answered(self: Arc<Self>, answer: ControllerAnswer, _: &mut Outbox) {
+        let answer = IncrementalAlterConfigsResponse::try_from(answer).unwrap_or_default();
+        for told in answer.responses.iter().filter(|told| told.error_code != 0) {
+            let why = told.error_message.as_deref().unwrap_or_default();
+            let code = told.error_code;
+            warn!("a new topic lacks the configs that it was to have (error {code}): {why}");
+        }
+    }
+}

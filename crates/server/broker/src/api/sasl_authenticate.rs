@@ -1,0 +1,93 @@
+//! SaslAuthenticate: the messages of the mechanism that SaslHandshake has named. v1: how long the session lives (KIP-368). v2:
+//! flexible.
+
+use bytes::Bytes;
+use milena_auth::Answer;
+use milena_base::ErrorCode;
+use milena_connection::Frame;
+use milena_protocol::{Message, SaslAuthenticateRequest, SaslAuthenticateResponse};
+
+use super::{Api, Broker, Caller, On, Outbox, Reply};
+
+pub(super) const API: Api = Api {
+    on: On::Both,
+    quick: false,
+};
+
+pub(super) fn handle(
+    broker: &Broker,
+    caller: &Caller,
+    request: SaslAuthenticateRequest,
+    out: &mut Outbox,
+) -> Reply {
+    let Some(session) = &caller.session else {
+        return refuse_state(caller);
+    };
+    let (is_raw, image) = (session.is_raw(), broker.view.image());
+    let early = broker.view.early_users(caller.listener);
+    let security = early.unwrap_or(&image.security);
+    match session.authenticate(&request.auth_bytes, security, caller.now) {
+        Answer::Illegal => refuse_state(caller),
+        Answer::Next(message, _) if is_raw => Reply::Now(Frame::raw(&message)),
+        Answer::Next(auth_bytes, session_lifetime_ms) => caller.answer(&SaslAuthenticateResponse {
+            auth_bytes,
+            session_lifetime_ms,
+            ..SaslAuthenticateResponse::default()
+        }),
+        // There is no form in which a reason could be told: the connection just ends.
+        Answer::Refused(why) if is_raw => {
+            let why = format!("its login was refused: {why}");
+            answer_late(broker, caller, Reply::Close(why), out)
+        }
+        Answer::Refused(why) => {
+            let body = SaslAuthenticateResponse {
+                error_code: ErrorCode::SaslAuthenticationFailed.code(),
+                error_message: Some(why.into()),
+                auth_bytes: Bytes::new(),
+                ..SaslAuthenticateResponse::default()
+            };
+            refuse_late(broker, caller, &body, out)
+        }
+    }
+}
+
+fn refuse_state(caller: &Caller) -> Reply {
+    let why = match caller
+        .session
+        .as_ref()
+        .is_some_and(|session| session.has_login())
+    {
+        true => "SaslAuthenticate request received after successful authentication",
+        false => "This listener does not authenticate: leave out SaslAuthenticate",
+    };
+    caller.answer(&SaslAuthenticateResponse {
+        error_code: ErrorCode::IllegalSaslState.code(),
+        error_message: Some(why.into()),
+        ..SaslAuthenticateResponse::default()
+    })
+}
+
+/// Answers after `connection.failed.authentication.delay.ms`, and closes the connection: who guesses passwords is to wait.
+pub(super) fn refuse_late<M: Message>(
+    broker: &Broker,
+    caller: &Caller,
+    body: &M,
+    out: &mut Outbox,
+) -> Reply {
+    let mut reply = caller.answer(body);
+    if let Reply::Now(frame) = &mut reply {
+        frame.ends = true;
+    }
+    answer_late(broker, caller, reply, out)
+}
+
+fn answer_late(broker: &Broker, caller: &Caller, reply: Reply, out: &mut Outbox) -> Reply {
+    let delay = caller.session.as_ref().map(|session| session.delay());
+    let delay = delay.unwrap_or_default();
+    if delay.is_zero() {
+        return reply;
+    }
+    let until = caller.now.mono + delay;
+    broker.waiting.hold_back(caller.to, reply, until, out);
+    Reply::Parked
+}

@@ -1,0 +1,102 @@
+//! What a share group has left to do: how many records are ready, locked, delayed and dead, and since when the oldest waits. Kafka has no request
+//! for that. It travels in DescribeProducers, which goes to the leaders of partitions, too, in tagged fields that Kafka passes over:
+//! `crates/wire/protocol/messages/README.md` says which.
+
+use std::sync::{Arc, Mutex};
+
+use milena_base::{ErrorCode, TopicIdPartition};
+use milena_protocol::describe_producers_response::{
+    PartitionResponse, ShareRecords, TopicResponse,
+};
+use milena_protocol::{DescribeProducersRequest, DescribeProducersResponse, Str};
+
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
+use crate::events::reply::ReplyTo;
+use crate::shares::backlog::{BacklogCounts, Dated};
+
+pub(super) fn handle(
+    broker: &Broker,
+    caller: &Caller,
+    group: &Str,
+    request: &DescribeProducersRequest,
+    out: &mut Outbox,
+) -> Reply {
+    let right = caller.need(Operation::Describe, Resource::Group(group));
+    let mut asked = Vec::new();
+    let topics = request.topics.iter().enumerate().map(|(place, topic)| {
+        let id = right
+            .and_then(|()| caller.need_describe(&topic.name))
+            .and_then(|()| {
+                let id = broker.view.topic_id(&topic.name);
+                id.ok_or(ErrorCode::UnknownTopicOrPartition)
+            });
+        let partitions = topic.partition_indexes.iter().enumerate();
+        let partitions = partitions.map(|(index, partition)| {
+            if let Ok(id) = id {
+                asked.push(((place, index), TopicIdPartition::new(id, *partition)));
+            }
+            PartitionResponse {
+                partition_index: *partition,
+                error_code: id.err().unwrap_or(ErrorCode::None).code(),
+                ..PartitionResponse::default()
+            }
+        });
+        TopicResponse {
+            name: topic.name.detached(),
+            partitions: partitions.collect(),
+        }
+    });
+    let response = DescribeProducersResponse {
+        topics: topics.collect(),
+        ..DescribeProducersResponse::default()
+    };
+    if asked.is_empty() {
+        return caller.answer(&response);
+    }
+    let gather = Arc::new(Gather {
+        to: caller.to,
+        open: Mutex::new((asked.len(), response)),
+    });
+    for (place, id) in asked {
+        let gather = gather.clone();
+        let then = Box::new(move |told, out: &mut Outbox| gather.told(place, told, out));
+        broker.shares.backlog(group, id, then, caller.now, out);
+    }
+    Reply::Parked
+}
+
+/// One answer about several partitions: it leaves when the last of them is known.
+struct Gather {
+    to: ReplyTo,
+    /// How many are missing, and what is known.
+    open: Mutex<(usize, DescribeProducersResponse)>,
+}
+
+impl Gather {
+    fn told(
+        &self,
+        (topic, partition): (usize, usize),
+        told: Result<BacklogCounts, ErrorCode>,
+        out: &mut Outbox,
+    ) {
+        let mut open = self.open.lock().expect("no panic while held");
+        let (missing, response) = &mut *open;
+        let its = &mut response.topics[topic].partitions[partition];
+        match told {
+            Ok(told) => its.share_backlog = told.iter().map(records).collect(),
+            Err(code) => its.error_code = code.code(),
+        }
+        *missing -= 1;
+        if *missing == 0 {
+            out.reply(self.to, response);
+        }
+    }
+}
+
+fn records(dated: &Dated) -> ShareRecords {
+    ShareRecords {
+        records: dated.tally.records,
+        first_offset: dated.tally.first.unwrap_or(-1),
+        first_timestamp: dated.first_made.map_or(-1, |made| made.0),
+    }
+}

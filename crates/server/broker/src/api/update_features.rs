@@ -1,0 +1,54 @@
+//! UpdateFeatures (KIP-584). v1: kinds of upgrades, and a dry run. v2: one result for all of them.
+
+use milena_base::ErrorCode;
+use milena_metadata::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION};
+use milena_node_dirs::takeover::unfinished;
+use milena_protocol::{Str, UpdateFeaturesRequest, UpdateFeaturesResponse};
+
+use super::{Api, Broker, Caller, Needs, On, Operation, Outbox, Reply, Resource, to_controller};
+
+pub(super) const API: Api = Api {
+    on: On::Both,
+    quick: false,
+};
+
+/// With any of them, records are written that brokers of ZooKeeper's time can't read.
+const NEWER_THAN_ZOOKEEPER: [&str; 4] = [
+    GROUP_VERSION,
+    TRANSACTION_VERSION,
+    SHARE_VERSION,
+    STREAMS_VERSION,
+];
+
+pub(super) fn handle(
+    broker: &Broker,
+    caller: &Caller,
+    request: UpdateFeaturesRequest,
+    out: &mut Outbox,
+) -> Reply {
+    let may = caller.need(Operation::Alter, Resource::Cluster).is_ok();
+    if let (true, Some(feature)) = (may, kept_back(broker, &request)) {
+        let why = format!(
+            "{feature} stays 0 while the cluster can go back to ZooKeeper: kafka-cluster.sh finalize-migration"
+        );
+        return caller.answer(&UpdateFeaturesResponse {
+            error_code: ErrorCode::InvalidUpdateVersion.code(),
+            error_message: Some(Str::from(why)),
+            ..UpdateFeaturesResponse::default()
+        });
+    }
+    let needs = Needs::Cluster(Operation::Alter);
+    to_controller(broker, caller, request, needs, out)
+}
+
+/// The first feature that waits until the migration is final.
+fn kept_back<'a>(broker: &Broker, request: &'a UpdateFeaturesRequest) -> Option<&'a str> {
+    if !unfinished::is_unfinished(&broker.view.image()) {
+        return None;
+    }
+    let mut updates = request.feature_updates.iter();
+    let found = updates.find(|update| {
+        update.max_version_level > 0 && NEWER_THAN_ZOOKEEPER.contains(&&*update.feature)
+    });
+    found.map(|update| &*update.feature)
+}

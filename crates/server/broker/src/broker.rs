@@ -1,0 +1,60 @@
+//! What handlers and mailboxes work with: what this node knows, what it hosts, which requests wait, what share groups have, and what
+//! clients tell of themselves.
+
+use std::sync::Arc;
+
+use milena_base::{Now, Prng};
+use milena_config::NodeConfig;
+use milena_connection::Incoming;
+
+use crate::events::caller::{Caller, ClientEnd};
+use crate::events::reply::ConnectionId;
+use crate::partitions::Partitions;
+use crate::partitions::dirs::Dirs;
+use crate::shares::Shares;
+use crate::survey::Surveyed;
+use crate::telemetry::Telemetry;
+use crate::view::View;
+use crate::view::settings::Settings;
+use crate::waiting::Waiting;
+
+/// The parts of a node that all its threads share. Each knows those before it. A function takes the part that it needs.
+#[derive(Clone)]
+pub struct Broker {
+    pub view: Arc<View>,
+    pub partitions: Arc<Partitions>,
+    pub waiting: Arc<Waiting>,
+    pub shares: Arc<Shares>,
+    pub surveyed: Arc<Surveyed>,
+    pub telemetry: Arc<Telemetry>,
+}
+
+impl Broker {
+    pub fn new(settings: Settings, config: NodeConfig, dirs: Dirs, mut prng: Prng) -> Broker {
+        let telemetry = Telemetry::new(&config, prng.fork());
+        let view = Arc::new(View::new(settings, config));
+        let partitions = Arc::new(Partitions::new(view.clone(), dirs));
+        let waiting = Arc::new(Waiting::new(partitions.clone(), prng));
+        Broker {
+            view,
+            partitions,
+            shares: Arc::new(Shares::new(waiting.clone())),
+            waiting,
+            surveyed: Arc::default(),
+            telemetry: Arc::new(telemetry),
+        }
+    }
+
+    /// A client's connection has ended: nothing is kept for it any more.
+    pub fn hung_up(&self, connection: ConnectionId) {
+        self.waiting.hung_up(connection);
+        self.telemetry.clients.hung_up(connection.0);
+    }
+
+    /// The client that sent a request over a connection.
+    pub fn caller(&self, from: &ClientEnd, incoming: &Incoming, now: Now) -> Caller {
+        let mut caller = Caller::new(from, incoming, now);
+        caller.authorizer = self.view.authorizer();
+        caller
+    }
+}

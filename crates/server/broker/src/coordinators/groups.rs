@@ -1,0 +1,375 @@
+//! The groups' mailbox, beside what those of all coordinators do: offsets within transactions, and topics that change.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use milena_base::{ErrorCode, Now, Prng, Uuid};
+use milena_config::{GroupSettings, Value};
+use milena_coordinator::{Effect, Producer, Request, RequestContext, Response};
+use milena_group::{
+    ConsumerGroupSettings, DeletedTopic, GroupConfig, GroupCoordinator, GroupShared,
+    StreamsGroupSettings, Topics, TopicsChanged, TopicsDeleted,
+};
+use milena_metadata::ConfigResource;
+use milena_node_dirs::takeover::unfinished;
+use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use milena_protocol::{DescribeShareGroupOffsetsRequest, Str};
+use milena_records::Codec;
+use milena_replica::TransactionCheck;
+
+use crate::broker::Broker;
+use crate::coordinators::asked;
+use crate::coordinators::group_states::GroupStates;
+use crate::coordinators::mailbox::{Coordinator, Duties, EffectOf};
+use crate::events::coordinators::{self, AnswerTo, FrontOf, GroupsAsker, GroupsEvent, GroupsKind};
+use crate::events::reply::{Outbox, ReplyTo};
+use crate::events::survey::{SeenGroups, SurveyEvent};
+use crate::view::remembered::Remembered;
+use crate::view::{View, configs, topics};
+use crate::waiting::Waiting;
+use crate::waiting::parked::Cause;
+
+/// The groups' mailbox.
+pub type Groups = Coordinator<GroupDuties>;
+
+/// The coordinator's view of the topics that exist.
+struct ImageTopics {
+    view: Arc<View>,
+    streams: Remembered<Option<StreamsGroupSettings>>,
+}
+
+impl Topics for ImageTopics {
+    fn name(&self, id: Uuid) -> Option<Str> {
+        self.view.topic_name(id)
+    }
+
+    fn id(&self, name: &str) -> Option<Uuid> {
+        self.view.topic_id(name)
+    }
+
+    fn has_partition(&self, name: &str, partition: i32) -> bool {
+        let image = self.view.image();
+        let topic = image.topics.named(name);
+        topic.is_some_and(|topic| topic.partitions.contains_key(&partition))
+    }
+
+    fn partitions(&self, name: &str) -> Option<i32> {
+        let image = self.view.image();
+        let topic = image.topics.named(name)?;
+        i32::try_from(topic.partitions.len()).ok()
+    }
+
+    fn racks(&self, name: &str) -> Option<Vec<Vec<Str>>> {
+        let image = self.view.image();
+        let topic = image.topics.named(name)?;
+        let racks = |replicas: &[i32]| {
+            let brokers = replicas.iter().filter_map(|id| image.cluster.broker(*id));
+            let mut racks: Vec<Str> = brokers.filter_map(|broker| broker.rack.clone()).collect();
+            racks.sort();
+            racks
+        };
+        Some(
+            topic
+                .partitions
+                .values()
+                .map(|p| racks(&p.replicas))
+                .collect(),
+        )
+    }
+
+    fn names(&self) -> Vec<Str> {
+        let image = self.view.image();
+        image
+            .topics
+            .by_name()
+            .map(|topic| topic.name.clone())
+            .collect()
+    }
+
+    fn version(&self) -> i64 {
+        self.view.image().provenance.offset.0
+    }
+
+    fn consumer_protocol(&self) -> bool {
+        self.serves("consumer", "group.version")
+    }
+
+    fn may_go_back(&self) -> bool {
+        unfinished::is_unfinished(&self.view.image())
+    }
+
+    fn consumer_settings(&self, group_id: &str) -> Option<ConsumerGroupSettings> {
+        self.settings("consumer", group_id)
+    }
+
+    fn share_protocol(&self) -> bool {
+        self.view.image().features.level("share.version") > 0
+    }
+
+    fn share_settings(&self, group_id: &str) -> Option<ConsumerGroupSettings> {
+        self.settings("share", group_id)
+    }
+
+    fn streams_protocol(&self) -> bool {
+        self.serves("streams", "streams.version")
+    }
+
+    fn streams_settings(&self, group_id: &str) -> Option<StreamsGroupSettings> {
+        self.streams
+            .of(&self.view, group_id, || self.streams_of(group_id))
+    }
+}
+
+impl ImageTopics {
+    fn streams_of(&self, group_id: &str) -> Option<StreamsGroupSettings> {
+        let settings = self.group_settings(group_id)?;
+        let long = |key: &str| settings.number(&format!("streams.{key}"));
+        let number = |key| i32::try_from(long(key)).unwrap_or(i32::MAX);
+        let tags = match settings.value("streams.rack.aware.assignment.tags") {
+            Some(Value::List(tags)) => tags.iter().map(|tag| Str::copy(tag)).collect(),
+            _ => Vec::new(),
+        };
+        let assignor = settings.value("streams.assignor.name");
+        let assignor = assignor.map_or("sticky".into(), Value::to_text);
+        Some(StreamsGroupSettings {
+            session_timeout_ms: number("session.timeout.ms"),
+            heartbeat_interval_ms: number("heartbeat.interval.ms"),
+            assignment_interval_ms: number("assignment.interval.ms"),
+            initial_rebalance_delay_ms: number("initial.rebalance.delay.ms"),
+            standby_replicas: number("num.standby.replicas"),
+            task_offset_interval_ms: number("task.offset.interval.ms"),
+            acceptable_recovery_lag: long("acceptable.recovery.lag"),
+            rack_tags: tags,
+            assignor: assignor.into(),
+        })
+    }
+
+    /// Whether this broker is to serve a protocol, and the cluster has its feature.
+    fn serves(&self, protocol: &str, feature: &str) -> bool {
+        let layers = self.view.layers();
+        let protocols = layers
+            .current()
+            .list("group.coordinator.rebalance.protocols");
+        let level = self.view.image().features.level(feature);
+        level > 0 && protocols.iter().any(|name| name == protocol)
+    }
+
+    /// Read anew each time: both a group's configs and the broker's may change.
+    fn settings(&self, kind: &str, group_id: &str) -> Option<ConsumerGroupSettings> {
+        let own = self
+            .view
+            .image()
+            .configs
+            .get(&ConfigResource::group(group_id));
+        let layers = self.view.layers();
+        let broker = layers.current();
+        if own.is_empty() {
+            let of_broker = |key| broker.int(&format!("group.{kind}.{key}"));
+            return Some(ConsumerGroupSettings {
+                session_timeout_ms: of_broker("session.timeout.ms"),
+                heartbeat_interval_ms: of_broker("heartbeat.interval.ms"),
+                assignment_interval_ms: of_broker("assignment.interval.ms"),
+            });
+        }
+        let settings = self.group_settings(group_id)?;
+        let number = |key| {
+            let number = settings.number(&format!("{kind}.{key}"));
+            i32::try_from(number).unwrap_or(i32::MAX)
+        };
+        Some(ConsumerGroupSettings {
+            session_timeout_ms: number("session.timeout.ms"),
+            heartbeat_interval_ms: number("heartbeat.interval.ms"),
+            assignment_interval_ms: number("assignment.interval.ms"),
+        })
+    }
+
+    /// `None`: a value was stored that can't be read.
+    fn group_settings(&self, group_id: &str) -> Option<GroupSettings> {
+        let own = configs::own(&self.view.image(), &ConfigResource::group(group_id));
+        GroupSettings::resolve(self.view.layers().current(), &own).ok()
+    }
+}
+
+/// What the group coordinator does beside what all coordinators do.
+pub struct GroupDuties {
+    /// What speaks for the next transactional batch of a partition's producer, until that is appended or the request that
+    /// brought it is answered.
+    txn_check: BTreeMap<(i32, i64), (ReplyTo, TransactionCheck)>,
+    waiting: Arc<Waiting>,
+    states: GroupStates,
+}
+
+impl Groups {
+    /// `load_bytes`: how much is read at once when a partition is loaded (`offsets.load.buffer.size`); `codec`: that
+    /// of the batches written (`offsets.topic.compression.codec`).
+    pub fn new(
+        broker: Broker,
+        config: GroupConfig,
+        load_bytes: u32,
+        codec: Codec,
+        prng: Prng,
+    ) -> Groups {
+        let layers = broker.view.layers();
+        let initialize_for = "group.share.initialize.retry.interval.ms";
+        let initialize_for = layers.current().millis(initialize_for);
+        let partitions = broker.view.settings.offsets_topic_partitions;
+        let shared = GroupShared {
+            config: Arc::new(config),
+            topics: Arc::new(ImageTopics {
+                view: broker.view.clone(),
+                streams: Remembered::default(),
+            }),
+        };
+        let coordinator = GroupCoordinator::new(shared, partitions, prng);
+        let duties = GroupDuties {
+            txn_check: BTreeMap::new(),
+            waiting: broker.waiting.clone(),
+            states: GroupStates::new(broker.clone(), initialize_for),
+        };
+        Groups::with(duties, broker, coordinator, load_bytes, codec)
+    }
+}
+
+impl Duties for GroupDuties {
+    type Kind = GroupsKind;
+    const TOPIC: &'static str = topics::CONSUMER_OFFSETS;
+    const CONTENT: &'static str = "groups and offsets";
+
+    fn told(
+        &mut self,
+        event: GroupsEvent,
+        front: &mut FrontOf<GroupsKind>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        match event {
+            GroupsEvent::TxnOffsetCommit { asked, txn_check } => {
+                let (to, request) = (asked.caller.to, &asked.request);
+                let producer = (front.shard_of(&request.group_id), request.producer_id);
+                self.txn_check.insert(producer, (to, txn_check));
+                let to = |amends| AnswerTo::Other(GroupsAsker::Producer(to, amends, producer));
+                asked::ask::<GroupsKind, _>(*asked, to, front, now);
+            }
+            GroupsEvent::EndTransaction {
+                shard,
+                marker,
+                asker,
+            } => {
+                let to = AnswerTo::Other(GroupsAsker::Marker(asker));
+                front.end_transaction(to, shard, marker, now);
+            }
+            GroupsEvent::TopicDeleted { id, name } => {
+                let deleted = TopicsDeleted([DeletedTopic { id, name }].into());
+                front.tell_all(&deleted, now);
+            }
+            GroupsEvent::StateSaid {
+                gather,
+                partition,
+                said,
+            } => {
+                if let Some((shard, told)) = self.states.said(gather, partition, said, now, out) {
+                    front.tell(shard, told, now);
+                }
+            }
+            GroupsEvent::EndSaid(answer) => {
+                if let Some((shard, told)) = self.states.end_said(answer) {
+                    front.tell(shard, told, now);
+                }
+            }
+            GroupsEvent::Survey { shares } => survey(front, shares, now, out),
+            GroupsEvent::TopicsChanged { names, created } => {
+                let names = names.into();
+                front.tell_all(&TopicsChanged { names, created }, now);
+                // Said after the elections: a client that looks for a coordinator finds it at work.
+                self.waiting.happened(Cause::InternalTopic, out);
+            }
+        }
+    }
+
+    fn answer(&mut self, to: GroupsAsker, answer: Box<dyn Response>, _: Now, out: &mut Outbox) {
+        match to {
+            GroupsAsker::Producer(to, amends, producer) => {
+                let is_its = |(of, _): &(ReplyTo, TransactionCheck)| *of == to;
+                if self.txn_check.get(&producer).is_some_and(is_its) {
+                    self.txn_check.remove(&producer);
+                }
+                coordinators::answer(to, amends, answer, out);
+            }
+            GroupsAsker::Marker(_) => unreachable!("a marker has no answer but that it is written"),
+            GroupsAsker::Survey => {
+                let answer: Box<dyn Any> = answer;
+                out.posts.extend(
+                    answer
+                        .downcast()
+                        .ok()
+                        .map(|told| SurveyEvent::Shares(told).into()),
+                );
+            }
+        }
+    }
+
+    fn carry_out(
+        &mut self,
+        effect: EffectOf<GroupsKind>,
+        _: &mut FrontOf<GroupsKind>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        match effect {
+            Effect::TransactionEnded {
+                to: AnswerTo::Other(GroupsAsker::Marker(asker)),
+                error,
+            } => asker.told(as_leader(error), out),
+            Effect::Task(task) => self.states.begin(task, now, out),
+            _ => {}
+        }
+    }
+
+    fn txn_check(&mut self, shard: i32, producer: Producer) -> TransactionCheck {
+        let said = self.txn_check.remove(&(shard, producer.id));
+        said.map_or(TransactionCheck::AlreadyOpen, |(_, txn_check)| txn_check)
+    }
+
+    fn is_quick(event: &GroupsEvent) -> bool {
+        matches!(
+            event,
+            GroupsEvent::TxnOffsetCommit { .. } | GroupsEvent::EndTransaction { .. }
+        )
+    }
+}
+
+/// Tells of the groups as they are committed. `shares`: how far the share groups are follows.
+fn survey(front: &mut FrontOf<GroupsKind>, shares: bool, now: Now, out: &mut Outbox) {
+    let runtime = front.runtime();
+    let mut seen = SeenGroups::default();
+    for shard in runtime.active() {
+        if let Some((shard, committed)) = runtime.peek(shard) {
+            seen.groups.extend(shard.seen(&committed, now.mono));
+            seen.offsets.push(committed.offsets);
+        }
+    }
+    let of_shares = seen.groups.iter().filter(|group| group.kind == "share");
+    let groups = of_shares.map(|group| DescribeShareGroupOffsetsRequestGroup {
+        group_id: group.id.clone(),
+        topics: None,
+    });
+    let groups: Vec<_> = groups.filter(|_| shares).collect();
+    seen.awaits_shares = !groups.is_empty();
+    out.post(SurveyEvent::Groups(Box::new(seen)));
+    if !groups.is_empty() {
+        let context = RequestContext::own(1);
+        let request = DescribeShareGroupOffsetsRequest { groups };
+        request.ask(front, AnswerTo::Other(GroupsAsker::Survey), context, now);
+    }
+}
+
+/// The error that a partition's leader answers: Kafka has the same one where the coordinator has moved.
+fn as_leader(error: ErrorCode) -> ErrorCode {
+    match error {
+        ErrorCode::CoordinatorNotAvailable
+        | ErrorCode::CoordinatorLoadInProgress
+        | ErrorCode::NotCoordinator => ErrorCode::NotLeaderOrFollower,
+        other => other,
+    }
+}

@@ -1,0 +1,344 @@
+//! Looks at what the coordinators here have, every few seconds while somebody reads the metrics, and once a minute for the console's history
+//! of lags. The committed offsets come first, then the ends
+//! of their partitions from those that lead them, Apache Kafka's brokers too; so a lag is never less than nothing.
+
+mod leaders;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_base::{BrokerId, Instant, Now, Timestamp, TopicIdPartition};
+use milena_group::OffsetTable;
+use milena_metadata::Image;
+use milena_protocol::DescribeShareGroupOffsetsResponse;
+use milena_txn::{State, Transactions};
+
+use crate::broker::Broker;
+use crate::events::coordinators::{GroupsEvent, TxnEvent};
+use crate::events::mailbox::Mailbox;
+use crate::events::peers::PeerAnswer;
+use crate::events::reply::Outbox;
+use crate::events::survey::{SeenGroups, SurveyEvent};
+use crate::survey::{Growth, Named, SharePlace, Survey};
+use leaders::{Calls, Said};
+
+/// Metrics are read every minute or more often; nobody reads them any more after three.
+const WANTED_FOR: Duration = Duration::from_secs(180);
+const SURVEY_EVERY: Duration = Duration::from_secs(5);
+const HISTORY_WANTED_FOR: Duration = Duration::from_secs(24 * 3600);
+/// A little less than a minute, so that each minute has a sample.
+const HISTORY_EVERY: Duration = Duration::from_secs(55);
+/// Many offsets take a while to go through: then the next survey comes later, by a second for so many.
+const OFFSETS_A_SECOND: usize = 20_000;
+/// Each partition of a share group is a question of its own.
+const SHARES_EVERY: Duration = Duration::from_secs(15);
+/// How long a survey waits for the share coordinators.
+const SHARES_PATIENCE: Duration = Duration::from_secs(2);
+
+/// The mailbox that surveys the coordinators.
+pub struct Surveyor {
+    broker: Broker,
+    wanted_until: Instant,
+    history_until: Instant,
+    /// The survey before: it knows how the partitions have grown.
+    last: Option<Arc<Survey>>,
+    /// When the next survey begins; never where nobody wants one.
+    next: Instant,
+    next_shares: Instant,
+    shares: Vec<SharePlace>,
+    open_since: Option<Timestamp>,
+    /// The groups of a survey that waits for the share coordinators, until this time.
+    held: Option<(Instant, Box<SeenGroups>)>,
+    begun: Option<Begun>,
+    calls: Calls,
+    stopped: bool,
+}
+
+/// A survey that waits for other brokers.
+struct Begun {
+    survey: Survey,
+    /// The ends are known: what is asked for now is when records were appended.
+    has_ends: bool,
+}
+
+impl Surveyor {
+    pub(crate) fn new(broker: Broker) -> Surveyor {
+        let layers = broker.view.layers();
+        let console = layers.current().text("console.listener");
+        let (history_until, next) = match console.is_some_and(|at| !at.trim().is_empty()) {
+            true => (Instant::NEVER, Instant::ZERO + SURVEY_EVERY),
+            false => (Instant::ZERO, Instant::NEVER),
+        };
+        drop(layers);
+        Surveyor {
+            broker,
+            wanted_until: Instant::ZERO,
+            history_until,
+            last: None,
+            next,
+            next_shares: Instant::ZERO,
+            shares: Vec::new(),
+            open_since: None,
+            held: None,
+            begun: None,
+            calls: Calls::default(),
+            stopped: false,
+        }
+    }
+
+    fn wanted(&mut self, now: Now) {
+        if now.mono >= self.wanted_until {
+            self.next = now.mono;
+        }
+        self.wanted_until = now.mono + WANTED_FOR;
+    }
+
+    fn history_wanted(&mut self, now: Now) {
+        self.history_until = self.history_until.max(now.mono + HISTORY_WANTED_FOR);
+        if self.next == Instant::NEVER {
+            self.next = now.mono;
+        }
+    }
+
+    /// Forgets what nobody has asked for lately, and begins a survey for the rest.
+    fn due(&mut self, now: Now, out: &mut Outbox) {
+        let for_metrics = now.mono < self.wanted_until;
+        if !for_metrics {
+            self.shares.clear();
+            self.broker.surveyed.set(None);
+        }
+        self.next = match (for_metrics, now.mono < self.history_until) {
+            (true, _) => now.mono + SURVEY_EVERY,
+            (false, true) => now.mono + HISTORY_EVERY,
+            (false, false) => {
+                (self.next, self.last) = (Instant::NEVER, None);
+                return self.broker.surveyed.forget_history();
+            }
+        };
+        if self.held.is_some() || self.begun.is_some() {
+            return;
+        }
+        let shares = for_metrics && now.mono >= self.next_shares;
+        if shares {
+            self.next_shares = now.mono + SHARES_EVERY;
+        }
+        out.post(TxnEvent::Survey);
+        out.post(GroupsEvent::Survey { shares });
+    }
+
+    fn take_shares(&mut self, told: &DescribeShareGroupOffsetsResponse) {
+        self.shares.clear();
+        for group in &told.groups {
+            for topic in &group.topics {
+                let known = topic.partitions.iter();
+                let known = known.filter(|p| p.error_code == 0 && p.start_offset >= 0);
+                self.shares.extend(known.map(|partition| SharePlace {
+                    group: group.group_id.clone(),
+                    partition: (topic.topic_name.clone(), partition.partition_index),
+                    offset: partition.start_offset,
+                    lag: (partition.lag >= 0).then_some(partition.lag),
+                }));
+            }
+        }
+    }
+
+    fn begin(&mut self, seen: SeenGroups, now: Now, out: &mut Outbox) {
+        let read = seen.offsets.iter().map(OffsetTable::len).sum::<usize>();
+        self.next += Duration::from_secs((read / OFFSETS_A_SECOND) as u64);
+        // Without a share group nobody is asked, so no answer replaces what the last one had.
+        if !seen.groups.iter().any(|group| group.kind == "share") {
+            self.shares.clear();
+        }
+        let shares = self.shares.clone();
+        let mut survey = Survey {
+            groups: seen.groups,
+            offsets: seen.offsets,
+            shares,
+            partitions: BTreeMap::new(),
+            open_since: self.open_since,
+        };
+        let before = self.last.take();
+        let image = self.broker.view.image();
+        let mut elsewhere: BTreeMap<BrokerId, Vec<Named>> = BTreeMap::new();
+        for (name, least) in least_offsets(&survey) {
+            let Some((id, leader)) = leader_of(&image, &name) else {
+                continue;
+            };
+            let known = before.as_ref().and_then(|b| b.partitions.get(&name));
+            let mut growth = known.cloned().unwrap_or_default();
+            growth.forget_before(least);
+            match leader == self.broker.view.node() {
+                true => self.look_at(id, &mut growth, now),
+                false if leader.0 >= 0 => elsewhere.entry(leader).or_default().push(name.clone()),
+                false => {}
+            }
+            survey.partitions.insert(name, growth);
+        }
+        for (leader, partitions) in elsewhere {
+            self.calls.ask_ends(leader, partitions, now, out);
+        }
+        self.begun = Some(Begun {
+            survey,
+            has_ends: false,
+        });
+        self.go_on(now, out);
+    }
+
+    fn look_at(&self, id: TopicIdPartition, growth: &mut Growth, now: Now) {
+        if let Some(hosted) = self.broker.partitions.hosted(id) {
+            growth.saw(hosted.partition.high_watermark().0, now.wall.0);
+        }
+    }
+
+    /// Does what is next in a survey that waits for nobody.
+    fn go_on(&mut self, now: Now, out: &mut Outbox) {
+        while self.calls.are_over()
+            && let Some(mut begun) = self.begun.take()
+        {
+            if begun.has_ends {
+                return self.finish(Arc::new(begun.survey), now);
+            }
+            begun.has_ends = true;
+            self.date_oldest(&mut begun.survey, now, out);
+            self.begun = Some(begun);
+        }
+    }
+
+    fn finish(&mut self, survey: Arc<Survey>, now: Now) {
+        if self.next == Instant::NEVER {
+            return;
+        }
+        self.broker.surveyed.add_to_history(&survey, now);
+        // Whoever reads the metrics again is not to find what was true when the last one left.
+        let is_wanted = now.mono < self.wanted_until;
+        self.broker.surveyed.set(is_wanted.then(|| survey.clone()));
+        self.last = Some(survey);
+    }
+
+    /// Finds out when records were appended that groups want next, where no earlier survey has seen them come.
+    fn date_oldest(&mut self, survey: &mut Survey, now: Now, out: &mut Outbox) {
+        let mut undated: BTreeMap<Named, BTreeSet<i64>> = BTreeMap::new();
+        let mut look = |name: Named, offset: i64| {
+            let growth = survey.partitions.get(&name);
+            let appended = growth.and_then(|growth| growth.appended(offset, now.wall.0));
+            if appended.is_some_and(|appended| !appended.is_exact) {
+                undated.entry(name).or_default().insert(offset);
+            }
+        };
+        for (key, committed) in survey.offsets.iter().flat_map(OffsetTable::iter) {
+            look((key.topic.clone(), key.partition), committed.offset);
+        }
+        for place in &survey.shares {
+            look(place.partition.clone(), place.offset);
+        }
+        let image = self.broker.view.image();
+        let mut elsewhere: BTreeMap<BrokerId, Vec<(Named, i64)>> = BTreeMap::new();
+        for (name, offsets) in undated {
+            match leader_of(&image, &name) {
+                Some((id, leader)) if leader == self.broker.view.node() => {
+                    let growth = survey.partitions.entry(name).or_default();
+                    leaders::date_here(&self.broker.partitions, id, &offsets, growth);
+                }
+                // One of them now: the others follow with the next surveys.
+                Some((_, leader)) if leader.0 >= 0 => {
+                    let asked = offsets.first().map(|offset| (name, *offset));
+                    elsewhere.entry(leader).or_default().extend(asked);
+                }
+                _ => {}
+            }
+        }
+        for (leader, offsets) in elsewhere {
+            self.calls.ask_dates(leader, offsets, now, out);
+        }
+    }
+
+    fn answered(&mut self, answer: PeerAnswer, now: Now, out: &mut Outbox) {
+        let said = self.calls.answered(answer);
+        if let Some(begun) = &mut self.begun {
+            for (name, said) in said {
+                let growth = begun.survey.partitions.entry(name).or_default();
+                match said {
+                    Said::End(end) => growth.saw(end, now.wall.0),
+                    Said::Timestamp(offset, timestamp) => growth.learned(offset, timestamp),
+                }
+            }
+        }
+        self.go_on(now, out);
+    }
+}
+
+/// When the oldest open transaction began. One that is being ended still holds up its readers.
+fn open_since(shards: &[Transactions]) -> Option<Timestamp> {
+    let transactions = shards.iter().flat_map(|shard| shard.values());
+    let open = transactions.filter(|txn| txn.state == State::Ongoing || txn.state.is_prepared());
+    open.map(|txn| Timestamp(txn.start_ms)).min()
+}
+
+/// The partitions that groups read, each with the first record that one of them wants.
+fn least_offsets(survey: &Survey) -> BTreeMap<Named, i64> {
+    let mut least = BTreeMap::new();
+    let mut note = |name: Named, offset: i64| {
+        let known = least.entry(name).or_insert(offset);
+        *known = offset.min(*known);
+    };
+    for (key, committed) in survey.offsets.iter().flat_map(OffsetTable::iter) {
+        note((key.topic.clone(), key.partition), committed.offset);
+    }
+    for place in &survey.shares {
+        note(place.partition.clone(), place.offset);
+    }
+    least
+}
+
+/// −1 stands for a partition without leader.
+fn leader_of(image: &Image, (topic, partition): &Named) -> Option<(TopicIdPartition, BrokerId)> {
+    let topic = image.topics.named(topic)?;
+    let leader = topic.partitions.get(partition)?.leader;
+    Some((
+        TopicIdPartition::new(topic.id, *partition),
+        BrokerId(leader),
+    ))
+}
+
+impl Mailbox for Surveyor {
+    type Event = SurveyEvent;
+
+    fn step(&mut self, event: SurveyEvent, now: Now, out: &mut Outbox) {
+        match event {
+            SurveyEvent::Wanted => self.wanted(now),
+            SurveyEvent::HistoryWanted => self.history_wanted(now),
+            SurveyEvent::Groups(seen) if seen.awaits_shares => {
+                self.held = Some((now.mono + SHARES_PATIENCE, seen));
+            }
+            SurveyEvent::Groups(seen) => self.begin(*seen, now, out),
+            SurveyEvent::Shares(told) => {
+                self.take_shares(&told);
+                if let Some((_, seen)) = self.held.take() {
+                    self.begin(*seen, now, out);
+                }
+            }
+            SurveyEvent::Transactions(shards) => self.open_since = open_since(&shards),
+            SurveyEvent::Answered(answer) => self.answered(answer, now, out),
+            SurveyEvent::Stop => self.stopped = true,
+        }
+    }
+
+    fn tick(&mut self, now: Now, out: &mut Outbox) {
+        if let Some((_, seen)) = self.held.take_if(|(until, _)| *until <= now.mono) {
+            self.begin(*seen, now, out);
+        }
+        if self.next <= now.mono {
+            self.due(now, out);
+        }
+    }
+
+    fn deadline(&self) -> Instant {
+        let held = self.held.as_ref().map_or(Instant::NEVER, |held| held.0);
+        self.next.min(held)
+    }
+
+    fn is_finished(&self) -> bool {
+        self.stopped
+    }
+}

@@ -1,0 +1,211 @@
+//! What the active controller, or the leader of its quorum, is asked: by clients of this node, by this node itself, and by
+//! other nodes.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use milena_base::{ErrorCode, Instant};
+use milena_connection::call;
+use milena_controller::{ControllerAnswer, ControllerRequest, RequestContext};
+use milena_metadata::Image;
+use milena_protocol::{
+    ApiKey, EncodeError, FetchRequest, FetchResponse, Message, Refuse, RequestHeader, Str, Writer,
+};
+use milena_raft::RaftRequest;
+
+use super::caller::{Amends, Caller, Operation, Resource};
+use super::peers::PeerRequest;
+use super::reply::{Outbox, ReplyTo};
+
+/// What happens with the answer to this node's own request.
+pub trait Then: fmt::Debug + Send + Sync {
+    fn answered(self: Arc<Self>, answer: ControllerAnswer, out: &mut Outbox);
+}
+
+/// The rights that a client needs for what it asks of the controller.
+#[derive(Clone, Copy)]
+pub enum Needs {
+    /// One right on the cluster, for the whole request.
+    Cluster(Operation),
+    /// A right for each resource that the request names. A resource that the client may not touch leaves the request and is refused in the answer.
+    Each(fn(&Caller, &Image, &mut ControllerRequest, &mut Amends)),
+}
+
+impl fmt::Debug for Needs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Needs::Cluster(operation) => write!(f, "{operation:?} on the cluster"),
+            Needs::Each(_) => f.write_str("a right for each"),
+        }
+    }
+}
+
+/// The client that asks.
+#[derive(Debug)]
+pub struct Client {
+    pub caller: Caller,
+    /// `None` once the rights were checked.
+    pub needs: Option<Needs>,
+    pub amends: Amends,
+}
+
+/// What is asked.
+#[derive(Clone, Debug)]
+pub enum QuorumRequest {
+    Controller(Box<ControllerRequest>, RequestContext),
+    Quorum(RaftRequest),
+}
+
+impl PeerRequest for QuorumRequest {
+    fn api(&self) -> ApiKey {
+        match self {
+            QuorumRequest::Controller(request, _) => request.api_key(),
+            QuorumRequest::Quorum(request) => raft_api(request),
+        }
+    }
+
+    fn frame(
+        &self,
+        version: i16,
+        correlation_id: i32,
+        client_id: Option<Str>,
+    ) -> Result<Bytes, EncodeError> {
+        let header = RequestHeader {
+            request_api_key: self.api().code(),
+            request_api_version: version,
+            correlation_id,
+            client_id,
+        };
+        call::encode_with(header, |w| match self {
+            QuorumRequest::Controller(request, _) => request.encode(w, version),
+            QuorumRequest::Quorum(request) => encode_raft(request, w, version),
+        })
+    }
+}
+
+/// One request to the active controller.
+#[derive(Debug)]
+pub struct Ask {
+    pub wanted: QuorumRequest,
+    /// `None` where this node itself asks.
+    pub client: Option<Client>,
+    /// Gets the answer in place of the client. Where there is neither, the committed records tell.
+    pub then: Option<Arc<dyn Then>>,
+    /// Whether the request may go on to another node: it came from a client of a broker listener here, or from this node.
+    pub travels: bool,
+    /// When the request is given up; [`Instant::NEVER`] until the mailbox that sends it has set a time.
+    pub deadline: Instant,
+}
+
+impl Ask {
+    /// A request of this node itself.
+    pub fn own(request: impl Into<ControllerRequest>, then: Option<Arc<dyn Then>>) -> Ask {
+        let request = Box::new(request.into());
+        let context = RequestContext {
+            version: request.api_key().max_version(),
+            forwarded: true,
+            own: true,
+            ..RequestContext::default()
+        };
+        Ask {
+            wanted: QuorumRequest::Controller(request, context),
+            client: None,
+            then,
+            travels: true,
+            deadline: Instant::NEVER,
+        }
+    }
+
+    /// The client's connection and version, where a client asked.
+    pub fn reply_to(&self) -> Option<ReplyTo> {
+        self.client.as_ref().map(|client| client.caller.to)
+    }
+
+    /// The client is held back behind the answer, at least for so long.
+    pub fn hold_back(&mut self, ms: i32) {
+        if let Some(client) = &mut self.client {
+            let told = &mut client.caller.to.throttle_time_ms;
+            *told = ms.max(*told);
+        }
+    }
+
+    /// Checks the client's rights, once: on the node that carries out the request.
+    pub fn authorise(&mut self, image: &Image) -> Result<(), ErrorCode> {
+        let Some(client) = &mut self.client else {
+            return Ok(());
+        };
+        match (client.needs.take(), &mut self.wanted) {
+            (Some(Needs::Cluster(operation)), _) => {
+                client.caller.need(operation, Resource::Cluster)
+            }
+            (Some(Needs::Each(look)), QuorumRequest::Controller(request, _)) => {
+                look(&client.caller, image, request, &mut client.amends);
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Hands the answer to the client or mailbox that asked.
+    pub fn answer(self, mut answer: ControllerAnswer, out: &mut Outbox) {
+        if let Some(then) = self.then {
+            then.answered(answer, out);
+        } else if let Some(client) = self.client {
+            client.amends.apply(answer.body(), out);
+            let to = client.caller.to;
+            let answer = to.throttled(&answer, ControllerAnswer::set_throttle_time_ms);
+            let reply = to.answer_with(|w| answer.encode(w, to.version));
+            out.replies.push((to, reply));
+        }
+    }
+
+    /// Answers every part of the request with an error code.
+    pub fn refuse(self, code: ErrorCode, out: &mut Outbox) {
+        match &self.wanted {
+            QuorumRequest::Controller(request, context) => {
+                let refused = request.refused(code, context.version);
+                self.answer(refused, out);
+            }
+            QuorumRequest::Quorum(request) => {
+                if let Some(to) = self.reply_to() {
+                    refuse_raft(request, to, code, out);
+                }
+            }
+        }
+    }
+}
+
+/// Does the same with a request of any kind; `$fetch` with a Fetch, whose refusal has a form of its own.
+macro_rules! with_raft {
+    ($request:expr, $r:ident => $do:expr, $fetch:expr) => {
+        match $request {
+            RaftRequest::Vote($r) => $do,
+            RaftRequest::BeginQuorumEpoch($r) => $do,
+            RaftRequest::EndQuorumEpoch($r) => $do,
+            RaftRequest::Fetch($r) => $fetch($r),
+            RaftRequest::FetchSnapshot($r) => $do,
+            RaftRequest::DescribeQuorum($r) => $do,
+            RaftRequest::AddRaftVoter($r) => $do,
+            RaftRequest::RemoveRaftVoter($r) => $do,
+            RaftRequest::UpdateRaftVoter($r) => $do,
+            RaftRequest::ApiVersions($r) => $do,
+        }
+    };
+}
+
+fn raft_api(request: &RaftRequest) -> ApiKey {
+    with_raft!(request, r => PeerRequest::api(r), PeerRequest::api)
+}
+
+fn encode_raft(request: &RaftRequest, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
+    with_raft!(request, r => r.encode(w, version), |r: &FetchRequest| r.encode(w, version))
+}
+
+fn refuse_raft(request: &RaftRequest, to: ReplyTo, code: ErrorCode, out: &mut Outbox) {
+    let refuse_fetch = |_| FetchResponse {
+        error_code: code.code(),
+        ..FetchResponse::default()
+    };
+    with_raft!(request, r => out.reply(to, &r.refusal(code)), |r| out.reply(to, &refuse_fetch(r)));
+}

@@ -1,0 +1,233 @@
+//! Where an answer belongs, and the ways in which a handler can answer.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use milena_base::ErrorCode;
+pub use milena_connection::Reply;
+use milena_connection::{Frame, Part};
+use milena_coordinator::Response;
+use milena_disk::FileSlice;
+use milena_protocol::{ApiKey, EncodeError, EnvelopeResponse, Message, Writer};
+
+use crate::events::mailbox::Post;
+use crate::events::peers::PeerCall;
+
+/// A connection of the edge; never used twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ConnectionId(pub u64);
+
+/// Where an answer belongs, and in which form it is encoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ReplyTo {
+    pub connection: ConnectionId,
+    /// The answer's place in the order of the connection's answers.
+    pub sequence: u64,
+    pub api: ApiKey,
+    pub version: i16,
+    pub correlation_id: i32,
+    /// How long the client is held back behind the answer, for its quotas' sake.
+    pub throttle_time_ms: i32,
+    /// Where the request came in an Envelope: the answer goes back in one.
+    pub envelope: Option<Enveloped>,
+}
+
+/// The Envelope around a request: its own version and correlation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Enveloped {
+    pub version: i16,
+    pub correlation_id: i32,
+}
+
+impl ReplyTo {
+    /// How long the connection takes no further request: some clients do not wait by themselves.
+    pub fn mutes(&self) -> Duration {
+        Duration::from_millis(self.throttle_time_ms.max(0) as u64)
+    }
+
+    /// Here, and in [`ReplyTo::answer_of`], the throttle time comes into an answer.
+    pub fn throttled<B: Clone>(self, body: &B, set: fn(&mut B, i32)) -> Cow<'_, B> {
+        let mut body = Cow::Borrowed(body);
+        if self.throttle_time_ms > 0 {
+            set(body.to_mut(), self.throttle_time_ms);
+        }
+        body
+    }
+
+    /// Answers with this response. Where it has a value that its version does not allow, the connection is closed: that is a
+    /// fault in the handler, and no reason to end the node.
+    pub fn answer<M: Message>(&self, body: &M, slices: Vec<FileSlice>) -> Reply {
+        let body = &*self.throttled(body, M::set_throttle_time_ms);
+        if self.envelope.is_some() {
+            return self.answer_with(|w| body.encode(w, self.version));
+        }
+        let frame = Frame::response(self.api, self.version, self.correlation_id, body, slices);
+        frame.map_or_else(
+            |why| self.unwritable(&why),
+            |frame| Reply::Now(frame.muting(self.mutes())),
+        )
+    }
+
+    /// As [`ReplyTo::answer`], for a coordinator's answer.
+    pub(crate) fn answer_of(&self, answer: &mut dyn Response) -> Reply {
+        if self.throttle_time_ms > 0 {
+            answer.set_throttle_time_ms(self.throttle_time_ms);
+        }
+        self.answer_with(|w| answer.encode(w, self.version))
+    }
+
+    /// As [`ReplyTo::answer`], for a body that knows how to write itself.
+    pub fn answer_with(
+        &self,
+        encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
+    ) -> Reply {
+        let frame = Frame::response_with(self.api, self.version, self.correlation_id, encode);
+        match (frame, self.envelope) {
+            (Ok(frame), Some(envelope)) => envelope.wrap(&frame),
+            (Ok(frame), None) => Reply::Now(frame.muting(self.mutes())),
+            (Err(why), Some(envelope)) => {
+                self.unwritable(&why);
+                envelope.refused(ErrorCode::UnknownServerError)
+            }
+            (Err(why), None) => self.unwritable(&why),
+        }
+    }
+
+    fn unwritable(&self, why: &EncodeError) -> Reply {
+        let (api, version) = (self.api, self.version);
+        tracing::error!(?api, version, %why, "an answer can't be written; its connection ends");
+        Reply::Close(format!("{api:?} v{version} can't be answered: {why}"))
+    }
+}
+
+impl Enveloped {
+    fn wrap(self, inner: &Frame) -> Reply {
+        let mut bytes = BytesMut::with_capacity(inner.wire_length());
+        for part in &inner.parts {
+            // An answer that is passed on by another node holds no file slices.
+            if let Part::Bytes(part) = part {
+                bytes.extend_from_slice(part);
+            }
+        }
+        self.answer(&EnvelopeResponse {
+            response_data: Some(bytes.freeze().slice(4..)),
+            error_code: ErrorCode::None.code(),
+        })
+    }
+
+    fn answer(self, body: &EnvelopeResponse) -> Reply {
+        let (version, correlation_id) = (self.version, self.correlation_id);
+        let frame = Frame::response(ApiKey::Envelope, version, correlation_id, body, Vec::new());
+        Reply::Now(frame.unwrap_or_else(|why| panic!("Envelope v{version}: {why}")))
+    }
+
+    /// The answer to an Envelope that holds an error code and no response.
+    pub fn refused(self, code: ErrorCode) -> Reply {
+        self.answer(&EnvelopeResponse {
+            response_data: None,
+            error_code: code.code(),
+        })
+    }
+}
+
+/// What a call into the broker causes outside of it. The edge empties it after each call.
+#[derive(Debug, Default)]
+pub struct Outbox {
+    pub replies: Vec<(ReplyTo, Reply)>,
+    pub posts: Vec<Post>,
+    /// The last request was a fetch of another node. These are counted by themselves.
+    pub is_follower_fetch: bool,
+}
+
+impl Outbox {
+    pub fn reply<M: Message>(&mut self, to: ReplyTo, body: &M) {
+        self.replies.push((to, to.answer(body, Vec::new())));
+    }
+
+    pub fn post(&mut self, post: impl Into<Post>) {
+        self.posts.push(post.into());
+    }
+
+    /// Asks another node; the answer is an event of the mailbox that the call names.
+    pub fn call(&mut self, call: PeerCall) {
+        self.posts.push(Post::Call(Box::new(call)));
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.replies.is_empty() && self.posts.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{IpAddr, Ipv4Addr};
+    use std::sync::Arc;
+
+    use bytes::Bytes;
+    use milena_auth::{Principal, Session};
+    use milena_base::Now;
+    use milena_connection::{Incoming, call};
+    use milena_protocol::find_coordinator_response::Coordinator;
+    use milena_protocol::{FindCoordinatorResponse, HeartbeatRequest, HeartbeatResponse};
+
+    use super::*;
+    use crate::events::caller::{Caller, ClientEnd};
+
+    fn caller() -> Caller {
+        let incoming = Incoming {
+            sequence: 1,
+            api: ApiKey::Heartbeat,
+            version: 4,
+            correlation_id: 0,
+            client_id: None,
+            unsupported_version: false,
+            body: Bytes::new(),
+        };
+        let host = IpAddr::V4(Ipv4Addr::LOCALHOST);
+        let client = ClientEnd {
+            connection: ConnectionId(1),
+            host,
+            port: 0,
+            arrived_at: host,
+            listener: 0,
+            session: Arc::new(Session::open(Principal::ANONYMOUS)),
+        };
+        Caller::new(&client, &incoming, Now::default())
+    }
+
+    #[test]
+    fn an_answer_that_its_version_does_not_allow_closes_the_connection() {
+        let to = ReplyTo {
+            api: ApiKey::FindCoordinator,
+            version: 0,
+            ..caller().to
+        };
+        // Version 0 has one coordinator and no list.
+        let response = FindCoordinatorResponse {
+            coordinators: vec![Coordinator::default()],
+            ..Default::default()
+        };
+        let reply = to.answer(&response, Vec::new());
+        assert!(matches!(reply, Reply::Close(_)), "{reply:?}");
+    }
+
+    #[test]
+    fn an_answer_says_how_long_its_client_is_throttled() {
+        for throttle_time_ms in [0, 250] {
+            let to = ReplyTo {
+                throttle_time_ms,
+                ..caller().to
+            };
+            let Reply::Now(frame) = to.answer(&HeartbeatResponse::default(), Vec::new()) else {
+                panic!("it can be written");
+            };
+            assert_eq!(frame.mutes.as_millis(), throttle_time_ms as u128);
+            let [Part::Bytes(bytes)] = &frame.parts[..] else {
+                panic!("{frame:?}");
+            };
+            let answer = call::decode::<HeartbeatRequest>(bytes.slice(4..), 4).unwrap();
+            assert_eq!(answer.throttle_time_ms, throttle_time_ms);
+        }
+    }
+}

@@ -1,0 +1,495 @@
+//! Committed metadata becomes what this broker does: logs opened, roles taken, coordinators elected, and last the
+//! view that requests see.
+//!
+//! # An example
+//! One committed batch of metadata deletes the topic `orders` and creates it anew, with broker 1 as the leader of partition 0 and
+//! broker 2 as its follower. The loader makes one delta of it, and each broker publishes that:
+//! 1. Changed configs reach the logs that are open.
+//! 2. The old `orders-0` is closed, and its directory renamed. Deletions come first, because the new partition needs that name.
+//! 3. The new `orders-0` gets a log. On broker 1 it becomes the leader; on broker 2 a fetcher is told to copy it.
+//! 4. The view gets the new image. Only now does a Metadata request name the new topic, so a client that is sent to broker 1 by this
+//!    answer finds the leader there.
+//! 5. The coordinators hear of the deleted topic, and drop its offsets. The broker's next heartbeat reports the batch's offset.
+//!
+//! A snapshot arrives as a delta, too. So does the whole metadata at a start, which is published once the broker has caught up
+//! (`first`); then many logs are opened side by side (`ahead`).
+
+mod again;
+mod ahead;
+mod elections;
+mod first;
+mod logs;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use milena_base::{
+    BrokerId, Epoch, Instant, Now, Plant, Prng, TopicIdPartition, TopicPartition, Uuid, planted,
+    reached,
+};
+use milena_config::TopicSettings;
+use milena_log::names::DirectoryKind;
+use milena_metadata::{
+    ConfigResource, Delta, Image, LeaderRecoveryState, Loader, Partition as Assigned,
+    PartitionDelta,
+};
+use milena_protocol::Str;
+use milena_replica::Assignment;
+use milena_replica::fetcher::FetchPosition;
+
+use crate::broker::Broker;
+use crate::events::coordinators::{GroupsEvent, LogEvent};
+use crate::events::mailbox::{Mailbox, Post};
+use crate::events::metadata::{LifecycleEvent, MetadataEvent, QuorumEvent};
+use crate::events::replication::{FollowersEvent, Following, InSyncEvent};
+use crate::events::reply::Outbox;
+use crate::events::share_state::ShareStateEvent;
+use crate::events::upkeep::{Chore, CleanerEvent, MovesEvent};
+use crate::partitions::hosted::Hosted;
+use crate::partitions::unopened::UnopenedLog;
+use crate::view::topic_rules;
+use crate::view::topics;
+
+/// The metadata mailbox: it carries out committed metadata on this broker.
+pub struct Publisher {
+    broker: Broker,
+    loader: Loader,
+    prng: Prng,
+    /// The incarnation id of the registration that the first roles wait for; `None` on a controller that is no broker.
+    incarnation: Option<Uuid>,
+    published_once: bool,
+    /// A log ends before what was known to be committed.
+    lacks_records: bool,
+    caught_up: bool,
+    /// Logs that were opened before their partition's turn, and in which directory.
+    ahead: BTreeMap<TopicIdPartition, (usize, ahead::Opened)>,
+    /// The topic that was looked up last, while one delta is published.
+    topic: Option<(String, Arc<TopicSettings>)>,
+    unopened: again::Unopened,
+    /// Directories that were set aside since the last log line about them.
+    strays: Vec<PathBuf>,
+    /// Replicas that a snapshot no longer assigns to this broker, until their logs are set aside.
+    missing_from_snapshot: BTreeSet<TopicIdPartition>,
+    stopped: bool,
+}
+
+impl Publisher {
+    pub fn new(broker: Broker, incarnation: Option<Uuid>, prng: Prng) -> Publisher {
+        Publisher {
+            broker,
+            loader: Loader::default(),
+            prng,
+            incarnation,
+            published_once: false,
+            lacks_records: false,
+            caught_up: false,
+            ahead: BTreeMap::new(),
+            topic: None,
+            unopened: again::Unopened::default(),
+            strays: Vec::new(),
+            missing_from_snapshot: BTreeSet::new(),
+            stopped: false,
+        }
+    }
+
+    fn publish(&mut self, delta: &Delta, now: Now, out: &mut Outbox) {
+        let image = delta.image();
+        self.count_elections(delta);
+        self.topic = None;
+        self.reconfigure(delta, now, out);
+        self.open_ahead(delta, now);
+        let named = |change: &PartitionDelta<'_>| {
+            let id = TopicIdPartition::new(change.topic_id, change.partition);
+            let name = TopicPartition::new(change.topic.name.as_str(), change.partition);
+            (id, name)
+        };
+        // Deleted partitions come first: a topic that was created anew needs the directory names of the deleted one.
+        for change in delta.partitions() {
+            if !change.new.is_some_and(|assigned| self.is_mine(assigned)) {
+                let (id, name) = named(&change);
+                self.unassign(id, &name, now, out);
+            }
+        }
+        for change in delta.partitions() {
+            if let Some(assigned) = change.new.filter(|assigned| self.is_mine(assigned)) {
+                let (id, name) = named(&change);
+                self.assign(image, id, &name, assigned, now, out);
+            }
+        }
+        self.ahead.clear();
+        self.broker.view.set_image(image.clone());
+        self.tell_of_roles(delta.partitions(), out);
+        self.tell_groups_of_topics(delta, out);
+        let mut deleted = Vec::new();
+        for topic in delta.deleted_topics() {
+            deleted.push(topic.id);
+            out.post(GroupsEvent::TopicDeleted {
+                id: topic.id,
+                name: topic.name.clone(),
+            });
+        }
+        if !deleted.is_empty() {
+            out.post(ShareStateEvent::TopicsDeleted(deleted));
+        }
+        let me = image.cluster.broker(self.broker.view.node().0);
+        out.post(LifecycleEvent::Published {
+            offset: image.provenance.offset,
+            is_unfenced: me.is_some_and(|broker| !broker.fenced),
+            cordoned: self
+                .broker
+                .partitions
+                .dirs
+                .cordoned(image.metadata_version()),
+        });
+        if !self.published_once {
+            self.published_once = true;
+            self.broker.partitions.dirs.set_in_use();
+            if self.lacks_records && self.broker.partitions.dirs.were_clean() {
+                reached("a node that was stopped cleanly comes back with less");
+                let key = &self.broker.view.settings.forwarding;
+                let incarnation = key.incarnation(Uuid::random(&mut self.prng));
+                out.post(LifecycleEvent::LogsLackRecords(incarnation));
+            }
+            out.post(LifecycleEvent::LogsLoaded);
+            out.post(Chore::LogsLoaded);
+        }
+    }
+
+    fn me(&self) -> BrokerId {
+        self.broker.view.node()
+    }
+
+    fn is_mine(&self, assigned: &Assigned) -> bool {
+        assigned.replicas.contains(&self.me().0)
+    }
+
+    fn assign(
+        &mut self,
+        image: &Image,
+        id: TopicIdPartition,
+        name: &TopicPartition,
+        assigned: &Assigned,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let assignment = assignment(assigned);
+        let still_unopened = |unopened: &mut UnopenedLog| unopened.assignment = assignment.clone();
+        if self
+            .broker
+            .partitions
+            .unopened
+            .with(id, still_unopened)
+            .is_some()
+        {
+            return;
+        }
+        let hosted = match self.broker.partitions.hosted(id) {
+            Some(hosted) => hosted,
+            None => match self.open(image, id, name, assigned, now, out) {
+                Some(hosted) => hosted,
+                None => return,
+            },
+        };
+        if self.broker.partitions.dirs.get(hosted.dir()).is_offline() {
+            return; // lost until the next start
+        }
+        if self.broker.partitions.is_silent(&hosted) {
+            return self.unopened.leave(id, now);
+        }
+        let _begun = self.broker.partitions.begin_in(&hosted);
+        self.mend_directory(id, &hosted, assigned, out);
+        match assignment.leader == self.me() {
+            true => {
+                // In-sync replicas may have left: a produce that waited for them is complete.
+                if hosted.partition.lead(&assignment, now) {
+                    self.broker.waiting.high_watermark_moved(id, &hosted, out);
+                }
+            }
+            false => {
+                let begins = assignment.leader_epoch > hosted.partition.role().leader_epoch;
+                hosted.partition.follow(&assignment);
+                if begins && planted(Plant::Kip101) {
+                    let partition = &hosted.partition;
+                    let position = FetchPosition::of(&partition.reader(), assignment.leader_epoch);
+                    let _ = partition.truncate_to(position, partition.high_watermark(), now);
+                }
+            }
+        }
+    }
+
+    fn unassign(
+        &mut self,
+        id: TopicIdPartition,
+        name: &TopicPartition,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let silent = |hosted: Arc<Hosted>| self.broker.partitions.is_silent(&hosted);
+        if self.broker.partitions.hosted_open(id).is_some_and(silent) {
+            return self.unopened.leave(id, now);
+        }
+        let kind = if self.missing_from_snapshot.remove(&id) {
+            DirectoryKind::Stray
+        } else {
+            DirectoryKind::Deleted
+        };
+        let Some(hosted) = self.broker.partitions.unhost(id) else {
+            return;
+        };
+        let begun = self.broker.partitions.begin_in(&hosted);
+        let delay = hosted
+            .partition
+            .with_log(|log| log.options().file_delete_delay);
+        drop(hosted.partition.take_log());
+        if hosted.future().is_some() {
+            out.post(MovesEvent::Look);
+        }
+        let unique = Uuid::random(&mut self.prng);
+        match self
+            .broker
+            .partitions
+            .dirs
+            .retire(hosted.dir(), name, kind, unique)
+        {
+            Ok(path) if kind == DirectoryKind::Stray => self.strays.push(path),
+            Ok(path) => out.post(Chore::RemoveDir {
+                dir: hosted.dir(),
+                path,
+                due: now.mono + delay.unwrap_or_default(),
+            }),
+            Err(fault) => self.broker.partitions.on_fault(fault, out),
+        }
+        drop(begun);
+        self.broker.waiting.wake(id, out);
+    }
+
+    /// Only a metadata record proves that a replica was deleted or reassigned. A snapshot may also lack it because the
+    /// controllers have lost metadata, so its log is set aside instead of deleted.
+    fn track_missing_from_snapshot(&mut self, delta: &Delta) {
+        if !self.published_once {
+            return;
+        }
+        for change in delta.partitions() {
+            let is_mine = |p: Option<&Arc<Assigned>>| p.is_some_and(|p| self.is_mine(p));
+            if is_mine(change.old) && !is_mine(change.new) {
+                let id = TopicIdPartition::new(change.topic_id, change.partition);
+                self.missing_from_snapshot.insert(id);
+            }
+        }
+    }
+
+    /// Hands changed topic configurations to their logs.
+    fn reconfigure(&mut self, delta: &Delta, now: Now, out: &mut Outbox) {
+        let image = delta.image();
+        let broker_wide = |r: &ConfigResource| r.kind == ConfigResource::BROKER;
+        let all = delta.changes().configs.iter().any(broker_wide);
+        if all {
+            self.broker.view.relayer(image);
+            self.broker
+                .partitions
+                .throttles
+                .set_rates(self.broker.view.layers().current());
+            self.broker.partitions.set_cordoned_dirs();
+            out.post(FollowersEvent::Reconfigured);
+            out.post(CleanerEvent::Reconfigured);
+        }
+        if delta.changes().configs.is_empty() {
+            return;
+        }
+        for (id, hosted) in self.broker.partitions.all_hosted() {
+            let name = &hosted.partition.name.topic;
+            let mine = ConfigResource::topic(name);
+            if !all && !delta.changes().configs.contains(&mine) {
+                continue;
+            }
+            if image.topics.get(id.topic_id).is_none() {
+                continue;
+            }
+            match self.broker.partitions.is_silent(&hosted) {
+                true => self.unopened.leave(id, now),
+                false => self.configure(image, id, &hosted, out),
+            }
+        }
+    }
+
+    fn configure(
+        &mut self,
+        image: &Image,
+        id: TopicIdPartition,
+        hosted: &Hosted,
+        out: &mut Outbox,
+    ) {
+        let settings = self.settings(image, &hosted.partition.name.topic);
+        let least = settings.min_insync_replicas;
+        if hosted.partition.set_min_insync(least) {
+            self.broker.waiting.high_watermark_moved(id, hosted, out);
+        }
+        hosted.set_rules(topic_rules::rules(&settings, id.partition, self.me()));
+        let options = self.broker.view.log_options(&settings, id);
+        hosted.partition.with_log(|log| log.set_options(options));
+    }
+
+    /// Tells the mailboxes that work with this broker's roles, once those are taken.
+    fn tell_of_roles<'a>(
+        &self,
+        changes: impl Iterator<Item = PartitionDelta<'a>>,
+        out: &mut Outbox,
+    ) {
+        let changes: Vec<PartitionDelta<'a>> = changes.collect();
+        self.tell_followers(&changes, out);
+        for change in &changes {
+            self.tell_coordinator(change, out);
+            let id = TopicIdPartition::new(change.topic_id, change.partition);
+            self.broker.waiting.wake(id, out);
+        }
+    }
+
+    /// Replicas that this broker copies from others by now, or does not any more. What has one replica never had
+    /// anything to copy.
+    fn tell_followers(&self, changes: &[PartitionDelta<'_>], out: &mut Outbox) {
+        let mut all = Vec::new();
+        for change in changes {
+            let replicas = |p: Option<&Arc<Assigned>>| p.map_or(0, |p| p.replicas.len());
+            if replicas(change.new).max(replicas(change.old)) < 2 {
+                continue;
+            }
+            let id = TopicIdPartition::new(change.topic_id, change.partition);
+            let hosted = self.broker.partitions.hosted(id);
+            let alive =
+                hosted.is_some_and(|h| !self.broker.partitions.dirs.get(h.dir()).is_offline());
+            let here = change.new.filter(|p| alive && self.is_mine(p));
+            let leader = here.filter(|p| p.has_leader() && p.leader != self.me().0);
+            let leader = leader.map(|p| (BrokerId(p.leader), Epoch(p.leader_epoch)));
+            let in_sync = here.is_some_and(|p| p.isr.contains(&self.me().0));
+            all.push(Following {
+                id,
+                leader,
+                in_sync,
+            });
+            let recovering = LeaderRecoveryState::Recovering;
+            if here.is_some_and(|p| p.leader_recovery_state == recovering && leader.is_none()) {
+                out.post(InSyncEvent::Look(id));
+            }
+        }
+        if !all.is_empty() {
+            out.post(FollowersEvent::Assigned(all));
+        }
+    }
+
+    /// Tells the coordinator whose log the partition is that it is elected, or is no more.
+    fn tell_coordinator(&self, change: &PartitionDelta<'_>, out: &mut Outbox) {
+        let (topic, shard) = (change.topic.name.as_str(), change.partition);
+        if !topics::is_internal(topic) {
+            return;
+        }
+        let epoch = change.new.map(|p| Epoch(p.leader_epoch));
+        let elected = change.new.filter(|p| p.leader == self.me().0);
+        if elected.is_none() || self.missed_a_leader(change) {
+            let resigned = LogEvent::Resigned { shard, epoch };
+            out.posts.extend(topics::tell_coordinator(topic, resigned));
+        }
+        if let Some(elected) = elected {
+            let epoch = Epoch(elected.leader_epoch);
+            let elected = LogEvent::Elected { shard, epoch };
+            out.posts.extend(topics::tell_coordinator(topic, elected));
+        }
+    }
+
+    /// Whether this broker led the partition before and leads it now, under an epoch that may have had another leader in between: a snapshot
+    /// names the last leader alone.
+    fn missed_a_leader(&self, change: &PartitionDelta<'_>) -> bool {
+        let led = |p: &&Arc<Assigned>| p.leader == self.me().0;
+        match (change.old.filter(led), change.new.filter(led)) {
+            (Some(old), Some(new)) => new.leader_epoch > old.leader_epoch + 1,
+            _ => false,
+        }
+    }
+
+    /// Assignments depend on which partitions there are, and in which racks.
+    fn tell_groups_of_topics(&self, delta: &Delta, out: &mut Outbox) {
+        let placed = |p: Option<&Arc<Assigned>>| p.map(|p| p.replicas.clone());
+        let changed = delta
+            .partitions()
+            .filter(|change| placed(change.old) != placed(change.new));
+        let names: BTreeSet<Str> = changed.map(|change| change.topic.name.clone()).collect();
+        if !names.is_empty() {
+            out.post(GroupsEvent::TopicsChanged {
+                names: names.into_iter().collect(),
+                created: delta.created_topics().next().is_some(),
+            });
+        }
+    }
+
+    fn halt(&mut self, why: String, out: &mut Outbox) {
+        self.stopped = true;
+        out.post(Post::Halt(why));
+    }
+}
+
+fn assignment(assigned: &Assigned) -> Assignment {
+    let brokers = |ids: &[i32]| ids.iter().map(|id| BrokerId(*id)).collect();
+    Assignment {
+        leader: BrokerId(assigned.leader),
+        leader_epoch: Epoch(assigned.leader_epoch),
+        partition_epoch: assigned.partition_epoch,
+        replicas: brokers(&assigned.replicas),
+        isr: brokers(&assigned.isr),
+        recovering: assigned.leader_recovery_state == LeaderRecoveryState::Recovering,
+    }
+}
+
+impl Mailbox for Publisher {
+    type Event = MetadataEvent;
+
+    fn step(&mut self, event: MetadataEvent, now: Now, out: &mut Outbox) {
+        let loaded = match event {
+            MetadataEvent::Batch { records, last } => self.loader.load_batch(&records, last),
+            MetadataEvent::Snapshot { records, last } => self
+                .loader
+                .load_snapshot(records, last)
+                .inspect(|delta| self.track_missing_from_snapshot(delta))
+                .map(|delta| vec![delta]),
+            MetadataEvent::CaughtUp => {
+                self.caught_up = true;
+                self.begin(now, out);
+                return self.warn_of_strays();
+            }
+            MetadataEvent::Answers(answers) => {
+                out.replies.extend(answers);
+                return;
+            }
+            MetadataEvent::NotOpened(id) => return self.unopened.note(id, now),
+            MetadataEvent::WantSnapshot => {
+                let image = Box::new(self.loader.image().clone());
+                out.post(QuorumEvent::SnapshotImage(image));
+                return;
+            }
+            MetadataEvent::Stop => {
+                self.stopped = true;
+                return;
+            }
+        };
+        match loaded {
+            Ok(_) if !self.published_once => self.begin(now, out),
+            Ok(deltas) => deltas
+                .iter()
+                .for_each(|delta| self.publish(delta, now, out)),
+            Err(why) => self.halt(format!("committed metadata can't be applied: {why}"), out),
+        }
+        self.warn_of_strays();
+    }
+
+    fn tick(&mut self, now: Now, out: &mut Outbox) {
+        self.open_again(now, out);
+        self.warn_of_strays();
+    }
+
+    fn deadline(&self) -> Instant {
+        self.unopened.again_at()
+    }
+
+    fn is_finished(&self) -> bool {
+        self.stopped
+    }
+}

@@ -1,0 +1,86 @@
+//! Logs that could not be opened for lack of room are tried again: nobody restarts a broker because its disk was full for a
+//! moment. The same holds for what is to be done to partitions whose directory does not answer.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use milena_base::{Instant, Now, TopicIdPartition, TopicPartition, reached};
+use milena_metadata::PartitionDelta;
+
+use super::Publisher;
+use crate::events::reply::Outbox;
+
+const AGAIN_AFTER: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct Unopened {
+    ids: BTreeSet<TopicIdPartition>,
+    /// Partitions whose logs are open and whose roles could not be taken.
+    left: BTreeSet<TopicIdPartition>,
+    again_at: Instant,
+}
+
+impl Unopened {
+    pub(super) fn note(&mut self, id: TopicIdPartition, now: Now) {
+        reached("a log is to be opened again later");
+        self.ids.insert(id);
+        self.again_at = now.mono + AGAIN_AFTER;
+    }
+
+    pub(super) fn leave(&mut self, id: TopicIdPartition, now: Now) {
+        self.left.insert(id);
+        self.again_at = now.mono + AGAIN_AFTER;
+    }
+
+    pub(super) fn again_at(&self) -> Instant {
+        match self.ids.is_empty() && self.left.is_empty() {
+            true => Instant::NEVER,
+            false => self.again_at,
+        }
+    }
+}
+
+impl Publisher {
+    /// Takes the roles that wait for room on a disk.
+    pub(super) fn open_again(&mut self, now: Now, out: &mut Outbox) {
+        if now.mono < self.unopened.again_at() {
+            return;
+        }
+        let image = self.loader.image().clone();
+        let mut taken = Vec::new();
+        let left = std::mem::take(&mut self.unopened.left);
+        let ids = std::mem::take(&mut self.unopened.ids);
+        for id in left.union(&ids).copied() {
+            let hosted = self.broker.partitions.hosted(id);
+            let topic = image.topics.get(id.topic_id);
+            let assigned = image.topics.partition(id.topic_id, id.partition);
+            let mine = assigned.filter(|assigned| self.is_mine(assigned));
+            let (Some(topic), Some(assigned)) = (topic, mine) else {
+                if let Some(hosted) = hosted {
+                    self.unassign(id, &hosted.partition.name, now, out);
+                }
+                continue;
+            };
+            match &hosted {
+                Some(_) if !left.contains(&id) => continue,
+                Some(hosted) if !self.broker.partitions.is_silent(hosted) => {
+                    self.configure(&image, id, hosted, out);
+                }
+                _ => {}
+            }
+            let name = TopicPartition::new(topic.name.as_str(), id.partition);
+            self.assign(&image, id, &name, assigned, now, out);
+            let hosted = self.broker.partitions.hosted(id);
+            if hosted.is_some_and(|hosted| !self.broker.partitions.is_silent(&hosted)) {
+                taken.push(PartitionDelta {
+                    topic_id: id.topic_id,
+                    topic,
+                    partition: id.partition,
+                    old: None,
+                    new: Some(assigned),
+                });
+            }
+        }
+        self.tell_of_roles(taken.into_iter(), out);
+    }
+}

@@ -1,0 +1,84 @@
+//! At a start the logs of many partitions are opened side by side, before their roles are taken. Partitions with one replica are left for later.
+
+use std::sync::Arc;
+
+use milena_base::{Now, TopicIdPartition, TopicPartition};
+use milena_config::TopicSettings;
+use milena_log::Fault;
+use milena_metadata::{Delta, Image};
+use tracing::info;
+
+use super::{Publisher, assignment};
+use crate::partitions::dirs::OpenLog;
+use crate::partitions::unopened::UnopenedLog;
+
+/// What [`Dirs::open`](crate::Dirs::open) said.
+pub(super) type Opened = Result<OpenLog, Fault>;
+
+impl Publisher {
+    /// Opens the logs of all partitions that come to this broker, where it is certain in which directory they lie.
+    pub(super) fn open_ahead(&mut self, delta: &Delta, now: Now) {
+        if self.published_once {
+            return; // a new log is a new name in one directory, which threads can't make side by side
+        }
+        let broker = self.broker.clone();
+        let mut coming = Vec::new();
+        for change in delta.partitions() {
+            let id = TopicIdPartition::new(change.topic_id, change.partition);
+            let mine = change.new.filter(|assigned| self.is_mine(assigned));
+            let Some(assigned) = mine.filter(|_| broker.partitions.lies_in(id).is_none()) else {
+                continue;
+            };
+            let name = TopicPartition::new(change.topic.name.as_str(), change.partition);
+            let index = assigned.directory(self.me().0);
+            let index = index.and_then(|id| broker.partitions.dirs.index_of(id));
+            if let Some(index) =
+                index.filter(|index| broker.partitions.dirs.surely_holds(*index, &name))
+            {
+                let settings = self.settings(delta.image(), &name.topic);
+                if assigned.replicas.len() == 1 {
+                    let unopened = UnopenedLog {
+                        name,
+                        dir: index,
+                        settings,
+                        assignment: assignment(assigned),
+                        since: now,
+                    };
+                    broker.partitions.unopened.insert(id, unopened);
+                } else {
+                    coming.push((id, index, name, broker.view.log_options(&settings, id)));
+                }
+            }
+        }
+        if coming.len() < 2 {
+            return;
+        }
+        let was_clean = broker.partitions.dirs.were_clean();
+        info!(logs = coming.len(), was_clean, "opening logs");
+        let opened = broker
+            .partitions
+            .side_by_side(coming, |(id, index, name, options)| {
+                (
+                    id,
+                    (
+                        index,
+                        broker.partitions.dirs.open(index, &name, options, now),
+                    ),
+                )
+            });
+        self.ahead = opened.into_iter().collect();
+        info!("logs are open");
+    }
+
+    /// A topic's settings. Its partitions come one after another.
+    pub(super) fn settings(&mut self, image: &Image, topic: &str) -> Arc<TopicSettings> {
+        match &self.topic {
+            Some((name, settings)) if name == topic => settings.clone(),
+            _ => {
+                let settings = Arc::new(self.broker.view.topic_settings(image, topic));
+                self.topic = Some((topic.to_owned(), settings.clone()));
+                settings
+            }
+        }
+    }
+}

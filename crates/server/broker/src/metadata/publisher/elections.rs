@@ -1,0 +1,26 @@
+//! Counts leaders that were not in sync when they were elected, on the node whose controller is active.
+
+use milena_metadata::Delta;
+
+use super::Publisher;
+
+impl Publisher {
+    pub(super) fn count_elections(&self, delta: &Delta) {
+        let view = &self.broker.view;
+        if view.active_controller() != view.node().0 {
+            return;
+        }
+        for change in delta.partitions() {
+            let (Some(old), Some(new)) = (change.old, change.new) else {
+                continue;
+            };
+            if !new.has_leader() || old.isr.contains(&new.leader) {
+                continue;
+            }
+            match old.elr.contains(&new.leader) {
+                true => view.counts.elections.eligible.one(),
+                false => view.counts.elections.unclean.one(),
+            }
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! The logs behind the roles: where each lies, and what becomes of directories that no partition claims.
+
+use std::sync::Arc;
+
+use milena_base::{Now, TopicIdPartition, TopicPartition, Uuid, reached};
+use milena_log::names::DirectoryKind;
+use milena_log::{AppendError, Fault, LogOptions};
+use milena_metadata::{Image, Partition as Assigned};
+use tracing::warn;
+
+use super::Publisher;
+use crate::events::mailbox::Post;
+use crate::events::reply::Outbox;
+use crate::events::upkeep::{Chore, MovesEvent};
+use crate::partitions::dirs::OpenLog;
+use crate::partitions::hosted::Hosted;
+
+/// So many directories that were set aside are named in the log.
+const STRAYS_NAMED_MAX: usize = 3;
+
+impl Publisher {
+    /// The metadata may name the directory of a move that was cancelled since.
+    pub(super) fn mend_directory(
+        &self,
+        id: TopicIdPartition,
+        hosted: &Hosted,
+        assigned: &Assigned,
+        out: &mut Outbox,
+    ) {
+        let dirs = &self.broker.partitions.dirs;
+        let here = dirs.get(hosted.dir()).id;
+        let noted = assigned.directory(self.me().0);
+        if hosted.future().is_some() {
+            out.post(MovesEvent::Look);
+        } else if noted.is_some_and(|id| id != here && dirs.index_of(id).is_some()) {
+            out.post(MovesEvent::TellDirectory(id));
+        }
+    }
+
+    pub(super) fn open(
+        &mut self,
+        image: &Image,
+        id: TopicIdPartition,
+        name: &TopicPartition,
+        assigned: &Assigned,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Option<Arc<Hosted>> {
+        let wanted = assigned.directory(self.me().0).unwrap_or(Uuid::ZERO);
+        let settings = self.settings(image, &name.topic);
+        let options = self.broker.view.log_options(&settings, id);
+        let placed = self.broker.partitions.place(name, id.topic_id, wanted);
+        let opened = placed.and_then(|index| match index {
+            Some(index) => Ok(Some((index, self.open_log(index, id, name, options, now)?))),
+            None => Ok(None), // as it was when the directory failed
+        });
+        let (index, opened) = match opened {
+            Ok(opened) => opened?,
+            Err(fault) => {
+                if fault.may_pass() {
+                    self.unopened.note(id, now);
+                }
+                self.broker.partitions.on_fault(fault, out);
+                return None;
+            }
+        };
+        if opened.log.lacks_topic_id() {
+            tell_of_new_log(id, out);
+        }
+        let (end, committed) = (opened.log.log_end(), opened.high_watermark);
+        if committed > end {
+            warn!(partition = %name, "it ends at {end}, and had committed records up to {committed}: its disk has lost some of them");
+            self.lacks_records = true;
+        }
+        let hosted = Arc::new(
+            self.broker
+                .partitions
+                .take_up(id, name, index, opened, &settings),
+        );
+        self.broker.partitions.host(id, hosted.clone());
+        if wanted != self.broker.partitions.dirs.get(index).id {
+            out.post(MovesEvent::TellDirectory(id));
+        }
+        Some(hosted)
+    }
+
+    /// Opens a partition's log, or makes it. What another topic of the name has left is set aside.
+    fn open_log(
+        &mut self,
+        index: usize,
+        id: TopicIdPartition,
+        name: &TopicPartition,
+        options: LogOptions,
+        now: Now,
+    ) -> Result<OpenLog, Fault> {
+        let dirs = &self.broker.partitions.dirs;
+        let mut opened = match self.ahead.remove(&id) {
+            Some((there, opened)) if there == index => opened?,
+            _ => dirs.open(index, name, options.clone(), now)?,
+        };
+        match opened.log.assign_topic_id(id.topic_id) {
+            Ok(()) => return Ok(opened),
+            Err(AppendError::Fault(fault)) => return Err(fault),
+            Err(AppendError::Refused(..)) => {
+                reached("a directory of another topic of the name is set aside");
+            }
+        }
+        drop(opened);
+        let unique = Uuid::random(&mut self.prng);
+        let stray = dirs.retire(index, name, DirectoryKind::Stray, unique)?;
+        self.strays.push(stray);
+        let mut opened = dirs.open(index, name, options, now)?;
+        let assigned = opened.log.assign_topic_id(id.topic_id);
+        let path = opened.log.dir();
+        assigned.map_err(|error| Fault::new(&path, std::io::Error::other(error.to_string())))?;
+        Ok(opened)
+    }
+
+    /// Renames directories of partitions that the metadata does not place here.
+    pub(super) fn retire_strays(&mut self, out: &mut Outbox) {
+        let broker = self.broker.clone();
+        for (index, dir) in broker.partitions.dirs.all().iter().enumerate() {
+            let found = match dir.log_dir.partitions() {
+                Ok(found) => found,
+                Err(fault) => {
+                    broker.partitions.on_fault(fault, out);
+                    continue;
+                }
+            };
+            for entry in found {
+                match entry.kind {
+                    DirectoryKind::Current => self.retire_if_stray(index, &entry.partition, out),
+                    DirectoryKind::Deleted => out.post(Chore::RemoveDir {
+                        dir: index,
+                        path: entry.path,
+                        due: milena_base::Instant::ZERO,
+                    }),
+                    DirectoryKind::Future => out.post(MovesEvent::Found {
+                        name: entry.partition,
+                        dir: index,
+                        path: entry.path,
+                    }),
+                    DirectoryKind::Stray => {}
+                }
+            }
+        }
+    }
+
+    fn retire_if_stray(&mut self, index: usize, name: &TopicPartition, out: &mut Outbox) {
+        let image = self.loader.image();
+        let known = image.topics.named(&name.topic);
+        let assigned = known.and_then(|topic| topic.partitions.get(&name.partition));
+        if assigned.is_some_and(|partition| self.is_mine(partition)) {
+            let id = known.map(|topic| TopicIdPartition::new(topic.id, name.partition));
+            // A crash of Apache Kafka may leave two: the metadata's is in service.
+            if id
+                .and_then(|id| self.broker.partitions.lies_in(id))
+                .is_none_or(|dir| dir == index)
+            {
+                return;
+            }
+        }
+        reached("a directory that no topic claims is set aside");
+        let unique = Uuid::random(&mut self.prng);
+        let retired = self
+            .broker
+            .partitions
+            .dirs
+            .retire(index, name, DirectoryKind::Stray, unique);
+        match retired {
+            Ok(stray) => self.strays.push(stray),
+            Err(fault) => self.broker.partitions.on_fault(fault, out),
+        }
+    }
+
+    /// Logs one warning for all directories that were set aside, since a deleted topic may leave thousands.
+    ///
+    /// A broker cannot distinguish a deletion that it missed from metadata that the controllers have lost, not even by
+    /// its own metadata log, which may have been truncated before a restart. So the warning never advises removal.
+    pub(super) fn warn_of_strays(&mut self) {
+        let strays = std::mem::take(&mut self.strays);
+        if strays.is_empty() {
+            return;
+        }
+        let named = strays.iter().take(STRAYS_NAMED_MAX);
+        let mut named: Vec<_> = named.map(|path| path.display().to_string()).collect();
+        if strays.len() > STRAYS_NAMED_MAX {
+            named.push(format!("and {} more", strays.len() - STRAYS_NAMED_MAX));
+        }
+        warn!(
+            "logs that the cluster metadata does not assign to this node were set aside: {}. This is expected if the node \
+             missed a topic deletion or a reassignment. If the controllers have lost metadata, for example in a restore \
+             from a backup, such a log may be the only copy of its records: keep it until you have ruled that out",
+            named.join(", ")
+        );
+    }
+}
+
+/// In one word with those before it: each word wakes a thread.
+fn tell_of_new_log(id: TopicIdPartition, out: &mut Outbox) {
+    match out.posts.last_mut() {
+        Some(Post::Chore(Chore::NewLogs(ids))) => ids.push(id),
+        _ => out.post(Chore::NewLogs(vec![id])),
+    }
+}

@@ -1,0 +1,713 @@
+//! The quorum's mailbox: the raft replica, and on its leader the active controller. It carries out raft's effects in
+//! their order, appends what the controller decides, and answers when that is committed.
+
+mod appending;
+mod telling;
+mod watching;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Offset};
+use milena_controller::{Controller, ControllerAnswer, ControllerRequest, LogLine};
+use milena_metadata::{Image, Loader, Provenance};
+use milena_protocol::MetadataRecord;
+use milena_raft::{
+    Effect, Event, Fault, LeaderAndEpoch, MetadataBatch, Raft, RaftResponse, Retention, SnapshotId,
+    SnapshotPolicy, walk,
+};
+use tracing::{info, warn};
+
+use crate::broker::Broker;
+use crate::events::ask::{Ask, QuorumRequest};
+use crate::events::mailbox::{Mailbox, Post};
+use crate::events::metadata::{ActiveController, MetadataEvent, QuorumEvent, ToControllerEvent};
+use crate::events::peers::PeerAnswer;
+use crate::events::reply::{Outbox, ReplyTo};
+use crate::events::upkeep::Chore;
+use crate::metadata::log_ends::LogEnds;
+use crate::metadata::probes::{Probed, Probes};
+use crate::metadata::raft_calls::RaftCalls;
+use milena_node_dirs::metadata_log::{remove_part, write_quorum_state};
+use watching::Watch;
+
+/// Committed batches are read in pieces of this size.
+const READ_BYTES: usize = 1024 * 1024;
+/// How long a stop waits for another voter to take over.
+const STOP_MAX: Duration = Duration::from_secs(5);
+/// Events that may go before a flush that is wanted: one fsync serves them all.
+const EVENTS_BEFORE_FLUSH_MAX: u32 = 64;
+/// Unclean elections that may wait for brokers' answers.
+const HELD_MAX: usize = 100;
+/// Different notices of the quorum that are written to the log.
+const NOTICES_MAX: usize = 100;
+
+struct Parked {
+    ask: Box<Ask>,
+    answer: ControllerAnswer,
+}
+
+/// The quorum's mailbox.
+pub struct Quorum {
+    broker: Broker,
+    raft: Raft,
+    controller: Controller,
+    /// The epoch in which this node's controller is active.
+    active: Option<Epoch>,
+    /// Committed metadata up to `next`, until the publisher's view has come as far: a controller starts from it.
+    committed: Option<Loader>,
+    /// Next committed offset to hand on.
+    next: Offset,
+    /// Answers by the offset that has to be committed: everything below.
+    parked: BTreeMap<Offset, Vec<Parked>>,
+    /// What was changed, for the log, by the same offsets.
+    told: VecDeque<(Offset, LogLine)>,
+    asked: BTreeMap<u64, ReplyTo>,
+    next_token: u64,
+    /// Requests under way to other voters.
+    calls: RaftCalls,
+    probes: Probes,
+    log_ends: LogEnds,
+    /// Unclean elections that wait until brokers have told where their logs end.
+    held: Vec<Ask>,
+    /// The leader that this node's raft replica followed last.
+    followed: Option<BrokerId>,
+    /// Directory of `__cluster_metadata-0`.
+    dir: PathBuf,
+    snapshots: SnapshotPolicy,
+    retention: Retention,
+    snapshot_under_way: bool,
+    flush_wanted: bool,
+    events_since_flush: u32,
+    caught_up: bool,
+    /// Notices about other nodes that are in the log already.
+    noticed: BTreeSet<String>,
+    /// A metadata transaction of an earlier controller is still open.
+    in_transaction: bool,
+    /// When the controller's own work goes on after the disk was full.
+    begins_anew_at: Option<Instant>,
+    /// When a stop no longer waits for another voter to take over.
+    stop_at: Option<Instant>,
+    finished: bool,
+    watch: Watch,
+}
+
+/// The parts that the quorum's mailbox starts with.
+pub struct QuorumParts {
+    pub raft: Raft,
+    pub opening: Vec<Effect>,
+    pub controller: Controller,
+    /// Whether this node may become the active controller.
+    pub is_controller: bool,
+    /// Directory of `__cluster_metadata-0`.
+    pub dir: PathBuf,
+    pub snapshots: SnapshotPolicy,
+    pub retention: Retention,
+}
+
+impl Quorum {
+    /// Carries out what opening the replica asked for.
+    pub fn start(broker: Broker, parts: QuorumParts, now: Now, out: &mut Outbox) -> Quorum {
+        let mut quorum = Quorum {
+            broker,
+            raft: parts.raft,
+            controller: parts.controller,
+            active: None,
+            committed: parts.is_controller.then(Loader::default),
+            next: Offset::ZERO,
+            parked: BTreeMap::new(),
+            told: VecDeque::new(),
+            asked: BTreeMap::new(),
+            next_token: 0,
+            calls: RaftCalls::default(),
+            probes: Probes::default(),
+            log_ends: LogEnds::default(),
+            held: Vec::new(),
+            followed: None,
+            dir: parts.dir,
+            snapshots: parts.snapshots,
+            retention: parts.retention,
+            snapshot_under_way: false,
+            flush_wanted: false,
+            events_since_flush: 0,
+            caught_up: false,
+            noticed: BTreeSet::new(),
+            in_transaction: false,
+            begins_anew_at: None,
+            stop_at: None,
+            finished: false,
+            watch: Watch::default(),
+        };
+        let done = quorum.carry_out(parts.opening, now, out);
+        let done = done.and_then(|()| quorum.flush_if_wanted(now, out));
+        quorum.halt_on(done, out);
+        quorum
+    }
+
+    /// The raft replica, for the simulator and tests.
+    pub fn raft(&self) -> &Raft {
+        &self.raft
+    }
+
+    fn halt_on(&mut self, done: Result<(), Fault>, out: &mut Outbox) {
+        if let Err(fault) = done {
+            self.finished = true;
+            out.post(Post::Halt(format!("the metadata log failed: {fault}")));
+        }
+    }
+
+    fn carry_out(&mut self, effects: Vec<Effect>, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+        for effect in effects {
+            match effect {
+                Effect::Persist(bytes) => self.persist(&bytes)?,
+                Effect::Flush => self.flush_wanted = true,
+                Effect::Send {
+                    to,
+                    correlation,
+                    request,
+                } => {
+                    let deadline = now.mono + self.broker.view.settings.quorum_request_timeout;
+                    let controllers = self.broker.view.controllers();
+                    self.calls
+                        .send(to, correlation, request, deadline, &controllers, out);
+                }
+                Effect::Answer { token, response } => self.answer_quorum(token, response, out),
+                Effect::Leader(leader) => {
+                    let (id, role) = (leader.leader.map_or(-1, |id| id.0), self.raft.role_name());
+                    info!(leader = id, epoch = leader.epoch.0, role, "quorum");
+                    self.on_leader(leader, out);
+                }
+                Effect::Committed { high_watermark } => {
+                    self.broker
+                        .view
+                        .set_kraft_version(self.raft.kraft_version());
+                    self.hand_on(high_watermark, now, out)?;
+                }
+                Effect::Active { epoch, .. } => self.activate(epoch, now, out)?,
+                Effect::SnapshotLoaded(id) => self.load_snapshot(id, out)?,
+                Effect::Lost { from, end } => self.on_lost(from, end)?,
+                Effect::Notice(text) => self.notice(text),
+                Effect::Stopped => self.finished = true,
+            }
+        }
+        Ok(())
+    }
+
+    /// The controllers came back with an older disk. A node that has taken its roles from what they lost can't take them back:
+    /// it begins anew, as Apache Kafka's does.
+    fn on_lost(&self, from: Offset, end: Offset) -> Result<(), Fault> {
+        let last = end - 1;
+        let lost = format!(
+            "the controllers no longer have the metadata records {from} to {last}: their disk is an older copy, and the topics, configurations and offsets of that time are unknown to them"
+        );
+        if self.next > from {
+            return Err(Fault::corrupt(format!(
+                "{lost}. Start this node again: it goes on with what they have"
+            )));
+        }
+        warn!(
+            "{lost}. This node goes on with what they have; logs of unknown topics are set aside"
+        );
+        Ok(())
+    }
+
+    /// Writes a notice to the log, once: the same one comes with every try.
+    fn notice(&mut self, text: String) {
+        if self.noticed.len() < NOTICES_MAX && !self.noticed.contains(&text) {
+            warn!("{text}");
+            self.noticed.insert(text);
+        }
+    }
+
+    fn persist(&self, bytes: &[u8]) -> Result<(), Fault> {
+        write_quorum_state(&*self.broker.partitions.dirs.disk, &self.dir, bytes)
+    }
+
+    /// Another leader, or none: requests of this node go elsewhere, or wait.
+    fn on_leader(&mut self, leader: LeaderAndEpoch, out: &mut Outbox) {
+        let me = self.broker.view.node();
+        let id = leader.leader.map_or(-1, |id| id.0);
+        self.broker.view.set_active_controller(id);
+        if id >= 0 {
+            self.broker.view.counts.quorum.controllers.one();
+        }
+        let goes_on = self.active == Some(leader.epoch) && leader.leader == Some(me);
+        if self.active.is_some() && !goes_on {
+            self.step_down(leader.leader.map(|id| id.0), out);
+        }
+        if leader.leader == Some(me) {
+            // [`Quorum`] tells this once its controller is active.
+            return;
+        }
+        self.followed = leader.leader.or(self.followed);
+        let peer = leader.leader.and_then(|_| self.raft.leader_peer());
+        let active = peer.map(|peer| ActiveController {
+            node: peer.id,
+            host: peer.host,
+            port: peer.port,
+        });
+        out.post(ToControllerEvent::Active(active));
+    }
+
+    /// This node's controller is active no more. What waits for records to be committed is asked again of the next one,
+    /// or refused: whether they will be committed is the next leader's to know.
+    fn step_down(&mut self, leader: Option<i32>, out: &mut Outbox) {
+        self.active = None;
+        self.told.clear();
+        self.controller.on_resigned(leader);
+        let parked = std::mem::take(&mut self.parked);
+        let parked = parked.into_values().flatten().map(|waiting| waiting.ask);
+        let held = std::mem::take(&mut self.held).into_iter().map(Box::new);
+        for ask in parked.chain(held) {
+            self.pass_on(ask, out);
+        }
+    }
+
+    /// Sends on a request that this node's controller can't answer.
+    fn pass_on(&self, ask: Box<Ask>, out: &mut Outbox) {
+        if ask.travels && self.stop_at.is_none() {
+            return out.post(ToControllerEvent::Ask(ask));
+        }
+        match ask.reply_to().and_then(|to| Some((to, to.envelope?))) {
+            Some((to, envelope)) => {
+                let reply = envelope.refused(ErrorCode::NotController);
+                out.replies.push((to, reply));
+            }
+            None => ask.refuse(ErrorCode::NotController, out),
+        }
+    }
+
+    /// Committed metadata up to `next`: what the publisher shows, and the log's batches after it.
+    fn committed(&mut self, out: &mut Outbox) -> Result<Loader, Fault> {
+        if let Some(loader) = self.committed.take() {
+            return Ok(loader);
+        }
+        let image = Image::clone(&self.broker.view.image());
+        let mut at = image.provenance.offset + 1;
+        if at < self.raft.log().start_offset() {
+            let why = "the published metadata is older than the log";
+            out.post(Post::Halt(why.to_owned()));
+            return Err(Fault::corrupt(why));
+        }
+        let mut loader = Loader::new(image);
+        while at < self.next {
+            let from = at;
+            for batch in walk(self.raft.log().read(at, READ_BYTES)?) {
+                let batch = batch?;
+                if batch.last_offset >= self.next {
+                    break;
+                }
+                at = batch.last_offset + 1;
+                let records = decode(&batch.values)?;
+                let loaded = loader.load_batch(&records, provenance(&batch));
+                loaded.map_err(|why| Fault::corrupt(why.to_string()))?;
+            }
+            if at == from {
+                return Err(Fault::corrupt("a committed batch can't be read"));
+            }
+        }
+        Ok(loader)
+    }
+
+    /// Whether the publisher has nothing to do that lies before `next`.
+    fn is_published_to(&self, next: Offset) -> bool {
+        self.caught_up && self.broker.view.published() + 1 >= next
+    }
+
+    /// The publisher has caught up: the second copy of the metadata goes.
+    fn forget_committed(&mut self) {
+        if self.is_published_to(self.next) && self.next > Offset::ZERO {
+            self.committed = None;
+        }
+    }
+
+    /// Reads what has been committed since the last time and hands it to the publisher and to the answers.
+    fn hand_on(&mut self, high_watermark: Offset, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+        let latest = self.raft.log().latest_snapshot();
+        if let Some(id) = latest.filter(|id| id.offset > self.next) {
+            self.load_snapshot(id, out)?;
+        }
+        while self.next < high_watermark {
+            let bytes = self.raft.log().read(self.next, READ_BYTES)?;
+            let from = self.next;
+            for batch in walk(bytes) {
+                let batch = batch?;
+                if batch.last_offset >= high_watermark {
+                    break;
+                }
+                self.next = batch.last_offset + 1;
+                if batch.base_offset >= from || batch.last_offset >= from {
+                    self.hand_on_batch(batch, now, out)?;
+                }
+            }
+            if self.next == from {
+                return Err(Fault::corrupt("a committed batch can't be read"));
+            }
+        }
+        if !self.caught_up {
+            self.caught_up = true;
+            out.post(MetadataEvent::CaughtUp);
+        }
+        self.release(out);
+        Ok(())
+    }
+
+    fn hand_on_batch(
+        &mut self,
+        batch: MetadataBatch,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<(), Fault> {
+        let records = decode(&batch.values)?;
+        let last = provenance(&batch);
+        let counts = &self.broker.view.counts.quorum;
+        counts.committed_at.set(last.timestamp.0);
+        if let Some(committed) = &mut self.committed {
+            let loaded = committed.load_batch(&records, last);
+            loaded.map_err(|why| Fault::corrupt(why.to_string()))?;
+        }
+        let is_snapshot_due = self.snapshots.loaded(batch.bytes as u64, now.mono);
+        let wants_snapshot = is_snapshot_due && !self.snapshot_under_way;
+        // The NoOp records that an idle controller writes twice a second wake no other mailbox.
+        let says_nothing = records.iter().all(|r| matches!(r, MetadataRecord::NoOp(_)));
+        if says_nothing && !wants_snapshot && self.is_published_to(batch.base_offset) {
+            self.broker.view.set_published(last.offset);
+            return Ok(());
+        }
+        out.post(MetadataEvent::Batch { records, last });
+        if wants_snapshot {
+            self.snapshot_under_way = true;
+            out.post(MetadataEvent::WantSnapshot);
+        }
+        Ok(())
+    }
+
+    fn load_snapshot(&mut self, id: SnapshotId, out: &mut Outbox) -> Result<(), Fault> {
+        let mut records = Vec::new();
+        for batch in walk(self.raft.log().read_whole_snapshot(id)?) {
+            records.extend(decode(&batch?.values)?);
+        }
+        let last = Provenance {
+            offset: id.offset - 1,
+            epoch: id.epoch,
+            timestamp: milena_raft::last_contained_log_timestamp(self.raft.log(), id)?,
+        };
+        if let Some(committed) = &mut self.committed {
+            let loaded = committed.load_snapshot(records.clone(), last);
+            loaded.map_err(|why| Fault::corrupt(why.to_string()))?;
+        }
+        self.next = id.offset;
+        info!(offset = id.offset.0, "loaded a metadata snapshot");
+        self.broker.view.counts.quorum.snapshots_loaded.one();
+        out.post(MetadataEvent::Snapshot { records, last });
+        Ok(())
+    }
+
+    fn activate(&mut self, epoch: Epoch, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+        self.active = Some(epoch);
+        self.probes.begin(self.followed.take(), now, out);
+        let committed = self.committed(out)?;
+        let image = committed.image().clone();
+        self.in_transaction = committed.in_transaction();
+        self.controller.set_kraft_version(self.raft.kraft_version());
+        self.begin_epoch(epoch, image, now, out)?;
+        out.post(ToControllerEvent::Active(Some(ActiveController {
+            node: self.broker.view.node(),
+            host: String::new(),
+            port: 0,
+        })));
+        Ok(())
+    }
+
+    fn ask(&mut self, mut ask: Box<Ask>, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+        if matches!(ask.wanted, QuorumRequest::Controller(..)) && self.active.is_none() {
+            self.pass_on(ask, out);
+            return Ok(());
+        }
+        if let Err(code) = ask.authorise(self.controller.image()) {
+            ask.refuse(code, out);
+            return Ok(());
+        }
+        let from = ask.reply_to();
+        let allowance = self.broker.view.quotas.allowance(&ask, now.mono);
+        self.controller.set_allowance(allowance);
+        match &mut ask.wanted {
+            QuorumRequest::Controller(request, _)
+                if self.held.len() < HELD_MAX
+                    && self.controller.must_wait_for_log_ends(request, now) =>
+            {
+                self.held.push(*ask);
+                Ok(())
+            }
+            QuorumRequest::Controller(request, context) => {
+                if let ControllerRequest::UpdateFeatures(_) = &**request {
+                    let why = self.raft.dynamic_voters().err();
+                    self.controller.set_static_because(why);
+                }
+                if let ControllerRequest::BrokerRegistration(request) = &**request {
+                    context.earlier_hung_up = self.probes.has_hung_up(request.broker_id);
+                }
+                self.probes.heard(request, from, now, out);
+                let decision = self.controller.handle(request, context, now);
+                if let Some(left) = self.controller.take_allowance() {
+                    self.broker.view.quotas.settle(&mut ask, left, now.mono);
+                }
+                self.append(decision, Some(ask), now, out)
+            }
+            QuorumRequest::Quorum(_) => self.ask_quorum(*ask, now, out),
+        }
+    }
+
+    fn ask_quorum(&mut self, ask: Ask, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+        let (Some(to), QuorumRequest::Quorum(request)) = (ask.reply_to(), ask.wanted) else {
+            return Ok(());
+        };
+        let token = self.next_token;
+        self.next_token += 1;
+        self.asked.insert(token, to);
+        let event = Event::Request {
+            token,
+            version: to.version,
+            request,
+        };
+        let mut effects = Vec::new();
+        self.raft.step(event, now, &mut effects)?;
+        self.carry_out(effects, now, out)
+    }
+
+    /// Sends the answers whose records are committed. Clients get theirs behind the publisher, which was handed the records
+    /// before: a client that creates a topic here finds it with its next request.
+    fn release(&mut self, out: &mut Outbox) {
+        let Some(committed) = self.raft.high_watermark() else {
+            return;
+        };
+        self.tell_committed(committed);
+        let others = out.replies.len();
+        while let Some(entry) = self.parked.first_entry()
+            && *entry.key() <= committed
+        {
+            for parked in entry.remove() {
+                parked.ask.answer(parked.answer, out);
+            }
+        }
+        let answers = out.replies.split_off(others);
+        if !answers.is_empty() {
+            out.post(MetadataEvent::Answers(answers));
+        }
+    }
+
+    fn answer_quorum(&mut self, token: u64, response: RaftResponse, out: &mut Outbox) {
+        let Some(to) = self.asked.remove(&token) else {
+            return;
+        };
+        match response {
+            RaftResponse::Vote(body) => out.reply(to, &body),
+            RaftResponse::BeginQuorumEpoch(body) => out.reply(to, &body),
+            RaftResponse::EndQuorumEpoch(body) => out.reply(to, &body),
+            RaftResponse::Fetch(body) => out.reply(to, &body),
+            RaftResponse::FetchSnapshot(body) => out.reply(to, &body),
+            RaftResponse::DescribeQuorum(body) => out.reply(to, &body),
+            RaftResponse::AddRaftVoter(body) => out.reply(to, &body),
+            RaftResponse::RemoveRaftVoter(body) => out.reply(to, &body),
+            RaftResponse::UpdateRaftVoter(body) => out.reply(to, &body),
+            RaftResponse::ApiVersions(body) => out.reply(to, &body),
+        }
+    }
+
+    fn flush_if_wanted(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+        while self.flush_wanted {
+            self.flush_wanted = false;
+            self.events_since_flush = 0;
+            let mut effects = Vec::new();
+            self.raft.flush(now, &mut effects)?;
+            self.carry_out(effects, now, out)?;
+        }
+        Ok(())
+    }
+
+    fn begin_snapshot(&mut self, image: Image, now: Now, out: &mut Outbox) {
+        let p = image.provenance;
+        let id = SnapshotId {
+            offset: p.offset + 1,
+            epoch: p.epoch,
+        };
+        match self.raft.begin_snapshot(id, p.timestamp, now.wall) {
+            Ok(builder) => out.post(Chore::Snapshot {
+                builder: Box::new(builder),
+                image: Box::new(image),
+            }),
+            Err(why) => {
+                self.snapshot_under_way = false;
+                info!("no snapshot is taken at {id}: {why:?}");
+            }
+        }
+    }
+
+    fn handle(&mut self, event: QuorumEvent, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+        let mut effects = Vec::new();
+        match event {
+            QuorumEvent::Ask(ask) => self.ask(ask, now, out)?,
+            QuorumEvent::Answered(answer) => {
+                if let Some(probed) = self.probes.answered(&answer, now, out) {
+                    self.probed(&probed, now);
+                } else if let Some(answer) = self.take_log_ends(answer, now, out)
+                    && let Some(event) = self.calls.answered(answer)
+                {
+                    self.raft.step(event, now, &mut effects)?;
+                }
+            }
+            QuorumEvent::HungUp(connection) => self.probes.hung_up(connection, now, out),
+            QuorumEvent::SnapshotImage(image) => self.begin_snapshot(*image, now, out),
+            QuorumEvent::SnapshotWritten(id, false) => {
+                self.snapshot_under_way = false;
+                remove_part(&*self.broker.partitions.dirs.disk, &self.dir, id);
+            }
+            QuorumEvent::SnapshotWritten(id, true) => {
+                self.snapshot_under_way = false;
+                self.raft
+                    .step(Event::SnapshotFrozen(id), now, &mut effects)?;
+                let size = self.raft.log().snapshot_size(id)?.unwrap_or(0) as i64;
+                let counts = &self.broker.view.counts.quorum;
+                counts.snapshot_bytes.set(size);
+                counts.snapshot_at.set(now.mono.as_millis() as i64);
+                self.retention.clean(self.raft.log_mut(), now)?;
+            }
+            QuorumEvent::Stop => {
+                self.stop_at = Some(now.mono + STOP_MAX);
+                self.raft.step(Event::Stop, now, &mut effects)?;
+            }
+        }
+        self.carry_out(effects, now, out)
+    }
+
+    /// Takes what a probe has found.
+    fn probed(&mut self, probed: &Probed, now: Now) {
+        let (broker, lost_at) = (probed.broker, probed.lost_at);
+        if probed.gone
+            && self.active.is_some()
+            && self.controller.presume_gone(broker, lost_at, now)
+        {
+            info!(
+                broker,
+                "nobody listens where this broker did: its session ends"
+            );
+        }
+    }
+
+    /// Takes an answer about the ends of logs; gives back any other.
+    fn take_log_ends(
+        &mut self,
+        answer: PeerAnswer,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Option<PeerAnswer> {
+        match self.log_ends.on_response(answer, now, out) {
+            Err(other) => return Some(other),
+            Ok(Some((query, ends))) => self.controller.on_log_ends(&query, &ends, now),
+            Ok(None) => {}
+        }
+        None
+    }
+
+    /// Asks brokers where their logs end, and carries out the elections that waited for it.
+    fn compare_logs(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+        for query in self.controller.take_log_end_queries() {
+            self.log_ends.start(query, now, out);
+        }
+        if let Some(text) = self.controller.take_notice() {
+            warn!("{text}");
+        }
+        for ask in std::mem::take(&mut self.held) {
+            self.ask(Box::new(ask), now, out)?;
+        }
+        Ok(())
+    }
+
+    fn time(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+        let mut effects = Vec::new();
+        self.raft.step(Event::Tick, now, &mut effects)?;
+        self.carry_out(effects, now, out)?;
+        self.controller.set_followed(self.raft.is_followed(now));
+        if self.begins_anew_at.is_some_and(|at| at <= now.mono) {
+            self.begin_anew(now, out)?;
+        }
+        while self.active.is_some()
+            && self.begins_anew_at.is_none()
+            && let Some(decision) = self.controller.tick(now)
+        {
+            self.append(decision, None, now, out)?;
+        }
+        if self.active.is_some() {
+            self.compare_logs(now, out)?;
+        }
+        if self.active.is_some() {
+            let me = self.broker.view.node().0;
+            let silent = self.controller.silent_brokers(now).into_iter();
+            silent
+                .filter(|id| *id != me)
+                .for_each(|id| self.probes.send(id, now, out));
+        }
+        if self.stop_at.is_some_and(|at| at <= now.mono) {
+            self.finished = true;
+        }
+        self.flush_if_wanted(now, out)
+    }
+}
+
+fn provenance(batch: &MetadataBatch) -> Provenance {
+    Provenance {
+        offset: batch.last_offset,
+        epoch: batch.epoch,
+        timestamp: batch.append_timestamp,
+    }
+}
+
+fn decode(values: &[Bytes]) -> Result<Vec<MetadataRecord>, Fault> {
+    let records = values.iter().map(MetadataRecord::decode);
+    let records: Result<Vec<_>, _> = records.collect();
+    records.map_err(|why| Fault::corrupt(format!("a metadata record can't be read: {why}")))
+}
+
+impl Mailbox for Quorum {
+    type Event = QuorumEvent;
+
+    fn step(&mut self, event: QuorumEvent, now: Now, out: &mut Outbox) {
+        if self.committed.is_some() {
+            self.forget_committed();
+        }
+        let mut done = self.handle(event, now, out);
+        self.events_since_flush += 1;
+        if self.events_since_flush >= EVENTS_BEFORE_FLUSH_MAX {
+            done = done.and_then(|()| self.flush_if_wanted(now, out));
+        }
+        self.watch(now);
+        self.halt_on(done, out);
+    }
+
+    fn tick(&mut self, now: Now, out: &mut Outbox) {
+        let done = self.time(now, out);
+        self.watch_others(now);
+        self.watch(now);
+        self.halt_on(done, out);
+    }
+
+    fn deadline(&self) -> Instant {
+        if self.flush_wanted {
+            return Instant::ZERO;
+        }
+        let controller = match self.active {
+            Some(_) => self
+                .begins_anew_at
+                .unwrap_or(self.controller.next_deadline()),
+            None => Instant::NEVER,
+        };
+        let stop = self.stop_at.unwrap_or(Instant::NEVER);
+        self.raft.deadline().min(controller).min(stop)
+    }
+
+    fn is_finished(&self) -> bool {
+        self.finished
+    }
+}

@@ -1,0 +1,185 @@
+//! How a decision of the active controller becomes records. Where they can't be appended, the reason decides: a client that
+//! asked for too much is refused, a full disk is tried again, and only a lost leadership ends the controller's epoch.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_base::{Epoch, ErrorCode, Now, reached};
+use milena_controller::{Decision, RECORDS_PER_BATCH_MAX};
+use milena_metadata::{Image, VersionedRecord};
+use milena_raft::{Event, Fault, NotAppended, batches_of};
+use tracing::error;
+
+use super::{Parked, Quorum};
+use crate::events::ask::Ask;
+use crate::events::reply::Outbox;
+
+/// How long the controller waits where the disk is full.
+const FULL_PAUSE: Duration = Duration::from_secs(1);
+
+/// Why a decision's records were not appended.
+enum Undone {
+    NotActive,
+    TooLarge,
+    Full,
+}
+
+impl Quorum {
+    /// Appends a decision's records, replays them, and parks its answer until they are committed.
+    pub(super) fn append(
+        &mut self,
+        decision: Decision,
+        ask: Option<Box<Ask>>,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<(), Fault> {
+        if decision.raises_kraft_version {
+            let mut effects = Vec::new();
+            self.raft.become_dynamic(now, &mut effects)?;
+            self.carry_out(effects, now, out)?;
+            self.controller.set_kraft_version(self.raft.kraft_version());
+        }
+        let changes = self.note_changes(&decision, ask.as_deref());
+        let records_max = match decision.atomic {
+            true => usize::MAX,
+            false => RECORDS_PER_BATCH_MAX,
+        };
+        for records in decision
+            .records
+            .chunks(records_max.min(decision.records.len().max(1)))
+        {
+            if let Err(undone) = self.append_some(records, decision.atomic, now, out)? {
+                self.give_up(undone, ask, now, out);
+                return Ok(());
+            }
+        }
+        let until = self.raft.log().end_offset();
+        self.controller.batch_end(until);
+        self.tell_later(changes, until);
+        if let (Some(ask), Some(answer)) = (ask, decision.answer) {
+            let parked = Parked { ask, answer };
+            self.parked.entry(until).or_default().push(parked);
+            self.release(out);
+        }
+        Ok(())
+    }
+
+    /// Appends records in as many batches as their bytes need; atomic ones in one, or not at all.
+    fn append_some(
+        &mut self,
+        records: &[VersionedRecord],
+        atomic: bool,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<Result<(), Undone>, Fault> {
+        let values: Result<Vec<Bytes>, _> = records
+            .iter()
+            .map(|(record, version)| record.encode(*version))
+            .collect();
+        let values = values.map_err(|error| Fault::corrupt(error.to_string()))?;
+        let batches = match atomic {
+            true => Some(std::iter::once(0..values.len()).collect()),
+            false => batches_of(&values),
+        };
+        let Some(batches) = batches else {
+            return Ok(Err(Undone::TooLarge));
+        };
+        for batch in batches {
+            let appended = self.append_batch(&records[batch.clone()], &values[batch], now, out)?;
+            if appended.is_err() {
+                return Ok(appended);
+            }
+        }
+        Ok(Ok(()))
+    }
+
+    fn append_batch(
+        &mut self,
+        records: &[VersionedRecord],
+        values: &[Bytes],
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<Result<(), Undone>, Fault> {
+        let Some(epoch) = self.active else {
+            return Ok(Err(Undone::NotActive));
+        };
+        let mut effects = Vec::new();
+        match self.raft.append(epoch, values, now, &mut effects) {
+            Ok(appended) => {
+                for (at, (record, _)) in records.iter().enumerate() {
+                    let offset = appended.first + at as i64;
+                    let replayed = self.controller.replay(record, offset);
+                    replayed.map_err(|why| Fault::corrupt(why.to_string()))?;
+                }
+            }
+            Err(NotAppended::Fault(fault)) => return Err(fault),
+            Err(NotAppended::TooLarge) => return Ok(Err(Undone::TooLarge)),
+            Err(NotAppended::Full(_)) => return Ok(Err(Undone::Full)),
+            Err(NotAppended::NotLeader) => {
+                error!("this node's controller is active no more: others lead the quorum");
+                self.step_down(None, out);
+                self.raft.step(Event::Resign(epoch), now, &mut effects)?;
+            }
+        }
+        self.carry_out(effects, now, out)?;
+        Ok(self.active.map(drop).ok_or(Undone::NotActive))
+    }
+
+    /// Ends a decision whose records were not appended. None of them was replayed, so the controller goes on as before.
+    fn give_up(&mut self, undone: Undone, ask: Option<Box<Ask>>, now: Now, out: &mut Outbox) {
+        let code = match undone {
+            Undone::NotActive => {
+                if let Some(ask) = ask {
+                    self.pass_on(ask, out);
+                }
+                return;
+            }
+            Undone::TooLarge => {
+                reached("a request asks for more than a metadata batch holds");
+                if ask.is_none() {
+                    error!("the controller decided more than a metadata batch holds");
+                }
+                ErrorCode::PolicyViolation
+            }
+            Undone::Full => {
+                reached("the active controller's disk is full");
+                self.begins_anew_at = Some(now.mono + FULL_PAUSE);
+                ErrorCode::KafkaStorageError
+            }
+        };
+        if let Some(ask) = ask {
+            ask.refuse(code, out);
+        }
+    }
+
+    /// The controller's first records of its epoch, upon all that was appended before.
+    pub(super) fn begin_epoch(
+        &mut self,
+        epoch: Epoch,
+        image: Image,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<(), Fault> {
+        let next = self.raft.log().end_offset();
+        let decision = self
+            .controller
+            .on_elected(epoch.0, image, self.in_transaction, next, now);
+        self.append(decision, None, now, out)?;
+        // The record that ends the transaction may have found no room.
+        self.in_transaction &= self.begins_anew_at.is_some();
+        Ok(())
+    }
+
+    /// Goes on after the disk was full. What the controller wanted to write it holds for done, for example that a broker's
+    /// session is over: so it looks at everything again, as at the beginning of its epoch.
+    pub(super) fn begin_anew(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+        self.begins_anew_at = None;
+        match self.active {
+            Some(epoch) => {
+                let image = self.controller.image().clone();
+                self.begin_epoch(epoch, image, now, out)
+            }
+            None => Ok(()),
+        }
+    }
+}

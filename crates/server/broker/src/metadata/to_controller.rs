@@ -1,0 +1,330 @@
+//! The channel to the active controller, wherever it is: requests of this node go as they are, those of its clients in an
+//! Envelope with their principal and address (KIP-590). What meets a node that is not the active controller, or a broken
+//! connection, is sent again until its time is up. Kafka classes `NodeToControllerChannelManager`, `ForwardingManager`.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_base::{BrokerId, ErrorCode, Instant, Now};
+use milena_connection::call;
+use milena_controller::ControllerAnswer;
+use milena_protocol::{ApiKey, EnvelopeRequest};
+use tracing::debug;
+
+use crate::broker::Broker;
+use crate::events::ask::Ask;
+use crate::events::caller::Caller;
+use crate::events::mailbox::Mailbox;
+use crate::events::metadata::{ActiveController, LifecycleEvent, QuorumEvent, ToControllerEvent};
+use crate::events::peers::{
+    Answered, Asker, Lane, PeerAddress, PeerAnswer, PeerCall, PeerRequest, Unanswered,
+};
+use crate::events::reply::Outbox;
+
+/// Pause before a request is sent again.
+const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// How long one try may take (`request.timeout.ms` of Kafka's nodes).
+const TRY_MAX: Duration = Duration::from_secs(30);
+/// How long a change of in-sync replicas is tried: less than the mailbox that asks for it waits.
+const IN_SYNC_MAX: Duration = Duration::from_secs(5);
+/// Requests that may wait for a controller; more are refused.
+const WAITING_MAX: usize = 10_000;
+
+struct Waiting {
+    ask: Box<Ask>,
+    not_before: Instant,
+}
+
+/// The mailbox of requests to the active controller.
+pub struct ToController {
+    broker: Broker,
+    active: Option<ActiveController>,
+    /// The node whose controller was active last.
+    asked: Option<BrokerId>,
+    waiting: VecDeque<Waiting>,
+    sent: BTreeMap<u64, Box<Ask>>,
+    next_tag: u64,
+    stopped: bool,
+}
+
+impl ToController {
+    pub fn new(broker: Broker) -> ToController {
+        ToController {
+            broker,
+            active: None,
+            asked: None,
+            waiting: VecDeque::new(),
+            sent: BTreeMap::new(),
+            next_tag: 0,
+            stopped: false,
+        }
+    }
+
+    fn ask(&mut self, mut ask: Box<Ask>, now: Now, out: &mut Outbox) {
+        if self.waiting.len() >= WAITING_MAX {
+            return ask.refuse(ErrorCode::RequestTimedOut, out);
+        }
+        if ask.deadline == Instant::NEVER {
+            ask.deadline = now.mono + self.patience(&ask);
+        }
+        let not_before = Instant::ZERO;
+        self.waiting.push_back(Waiting { ask, not_before });
+        self.send_due(now, out);
+    }
+
+    /// How long a request is tried.
+    fn patience(&self, ask: &Ask) -> Duration {
+        match (lane(ask.wanted.api()), ask.wanted.api()) {
+            // A heartbeat that is older than that is of no use: the broker sends a new one.
+            (Lane::Heartbeat, _) => self.broker.view.settings.broker_session_timeout / 2,
+            (_, ApiKey::AlterPartition) => IN_SYNC_MAX,
+            _ => TRY_MAX,
+        }
+    }
+
+    /// Sends what is due, in the order in which it came.
+    fn send_due(&mut self, now: Now, out: &mut Outbox) {
+        let Some(active) = self.active.clone() else {
+            return;
+        };
+        for _ in 0..self.waiting.len() {
+            let Some(waiting) = self.waiting.pop_front() else {
+                return;
+            };
+            match waiting.not_before <= now.mono {
+                true => self.send(waiting.ask, &active, now, out),
+                false => self.waiting.push_back(waiting),
+            }
+        }
+    }
+
+    fn send(&mut self, ask: Box<Ask>, active: &ActiveController, now: Now, out: &mut Outbox) {
+        if active.node == self.broker.view.node() {
+            return out.post(QuorumEvent::Ask(ask));
+        }
+        let tag = self.next_tag;
+        self.next_tag += 1;
+        let to = PeerAddress::At {
+            host: active.host.clone(),
+            port: active.port,
+        };
+        let deadline = ask.deadline.min(now.mono + TRY_MAX);
+        let call = match &ask.client {
+            Some(client) => {
+                let Ok(envelope) = envelope(&ask, &client.caller) else {
+                    return ask.refuse(ErrorCode::UnsupportedVersion, out);
+                };
+                let (lane, asker) = (Lane::Forwarding, Asker::TO_CONTROLLER);
+                PeerCall::new(to, lane, envelope, deadline, asker, tag)
+            }
+            None => PeerCall {
+                to,
+                lane: lane(ask.wanted.api()),
+                request: Box::new(ask.wanted.clone()),
+                version_max: i16::MAX,
+                deadline,
+                asker: Asker::TO_CONTROLLER,
+                tag,
+            },
+        };
+        self.sent.insert(tag, ask);
+        out.call(call);
+    }
+
+    fn answered(&mut self, answer: PeerAnswer, now: Now, out: &mut Outbox) {
+        let Some(ask) = self.sent.remove(&answer.tag) else {
+            return;
+        };
+        let enveloped = ask.client.is_some();
+        let taken = match answer.result {
+            Err(Unanswered::UnsupportedVersion) => Err(ErrorCode::UnsupportedVersion),
+            Err(Unanswered::Overloaded) => Err(ErrorCode::RequestTimedOut),
+            Err(why) => {
+                debug!(api = %ask.wanted.api(), ?why, "the controller did not answer");
+                return self.again(ask, now, out);
+            }
+            Ok(answered) if enveloped => open_envelope(answered, &ask),
+            Ok(answered) => body(answered, ask.wanted.api()),
+        };
+        match taken {
+            Err(ErrorCode::NotController) => self.again(ask, now, out),
+            Err(code) => ask.refuse(code, out),
+            Ok((version, body)) => self.hand_back(ask, version, body, now, out),
+        }
+    }
+
+    /// The answer's body, for the client or mailbox that asked.
+    fn hand_back(
+        &mut self,
+        mut ask: Box<Ask>,
+        version: i16,
+        body: Bytes,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        if let (Some(client), None) = (&ask.client, &ask.then)
+            && client.amends.is_empty()
+            && client.caller.to.throttle_time_ms == 0
+            && !may_hold_back(ask.wanted.api())
+        {
+            let to = client.caller.to;
+            let reply = to.answer_with(|w| {
+                w.raw(&body);
+                Ok(())
+            });
+            out.replies.push((to, reply));
+            return;
+        }
+        match ControllerAnswer::decode(ask.wanted.api(), body, version) {
+            Ok(Some(answer)) if answer.is_not_controller() => self.again(ask, now, out),
+            Ok(Some(answer)) => {
+                ask.hold_back(answer.throttle_time_ms());
+                ask.answer(answer, out);
+            }
+            Ok(None) | Err(_) => ask.refuse(ErrorCode::UnknownServerError, out),
+        }
+    }
+
+    /// Another node's controller is active: what the one before has not answered is asked again. Its answer may never come
+    /// (a process that stands still keeps its connections), and what it has not committed, it won't.
+    fn leave(&mut self, active: BrokerId) {
+        if self.asked == Some(active) {
+            return;
+        }
+        self.asked = Some(active);
+        for ask in std::mem::take(&mut self.sent).into_values() {
+            let not_before = Instant::ZERO;
+            self.waiting.push_back(Waiting { ask, not_before });
+        }
+    }
+
+    fn again(&mut self, ask: Box<Ask>, now: Now, out: &mut Outbox) {
+        if ask.deadline <= now.mono {
+            return ask.refuse(ErrorCode::RequestTimedOut, out);
+        }
+        let not_before = now.mono + RETRY_AFTER;
+        self.waiting.push_front(Waiting { ask, not_before });
+    }
+
+    fn expire(&mut self, now: Now, out: &mut Outbox) {
+        let due = |waiting: &Waiting| waiting.ask.deadline <= now.mono;
+        if !self.waiting.iter().any(due) {
+            return;
+        }
+        for waiting in std::mem::take(&mut self.waiting) {
+            match due(&waiting) {
+                true => {
+                    let code = ErrorCode::RequestTimedOut;
+                    waiting.ask.refuse(code, out);
+                }
+                false => self.waiting.push_back(waiting),
+            }
+        }
+    }
+}
+
+/// Whether the controller counts what a client changes by such a request.
+fn may_hold_back(api: ApiKey) -> bool {
+    matches!(
+        api,
+        ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions
+    )
+}
+
+fn lane(api: ApiKey) -> Lane {
+    match api {
+        ApiKey::BrokerRegistration | ApiKey::BrokerHeartbeat | ApiKey::ControllerRegistration => {
+            Lane::Heartbeat
+        }
+        ApiKey::AlterPartition
+        | ApiKey::AssignReplicasToDirs
+        | ApiKey::AllocateProducerIds
+        | ApiKey::UpdateRaftVoter => Lane::Controller,
+        _ => Lane::Forwarding,
+    }
+}
+
+/// A client's request in the form in which it came, with the client's name and address.
+fn envelope(ask: &Ask, client: &Caller) -> Result<EnvelopeRequest, milena_protocol::EncodeError> {
+    let (version, correlation_id) = (client.to.version, client.to.correlation_id);
+    let frame = ask
+        .wanted
+        .frame(version, correlation_id, client.client_id.clone())?;
+    Ok(EnvelopeRequest {
+        request_data: frame.slice(4..),
+        request_principal: Some(client.principal.to_bytes()?),
+        client_host_address: match client.host {
+            IpAddr::V4(host) => Bytes::copy_from_slice(&host.octets()),
+            IpAddr::V6(host) => Bytes::copy_from_slice(&host.octets()),
+        },
+    })
+}
+
+fn body(answered: Answered, api: ApiKey) -> Result<(i16, Bytes), ErrorCode> {
+    let version = answered.version;
+    let body = answered.body(api);
+    body.map(|body| (version, body))
+        .map_err(|_| ErrorCode::UnknownServerError)
+}
+
+fn open_envelope(answered: Answered, ask: &Ask) -> Result<(i16, Bytes), ErrorCode> {
+    let malformed = ErrorCode::UnknownServerError;
+    let envelope = answered
+        .decode::<EnvelopeRequest>()
+        .map_err(|_| malformed)?;
+    match ErrorCode::from_code(envelope.error_code) {
+        Some(ErrorCode::None) => {}
+        Some(code) => return Err(code),
+        None => return Err(malformed),
+    }
+    let response = envelope.response_data.ok_or(malformed)?;
+    let version = ask.reply_to().ok_or(malformed)?.version;
+    let body = call::body(response, ask.wanted.api(), version);
+    body.map(|body| (version, body)).map_err(|_| malformed)
+}
+
+impl Mailbox for ToController {
+    type Event = ToControllerEvent;
+
+    fn step(&mut self, event: ToControllerEvent, now: Now, out: &mut Outbox) {
+        match event {
+            ToControllerEvent::Ask(ask) => self.ask(ask, now, out),
+            ToControllerEvent::Active(active) => {
+                let known = active.is_some();
+                if let Some(active) = &active {
+                    self.leave(active.node);
+                }
+                self.active = active;
+                self.send_due(now, out);
+                if known {
+                    out.post(LifecycleEvent::ControllerReady);
+                }
+            }
+            ToControllerEvent::Answered(answer) => {
+                self.answered(answer, now, out);
+                self.expire(now, out);
+            }
+            ToControllerEvent::Stop => self.stopped = true,
+        }
+    }
+
+    fn tick(&mut self, now: Now, out: &mut Outbox) {
+        self.expire(now, out);
+        self.send_due(now, out);
+    }
+
+    fn deadline(&self) -> Instant {
+        let known = self.active.is_some();
+        let due = self.waiting.iter().map(|waiting| match known {
+            true => waiting.not_before.min(waiting.ask.deadline),
+            false => waiting.ask.deadline,
+        });
+        due.min().unwrap_or(Instant::NEVER)
+    }
+
+    fn is_finished(&self) -> bool {
+        self.stopped
+    }
+}

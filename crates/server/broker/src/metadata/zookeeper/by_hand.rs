@@ -1,0 +1,85 @@
+//! An old cluster that is taken over by `kafka-storage format --from-zookeeper`: each node's directories are formatted by hand, and the
+//! nodes start by files that name no ZooKeeper, also those of Apache Kafka 4.
+
+use std::sync::Arc;
+
+use milena_base::{Now, Prng, Uuid};
+use milena_disk::Disk;
+use milena_node_dirs::format::{Ensemble, FormatRequest, Formatted, OldBroker, format, verify};
+use milena_node_dirs::takeover::{self, Options, TakenOver};
+use milena_zookeeper::Tree;
+use milena_zookeeper::nodes::{Running, State};
+
+use super::entry::{Member, TRIES_MAX, Trouble, busy, read_cluster};
+use super::home::refused;
+use super::takeover::{check_stopped, cluster_of, look};
+
+/// Whose the old cluster is: by the directories, or where all are new, as for a controller of its own, by ZooKeeper.
+pub fn cluster_id(
+    tree: &mut dyn Tree,
+    disk: &dyn Disk,
+    request: &FormatRequest,
+) -> Result<String, Trouble> {
+    let ensemble = Ensemble::load(disk, &request.directories()).map_err(refused)?;
+    verify(&ensemble, None, Some(request.node)).map_err(refused)?;
+    cluster_of(tree, disk, &ensemble)
+}
+
+/// Formats one node's directories. The first node puts up the fence; the others come to the same records.
+pub fn format_by_hand(
+    tree: &mut dyn Tree,
+    disk: &Arc<dyn Disk>,
+    mut request: FormatRequest,
+    options: &Options,
+    prng: &mut Prng,
+    now: Now,
+) -> Result<(Arc<TakenOver>, Formatted), Trouble> {
+    request.cluster_id = cluster_id(tree, &**disk, &request)?;
+    look(tree, &request.cluster_id, options)?;
+    fence(tree, &request, prng, now)?;
+    check_stopped(tree)?;
+    let found = Arc::new(look(tree, &request.cluster_id, options)?);
+    let chosen = std::mem::take(&mut request.features);
+    let mut features = takeover::features();
+    features.retain(|(name, _)| chosen.iter().all(|(own, _)| own != name));
+    request.features = [features, chosen].concat();
+    request.old = Some(OldBroker {
+        metadata: Some(found.clone()),
+        names_topics: true,
+    });
+    let formatted = format(disk, &request, prng, now.wall).map_err(refused)?;
+    Ok((found, formatted))
+}
+
+fn fence(
+    tree: &mut dyn Tree,
+    request: &FormatRequest,
+    prng: &mut Prng,
+    now: Now,
+) -> Result<(), Trouble> {
+    let member = Member {
+        cluster_id: request.cluster_id.clone(),
+        node: request.node.0,
+        running: Running {
+            identity: Uuid::random(prng),
+            host: String::new(),
+            port: 0,
+        },
+    };
+    for _ in 0..TRIES_MAX {
+        match read_cluster(tree)? {
+            None => check_stopped(tree)?,
+            Some((cluster, _)) if cluster.state == State::Formatted => return Ok(()),
+            Some((cluster, _)) => {
+                return Err(Trouble::Refused(format!(
+                    "a node of Milena has taken cluster {} over by itself. Start this one as it was, and it joins",
+                    cluster.id
+                )));
+            }
+        }
+        if member.establish(tree, State::Formatted, None, now.wall.0)? {
+            return Ok(());
+        }
+    }
+    Err(busy())
+}

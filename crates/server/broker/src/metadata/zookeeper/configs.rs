@@ -1,0 +1,145 @@
+//! Configurations in ZooKeeper, as old tools and old brokers read them. While a cluster may go back, what only its old brokers
+//! understand stays there: passwords that they have encrypted, and keys of their time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_config::{Scope, broker_key};
+use milena_metadata::{ConfigResource, Image, MIGRATION_UNFINISHED};
+use milena_node_dirs::takeover::key_of_today;
+use milena_protocol::Str;
+use milena_zookeeper::{Answer, Code, Request, Tree, nodes};
+
+use super::mirror::{put, put_all, remove};
+
+/// What is said about a topic, a broker, or all brokers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShownConfigs {
+    scope: Scope,
+    open: BTreeMap<Str, Str>,
+    /// Keys of passwords, which are not written there.
+    secret: BTreeSet<Str>,
+    may_go_back: bool,
+}
+
+impl ShownConfigs {
+    fn new(image: &Image, scope: Scope) -> ShownConfigs {
+        ShownConfigs {
+            scope,
+            open: BTreeMap::new(),
+            secret: BTreeSet::new(),
+            may_go_back: image.configs.is_migration_unfinished(),
+        }
+    }
+
+    /// Whether an old broker's value stays beside those of today.
+    fn keeps(&self, key: &str) -> bool {
+        self.may_go_back && (self.secret.contains(key) || key_of_today(self.scope, key).is_none())
+    }
+
+    /// With what stays of a node that is there.
+    fn beside(&self, known: &[u8]) -> BTreeMap<String, String> {
+        let mut values = nodes::config_values(known).unwrap_or_default();
+        values.retain(|key, _| self.keeps(key));
+        let open = self.open.iter();
+        values.extend(open.map(|(key, value)| (key.to_string(), value.to_string())));
+        values
+    }
+
+    /// Makes a broker's node say this. Where nothing is said there is none: Apache Kafka 1.0 does not start with one for all brokers.
+    fn tell_broker(&self, tree: &mut dyn Tree, path: &str) -> Result<(), Code> {
+        let known = tree.get(path)?.map(|(data, _)| data);
+        let values = self.beside(known.as_deref().unwrap_or_default());
+        match (values.is_empty(), known) {
+            (true, Some(_)) => remove(tree, path),
+            (true, None) => Ok(()),
+            (false, _) => put(tree, path, &Some(text_of(&values))),
+        }
+    }
+}
+
+fn text_of(values: &BTreeMap<String, String>) -> Vec<u8> {
+    nodes::config(values.iter().map(|(key, value)| (&**key, &**value)))
+}
+
+/// Makes the nodes of topics say this. Each topic has one.
+pub fn tell_topics(tree: &mut dyn Tree, told: &[(&str, &ShownConfigs)]) -> Result<(), Code> {
+    let path = |topic: &str| format!("{}/{topic}", nodes::TOPIC_CONFIGS);
+    let look = told.iter().map(|(topic, _)| Request::Get {
+        path: path(topic),
+        watch: false,
+    });
+    let known = tree.ask_all(look.collect());
+    let mut wanted = Vec::new();
+    for ((topic, told), known) in told.iter().zip(known) {
+        let known = match known {
+            Ok(Answer::Data(data, _)) => data.unwrap_or_default(),
+            Ok(_) | Err(Code::NoNode) => Vec::new(),
+            Err(code) => return Err(code),
+        };
+        wanted.push((path(topic), Some(text_of(&told.beside(&known)))));
+    }
+    put_all(tree, &wanted.iter().collect::<Vec<_>>())
+}
+
+pub fn of_topic(image: &Image, topic: &str) -> ShownConfigs {
+    let values = image.configs.get(&ConfigResource::topic(topic));
+    ShownConfigs {
+        open: values.into_iter().collect(),
+        ..ShownConfigs::new(image, Scope::Topic)
+    }
+}
+
+/// By the paths of their nodes.
+pub fn of_brokers(image: &Image) -> BTreeMap<String, ShownConfigs> {
+    let resources = image.configs.iter();
+    let resources = resources.filter(|(resource, _)| resource.kind == ConfigResource::BROKER);
+    let told = resources.map(|(resource, values)| {
+        let mut told = ShownConfigs::new(image, Scope::Broker);
+        for (key, value) in values
+            .iter()
+            .filter(|(key, _)| **key != *MIGRATION_UNFINISHED)
+        {
+            match broker_key(key).is_some_and(|key| !key.is_sensitive()) {
+                true => _ = told.open.insert(key.clone(), value.clone()),
+                false => _ = told.secret.insert(key.clone()),
+            }
+        }
+        let name = match resource.name.is_empty() {
+            true => nodes::DEFAULT,
+            false => &resource.name,
+        };
+        (format!("{}/{name}", nodes::BROKER_CONFIGS), told)
+    });
+    told.collect()
+}
+
+/// Brings the nodes of all brokers up to date. `before` is what was told last; at first they are looked through.
+pub fn tell_brokers(
+    tree: &mut dyn Tree,
+    image: &Image,
+    before: &mut Option<BTreeMap<String, ShownConfigs>>,
+) -> Result<(), Code> {
+    let now = of_brokers(image);
+    if before.as_ref() == Some(&now) {
+        return Ok(());
+    }
+    let nothing = ShownConfigs::new(image, Scope::Broker);
+    let listed: Vec<String> = match before {
+        Some(before) => before.keys().cloned().collect(),
+        None => {
+            let names = tree.children(nodes::BROKER_CONFIGS, false)?.into_iter();
+            let paths = names.map(|name| format!("{}/{name}", nodes::BROKER_CONFIGS));
+            paths.collect()
+        }
+    };
+    for path in listed.iter().filter(|path| !now.contains_key(*path)) {
+        nothing.tell_broker(tree, path)?;
+    }
+    for (path, told) in &now {
+        if before.as_ref().and_then(|before| before.get(path)) != Some(told) {
+            told.tell_broker(tree, path)?;
+        }
+    }
+    *before = Some(now);
+    Ok(())
+}

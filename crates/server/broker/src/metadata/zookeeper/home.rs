@@ -1,0 +1,285 @@
+//! A node's directories before it is in a cluster, and how they become a member's: each step can be the last one of the process, and
+//! the next process goes on behind it.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use milena_base::{BrokerId, Now, Prng, Uuid};
+use milena_config::zookeeper::{Place, ZooKeeperStart};
+use milena_config::{ConfigError, NodeConfig, Warning};
+use milena_disk::Disk;
+use milena_log::meta_properties::{self, MetaProperties};
+use milena_node_dirs::format::{
+    Ensemble, FormatRequest, InitialControllers, OldBroker, format, verify,
+};
+use milena_node_dirs::takeover::{self, TakenOver};
+use milena_zookeeper::Tree;
+use milena_zookeeper::nodes::Running;
+
+use super::entry::{Addresses, Entered, Member, Newcomer, Trouble, enter, is_of};
+use super::own::Own;
+use super::takeover::cluster_of;
+
+/// See the module's words.
+pub struct Home {
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) start: ZooKeeperStart,
+    pub(super) dirs: Vec<PathBuf>,
+    pub(super) metadata_dir: PathBuf,
+    pub(super) own: Own,
+    /// The address by which others reach this node.
+    pub host: String,
+    /// The id that ZooKeeper gave, kept between tries.
+    given: Option<i32>,
+    /// The old cluster that this node has taken over, for whoever tells of it.
+    pub taken_over: Option<Arc<TakenOver>>,
+}
+
+pub(super) fn refused(why: impl std::fmt::Display) -> Trouble {
+    Trouble::Refused(why.to_string())
+}
+
+impl Home {
+    /// Reads what the disk knows, and changes nothing. `free_port` finds one for the controller: the one that it had, where that is free.
+    pub fn open(
+        disk: Arc<dyn Disk>,
+        start: ZooKeeperStart,
+        free_port: impl FnOnce(&ZooKeeperStart, Option<u16>) -> u16,
+        prng: &mut Prng,
+    ) -> Result<Home, String> {
+        // What is wrong in the file is said before anybody is asked.
+        let config = start.node_properties(&Place::default());
+        let config = NodeConfig::from_properties(&config).map_err(|error| error.to_string())?;
+        let (dirs, metadata_dir) = (config.0.log_dirs(), config.0.metadata_log_dir());
+        let own = Own::read(&*disk, metadata_dir).map_err(|error| error.to_string())?;
+        let controller_port = free_port(&start, own.as_ref().map(|own| own.controller_port));
+        let own = own.unwrap_or_else(|| Own {
+            identity: Uuid::random(prng),
+            controller_port,
+            founding: None,
+        });
+        let own = Own {
+            controller_port,
+            ..own
+        };
+        let home = Home {
+            dirs: dirs.to_vec(),
+            metadata_dir: metadata_dir.to_owned(),
+            own,
+            host: String::new(),
+            given: None,
+            taken_over: None,
+            disk,
+            start,
+        };
+        home.formatted()?;
+        Ok(home)
+    }
+
+    fn formatted(&self) -> Result<Ensemble, String> {
+        let mut all = self.dirs.clone();
+        all.push(self.metadata_dir.clone());
+        all.sort();
+        all.dedup();
+        let ensemble = Ensemble::load(&*self.disk, &all).map_err(|fault| fault.to_string())?;
+        verify(&ensemble, None, None)?;
+        Ok(ensemble)
+    }
+
+    /// The cluster and id that the directories belong to.
+    fn identified(&self) -> Result<Option<(String, i32)>, String> {
+        let ensemble = self.formatted()?;
+        let of = |(_, meta): &(PathBuf, MetaProperties)| {
+            Some((meta.cluster_id.clone()?, meta.node_id?.0))
+        };
+        Ok(ensemble.formatted.iter().find_map(of))
+    }
+
+    /// The id of a broker with ZooKeeper whose directories these are, or some of them.
+    fn old_broker(&self) -> Result<Option<i32>, String> {
+        let formatted = self.formatted()?.formatted;
+        let Some((dir, meta)) = formatted.iter().find(|(_, meta)| meta.version == 0) else {
+            return Ok(None);
+        };
+        let node = meta.node_id.ok_or_else(|| {
+            let file = dir.join(meta_properties::FILE);
+            format!("{} lacks broker.id", file.display())
+        })?;
+        Ok(Some(node.0))
+    }
+
+    /// Whether the directories are those of a broker with ZooKeeper.
+    pub fn has_old_data(&self) -> Result<bool, String> {
+        self.old_broker().map(|old| old.is_some())
+    }
+
+    pub(super) fn running(&self) -> Running {
+        Running {
+            identity: self.own.identity,
+            host: self.host.clone(),
+            port: self.own.controller_port,
+        }
+    }
+
+    /// This node, where its disk says all that has to be known: it starts without ZooKeeper.
+    pub fn member(&self) -> Result<Option<Member>, String> {
+        if self.own.founding.is_some() || self.old_broker()?.is_some() {
+            return Ok(None);
+        }
+        let Some((cluster_id, node)) = self.identified()? else {
+            return Ok(None);
+        };
+        self.check_id(node)?;
+        Ok(Some(Member {
+            cluster_id,
+            node,
+            running: self.running(),
+        }))
+    }
+
+    pub(super) fn check_id(&self, node: i32) -> Result<(), String> {
+        match self.start.node.filter(|wanted| *wanted != node) {
+            Some(wanted) => Err(format!(
+                "broker.id={wanted}, but the data is of broker {node}: leave broker.id out, or name the right directories"
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Founds a cluster or joins the one that is there, and formats the directories for it. An old cluster's directories bring it
+    /// along.
+    pub fn enter(
+        &mut self,
+        tree: &mut dyn Tree,
+        replaces_left: bool,
+        prng: &mut Prng,
+        now: Now,
+    ) -> Result<(Member, Addresses), Trouble> {
+        self.undo_if_replaced(tree)?;
+        if let Some(node) = self.old_broker().map_err(refused)? {
+            let ensemble = self.formatted().map_err(refused)?;
+            let cluster_id = cluster_of(tree, &*self.disk, &ensemble)?;
+            return self.take_over(tree, cluster_id, node, prng, now);
+        }
+        let cluster_id = match &self.own.founding {
+            Some(id) => id.clone(),
+            None => Uuid::random(prng).to_string(),
+        };
+        // Whoever founds a cluster must know it after a crash.
+        self.own.founding = Some(cluster_id.clone());
+        self.keep()?;
+        let known = self.identified().map_err(refused)?;
+        let id = self.start.node.or(self.given);
+        let mut newcomer = Newcomer {
+            running: self.running(),
+            cluster_id,
+            node: id.or(known.as_ref().map(|(_, node)| *node)),
+            reserved_id_max: self.start.reserved_id_max,
+            forget: self.start.forget.clone(),
+            replaces_left,
+        };
+        let is_whole = self.formatted().map_err(refused)?.empty.is_empty();
+        if let Some((cluster_id, node)) = known.filter(|_| is_whole)
+            && is_of(tree, &cluster_id)?
+        {
+            // The process before this one was almost done.
+            let running = self.running();
+            let member = Member {
+                cluster_id,
+                node,
+                running,
+            };
+            return self.settle(tree, member, now);
+        }
+        let entered = enter(tree, &mut newcomer, now.wall.0);
+        self.given = newcomer.node;
+        let entered = entered?;
+        self.format(&entered, None, prng, now)?;
+        self.settle(tree, entered.member, now)
+    }
+
+    /// The cluster runs, as far as this node is concerned.
+    pub(super) fn settle(
+        &mut self,
+        tree: &mut dyn Tree,
+        member: Member,
+        now: Now,
+    ) -> Result<(Member, Addresses), Trouble> {
+        // Another founder may have been quicker than this disk: the next try joins it.
+        let others = member
+            .appear(tree, now.wall.0)
+            .map_err(|trouble| match trouble {
+                Trouble::Refused(why) => Trouble::Waits(why),
+                other => other,
+            })?;
+        self.own.founding = None;
+        self.keep()?;
+        Ok((member, others))
+    }
+
+    pub(super) fn keep(&self) -> Result<(), Trouble> {
+        let kept = self.own.write(&*self.disk, &self.metadata_dir);
+        kept.map_err(refused)
+    }
+
+    pub(super) fn format(
+        &self,
+        entered: &Entered,
+        old: Option<OldBroker>,
+        prng: &mut Prng,
+        now: Now,
+    ) -> Result<(), Trouble> {
+        let member = &entered.member;
+        // What was formatted for a cluster that came to nothing has served nobody.
+        let ensemble = self.formatted().map_err(refused)?;
+        for (dir, meta) in &ensemble.formatted {
+            // A broker before Kafka 2.4 has left no cluster's id, and its file is kept.
+            let is_of_it = match &meta.cluster_id {
+                Some(known) => *known == member.cluster_id,
+                None => meta.version == 0,
+            };
+            let is_right = is_of_it && meta.node_id == Some(BrokerId(member.node));
+            if !is_right && meta.version == 0 {
+                let (dir, id, node) = (dir.display(), &member.cluster_id, member.node);
+                return Err(refused(format!(
+                    "{dir} has data that is not of broker {node} of cluster {id}"
+                )));
+            }
+            if !is_right {
+                let removed = self.disk.remove_file(&dir.join(meta_properties::FILE));
+                let removed = removed.and_then(|()| self.disk.sync_dir(dir));
+                removed.map_err(refused)?;
+            }
+        }
+        let (config, _) = self.config(member, &entered.controllers).map_err(refused)?;
+        let mut request = FormatRequest::new(&config, &member.cluster_id);
+        request.initial_controllers = match entered.is_founder {
+            true => InitialControllers::Standalone,
+            false => InitialControllers::None,
+        };
+        request.ignore_formatted = true;
+        let users = self.start.scram_users.iter();
+        match old {
+            Some(_) => request.features = takeover::features(),
+            None => request.scram = users.map(|user| user.reveal().to_owned()).collect(),
+        }
+        request.old = old;
+        format(&self.disk, &request, prng, now.wall).map_err(refused)?;
+        Ok(())
+    }
+
+    /// The configuration of the KRaft node that this member is.
+    pub fn config(
+        &self,
+        member: &Member,
+        controllers: &Addresses,
+    ) -> Result<(NodeConfig, Vec<Warning>), ConfigError> {
+        let place = Place {
+            node: member.node,
+            host: self.host.clone(),
+            controller_port: self.own.controller_port,
+            controllers: controllers.values().cloned().collect(),
+        };
+        NodeConfig::from_properties(&self.start.node_properties(&place))
+    }
+}

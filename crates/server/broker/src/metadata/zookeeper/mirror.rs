@@ -1,0 +1,264 @@
+//! Topics and configurations as old tools look for them in ZooKeeper. The active controller writes them there, compares all after an
+//! absence, and never reads them back.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use milena_metadata::{Image, Topic};
+use milena_protocol::Str;
+use milena_zookeeper::nodes::{self, Replicas};
+use milena_zookeeper::{ANY_VERSION, Answer, Code, Mode, Request, Tree};
+
+use super::configs::{ShownConfigs, of_topic, tell_brokers, tell_topics};
+
+/// So many changes are made at once, with so many bytes: ZooKeeper takes messages of 1 MiB.
+const REQUESTS_MAX: usize = 200;
+const BYTES_MAX: usize = 1 << 19;
+/// After so many topics others have their turn.
+const TOPICS_MAX: usize = 100;
+
+/// Paths with their data, parents first.
+type Nodes = Vec<(String, Option<Vec<u8>>)>;
+
+/// A topic as it was told.
+struct Shown {
+    topic: Arc<Topic>,
+    config: ShownConfigs,
+    nodes: Nodes,
+}
+
+/// What was told, as it was then.
+#[derive(Default)]
+pub struct Mirror {
+    topics: BTreeMap<Str, Shown>,
+    brokers: Option<BTreeMap<String, ShownConfigs>>,
+    /// Whether the tree was looked through for what the cluster does not have.
+    is_compared: bool,
+}
+
+impl Mirror {
+    /// Brings a piece up to date; whether there is more. `has_changed`: somebody has perhaps written there.
+    pub fn step(
+        &mut self,
+        tree: &mut dyn Tree,
+        image: &Image,
+        has_changed: bool,
+    ) -> Result<bool, Code> {
+        // A topic that was made anew under the same name has nothing of the earlier one.
+        let gone = self.topics.iter().filter(|(name, shown)| {
+            let today = image.topics.named(name);
+            today.is_none_or(|today| today.id != shown.topic.id)
+        });
+        let gone: Vec<Str> = gone.map(|(name, _)| name.clone()).collect();
+        for name in gone {
+            remove_topic(tree, &name)?;
+            self.topics.remove(&name);
+        }
+        if has_changed || !self.is_compared {
+            forget_wishes(tree)?;
+            let removed = remove_strangers(tree, image)?;
+            if self.is_compared && !removed.is_empty() {
+                tracing::warn!(
+                    "somebody has written topics into ZooKeeper, where they are not read: {}. Brokers make them: kafka-topics.sh --create \
+                     --bootstrap-server …",
+                    removed.join(", ")
+                );
+            }
+            self.is_compared = true;
+        }
+        tell_brokers(tree, image, &mut self.brokers)?;
+        let mut piece = Vec::new();
+        for topic in image.topics.by_name() {
+            let known = self.topics.get(&topic.name);
+            let config = of_topic(image, &topic.name);
+            let is_told = known
+                .is_some_and(|shown| Arc::ptr_eq(&shown.topic, topic) && shown.config == config);
+            if is_told {
+                continue;
+            }
+            if piece.len() == TOPICS_MAX {
+                self.tell(tree, piece)?;
+                return Ok(true);
+            }
+            piece.push(Shown {
+                topic: topic.clone(),
+                config,
+                nodes: topic_nodes(topic, image.provenance.epoch.0),
+            });
+        }
+        self.tell(tree, piece)?;
+        Ok(false)
+    }
+
+    /// Writes what has changed of these topics.
+    fn tell(&mut self, tree: &mut dyn Tree, piece: Vec<Shown>) -> Result<(), Code> {
+        let mut changed = Vec::new();
+        let mut configs = Vec::new();
+        for shown in &piece {
+            let known = self.topics.get(&shown.topic.name);
+            if known.is_none_or(|known| known.config != shown.config) {
+                configs.push((&*shown.topic.name, &shown.config));
+            }
+            let before: BTreeMap<&String, &Option<Vec<u8>>> = match known {
+                Some(known) => known
+                    .nodes
+                    .iter()
+                    .map(|(path, data)| (path, data))
+                    .collect(),
+                None => BTreeMap::new(),
+            };
+            let nodes = shown.nodes.iter();
+            changed.extend(nodes.filter(|(path, data)| before.get(path) != Some(&data)));
+        }
+        tell_topics(tree, &configs)?;
+        put_all(tree, &changed)?;
+        let told = piece.into_iter();
+        self.topics
+            .extend(told.map(|shown| (shown.topic.name.clone(), shown)));
+        Ok(())
+    }
+}
+
+fn text(values: &[i32]) -> Vec<i32> {
+    values.to_vec()
+}
+
+fn topic_nodes(topic: &Topic, epoch: i32) -> Nodes {
+    let (mut all, mut adding, mut removing) = (Replicas::new(), Replicas::new(), Replicas::new());
+    for (index, partition) in &topic.partitions {
+        all.insert(index.to_string(), text(&partition.replicas));
+        for (list, replicas) in [
+            (&mut adding, &partition.adding_replicas),
+            (&mut removing, &partition.removing_replicas),
+        ] {
+            if !replicas.is_empty() {
+                list.insert(index.to_string(), text(replicas));
+            }
+        }
+    }
+    let path = format!("{}/{}", nodes::BROKER_TOPICS, topic.name);
+    let data = nodes::topic(topic.id, &all, &adding, &removing);
+    let mut found = vec![
+        (path.clone(), Some(data)),
+        (format!("{path}/partitions"), None),
+    ];
+    for (index, p) in &topic.partitions {
+        // Old brokers know of no eligible leader replicas, which have all records, too.
+        let isr = if p.isr.is_empty() { &p.elr } else { &p.isr };
+        let state = nodes::partition(p.leader, p.leader_epoch, isr, epoch);
+        found.push((format!("{path}/partitions/{index}"), None));
+        found.push((format!("{path}/partitions/{index}/state"), Some(state)));
+    }
+    found
+}
+
+/// Looks at these nodes, and makes those that differ say this.
+pub(super) fn put_all(
+    tree: &mut dyn Tree,
+    nodes: &[&(String, Option<Vec<u8>>)],
+) -> Result<(), Code> {
+    let mut rest = nodes;
+    while !rest.is_empty() {
+        let mut bytes = 0;
+        let fits = |(path, data): &&&(String, Option<Vec<u8>>)| {
+            bytes += path.len() + data.as_ref().map_or(0, Vec::len);
+            bytes <= BYTES_MAX
+        };
+        let count = rest.iter().take(REQUESTS_MAX).take_while(fits).count();
+        let (piece, others) = rest.split_at(count.max(1));
+        put_piece(tree, piece)?;
+        rest = others;
+    }
+    Ok(())
+}
+
+fn put_piece(tree: &mut dyn Tree, nodes: &[&(String, Option<Vec<u8>>)]) -> Result<(), Code> {
+    let look = |path: &String| Request::Get {
+        path: path.clone(),
+        watch: false,
+    };
+    let known = tree.ask_all(nodes.iter().map(|(path, _)| look(path)).collect());
+    let mut requests = Vec::new();
+    for ((path, data), known) in nodes.iter().zip(known) {
+        let (path, data) = (path.clone(), data.clone());
+        match known {
+            Ok(Answer::Data(known, _))
+                if known.as_deref().unwrap_or_default() == data.as_deref().unwrap_or_default() => {}
+            Ok(_) => requests.push(Request::Set {
+                path,
+                data,
+                version: ANY_VERSION,
+            }),
+            Err(Code::NoNode) => requests.push(Request::Create {
+                path,
+                data,
+                mode: Mode::Persistent,
+            }),
+            Err(code) => return Err(code),
+        }
+    }
+    match requests.is_empty() {
+        true => Ok(()),
+        false => tree.ask(Request::Multi(requests)).map(drop),
+    }
+}
+
+/// Makes a node say this, whatever is there.
+pub(super) fn put(tree: &mut dyn Tree, path: &str, data: &Option<Vec<u8>>) -> Result<(), Code> {
+    let Some((known, _)) = tree.get(path)? else {
+        return tree.create(path, data.clone(), Mode::Persistent);
+    };
+    if known == data.as_deref().unwrap_or_default() {
+        return Ok(());
+    }
+    let set = Request::Set {
+        path: path.to_owned(),
+        data: data.clone(),
+        version: ANY_VERSION,
+    };
+    tree.ask(set).map(drop)
+}
+
+/// Topics that the cluster does not have: of an earlier time, or an old tool's. Those below `/brokers/topics`, which is watched.
+fn remove_strangers(tree: &mut dyn Tree, image: &Image) -> Result<Vec<String>, Code> {
+    let mut removed = Vec::new();
+    for folder in [nodes::TOPIC_CONFIGS, nodes::BROKER_TOPICS] {
+        removed = tree.children(folder, folder == nodes::BROKER_TOPICS)?;
+        removed.retain(|name| image.topics.named(name).is_none());
+        for name in &removed {
+            remove(tree, &format!("{folder}/{name}"))?;
+        }
+    }
+    Ok(removed)
+}
+
+/// What tools asked an old controller for. One that comes back must not do it to topics of today.
+fn forget_wishes(tree: &mut dyn Tree) -> Result<(), Code> {
+    for name in tree.children(nodes::DELETIONS, false)? {
+        remove(tree, &format!("{}/{name}", nodes::DELETIONS))?;
+    }
+    match tree.get(nodes::REASSIGNMENTS)? {
+        Some(_) => remove(tree, nodes::REASSIGNMENTS),
+        None => Ok(()),
+    }
+}
+
+fn remove_topic(tree: &mut dyn Tree, name: &str) -> Result<(), Code> {
+    remove(tree, &format!("{}/{name}", nodes::BROKER_TOPICS))?;
+    remove(tree, &format!("{}/{name}", nodes::TOPIC_CONFIGS))
+}
+
+/// With everything below.
+pub(super) fn remove(tree: &mut dyn Tree, path: &str) -> Result<(), Code> {
+    for name in tree.children(path, false)? {
+        remove(tree, &format!("{path}/{name}"))?;
+    }
+    let delete = Request::Delete {
+        path: path.to_owned(),
+        version: ANY_VERSION,
+    };
+    match tree.ask(delete) {
+        Err(code) if code != Code::NoNode => Err(code),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,168 @@
+//! What old brokers find in the tree when their cluster comes back to them.
+
+use std::path::Path;
+
+use milena_base::{Epoch, Offset, Timestamp};
+use milena_config::Secret;
+use milena_metadata::Image;
+use milena_node_dirs::format::{Ensemble, give_back};
+use milena_node_dirs::takeover::Options;
+use milena_protocol::{ConfigRecord, Str};
+
+use super::old::{CLUSTER, files, old_machine, old_zookeeper};
+use super::*;
+use crate::metadata::zookeeper::mirror::Mirror;
+use crate::metadata::zookeeper::{look, note_returned, tell_last};
+
+const BROKER: &str = "/config/brokers/1";
+const TOPIC: &str = "/config/topics/orders";
+const LOGIN: &str = "listener.name.inner.scram-sha-256.sasl.jaas.config";
+/// `geheim` by the secret `sesame`, as Apache Kafka 2.5.0 wrote it.
+const ENCRYPTED: &str = "encryptedPassword:S5kqbXrtwi/tWi0NrPKLYg==,keyLength:128,cipherAlgorithm:AES/CBC/PKCS5Padding,initializationVector:Ep5eB8zK8ZN3uD+48aZZkw==,keyFactoryAlgorithm:PBKDF2WithHmacSHA512,salt:CaI2W6RLSHBIFmoAowJ3eT0HRh06Tq5tfiuBKNaVeeXLRr/rYbHigb4N7U+Nq/ThaHDuwqnM05suEw4DypBbYt46a9aK9IebZXgmpXgHWfIEGb/+eftUC2bP+bI6f8DYt3Q7io9euDnLvTZSyDeEqw5WP/JPmn1i15owOSlbi7Oa6L281Qz3vASpV+8qZYiNiz4Lyk5Igfcls1Mj1igvkQwzFqd5ctYZ6bRJY52l1tz7+8pKwpWzf4uEhsnuFarjF7O8uxcWi6Iqfaf49sCor1AAQ9SMTYuQEE9nJkPrr3In+xjAz0ypICO+z3pYlBcRTSM2mB+fO+jWFrZlryPtRA==,iterations:4096,passwordLength:6";
+
+/// The old cluster as Milena has taken it over.
+fn taken_over(zookeeper: &Shared) -> Image {
+    let options = Options {
+        password_secrets: vec![Secret::new("sesame")],
+        has_token_key: false,
+        deletes_topics: true,
+        takes_remote_storage: false,
+        now: Timestamp(0),
+    };
+    let taken = look(&mut Visitor::new(zookeeper), CLUSTER, &options);
+    let mut image = Image::default();
+    for record in &taken.expect("nothing is in its way").records {
+        image.replay(record).expect("it is metadata");
+    }
+    image
+}
+
+fn put(zookeeper: &Shared, path: &str, config: &str) {
+    let mut old = Visitor::new(zookeeper);
+    let (parent, _) = path.rsplit_once('/').expect("it is a path");
+    old.make(parent).expect("it is made");
+    let text = format!(r#"{{"version":1,"config":{{{config}}}}}"#);
+    old.create(path, Some(text.into_bytes()), Mode::Persistent)
+        .expect("it is made");
+}
+
+fn set(image: &mut Image, name: &str, key: &str, value: Option<&str>) {
+    let record = ConfigRecord {
+        resource_type: milena_metadata::ConfigResource::BROKER,
+        resource_name: Str::copy(name),
+        name: Str::copy(key),
+        value: value.map(Str::copy),
+    };
+    image.replay(&record.into()).expect("it is a config");
+}
+
+#[test]
+fn old_brokers_find_their_own_passwords_and_keys_and_nothing_that_was_deleted() {
+    let zookeeper = old_zookeeper();
+    let login = format!(r#""{LOGIN}":"{ENCRYPTED}","log.cleaner.threads":"2""#);
+    put(&zookeeper, BROKER, &login);
+    put(
+        &zookeeper,
+        TOPIC,
+        r#""message.format.version":"0.10.2","segment.bytes":"1048576""#,
+    );
+    let mut image = taken_over(&zookeeper);
+    let mut mirror = Mirror::default();
+    let mut tell = |image: &Image| {
+        let mut tree = Visitor::new(&zookeeper);
+        while mirror.step(&mut tree, image, false).expect("it answers") {}
+        let listed = zookeeper.borrow().listed();
+        assert!(!format!("{listed:?}").contains("geheim"));
+        listed
+    };
+    let listed = tell(&image);
+    assert!(listed[BROKER].contains(ENCRYPTED) && listed[BROKER].contains("log.cleaner.threads"));
+    assert!(listed[TOPIC].contains("0.10.2") && listed[TOPIC].contains("1048576"));
+    // Apache Kafka 1.0 does not start with one, and nobody has asked for it.
+    assert!(!listed.contains_key("/config/brokers/<default>"));
+
+    set(&mut image, "1", "log.cleaner.threads", None);
+    set(&mut image, "", "log.cleaner.threads", Some("3"));
+    let listed = tell(&image);
+    assert!(listed[BROKER].contains(ENCRYPTED) && !listed[BROKER].contains("log.cleaner.threads"));
+    assert!(listed["/config/brokers/<default>"].contains("log.cleaner.threads"));
+
+    set(&mut image, "1", LOGIN, None);
+    set(&mut image, "", "log.cleaner.threads", None);
+    let listed = tell(&image);
+    let left = listed
+        .keys()
+        .filter(|path| path.starts_with("/config/brokers/"));
+    assert_eq!(left.count(), 0);
+}
+
+/// An old controller leads only what was changed under an epoch below its own, and gives producer ids behind the last block.
+#[test]
+fn no_epoch_and_no_producer_id_goes_back() {
+    let zookeeper = old_zookeeper();
+    let mut image = taken_over(&zookeeper);
+    old_machine(1).run(&zookeeper);
+    image.provenance.epoch = Epoch(40);
+    image.provenance.offset = Offset(1000);
+    let runs = tell_last(&mut Visitor::new(&zookeeper), CLUSTER, Some(&image));
+    assert!(matches!(runs, Err(Trouble::Waits(_))), "{runs:?}");
+    zookeeper.borrow_mut().end_all_sessions();
+    let mut tree = Visitor::new(&zookeeper);
+    let before = zookeeper.borrow().listed();
+    for (cluster, image) in [("another", Some(&image)), (CLUSTER, None)] {
+        let told = tell_last(&mut tree, cluster, image);
+        assert!(matches!(told, Err(Trouble::Refused(_))), "{told:?}");
+    }
+    assert_eq!(zookeeper.borrow().listed(), before);
+    tell_last(&mut tree, CLUSTER, Some(&image)).expect("nobody runs");
+    // A node that stopped earlier knows less.
+    let mut older = image.clone();
+    older.provenance.offset = Offset(999);
+    older.next_producer_id = Some(0);
+    tell_last(&mut tree, CLUSTER, Some(&older)).expect("nobody runs");
+    assert_eq!(note_returned(&mut tree, 1, false), Ok(vec![2]));
+    // The other node is lost, and this one has given its metadata away by now.
+    tell_last(&mut tree, CLUSTER, None).expect("the tree has it");
+    assert_eq!(note_returned(&mut tree, 1, true), Ok(vec![]));
+    let listed = zookeeper.borrow().listed();
+    let number = |path: &str, key: &str| -> i64 {
+        let found = listed[path].split_once(&format!("\"{key}\":"));
+        let (_, value) = found.expect("the key is there");
+        let digits = value
+            .trim_start_matches('"')
+            .split(|c: char| !c.is_ascii_digit());
+        let mut digits = digits.map(str::parse);
+        digits.next().expect("a piece").expect("it is a number")
+    };
+    let state = "/brokers/topics/orders/partitions/0/state";
+    assert!(number(state, "leader_epoch") > 4);
+    let controller: i64 = listed[nodes::CONTROLLER_EPOCH].parse().expect("a number");
+    assert!(controller >= number(state, "controller_epoch") && controller >= 40);
+    assert!(number("/latest_producer_id_block", "block_end") >= 999);
+    for gone in [nodes::CONTROLLER, nodes::CLUSTER] {
+        assert!(!listed.contains_key(gone), "{gone}");
+    }
+}
+
+#[test]
+fn directories_go_back_without_topic_ids_also_those_of_a_node_that_was_added() {
+    let zookeeper = old_zookeeper();
+    let (old, added) = (old_machine(1), Machine::new(2));
+    let before = files(&old);
+    old.run(&zookeeper);
+    added.run(&zookeeper);
+    let id = Path::new("/b/orders-0/partition.metadata");
+    milena_disk::replace(&old.disk, id, b"an id").expect("it is written");
+    // The second time is that after an interruption.
+    for machine in [&old, &added, &old, &added] {
+        let ensemble = Ensemble::load(&machine.disk, &["/a".into(), "/b".into()]);
+        let ensemble = ensemble.expect("it can be read");
+        give_back(&machine.disk, &ensemble, Path::new("/a")).expect("it goes back");
+    }
+    assert_eq!(files(&old), before);
+    let meta = format!("version=0\nbroker.id=1001\ncluster.id={CLUSTER}\n").into_bytes();
+    assert_eq!(
+        Vec::from_iter(files(&added).into_values()),
+        [meta.clone(), meta]
+    );
+}

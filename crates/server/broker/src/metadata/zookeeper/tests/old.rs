@@ -1,0 +1,354 @@
+//! Old clusters: one node takes them over, at most once, and until that is done everything of theirs is as it was.
+
+use std::collections::BTreeMap;
+
+use milena_node_dirs::metadata_log::bootstrap_records;
+use milena_protocol::MetadataRecord;
+
+use super::*;
+
+pub(super) const CLUSTER: &str = "264ArAIOSASfhPoEOzGEVA";
+/// A partition with the epochs that its old leader gave, and a block of producer ids.
+const NODES: &[(&str, &str)] = &[
+    (nodes::CONTROLLER_EPOCH, "7"),
+    (
+        "/brokers/topics/orders",
+        r#"{"version":2,"partitions":{"0":[1,2]},"adding_replicas":{},"removing_replicas":{}}"#,
+    ),
+    (
+        "/brokers/topics/orders/partitions/0/state",
+        r#"{"version":1,"controller_epoch":7,"leader":1,"leader_epoch":4,"isr":[1]}"#,
+    ),
+    (
+        "/latest_producer_id_block",
+        r#"{"version":1,"broker":1,"block_start":"0","block_end":"999"}"#,
+    ),
+];
+
+type Files = BTreeMap<String, Vec<u8>>;
+
+pub(super) fn old_zookeeper() -> Shared {
+    let zookeeper = zookeeper();
+    let mut old = Visitor::new(&zookeeper);
+    let id = String::from_utf8(nodes::cluster_id(CLUSTER)).expect("it is text");
+    for (path, data) in [(nodes::CLUSTER_ID, &*id)].iter().chain(NODES) {
+        let (parent, _) = path.rsplit_once('/').expect("it is a path");
+        if !parent.is_empty() {
+            old.make(parent).expect("it is made");
+        }
+        let data = Some(data.as_bytes().to_vec());
+        old.create(path, data, Mode::Persistent)
+            .expect("it is made");
+    }
+    old.make(nodes::BROKER_IDS).expect("it is made");
+    zookeeper
+}
+
+/// What the broker of this number has left.
+pub(super) fn old_machine(seed: u64) -> Machine {
+    let machine = Machine::new(seed);
+    let disk: &dyn Disk = &machine.disk;
+    let meta = format!("version=0\nbroker.id={seed}\ncluster.id={CLUSTER}\n");
+    for (path, text) in [
+        ("/a/meta.properties", &*meta),
+        ("/b/meta.properties", &*meta),
+        ("/b/orders-0/00000000000000000000.log", "records"),
+    ] {
+        let path = std::path::Path::new(path);
+        let dir = path.parent().expect("it has one");
+        disk.create_dir_all(dir).expect("it is made");
+        for above in dir.ancestors().skip(1) {
+            disk.sync_dir(above).expect("it is durable");
+        }
+        milena_disk::replace(disk, path, text.as_bytes()).expect("it is written");
+    }
+    machine
+}
+
+pub(super) fn files(machine: &Machine) -> Files {
+    let mut files = machine.disk.files(std::path::Path::new("/"));
+    files.retain(|path, _| !path.ends_with(".lock"));
+    files
+}
+
+/// The old broker finds everything, or could with one file renamed.
+fn check_kept(machine: &Machine, before: &Files, what: &str) {
+    let now = files(machine);
+    for (path, content) in before {
+        let kept = now.get(path) == Some(content)
+            || now.get(&format!("{path}.zookeeper")) == Some(content);
+        assert!(kept, "{what}: {path}");
+    }
+}
+
+/// The records with which this machine's metadata begins, where it began any.
+fn beginning(machine: &Machine) -> Vec<MetadataRecord> {
+    let records = bootstrap_records(&machine.disk, std::path::Path::new("/a"));
+    let records = records.expect("it can be read");
+    let records = records.iter().map(MetadataRecord::decode);
+    records
+        .collect::<Result<_, _>>()
+        .expect("they are metadata")
+}
+
+/// One beginning for all, with higher epochs and new producer ids.
+fn check_taken_over(machines: [&Machine; 2], what: &str) {
+    let begun = machines.map(beginning);
+    let topics = begun.iter().map(|records| {
+        let topics = records.iter();
+        topics
+            .filter(|r| matches!(r, MetadataRecord::Topic(_)))
+            .count()
+    });
+    assert_eq!(topics.sum::<usize>(), 1, "{what}");
+    for record in begun.iter().flatten() {
+        match record {
+            MetadataRecord::Partition(partition) => {
+                assert!(
+                    partition.leader == -1 && partition.leader_epoch > 4,
+                    "{what}"
+                );
+                assert_eq!(partition.isr, [1], "{what}");
+            }
+            MetadataRecord::ProducerIds(ids) => assert!(ids.next_producer_id > 999, "{what}"),
+            _ => {}
+        }
+    }
+}
+
+#[test]
+fn one_node_takes_it_over_and_the_others_join() {
+    let zookeeper = old_zookeeper();
+    let machines = [old_machine(1), old_machine(2)];
+    let before = machines.each_ref().map(files);
+    let members = machines.each_ref().map(|machine| machine.run(&zookeeper));
+    assert_eq!(clusters(&members), BTreeSet::from([CLUSTER]));
+    assert_eq!(members.map(|member| member.node), [1, 2]);
+    check_taken_over([&machines[0], &machines[1]], "nothing happened");
+    let listed = zookeeper.borrow().listed();
+    assert_eq!(listed[nodes::CONTROLLER_EPOCH], "8");
+    for (machine, before) in machines.iter().zip(&before) {
+        check_kept(machine, before, "nothing happened");
+    }
+}
+
+/// The first one comes back before or after another node, which may have taken its place.
+fn check_after_death(zookeeper: &Shared, first: &Machine, comes_back_first: bool, what: &str) {
+    let second = old_machine(2);
+    let before = files(&second);
+    let order = match comes_back_first {
+        true => [first, &second],
+        false => [&second, first],
+    };
+    let mut members = Vec::new();
+    for _ in 0..4 {
+        let boot = |machine: &Machine| machine.boot(&mut Visitor::new(zookeeper));
+        members = order.map(boot).into_iter().collect();
+        if members.iter().all(Result::is_ok) {
+            break;
+        }
+    }
+    let members = members.into_iter().collect::<Result<Vec<_>, _>>();
+    let members = members.unwrap_or_else(|why| panic!("{what}: {why}"));
+    assert_eq!(clusters(&members), BTreeSet::from([CLUSTER]), "{what}");
+    check_taken_over([first, &second], what);
+    check_kept(&second, &before, what);
+}
+
+#[test]
+fn a_takeover_survives_a_crash_at_each_request() {
+    let mut visitor = Visitor::new(&old_zookeeper());
+    old_machine(1)
+        .boot(&mut visitor)
+        .expect("nothing is in its way");
+    for nth in 0..visitor.asked() {
+        for (is_carried_out, comes_back_first) in
+            [(false, false), (false, true), (true, false), (true, true)]
+        {
+            let what = format!(
+                "question {nth}, carried out: {is_carried_out}, back first: {comes_back_first}"
+            );
+            let (zookeeper, first) = (old_zookeeper(), old_machine(1));
+            let before = files(&first);
+            let mut dying = Dying {
+                visitor: Visitor::new(&zookeeper),
+                nth,
+                is_carried_out,
+            };
+            let died = first.boot(&mut dying);
+            assert!(matches!(died, Err(Trouble::Unheard(_))), "{what}: {died:?}");
+            first.disk.kill();
+            zookeeper.borrow_mut().end_session(dying.session());
+            check_kept(&first, &before, &what);
+            check_after_death(&zookeeper, &first, comes_back_first, &what);
+            check_kept(&first, &before, &what);
+        }
+    }
+}
+
+#[test]
+fn a_takeover_survives_a_power_cut_at_each_write() {
+    let machine = old_machine(1);
+    let begun = machine.disk.mutations();
+    machine.run(&old_zookeeper());
+    let changes = machine.disk.mutations() - begun;
+    assert!(changes > 10);
+    for nth in 1..=changes {
+        for comes_back_first in [false, true] {
+            let what = format!("change {nth} of {changes}, back first: {comes_back_first}");
+            let (zookeeper, first) = (old_zookeeper(), old_machine(1));
+            let before = files(&first);
+            first.disk.crash_at(nth);
+            let mut visitor = Visitor::new(&zookeeper);
+            let booted = first.boot(&mut visitor);
+            assert!(booted.is_err(), "{what}");
+            first.disk.power_cut();
+            zookeeper.borrow_mut().end_session(visitor.session());
+            check_kept(&first, &before, &what);
+            check_after_death(&zookeeper, &first, comes_back_first, &what);
+            check_kept(&first, &before, &what);
+        }
+    }
+}
+
+/// Between any two questions an old broker starts. It may keep the cluster, or come too late: never both lead.
+#[test]
+fn an_old_broker_may_come_at_any_time() {
+    let mut visitor = Visitor::new(&old_zookeeper());
+    old_machine(1)
+        .boot(&mut visitor)
+        .expect("nothing is in its way");
+    for nth in 0..visitor.asked() {
+        let zookeeper = old_zookeeper();
+        let broker = Rc::new(RefCell::new(None));
+        let kept = broker.clone();
+        let before = move |asked: u32, zookeeper: &Shared| {
+            if asked == nth && kept.borrow().is_none() {
+                let mut old = Visitor::new(zookeeper);
+                let told = br#"{"version":4,"host":"kafka3","port":9092}"#.to_vec();
+                old.create("/brokers/ids/3", Some(told), Mode::Ephemeral)
+                    .expect("it is made");
+                let leads = br#"{"version":1,"brokerid":3}"#.to_vec();
+                let leads = old.create(nodes::CONTROLLER, Some(leads), Mode::Ephemeral);
+                *kept.borrow_mut() = Some((old.session(), leads.is_ok()));
+            }
+            Ok(())
+        };
+        let machine = old_machine(1);
+        let booted = machine.boot(&mut Visitor::with(&zookeeper, Box::new(before)));
+        let (session, leads) = broker.borrow().expect("it came");
+        match booted {
+            Ok(_) => assert!(!leads, "{nth}: both lead"),
+            Err(why) => {
+                let why = why.to_string();
+                let is_told = why.contains("broker 3 at kafka3:9092") || why.contains("controller");
+                assert!(is_told, "{nth}: {why}");
+                zookeeper.borrow_mut().end_session(session);
+                machine.run(&zookeeper);
+            }
+        }
+    }
+}
+
+#[test]
+fn what_is_in_the_way_is_said_and_nothing_is_touched() {
+    let node = |path: &'static str, data: &'static str| (path, data.as_bytes().to_vec());
+    for (set, word) in [
+        (
+            Some(node(nodes::CLUSTER_ID, r#"{"id":"another"}"#)),
+            "cluster another",
+        ),
+        (None, "knows of no cluster"),
+        (
+            Some(node("/migration", r#"{"version":0}"#)),
+            "own migration",
+        ),
+        (
+            Some(node(
+                nodes::CONTROLLER,
+                r#"{"version":2,"kraftControllerEpoch":3}"#,
+            )),
+            "own migration",
+        ),
+        (
+            Some(node("/brokers/topics/orders", "{")),
+            "/brokers/topics/orders",
+        ),
+        (
+            Some(node("/brokers/ids/2", r#"{"host":"kafka2","port":9092}"#)),
+            "broker 2 at kafka2:9092",
+        ),
+    ] {
+        let (zookeeper, machine) = (old_zookeeper(), old_machine(1));
+        match set {
+            None => zookeeper.borrow_mut().forget(),
+            Some((path, data)) => {
+                let mut old = Visitor::new(&zookeeper);
+                let _ = old.ask(Request::Delete {
+                    path: path.to_owned(),
+                    version: milena_zookeeper::ANY_VERSION,
+                });
+                let set = Request::Set {
+                    path: path.to_owned(),
+                    data: Some(data.clone()),
+                    version: milena_zookeeper::ANY_VERSION,
+                };
+                if old.ask(set).is_err() {
+                    old.create(path, Some(data), Mode::Persistent)
+                        .expect("it is made");
+                }
+            }
+        }
+        check_refused(&zookeeper, &machine, Box::new(|_, _| Ok(())), word);
+    }
+    // What may not be read is not taken as empty.
+    let mut visitor = Visitor::new(&old_zookeeper());
+    old_machine(1)
+        .boot(&mut visitor)
+        .expect("nothing is in its way");
+    let forbidden = move |asked: u32, _: &Shared| match asked >= 7 {
+        true => Err(Code::NoAuth),
+        false => Ok(()),
+    };
+    let word = "may not read";
+    check_refused(&old_zookeeper(), &old_machine(1), Box::new(forbidden), word);
+}
+
+#[test]
+fn old_directories_join_no_other_cluster() {
+    let other = zookeeper();
+    Machine::new(9).run(&other);
+    let machine = old_machine(1);
+    check_refused(
+        &other,
+        &machine,
+        Box::new(|_, _| Ok(())),
+        "it belongs to cluster",
+    );
+    // Before Kafka 2.4 only the topics tell whose directories these are.
+    for path in ["/a/meta.properties", "/b/meta.properties"] {
+        let meta = b"version=0\nbroker.id=1\n";
+        milena_disk::replace(&machine.disk, path.as_ref(), meta).expect("it is written");
+    }
+    check_refused(
+        &other,
+        &machine,
+        Box::new(|_, _| Ok(())),
+        "for example orders",
+    );
+    assert_eq!(machine.run(&old_zookeeper()).cluster_id, CLUSTER);
+}
+
+fn check_refused(
+    zookeeper: &Shared,
+    machine: &Machine,
+    before: milena_zookeeper::simulated::Before,
+    word: &str,
+) {
+    let known = (zookeeper.borrow().listed(), files(machine));
+    let refused = machine.boot(&mut Visitor::with(zookeeper, before));
+    let why = refused.expect_err(word).to_string();
+    assert!(why.contains(word), "{why}");
+    let now = files(machine);
+    assert_eq!((zookeeper.borrow().listed(), now), known, "{word}");
+}

@@ -1,0 +1,336 @@
+//! The metadata quorum, as this node's replica of it has it, and the metadata that the node works with.
+
+use milena_base::Now;
+use milena_metadata::FEATURES;
+use milena_metrics::{Family, Kind, Label, Sink};
+
+use crate::broker::Broker;
+use crate::counts::quorum::{QuorumCounts, ROLES};
+
+const RAFT: &str = "kafka.server:type=raft-metrics";
+const CHANNEL: &str = "kafka.server:type=raft-channel-metrics";
+const APPLIED: &str = "kafka.server:type=broker-metadata-metrics";
+
+type Known = (Family<'static>, fn(&QuorumCounts) -> i64);
+type Counted = (Family<'static>, fn(&QuorumCounts) -> u64);
+
+const fn gauge(
+    name: &'static str,
+    bean: &'static str,
+    attribute: &'static str,
+    help: &'static str,
+) -> Family<'static> {
+    Family::attribute(Kind::Gauge, name, bean, attribute, help)
+}
+
+const fn total(name: &'static str, attribute: &'static str, help: &'static str) -> Family<'static> {
+    Family::attribute(Kind::Counter, name, CHANNEL, attribute, help)
+}
+
+static STATE: Family = gauge(
+    "kafka_server_raftmetrics_current_state",
+    RAFT,
+    "current-state",
+    "The role of this node in the quorum, as a label.",
+);
+/// What each replica of the quorum knows.
+static OF_REPLICA: [Known; 7] = [
+    (
+        gauge(
+            "kafka_server_raftmetrics_current_leader",
+            RAFT,
+            "current-leader",
+            "The quorum's leader; -1 where none is known.",
+        ),
+        |counts| counts.leader.get(),
+    ),
+    (
+        gauge(
+            "kafka_server_raftmetrics_current_vote",
+            RAFT,
+            "current-vote",
+            "Who has this node's vote; -1 for nobody.",
+        ),
+        |counts| counts.vote.get(),
+    ),
+    (
+        gauge(
+            "kafka_server_raftmetrics_current_epoch",
+            RAFT,
+            "current-epoch",
+            "The quorum's epoch.",
+        ),
+        |counts| counts.epoch.get(),
+    ),
+    (
+        gauge(
+            "kafka_server_raftmetrics_high_watermark",
+            RAFT,
+            "high-watermark",
+            "The end of what is committed of the metadata log; -1 where it is not known.",
+        ),
+        |counts| counts.high_watermark.get(),
+    ),
+    (
+        gauge(
+            "kafka_server_raftmetrics_log_end_offset",
+            RAFT,
+            "log-end-offset",
+            "The end of the metadata log on this node.",
+        ),
+        |counts| counts.log_end.get(),
+    ),
+    (
+        gauge(
+            "kafka_server_raftmetrics_log_end_epoch",
+            RAFT,
+            "log-end-epoch",
+            "The epoch of the last record of the metadata log on this node.",
+        ),
+        |counts| counts.log_end_epoch.get(),
+    ),
+    (
+        gauge(
+            "kafka_server_raftmetrics_number_of_voters",
+            RAFT,
+            "number-of-voters",
+            "Voters of the quorum.",
+        ),
+        |counts| counts.voters.get(),
+    ),
+];
+/// What its leader alone knows.
+static OF_LEADER: [Known; 2] = [
+    (
+        gauge(
+            "kafka_server_raftmetrics_number_of_observers",
+            RAFT,
+            "number-of-observers",
+            "Nodes that read the metadata log without a vote.",
+        ),
+        |counts| counts.observers.get(),
+    ),
+    (
+        gauge(
+            "kafka_server_raftmetrics_uncommitted_voter_change",
+            RAFT,
+            "uncommitted-voter-change",
+            "1 while a change of the voters is not committed.",
+        ),
+        |counts| counts.changes_voters.get(),
+    ),
+];
+static APPENDED: Family = gauge(
+    "kafka_server_raftmetrics_append_records_rate",
+    RAFT,
+    "append-records-rate",
+    "Metadata records that this node appended as leader, a second.",
+);
+static FETCHED: Family = gauge(
+    "kafka_server_raftmetrics_fetch_records_rate",
+    RAFT,
+    "fetch-records-rate",
+    "Metadata records that this node copied from the leader, a second.",
+);
+static COMMIT: [Family; 2] = [
+    gauge(
+        "kafka_server_raftmetrics_commit_latency_avg",
+        RAFT,
+        "commit-latency-avg",
+        "Milliseconds until a metadata batch was committed, on average.",
+    ),
+    gauge(
+        "kafka_server_raftmetrics_commit_latency_max",
+        RAFT,
+        "commit-latency-max",
+        "Milliseconds until a metadata batch was committed, at most.",
+    ),
+];
+static ELECTION: [Family; 2] = [
+    gauge(
+        "kafka_server_raftmetrics_election_latency_avg",
+        RAFT,
+        "election-latency-avg",
+        "Milliseconds that an election took, on average.",
+    ),
+    gauge(
+        "kafka_server_raftmetrics_election_latency_max",
+        RAFT,
+        "election-latency-max",
+        "Milliseconds that an election took, at most.",
+    ),
+];
+static CONNECTIONS: Family = gauge(
+    "kafka_server_raftchannelmetrics_connection_count",
+    CHANNEL,
+    "connection-count",
+    "Connections of this node to others of the quorum.",
+);
+static OF_CHANNEL: [Counted; 6] = [
+    (
+        total(
+            "kafka_server_raftchannelmetrics_connection_creation_total",
+            "connection-creation-total",
+            "Connections that this node opened to others of the quorum.",
+        ),
+        |counts| counts.channel.connected.get(),
+    ),
+    (
+        total(
+            "kafka_server_raftchannelmetrics_connection_close_total",
+            "connection-close-total",
+            "Connections to others of the quorum that were closed.",
+        ),
+        |counts| counts.channel.closed.get(),
+    ),
+    (
+        total(
+            "kafka_server_raftchannelmetrics_request_total",
+            "request-total",
+            "Requests of this node to others of the quorum.",
+        ),
+        |counts| counts.channel.requests.get(),
+    ),
+    (
+        total(
+            "kafka_server_raftchannelmetrics_response_total",
+            "response-total",
+            "Answers to requests of this node to others of the quorum.",
+        ),
+        |counts| counts.channel.responses.get(),
+    ),
+    (
+        total(
+            "kafka_server_raftchannelmetrics_incoming_byte_total",
+            "incoming-byte-total",
+            "Bytes that others of the quorum answered.",
+        ),
+        |counts| counts.channel.bytes_in.get(),
+    ),
+    (
+        total(
+            "kafka_server_raftchannelmetrics_outgoing_byte_total",
+            "outgoing-byte-total",
+            "Bytes that this node sent to others of the quorum.",
+        ),
+        |counts| counts.channel.bytes_out.get(),
+    ),
+];
+static APPLIED_OFFSET: Family = gauge(
+    "kafka_server_brokermetadatametrics_last_applied_record_offset",
+    APPLIED,
+    "last-applied-record-offset",
+    "The last metadata record that this node works with.",
+);
+static APPLIED_TIMESTAMP: Family = gauge(
+    "kafka_server_brokermetadatametrics_last_applied_record_timestamp",
+    APPLIED,
+    "last-applied-record-timestamp",
+    "When that record was written, in milliseconds since 1970.",
+);
+static APPLIED_LAG: Family = gauge(
+    "kafka_server_brokermetadatametrics_last_applied_record_lag_ms",
+    APPLIED,
+    "last-applied-record-lag-ms",
+    "How long ago that record was written.",
+);
+static METADATA_VERSION: Family = Family::gauge(
+    "kafka_server_metadataloader_currentmetadataversion",
+    "kafka.server:type=MetadataLoader,name=CurrentMetadataVersion",
+    "The level of metadata.version.",
+);
+static CONTROLLER: Family = Family::gauge(
+    "kafka_server_metadataloader_currentcontrollerid",
+    "kafka.server:type=MetadataLoader,name=CurrentControllerId",
+    "The active controller; -1 where none is known.",
+);
+static SNAPSHOTS_LOADED: Family = Family::gauge(
+    "kafka_server_metadataloader_handleloadsnapshotcount",
+    "kafka.server:type=MetadataLoader,name=HandleLoadSnapshotCount",
+    "Metadata snapshots that this node has loaded since its start.",
+);
+static FINALIZED: Family = Family::gauge(
+    "kafka_server_metadataloader_finalizedlevel",
+    "kafka.server:type=MetadataLoader,name=FinalizedLevel",
+    "The level of a feature.",
+);
+static SNAPSHOT_BYTES: Family = Family::gauge(
+    "kafka_server_snapshotemitter_latestsnapshotgeneratedbytes",
+    "kafka.server:type=SnapshotEmitter,name=LatestSnapshotGeneratedBytes",
+    "Bytes of the last metadata snapshot that this node wrote since its start.",
+);
+static SNAPSHOT_AGE: Family = Family::gauge(
+    "kafka_server_snapshotemitter_latestsnapshotgeneratedagems",
+    "kafka.server:type=SnapshotEmitter,name=LatestSnapshotGeneratedAgeMs",
+    "How long ago that was; without a snapshot, how long ago this node started.",
+);
+
+pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
+    let counts = &broker.view.counts.quorum;
+    let role = ROLES.get(counts.role.get() as usize).copied();
+    if let Some(role) = role
+        && sink.family(&STATE)
+    {
+        sink.series(&[("current_state", role.into())], 1.0);
+    }
+    for (family, value) in &OF_REPLICA {
+        sink.one(family, value(counts) as f64);
+    }
+    if role == Some("leader") {
+        for (family, value) in &OF_LEADER {
+            sink.one(family, value(counts) as f64);
+        }
+    }
+    sink.one(&APPENDED, counts.appended.per_second(now.mono));
+    sink.one(&FETCHED, counts.fetched.per_second(now.mono));
+    for ([average, max], recent) in [(&COMMIT, &counts.commits), (&ELECTION, &counts.elections)] {
+        if let (Some(mean), Some(most)) = (recent.average(now.mono), recent.max(now.mono)) {
+            sink.one(average, mean);
+            sink.one(max, most);
+        }
+    }
+    sink.one(&CONNECTIONS, counts.channel.connections.get() as f64);
+    for (family, value) in &OF_CHANNEL {
+        sink.one(family, value(counts) as f64);
+    }
+    metadata(broker, now, sink);
+}
+
+fn metadata(broker: &Broker, now: Now, sink: &mut dyn Sink) {
+    let (view, counts) = (&broker.view, &broker.view.counts.quorum);
+    let written = counts.committed_at.get();
+    sink.one(&APPLIED_OFFSET, view.published().0 as f64);
+    sink.one(&APPLIED_TIMESTAMP, written as f64);
+    sink.one(&APPLIED_LAG, (now.wall.0 - written).max(0) as f64);
+    let features = &view.image().features;
+    let version = features.level("metadata.version");
+    sink.one(&METADATA_VERSION, version.into());
+    sink.one(&CONTROLLER, view.active_controller().into());
+    sink.one(&SNAPSHOTS_LOADED, counts.snapshots_loaded.get() as f64);
+    if sink.family(&FINALIZED) {
+        let others = FEATURES.iter().filter(|f| f.name != "kraft.version");
+        let names = others.map(|feature| feature.name);
+        for name in std::iter::once("metadata.version").chain(names) {
+            let label = in_one_word(name);
+            let labels = [("featureName", Label::Text(&label))];
+            sink.series(&labels, features.level(name).into());
+        }
+    }
+    sink.one(&SNAPSHOT_BYTES, counts.snapshot_bytes.get() as f64);
+    let age = now.mono.as_millis() as i64 - counts.snapshot_at.get();
+    sink.one(&SNAPSHOT_AGE, age as f64);
+}
+
+/// Kafka's way to write a feature's name in an MBean: `metadataVersion`.
+fn in_one_word(name: &str) -> String {
+    let mut word = String::new();
+    let mut begins = false;
+    for letter in name.chars() {
+        match letter {
+            '.' => begins = true,
+            letter if std::mem::take(&mut begins) => word.extend(letter.to_uppercase()),
+            letter => word.push(letter),
+        }
+    }
+    word
+}

@@ -1,0 +1,64 @@
+//! The replicas on this broker, looked at once for all families about them.
+
+use std::sync::Arc;
+
+use milena_metadata::Partition as Assigned;
+
+use crate::broker::Broker;
+use crate::partitions::hosted::Hosted;
+
+/// A replica on this broker, and what the published metadata says of its partition.
+pub(super) struct Replica {
+    pub hosted: Arc<Hosted>,
+    /// Where it leads.
+    pub leads: Option<Led>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Led {
+    pub in_sync: usize,
+    /// Without those that a reassignment adds.
+    pub replicas: usize,
+    pub is_under_replicated: bool,
+    pub is_reassigning: bool,
+    /// `min.insync.replicas`, or all replicas if they are fewer.
+    pub in_sync_min: usize,
+}
+
+impl Led {
+    fn of(assigned: &Assigned, in_sync_min: i32) -> Led {
+        let stays = |id: &&i32| !assigned.adding_replicas.contains(id);
+        let missing = |id: &i32| !assigned.isr.contains(id);
+        Led {
+            in_sync: assigned.isr.len(),
+            replicas: assigned.replicas.iter().filter(stays).count(),
+            is_under_replicated: assigned.replicas.iter().filter(stays).any(missing),
+            is_reassigning: !assigned.adding_replicas.is_empty()
+                || !assigned.removing_replicas.is_empty(),
+            in_sync_min: (in_sync_min.max(0) as usize).min(assigned.replicas.len()),
+        }
+    }
+
+    pub fn is_under_min(&self) -> bool {
+        self.in_sync < self.in_sync_min
+    }
+
+    pub fn is_at_min(&self) -> bool {
+        self.in_sync == self.in_sync_min
+    }
+}
+
+/// Logs that are not open yet are left out: a look opens none.
+pub(super) fn look(broker: &Broker) -> Vec<Replica> {
+    let (image, me) = (broker.view.image(), broker.view.node().0);
+    let all = broker.partitions.all_open().into_iter();
+    all.map(|(id, hosted)| {
+        let assigned = image.topics.partition(id.topic_id, id.partition);
+        let led = assigned.filter(|assigned| assigned.leader == me);
+        Replica {
+            leads: led.map(|assigned| Led::of(assigned, hosted.rules().in_sync_min)),
+            hosted,
+        }
+    })
+    .collect()
+}

@@ -1,0 +1,169 @@
+//! Topics and brokers as kafka_exporter shows them. A partition is shown by its leader, a topic by the leader of its first partition that has
+//! one, and what nobody leads by the broker with the lowest id that clients are served by: so each series comes from one node.
+
+use milena_metadata::{Image, Partition};
+use milena_metrics::{Family, Kind, Label, Sink};
+
+use crate::broker::Broker;
+use crate::view::settings::ListenerKind;
+
+static BROKERS: Family = Family::own(Kind::Gauge, "kafka_brokers", "Brokers that serve clients.");
+static BROKER_INFO: Family = Family::own(
+    Kind::Gauge,
+    "kafka_broker_info",
+    "1 for each broker that serves clients, with the address that it tells them first.",
+);
+static PARTITIONS: Family = Family::own(
+    Kind::Gauge,
+    "kafka_topic_partitions",
+    "Partitions of a topic.",
+);
+type OfPartition = (Family<'static>, fn(&Shown<'_>) -> Option<f64>);
+/// What is shown of each partition.
+static OF_PARTITION: [OfPartition; 7] = [
+    (
+        Family::own(
+            Kind::Gauge,
+            "kafka_topic_partition_current_offset",
+            "Where a partition ends for its consumers.",
+        ),
+        |shown| Some(shown.offsets?.1 as f64),
+    ),
+    (
+        Family::own(
+            Kind::Gauge,
+            "kafka_topic_partition_oldest_offset",
+            "The first offset that a partition still has.",
+        ),
+        |shown| Some(shown.offsets?.0 as f64),
+    ),
+    (
+        Family::own(
+            Kind::Gauge,
+            "kafka_topic_partition_leader",
+            "The broker that leads a partition.",
+        ),
+        |shown| {
+            let leads = shown.assigned.has_leader();
+            leads.then_some(shown.assigned.leader.into())
+        },
+    ),
+    (
+        Family::own(
+            Kind::Gauge,
+            "kafka_topic_partition_replicas",
+            "Replicas of a partition.",
+        ),
+        |shown| Some(shown.assigned.replicas.len() as f64),
+    ),
+    (
+        Family::own(
+            Kind::Gauge,
+            "kafka_topic_partition_in_sync_replica",
+            "Replicas of a partition that are in sync.",
+        ),
+        |shown| Some(shown.assigned.isr.len() as f64),
+    ),
+    (
+        Family::own(
+            Kind::Gauge,
+            "kafka_topic_partition_leader_is_preferred",
+            "1 where a partition is led by its first replica.",
+        ),
+        |shown| Some(shown.assigned.has_preferred_leader().into()),
+    ),
+    (
+        Family::own(
+            Kind::Gauge,
+            "kafka_topic_partition_under_replicated_partition",
+            "1 where a partition has replicas that are not in sync.",
+        ),
+        |shown| Some((shown.assigned.isr.len() < shown.assigned.replicas.len()).into()),
+    ),
+];
+
+/// A partition that this node shows.
+struct Shown<'a> {
+    topic: &'a str,
+    partition: i32,
+    assigned: &'a Partition,
+    /// Its first offset and its end, where it is led here.
+    offsets: Option<(i64, i64)>,
+}
+
+pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
+    let (image, me) = (broker.view.image(), broker.view.node().0);
+    let mut serving = image.cluster.brokers.values().filter(|b| !b.fenced);
+    let speaks = serving.next().is_some_and(|first| first.id == me);
+    if speaks {
+        sink.one(&BROKERS, 1.0 + serving.count() as f64);
+    }
+    broker_info(broker, &image, sink);
+    if sink.family(&PARTITIONS) {
+        for topic in image.topics.by_name() {
+            let mut leaders = topic.partitions.values().map(|p| p.leader);
+            let shows = leaders
+                .find(|leader| *leader >= 0)
+                .map_or(speaks, |id| id == me);
+            if shows {
+                let labels = [("topic", Label::Text(&topic.name))];
+                sink.series(&labels, topic.partitions.len() as f64);
+            }
+        }
+    }
+    let all = std::cell::LazyCell::new(|| shown(broker, &image, speaks));
+    for (family, value) in &OF_PARTITION {
+        if !sink.family(family) {
+            continue;
+        }
+        for shown in all.iter() {
+            if let Some(value) = value(shown) {
+                let labels = [
+                    ("topic", Label::Text(shown.topic)),
+                    ("partition", Label::Number(shown.partition.into())),
+                ];
+                sink.series(&labels, value);
+            }
+        }
+    }
+}
+
+fn broker_info(broker: &Broker, image: &Image, sink: &mut dyn Sink) {
+    let me = broker.view.node().0;
+    let serves = image.cluster.broker(me).is_some_and(|b| !b.fenced);
+    let mut listeners = broker.view.settings.listeners.iter();
+    let first = listeners.find(|listener| listener.kind == ListenerKind::Broker);
+    if let Some(first) = first.filter(|_| serves)
+        && sink.family(&BROKER_INFO)
+    {
+        let address = format!("{}:{}", first.advertised_host, first.advertised_port);
+        let labels = [
+            ("id", Label::Number(me.into())),
+            ("address", Label::Text(&address)),
+        ];
+        sink.series(&labels, 1.0);
+    }
+}
+
+fn shown<'a>(broker: &Broker, image: &'a Image, speaks: bool) -> Vec<Shown<'a>> {
+    let me = broker.view.node().0;
+    let mut all = Vec::new();
+    for topic in image.topics.by_name() {
+        for (partition, assigned) in &topic.partitions {
+            let leads = assigned.leader == me;
+            if !leads && (assigned.has_leader() || !speaks) {
+                continue;
+            }
+            let id = milena_base::TopicIdPartition::new(topic.id, *partition);
+            let hosted = leads.then(|| broker.partitions.hosted(id)).flatten();
+            let offsets = hosted.map(|hosted| hosted.partition.offsets());
+            all.push(Shown {
+                topic: &topic.name,
+                partition: *partition,
+                assigned,
+                offsets: offsets.map(|o| (o.log_start.0, o.high_watermark.0)),
+            });
+        }
+    }
+    all
+}

@@ -1,0 +1,428 @@
+//! The node's log directories: which partition lies where, what their checkpoints say, and what becomes of one whose
+//! disk failed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+
+use milena_base::{
+    ErrorCode, Now, Offset, Plant, TopicIdPartition, TopicPartition, Uuid, planted, reached,
+};
+use milena_disk::{Disk, DiskError, Op};
+use milena_log::names::DirectoryKind;
+use milena_log::{Fault, Log, LogDir, LogOptions};
+use milena_metadata::MetadataVersion;
+use milena_protocol::AssignReplicasToDirsRequest;
+use milena_protocol::assign_replicas_to_dirs_request as assign;
+use milena_replica::AppendRefused;
+use tracing::{error, info, warn};
+
+use super::Partitions;
+use crate::events::mailbox::Post;
+use crate::events::metadata::LifecycleEvent;
+use crate::events::reply::Outbox;
+use crate::events::upkeep::MovesEvent;
+use crate::partitions::make_room::Freeing;
+use crate::partitions::pace::Pace;
+use crate::partitions::reserve::{Reserve, ReservingDisk};
+
+/// A log that so much of was checked after a crash has a line of its own; thousands that were hardly written to have none.
+const RECOVERED_BYTES_SAID: u64 = 64 << 20;
+
+/// So many partitions may be kept for which AlterReplicaLogDirs has named a directory in advance.
+const PREFERRED_MAX: usize = 10_000;
+
+/// A partition's open log, and what the checkpoints say beside it.
+pub struct OpenLog {
+    pub log: Log,
+    pub high_watermark: Offset,
+    pub cleaned_to: Option<Offset>,
+}
+
+/// One entry of `log.dirs`.
+pub struct Dir {
+    pub id: Uuid,
+    pub log_dir: LogDir,
+    offline: AtomicBool,
+    /// It gets no new replicas (KIP-1066).
+    cordoned: AtomicBool,
+    /// Whether its device answers.
+    pub pace: Pace,
+    /// Held by the thread that writes the directory's checkpoints.
+    writing: Mutex<()>,
+    pub(super) reserve: Arc<Reserve>,
+    /// Held by the thread that makes room for `retention.on.full`.
+    pub(super) freeing: Mutex<Freeing>,
+    /// The error of a sync that failed while a log was opened. Some callers only try again later, and then the
+    /// operating system would report success for the pages that it has dropped.
+    failed_sync: OnceLock<String>,
+}
+
+impl Dir {
+    /// For as long as the guard lives nobody else writes checkpoints here. Taken before the logs are asked, so that none is
+    /// written over by one that is older.
+    pub(crate) fn write_checkpoints_alone(&self) -> MutexGuard<'_, ()> {
+        self.writing.lock().expect("no panic while held")
+    }
+
+    /// Fails if a sync has failed while a log was opened.
+    pub(super) fn check_syncs(&self) -> Result<(), Fault> {
+        self.failed_sync.get().map_or(Ok(()), |why| {
+            let error = std::io::Error::other(format!("an earlier sync failed: {why}"));
+            Err(Fault::new(self.log_dir.path(), error))
+        })
+    }
+
+    fn note_if_sync(&self, fault: &Fault) {
+        let op = DiskError::of(&fault.source).map(|error| error.op);
+        if matches!(op, Some(Op::Sync | Op::SyncDir)) && !fault.may_pass() {
+            self.failed_sync.get_or_init(|| fault.source.to_string());
+        }
+    }
+
+    pub fn is_offline(&self) -> bool {
+        self.offline.load(Ordering::Acquire)
+    }
+
+    pub fn is_cordoned(&self) -> bool {
+        self.cordoned.load(Ordering::Acquire)
+    }
+}
+
+/// All of them, in the order of `log.dirs`.
+pub struct Dirs {
+    pub disk: Arc<dyn Disk>,
+    dirs: Vec<Dir>,
+    /// One that holds the metadata log alone: kept for its lock.
+    _metadata: Option<LogDir>,
+    /// Where replicas that are not here yet are to be made (AlterReplicaLogDirs), and of which topic; `None` where there was
+    /// none of the name.
+    preferred: Mutex<BTreeMap<TopicPartition, (Option<Uuid>, usize)>>,
+    /// The logs that belong to this broker have been opened.
+    in_use: AtomicBool,
+    /// How often a request failed because this process had too few files, or too little memory.
+    exhausted: AtomicU64,
+}
+
+impl Dirs {
+    /// Directories that are locked and loaded, and one of the metadata log's own.
+    pub(crate) fn new(
+        disk: Arc<ReservingDisk>,
+        loaded: Vec<(Uuid, LogDir)>,
+        metadata: Option<LogDir>,
+    ) -> Dirs {
+        let dirs = loaded.into_iter().map(|(id, log_dir)| Dir {
+            id,
+            offline: AtomicBool::new(log_dir.is_failed()),
+            reserve: Arc::clone(
+                disk.of(log_dir.path())
+                    .expect("every log directory has a reserve"),
+            ),
+            freeing: Mutex::default(),
+            failed_sync: OnceLock::new(),
+            log_dir,
+            cordoned: AtomicBool::new(false),
+            pace: Pace::default(),
+            writing: Mutex::default(),
+        });
+        Dirs {
+            dirs: dirs.collect(),
+            disk,
+            _metadata: metadata,
+            preferred: Mutex::default(),
+            in_use: AtomicBool::new(false),
+            exhausted: AtomicU64::new(0),
+        }
+    }
+
+    pub(crate) fn set_in_use(&self) {
+        self.in_use.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.in_use.load(Ordering::Acquire)
+    }
+
+    pub fn all(&self) -> &[Dir] {
+        &self.dirs
+    }
+
+    pub fn get(&self, index: usize) -> &Dir {
+        &self.dirs[index]
+    }
+
+    pub fn index_of(&self, id: Uuid) -> Option<usize> {
+        self.dirs.iter().position(|dir| dir.id == id)
+    }
+
+    /// Whether every log directory was left by a clean stop.
+    pub(crate) fn were_clean(&self) -> bool {
+        self.dirs.iter().all(|dir| dir.log_dir.was_clean())
+    }
+
+    /// The directories whose devices do not answer now.
+    pub(crate) fn silent(&self) -> BTreeSet<usize> {
+        let all = self.dirs.iter().enumerate();
+        let silent = all.filter(|(_, dir)| dir.pace.is_silent());
+        silent.map(|(index, _)| index).collect()
+    }
+
+    pub fn any_online(&self) -> bool {
+        self.dirs.iter().any(|dir| !dir.is_offline())
+    }
+
+    /// The ids of those that get no new replicas; `None` while the cluster knows of no such thing.
+    pub(crate) fn cordoned(&self, version: MetadataVersion) -> Option<Vec<Uuid>> {
+        let cordoned = self.dirs.iter().filter(|dir| dir.is_cordoned());
+        let supported = version.supports_cordoned_log_dirs();
+        supported.then(|| cordoned.map(|dir| dir.id).collect())
+    }
+
+    /// The directory of this path, as `log.dirs` has it.
+    pub(crate) fn at_path(&self, path: &str) -> Option<usize> {
+        let paths = self.dirs.iter().map(|dir| dir.log_dir.path());
+        let mut all = paths.enumerate();
+        all.find(|(_, known)| known.as_os_str() == path)
+            .map(|(index, _)| index)
+    }
+
+    /// A replica that comes to this broker is to be made there. Beyond so many it is made anywhere: a client may name any.
+    pub(crate) fn prefer(&self, partition: TopicPartition, topic: Option<Uuid>, index: usize) {
+        let mut preferred = self.preferred.lock().expect("no panic while held");
+        if preferred.len() < PREFERRED_MAX || preferred.contains_key(&partition) {
+            preferred.insert(partition, (topic, index));
+        }
+    }
+
+    /// Where a replica is to be made; asked when it comes.
+    fn take_preferred(&self, partition: &TopicPartition, topic: Uuid) -> Option<usize> {
+        let mut preferred = self.preferred.lock().expect("no panic while held");
+        let (of_topic, index) = preferred.remove(partition)?;
+        let is_meant = of_topic.is_none_or(|id| id == topic);
+        (is_meant && !self.dirs[index].is_offline()).then_some(index)
+    }
+
+    fn holds(&self, index: usize, partition: &TopicPartition) -> bool {
+        let path = self.dirs[index].log_dir.partition_path(partition);
+        matches!(self.disk.stat(&path), Ok(Some(stat)) if stat.is_dir)
+    }
+
+    /// Whether a partition can be nowhere but in this directory.
+    pub(crate) fn surely_holds(&self, index: usize, partition: &TopicPartition) -> bool {
+        let is_online = !self.dirs[index].is_offline();
+        is_online && (self.dirs.len() == 1 || self.holds(index, partition))
+    }
+
+    /// Opens a partition's log, or makes it.
+    pub fn open(
+        &self,
+        index: usize,
+        partition: &TopicPartition,
+        options: LogOptions,
+        now: Now,
+    ) -> Result<OpenLog, Fault> {
+        let dir = &self.dirs[index];
+        dir.check_syncs()?;
+        let opened = self.open_log(index, partition, options, now);
+        opened.inspect_err(|fault| dir.note_if_sync(fault))
+    }
+
+    fn open_log(
+        &self,
+        index: usize,
+        partition: &TopicPartition,
+        options: LogOptions,
+        now: Now,
+    ) -> Result<OpenLog, Fault> {
+        let dir = &self.dirs[index].log_dir;
+        dir.remove_stale_lines(partition)?;
+        let (log, opened) = Log::open(
+            self.disk.clone(),
+            &dir.partition_path(partition),
+            partition.clone(),
+            options,
+            dir.hints(partition),
+            now,
+        )?;
+        if planted(Plant::Kafka16814) && !opened.created && log.topic_id().is_none() {
+            return Err(Fault::new(&log.dir(), std::io::ErrorKind::NotFound.into()));
+        }
+        let is_news = opened.truncated_bytes > 0 || opened.dropped_segments > 0;
+        if is_news || opened.recovered_bytes >= RECOVERED_BYTES_SAID {
+            info!(
+                %partition,
+                segments = opened.recovered_segments,
+                bytes = opened.recovered_bytes,
+                cut = opened.truncated_bytes,
+                "recovered"
+            );
+        }
+        Ok(OpenLog {
+            log,
+            high_watermark: dir.high_watermark(partition).unwrap_or(Offset::ZERO),
+            cleaned_to: dir.cleaned_to(partition),
+        })
+    }
+
+    /// Takes a partition's directory out of service; its log must have been dropped.
+    pub fn retire(
+        &self,
+        index: usize,
+        partition: &TopicPartition,
+        kind: DirectoryKind,
+        unique: Uuid,
+    ) -> Result<std::path::PathBuf, Fault> {
+        self.dirs[index].log_dir.rename(partition, kind, unique)
+    }
+
+    /// Logs that this process has too few files or too little memory: at the 1st, 2nd, 4th, 8th… failure.
+    fn note_exhausted(&self, fault: &Fault) {
+        let times = self.exhausted.fetch_add(1, Ordering::AcqRel) + 1;
+        if times.is_power_of_two() {
+            warn!(
+                times,
+                "{fault}; the request is refused and may be repeated. Allow the process more open files and memory"
+            );
+        }
+    }
+
+    fn index_and_dir(&self, fault: &Fault) -> Option<(usize, &Dir)> {
+        let mut all = self.dirs.iter().enumerate();
+        all.find(|(_, dir)| fault.dir.starts_with(dir.log_dir.path()))
+    }
+}
+
+impl Partitions {
+    /// Where a replica's log is, or is to be made; `assigned` is what the metadata says. `None` where its directory has
+    /// failed, or all have.
+    pub(crate) fn place(
+        &self,
+        partition: &TopicPartition,
+        topic: Uuid,
+        assigned: Uuid,
+    ) -> Result<Option<usize>, Fault> {
+        let dirs = &self.dirs;
+        let preferred = dirs.take_preferred(partition, topic);
+        let lies_in_failed = !assigned.is_reserved_directory() && dirs.index_of(assigned).is_none();
+        let assigned = dirs.index_of(assigned);
+        let online = |index: &usize| !dirs.get(*index).is_offline();
+        if dirs.dirs.len() == 1 {
+            return Ok(Some(0).filter(online));
+        }
+        let all = assigned.into_iter().chain(0..dirs.dirs.len());
+        if let Some(holder) = all.filter(online).find(|i| dirs.holds(*i, partition)) {
+            return Ok(Some(holder));
+        }
+        if let Some(index) = assigned
+            && (!online(&index) || dirs.get(index).log_dir.adopt_future(partition)?)
+        {
+            return Ok(Some(index).filter(online));
+        }
+        if lies_in_failed && dirs.dirs.iter().any(Dir::is_offline) && !planted(Plant::Kafka16234) {
+            reached("a replica lies in a directory that has failed");
+            return Ok(None); // it would be made anew beside one that comes back
+        }
+        Ok(preferred.or(assigned).or_else(|| self.emptiest()))
+    }
+
+    /// The online directory with the fewest partitions; a cordoned one only where there is no other.
+    fn emptiest(&self) -> Option<usize> {
+        let dirs = &self.dirs.dirs;
+        let mut counts: BTreeMap<usize, usize> = BTreeMap::new();
+        if dirs.len() > 1 {
+            let open = self.all_open().into_iter().map(|(_, hosted)| hosted.dir());
+            for dir in open.chain(self.unopened.dirs()) {
+                *counts.entry(dir).or_default() += 1;
+            }
+        }
+        let online = (0..dirs.len()).filter(|i| !dirs[*i].is_offline());
+        online.min_by_key(|i| {
+            let count = counts.get(i).copied().unwrap_or(0);
+            (dirs[*i].is_cordoned(), count)
+        })
+    }
+
+    /// Takes the directory of a failed file offline until the next start, with all its partitions.
+    pub(crate) fn take_offline(&self, fault: &Fault, out: &mut Outbox) {
+        let Some((index, dir)) = self.dirs.index_and_dir(fault) else {
+            error!("a disk failed outside of the log directories: {fault}");
+            return;
+        };
+        if dir.offline.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        error!(
+            "log directory {} is offline: {fault}",
+            dir.log_dir.path().display()
+        );
+        for (_, hosted) in self.all_open() {
+            if hosted.dir() == index {
+                hosted.partition.go_offline();
+            }
+        }
+        out.post(MovesEvent::Look);
+        out.post(LifecycleEvent::DirectoryFailed(dir.id));
+        if !self.dirs.any_online() {
+            let why = "every log directory has failed".to_owned();
+            out.post(Post::Halt(why));
+        }
+    }
+
+    /// Takes over `cordoned.log.dirs`.
+    pub(crate) fn set_cordoned_dirs(&self) {
+        let layers = self.view.layers();
+        let cordoned = layers.current().list("cordoned.log.dirs");
+        for dir in self.dirs.all() {
+            let path = dir.log_dir.path().as_os_str();
+            let named = cordoned
+                .iter()
+                .any(|name| name == "*" || path == name.as_str());
+            dir.cordoned.store(named, Ordering::Release);
+        }
+    }
+
+    /// Tells the controller in which directory a replica lies (KIP-858).
+    pub(crate) fn tell_directory(&self, id: TopicIdPartition, index: usize, out: &mut Outbox) {
+        let request = AssignReplicasToDirsRequest {
+            broker_id: self.view.node().0,
+            broker_epoch: self.view.broker_epoch(),
+            directories: vec![assign::DirectoryData {
+                id: self.dirs.get(index).id,
+                topics: vec![assign::TopicData {
+                    topic_id: id.topic_id,
+                    partitions: vec![assign::PartitionData {
+                        partition_index: id.partition,
+                    }],
+                }],
+            }],
+        };
+        self.view.ask_controller(request, None, out);
+    }
+
+    /// What is said of an append that was refused, and why.
+    pub(crate) fn refusal(&self, refused: AppendRefused, out: &mut Outbox) -> (ErrorCode, String) {
+        match refused {
+            AppendRefused::Refused(code, why) => (code, why),
+            AppendRefused::Fault(fault) => {
+                self.on_fault(fault, out);
+                (ErrorCode::KafkaStorageError, String::new())
+            }
+        }
+    }
+
+    /// A disk failed under a partition: its directory goes offline, unless it was only full, or this process has too few files
+    /// or too little memory. A failed sync always takes it offline, even for a lack of space.
+    pub(crate) fn on_fault(&self, fault: Fault, out: &mut Outbox) {
+        if fault.is_full() {
+            return; // told where it was met (`reserve`)
+        }
+        if fault.is_exhausted() {
+            self.dirs.note_exhausted(&fault);
+            return;
+        }
+        reached("a log directory failed while it was used");
+        if !planted(Plant::Kafka10778) {
+            self.take_offline(&fault, out);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The current configuration of share groups.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_config::{GroupSettings, OffsetReset, Value};
+use milena_metadata::ConfigResource;
+use milena_protocol::Str;
+use milena_replica::{Isolation, ReadFrom};
+use milena_share::{DeliveryRules, state_bytes_max};
+
+use crate::view::remembered::Remembered;
+use crate::view::{View, configs};
+
+/// The first level of `share.version` that supports dead letters (KIP-1191).
+const DEAD_LETTERS_FROM: i16 = 2;
+
+/// A cache of the rules of recently used groups.
+pub(crate) struct AllRules {
+    view: Arc<View>,
+    known: Remembered<Arc<GroupRules>>,
+}
+
+impl AllRules {
+    pub fn new(view: Arc<View>) -> AllRules {
+        AllRules {
+            view,
+            known: Remembered::default(),
+        }
+    }
+
+    /// The current rules of a group.
+    pub fn of(&self, group: &Str) -> Arc<GroupRules> {
+        let work_out = || Arc::new(GroupRules::of(&self.view, group));
+        self.known.of(&self.view, group, work_out)
+    }
+}
+
+/// The rules of one group.
+#[derive(Clone, Debug)]
+pub(crate) struct GroupRules {
+    pub deliveries: DeliveryRules,
+    pub isolation: Isolation,
+    pub reset: OffsetReset,
+    /// `errors.deadletterqueue.topic.name`, or empty if it is not set.
+    pub dead_letters: String,
+    /// `errors.deadletterqueue.copy.record.enable`.
+    pub copies_dead: bool,
+}
+
+impl GroupRules {
+    fn of(view: &View, group: &str) -> GroupRules {
+        let image = view.image();
+        let own = configs::own(&image, &ConfigResource::group(group));
+        let layers = view.layers();
+        let config = layers.current();
+        let settings = GroupSettings::resolve(config, &own);
+        // Stored values were checked when they were set.
+        let settings = settings.or_else(|_| GroupSettings::resolve(config, &configs::Own::new()));
+        let settings = settings.expect("the broker's own values are good");
+        let text = |key| match settings.value(key) {
+            Some(Value::String(text)) => text.clone(),
+            _ => String::new(),
+        };
+        let is_on = |key| matches!(settings.value(key), Some(Value::Boolean(true)));
+        let knows_dead = image.features.level("share.version") >= DEAD_LETTERS_FROM;
+        let dead_letters = text("errors.deadletterqueue.topic.name");
+        let lock_ms = settings.number("share.record.lock.duration.ms");
+        GroupRules {
+            deliveries: DeliveryRules {
+                lock_duration: Duration::from_millis(lock_ms.max(0) as u64),
+                deliveries_max: settings.number("share.delivery.count.limit") as i16,
+                locks_max: settings.number("share.partition.max.record.locks"),
+                renews: is_on("share.renew.acknowledge.enable"),
+                has_dead_letters: knows_dead && !dead_letters.is_empty(),
+                delays: view.release_delays(group),
+                state_bytes_max: state_bytes_max(view.share_state_bytes_max(), group) as i64,
+            },
+            isolation: match text("share.isolation.level").as_str() {
+                "read_committed" => Isolation::ReadCommitted,
+                _ => Isolation::ReadUncommitted,
+            },
+            reset: OffsetReset::of(&text("share.auto.offset.reset")),
+            dead_letters,
+            copies_dead: is_on("errors.deadletterqueue.copy.record.enable"),
+        }
+    }
+
+    pub fn read_from(&self) -> ReadFrom {
+        ReadFrom::Consumer(self.isolation)
+    }
+
+    /// `share.record.lock.duration.ms`, as returned to clients.
+    pub fn lock_ms(&self) -> i32 {
+        i32::try_from(self.deliveries.lock_duration.as_millis()).unwrap_or(i32::MAX)
+    }
+}

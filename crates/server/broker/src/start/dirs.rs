@@ -1,0 +1,245 @@
+//! The directories that a node starts with: locked, of this node and of one cluster, and loaded.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use milena_base::{BrokerId, Now, Prng, Uuid};
+use milena_config::NodeConfig;
+use milena_disk::Disk;
+use milena_log::meta_properties::{self, MetaProperties};
+use milena_log::names::FileKind;
+use milena_log::{Fault, LogDir};
+use tracing::{error, info};
+
+use super::{StartError, refuse, unmounted};
+use milena_node_dirs::format::OLD_META;
+use milena_node_dirs::metadata_log::metadata_partition_dir;
+
+pub(super) struct Owned {
+    /// Those of `log.dirs`, in their order. One that failed has no id of its own.
+    pub dirs: Vec<(Uuid, LogDir)>,
+    /// The metadata log's, where it is no other's.
+    pub metadata_only: Option<LogDir>,
+    pub cluster_id: String,
+    pub metadata_directory: Uuid,
+    /// −1 after an unclean stop of any directory.
+    pub clean_epoch: i64,
+}
+
+/// Locks every log directory, checks that they belong to this node and to one cluster, and loads them. Before all is checked
+/// nothing is written.
+pub(super) fn own_dirs(
+    config: &NodeConfig,
+    disk: &Arc<dyn Disk>,
+    prng: &mut Prng,
+    now: Now,
+) -> Result<Owned, StartError> {
+    let mut paths: Vec<PathBuf> = config.log_dirs().to_vec();
+    let metadata = config.metadata_log_dir().to_path_buf();
+    let extra = !paths.contains(&metadata);
+    if extra {
+        paths.push(metadata.clone());
+    }
+    let lock = |path: &PathBuf| match LogDir::lock(disk.clone(), path) {
+        Err(fault) if path != &metadata && is_of_disk(&fault) => Ok(offline(disk, path, &fault)),
+        locked => locked.map_err(|fault| StartError(lock_refusal(path, &fault))),
+    };
+    let locked = paths.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
+    let cluster_id = check(config, &**disk, &locked)?;
+    unmounted::check_empty(config, disk, &locked, now)?;
+    let mut owned = Owned {
+        dirs: Vec::new(),
+        metadata_only: None,
+        cluster_id,
+        metadata_directory: Uuid::ZERO,
+        clean_epoch: -1,
+    };
+    let mut clean_epoch = None;
+    let ids = locked.iter().filter_map(|dir| dir.meta()?.directory_id);
+    let mut ids: BTreeSet<Uuid> = ids.collect();
+    for (path, mut dir) in paths.iter().zip(locked) {
+        if dir.is_failed() {
+            owned.dirs.push((Uuid::DIRECTORY_LOST, dir));
+            continue;
+        }
+        let id = match dir.meta().and_then(|meta| meta.directory_id) {
+            Some(id) => id,
+            None => {
+                let mut drawn = std::iter::repeat_with(|| Uuid::random(prng));
+                let id = drawn.find(|id| ids.insert(*id)).expect("there is no end");
+                name_dir(config.node_id(), &mut dir, &owned.cluster_id, id, now)?;
+                id
+            }
+        };
+        if path == &metadata {
+            owned.metadata_directory = id;
+            if extra {
+                owned.metadata_only = Some(dir);
+                continue;
+            }
+        }
+        if let Err(fault) = dir.load() {
+            if path == &metadata || !is_of_disk(&fault) {
+                return refuse(format!("a log directory can't be read: {fault}"));
+            }
+            drop(dir);
+            let failed = offline(disk, path, &fault);
+            owned.dirs.push((Uuid::DIRECTORY_LOST, failed));
+            continue;
+        }
+        for warning in dir.warnings() {
+            tracing::warn!("{warning}");
+        }
+        let epoch = epoch_of_clean_stop(&**disk, path, &dir);
+        clean_epoch = Some(clean_epoch.map_or(epoch, |known: i64| known.min(epoch)));
+        owned.dirs.push((id, dir));
+    }
+    owned.clean_epoch = clean_epoch.unwrap_or(-1);
+    Ok(owned)
+}
+
+/// The broker's epoch at the clean stop that left this directory; −1 where it was left otherwise.
+fn epoch_of_clean_stop(disk: &dyn Disk, path: &Path, dir: &LogDir) -> i64 {
+    // A broker with ZooKeeper left no epoch of this cluster, or −1.
+    let epoch = dir.clean_broker_epoch().filter(|epoch| *epoch >= 0);
+    let old = disk.stat(&path.join(OLD_META));
+    let is_old = old.is_ok_and(|stat| stat.is_some());
+    epoch.unwrap_or(if is_old && dir.was_clean() { 0 } else { -1 })
+}
+
+/// Whether the disks are this node's, each of them once and in its place. Returns the cluster's id.
+fn check(config: &NodeConfig, disk: &dyn Disk, locked: &[LogDir]) -> Result<String, StartError> {
+    let formatted = |dir: &LogDir| dir.meta().and_then(|m| m.cluster_id.clone());
+    let Some(cluster_id) = locked.iter().find_map(formatted) else {
+        return refuse(format!(
+            "{} is not formatted: run kafka-storage.sh format -t CLUSTER_ID -c CONFIG first, or mount its disk",
+            locked[0].path().display()
+        ));
+    };
+    let mut ids: BTreeMap<Uuid, &Path> = BTreeMap::new();
+    for dir in locked {
+        let Some(meta) = dir.meta() else {
+            if dir.path() == config.metadata_log_dir() {
+                return refuse(format!(
+                    "{} holds the metadata log and is not formatted, but other log directories are: is its disk mounted? If the disk \
+                     is new, run kafka-storage.sh format --ignore-formatted -t {cluster_id} -c CONFIG and start again",
+                    dir.path().display()
+                ));
+            }
+            continue;
+        };
+        check_owner(config.node_id(), dir.path(), meta, &cluster_id)?;
+        let is_old = meta.version == 0 && meta.directory_id.is_none();
+        if is_old && !holds_metadata(disk, config.metadata_log_dir()) {
+            return refuse(format!(
+                "{} is of a broker with ZooKeeper. Start it by that broker's own properties file, or take its cluster over with \
+                 kafka-storage.sh format --from-zookeeper",
+                dir.path().display()
+            ));
+        }
+        let other = meta.directory_id.and_then(|id| ids.insert(id, dir.path()));
+        if let Some(other) = other {
+            return refuse(format!(
+                "{} and {} have the same directory.id: one is a copy of the other; leave the copy out of log.dirs",
+                other.display(),
+                dir.path().display()
+            ));
+        }
+    }
+    check_metadata_place(config, disk, locked)?;
+    Ok(cluster_id)
+}
+
+fn check_owner(
+    node: BrokerId,
+    path: &Path,
+    meta: &MetaProperties,
+    cluster_id: &str,
+) -> Result<(), StartError> {
+    let file = path.join(meta_properties::FILE);
+    let file = file.display();
+    if meta.cluster_id.as_deref() != Some(cluster_id) {
+        let other = meta.cluster_id.as_deref().unwrap_or_default();
+        return refuse(format!(
+            "{file} belongs to cluster {other}, the other directories to {cluster_id}"
+        ));
+    }
+    if meta.node_id != Some(node) {
+        let other = meta.node_id;
+        let other = other.map_or("no node".to_owned(), |id| format!("node {id}"));
+        return refuse(format!("{file} belongs to {other}, but node.id is {node}"));
+    }
+    Ok(())
+}
+
+fn holds_metadata(disk: &dyn Disk, path: &Path) -> bool {
+    let files = disk.list(&metadata_partition_dir(path)).unwrap_or_default();
+    let mut kinds = files.iter().filter_map(|file| FileKind::parse(&file.name));
+    kinds.any(|(kind, _)| kind == FileKind::Log)
+}
+
+/// Disks that have changed places take the metadata log away from where it is looked for: the node would begin a new one.
+fn check_metadata_place(
+    config: &NodeConfig,
+    disk: &dyn Disk,
+    locked: &[LogDir],
+) -> Result<(), StartError> {
+    let expected = config.metadata_log_dir();
+    if holds_metadata(disk, expected) {
+        return Ok(());
+    }
+    match locked.iter().find(|dir| holds_metadata(disk, dir.path())) {
+        None => Ok(()),
+        Some(dir) => refuse(format!(
+            "the metadata log lies in {}, but is expected in {}: have two disks changed places? If not, set metadata.log.dir={0}",
+            dir.path().display(),
+            expected.display()
+        )),
+    }
+}
+
+/// Whether the disk itself failed, and not what is on it or another process that uses it.
+fn is_of_disk(fault: &Fault) -> bool {
+    !matches!(
+        fault.source.kind(),
+        ErrorKind::WouldBlock | ErrorKind::InvalidData
+    )
+}
+
+/// As in Kafka the node starts with the directories that are left.
+fn offline(disk: &Arc<dyn Disk>, path: &Path, fault: &Fault) -> LogDir {
+    error!("log directory {} is offline: {fault}", path.display());
+    LogDir::failed(disk.clone(), path)
+}
+
+fn lock_refusal(path: &Path, fault: &milena_log::Fault) -> String {
+    if fault.source.kind() == std::io::ErrorKind::WouldBlock {
+        return format!(
+            "{} is in use by another process (its .lock is held)",
+            path.display()
+        );
+    }
+    format!("log directory {fault}")
+}
+
+/// Gives a directory its id: an empty one, which belongs to this node from then on, or one that was formatted before there were
+/// ids (Kafka 3.7).
+fn name_dir(
+    node: BrokerId,
+    dir: &mut LogDir,
+    cluster_id: &str,
+    id: Uuid,
+    now: Now,
+) -> Result<(), StartError> {
+    let meta = MetaProperties {
+        version: 1,
+        cluster_id: Some(cluster_id.to_owned()),
+        node_id: Some(node),
+        directory_id: Some(id),
+    };
+    info!("{} gets the directory.id {id}", dir.path().display());
+    let written = dir.write_meta(meta, now.wall);
+    written.map_err(|fault| StartError(format!("meta.properties can't be written: {fault}")))
+}

@@ -1,0 +1,679 @@
+//! What a node is made of: its directories locked and checked, its quorum opened, its mailboxes ready to run.
+
+mod dirs;
+mod logins;
+mod unmounted;
+
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_auth::{ForwardingKey, Kerberos};
+use milena_base::{Now, Prng, Uuid};
+use milena_config::{NodeConfig, Voter as ConfiguredVoter};
+use milena_controller::{Controller, Options};
+use milena_disk::Disk;
+use milena_group::assignor::Assignor;
+use milena_group::{
+    ConsumerGroupConfig, GroupConfig, MigrationPolicy, ShareGroupConfig, StreamsGroupConfig,
+};
+use milena_metadata::VersionedRecord;
+use milena_protocol::MetadataRecord;
+use milena_protocol::broker_registration_request::{Feature, Listener};
+use milena_quota::Windows;
+use milena_raft::{
+    Endpoint, KRAFT_VERSIONS, Raft, RaftConfig, ReplicaKey, Retention, SnapshotPolicy, Voter,
+    VoterSet,
+};
+use milena_records::{Codec, Compression};
+use milena_share::ShareConfig;
+use milena_txn::TxnConfig;
+
+use crate::broker::Broker;
+use crate::coordinators::groups::Groups;
+use crate::coordinators::share_state::ShareStates;
+use crate::coordinators::surveyor::Surveyor;
+use crate::coordinators::transactions::{Transactions, TransactionsOptions};
+use crate::events::reply::Outbox;
+use crate::metadata::controller_registration::ControllerLife;
+use crate::metadata::lifecycle::{Lifecycle, Registration};
+use crate::metadata::publisher::Publisher;
+use crate::metadata::quorum::{Quorum, QuorumParts};
+use crate::metadata::to_controller::ToController;
+use crate::partitions::dirs::Dirs;
+use crate::partitions::reserve::ReservingDisk;
+use crate::replication::followers::{CatchUp, Followers};
+use crate::replication::insync::InSync;
+use crate::upkeep::cleaner::Cleaner;
+use crate::upkeep::housekeeping::Housekeeper;
+use crate::upkeep::moves::Moves;
+use crate::view::View;
+use crate::view::peer_logins::{PeerLogins, derived};
+use crate::view::settings::ListenerKind;
+use crate::view::settings::{ListenerSettings, Settings};
+use dirs::{Owned, own_dirs};
+use milena_node_dirs::metadata_log::{self, MetadataLog, MetadataLogOptions};
+
+/// When a marker is sent again that a partition did not take.
+const MARKER_RETRY: Duration = Duration::from_millis(100);
+
+/// In `listeners`: all addresses of the machine.
+const ANY_ADDRESS: &str = "0.0.0.0";
+/// Values of `replica.selector.class`; without one all read at the leader.
+const RACK_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+const LEADER_SELECTOR: &str = "org.apache.kafka.common.replica.LeaderSelector";
+
+/// Why a node does not start: one sentence that names the key or the file.
+#[derive(Debug)]
+pub struct StartError(pub String);
+
+impl fmt::Display for StartError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for StartError {}
+
+fn refuse<T>(why: impl Into<String>) -> Result<T, StartError> {
+    Err(StartError(why.into()))
+}
+
+/// A node, ready to run: each mailbox wants a thread.
+pub struct Parts {
+    pub broker: Broker,
+    pub quorum: Quorum,
+    pub publisher: Publisher,
+    pub groups: Groups,
+    pub transactions: Transactions,
+    pub share_states: ShareStates,
+    pub lifecycle: Lifecycle,
+    pub to_controller: ToController,
+    pub housekeeper: Housekeeper,
+    pub cleaner: Cleaner,
+    pub moves: Moves,
+    pub followers: Followers,
+    pub catch_up: CatchUp,
+    pub insync: InSync,
+    pub surveyor: Surveyor,
+}
+
+/// What the edge knows of the machine.
+#[derive(Clone, Debug)]
+pub struct Bound {
+    /// The ports that were bound, in the order of `listeners`: port 0 has become the real one.
+    pub ports: Vec<u16>,
+    /// The machine's name, for listeners that name no host.
+    pub host: String,
+    /// Bytes of the system's randomness that nobody else has: logins can't be guessed.
+    pub random: [u8; 32],
+    /// The system's, for logins by GSSAPI.
+    pub kerberos: Arc<dyn Kerberos>,
+}
+
+/// Opens everything that a node needs. Effects of the start (an election, first records) are in `out`.
+pub fn start(
+    config: NodeConfig,
+    bound: &Bound,
+    disk: Arc<dyn Disk>,
+    seed: u64,
+    now: Now,
+    out: &mut Outbox,
+) -> Result<Parts, StartError> {
+    check_selector(&config)?;
+    let taken = logins::of_listeners(&config, bound)?;
+    let peer_logins = PeerLogins::of(&config, bound.random, &bound.kerberos);
+    let peer_logins = peer_logins.map_err(StartError)?;
+    let mut prng = Prng::new(seed);
+    let (reserving, owned) = own_dirs_with_reserves(&config, disk, &mut prng, now)?;
+    let disk: Arc<dyn Disk> = reserving.clone();
+    let mut settings = settings(&config, bound, &owned.cluster_id, peer_logins);
+    for (listener, logins) in settings.listeners.iter_mut().zip(taken) {
+        listener.logins = logins;
+    }
+    let metadata_dir = settings.metadata_dir.clone();
+    let registration = registration(&config, &settings, &owned, &mut prng, owned.clean_epoch);
+    let bootstrap = bootstrap_records(&*disk, config.metadata_log_dir())?;
+    let controller = controller(&config, &owned.cluster_id, bootstrap, &mut prng);
+    let raft = raft_config(&config, &settings, &owned);
+    let dirs = Dirs::new(reserving, owned.dirs, owned.metadata_only);
+    if settings.listeners.iter().any(|l| l.tells_arrival) {
+        unmounted::check_alone(&config, &disk, now)?;
+    }
+    let broker = Broker::new(settings, config.clone(), dirs, prng.fork());
+    let log = open_metadata_log(&config, disk.clone(), now)?;
+    let lacks_users = controllers_log_in(&config) && !learn_users(&broker, &log)?;
+    let stored = metadata_log::read_quorum_state(&*disk, &metadata_dir)
+        .map_err(|fault| StartError(fault.to_string()))?;
+    let mut opening = Vec::new();
+    let raft = Raft::open(raft, Box::new(log), stored, prng.fork(), now, &mut opening)
+        .map_err(|fault| StartError(format!("the quorum can't be opened: {fault}")))?;
+    if lacks_users && raft.voters().len() > 1 {
+        return refuse(
+            "controllers log in to one another by SCRAM, and there is no user on this disk: format it with --add-scram",
+        );
+    }
+    let parts = QuorumParts {
+        raft,
+        opening,
+        controller,
+        is_controller: config.is_controller(),
+        dir: metadata_dir,
+        snapshots: snapshot_policy(&config, now),
+        retention: metadata_retention(&config),
+    };
+    let quorum = Quorum::start(broker.clone(), parts, now, out);
+    let incarnation = config.is_broker().then_some(registration.incarnation);
+    Ok(Parts {
+        quorum,
+        publisher: Publisher::new(broker.clone(), incarnation, prng.fork()),
+        groups: groups(&config, &broker, &mut prng),
+        transactions: transactions(&config, &broker, &mut prng),
+        share_states: share_states(&config, &broker, &mut prng),
+        lifecycle: lifecycle(&config, &broker, registration, &mut prng, now),
+        to_controller: ToController::new(broker.clone()),
+        housekeeper: Housekeeper::new(broker.clone(), now),
+        cleaner: Cleaner::new(broker.clone(), prng.fork(), now),
+        moves: Moves::new(broker.partitions.clone(), prng.fork()),
+        followers: Followers::new(broker.clone()),
+        catch_up: CatchUp::new(broker.clone()),
+        insync: InSync::new(broker.clone(), now),
+        surveyor: Surveyor::new(broker.clone()),
+        broker,
+    })
+}
+
+fn open_metadata_log(
+    config: &NodeConfig,
+    disk: Arc<dyn Disk>,
+    now: Now,
+) -> Result<MetadataLog, StartError> {
+    let options = metadata_log_options(config);
+    let log_dir = config.metadata_log_dir();
+    let (log, opened) = MetadataLog::open(disk.clone(), log_dir, options, now)
+        .map_err(|fault| StartError(format!("the metadata log can't be opened: {fault}")))?;
+    // Kafka's format has passwords of dynamic configs in plain text there.
+    let dir = metadata_log::metadata_partition_dir(log_dir);
+    if let Err(error) = disk.keep_private(&dir) {
+        tracing::warn!(
+            "other users of this machine may read the metadata log, which can have passwords: {error}"
+        );
+    }
+    if opened.recovered_bytes > 0 {
+        tracing::info!(
+            bytes = opened.recovered_bytes,
+            cut = opened.truncated_bytes,
+            "recovered the metadata log"
+        );
+    }
+    Ok(log)
+}
+
+/// Controllers that log in by SCRAM have to know its users before there is a quorum that tells of them. False where the log has none.
+fn learn_users(broker: &Broker, log: &MetadataLog) -> Result<bool, StartError> {
+    let users = metadata_log::scram_users(log);
+    let users = users.map_err(|fault| StartError(fault.to_string()))?;
+    let has_users = !users.scram.is_empty();
+    broker.view.know_early(users);
+    Ok(has_users)
+}
+
+/// What the node does on its disks from here on, it does with room kept aside for the day when they are full.
+fn own_dirs_with_reserves(
+    config: &NodeConfig,
+    disk: Arc<dyn Disk>,
+    prng: &mut Prng,
+    now: Now,
+) -> Result<(Arc<ReservingDisk>, Owned), StartError> {
+    let mut paths = config.log_dirs().to_vec();
+    paths.push(config.metadata_log_dir().to_path_buf());
+    let bytes = config.long("log.dir.reserve.bytes").max(0) as u64;
+    let reserving = Arc::new(ReservingDisk::new(disk, &paths, bytes));
+    let disk: Arc<dyn Disk> = reserving.clone();
+    let owned = own_dirs(config, &disk, prng, now)?;
+    let dirs = owned.dirs.iter().map(|(_, dir)| dir);
+    for dir in dirs.chain(&owned.metadata_only) {
+        if !dir.is_failed() {
+            reserving.take(dir.path());
+        }
+    }
+    Ok((reserving, owned))
+}
+
+fn snapshot_policy(config: &NodeConfig, now: Now) -> SnapshotPolicy {
+    let bytes = config.long("metadata.log.max.record.bytes.between.snapshots");
+    let interval = positive_ms(config.long("metadata.log.max.snapshot.interval.ms"));
+    SnapshotPolicy::new(bytes.max(1) as u64, interval, now.mono)
+}
+
+fn metadata_retention(config: &NodeConfig) -> Retention {
+    Retention {
+        bytes_max: config.long("metadata.max.retention.bytes"),
+        age_ms_max: config.long("metadata.max.retention.ms"),
+    }
+}
+
+/// Kafka's own classes are known here; another class can't be run.
+fn check_selector(config: &NodeConfig) -> Result<(), StartError> {
+    match config.text("replica.selector.class") {
+        None | Some(RACK_SELECTOR | LEADER_SELECTOR) => Ok(()),
+        Some(other) => refuse(format!(
+            "replica.selector.class={other}: the selectors here are {RACK_SELECTOR} and {LEADER_SELECTOR}"
+        )),
+    }
+}
+
+/// The purpose for which the key's seed is derived. Listener names are purposes too, but are in upper case.
+const FORWARDING_KEY: &str = "forwarding key";
+
+fn settings(
+    config: &NodeConfig,
+    bound: &Bound,
+    cluster_id: &str,
+    peer_logins: PeerLogins,
+) -> Settings {
+    let checked_often = Duration::from_secs(5);
+    Settings {
+        node: config.node_id(),
+        cluster_id: cluster_id.to_owned(),
+        listeners: listeners(config, bound),
+        inter_broker_listener: config.inter_broker_listener().to_owned(),
+        peer_logins: Arc::new(peer_logins),
+        forwarding: Arc::new(ForwardingKey::new(derived(&bound.random, FORWARDING_KEY))),
+        quorum_request_timeout: config.millis("controller.quorum.request.timeout.ms"),
+        broker_session_timeout: config.millis("broker.session.timeout.ms"),
+        replica_fetch_backoff: config.millis("replica.fetch.backoff.ms"),
+        replica_socket_timeout: config.millis("replica.socket.timeout.ms"),
+        replica_fetch_bytes_max: config.int("replica.fetch.max.bytes"),
+        replica_fetch_response_bytes_max: config.int("replica.fetch.response.max.bytes"),
+        replica_fetch_min_bytes: config.int("replica.fetch.min.bytes"),
+        replica_fetch_wait_max_ms: config.int("replica.fetch.wait.max.ms"),
+        replica_lag_time_max: config.millis("replica.lag.time.max.ms"),
+        client_windows: windows(config, "quota"),
+        mutation_windows: windows(config, "controller.quota"),
+        replication_windows: windows(config, "replication.quota"),
+        moves_windows: windows(config, "alter.log.dirs.replication.quota"),
+        moves_at_once: moves_at_once(config),
+        reads_by_rack: config.text("replica.selector.class") == Some(RACK_SELECTOR),
+        fetch_bytes_max: config.int("fetch.max.bytes").max(0) as usize,
+        fetch_sessions_max: config
+            .int("max.incremental.fetch.session.cache.slots")
+            .max(0) as usize,
+        partitions_per_page_max: config.int("max.request.partition.size.limit").max(1),
+        unstable_apis: config.boolean("unstable.api.versions.enable"),
+        auto_create_topics: config.boolean("auto.create.topics.enable"),
+        auto_create_partitions: explicit_int(config, "num.partitions"),
+        auto_create_replication: explicit_int(config, "default.replication.factor")
+            .map(|n| n as i16),
+        offsets_topic_partitions: config.int("offsets.topic.num.partitions"),
+        offsets_topic_replication: config.int("offsets.topic.replication.factor") as i16,
+        offsets_topic_segment_bytes: config.int("offsets.topic.segment.bytes"),
+        transaction_topic_partitions: config.int("transaction.state.log.num.partitions"),
+        transaction_topic_replication: config.int("transaction.state.log.replication.factor")
+            as i16,
+        transaction_topic_segment_bytes: config.int("transaction.state.log.segment.bytes"),
+        transaction_topic_min_isr: config.int("transaction.state.log.min.isr"),
+        share_topic_partitions: config.int("share.coordinator.state.topic.num.partitions"),
+        share_topic_replication: config.int("share.coordinator.state.topic.replication.factor")
+            as i16,
+        share_topic_segment_bytes: config.int("share.coordinator.state.topic.segment.bytes"),
+        share_topic_min_isr: config.int("share.coordinator.state.topic.min.isr"),
+        metadata_dir: metadata_log::metadata_partition_dir(config.metadata_log_dir()),
+        retention_check_interval: config.millis("log.retention.check.interval.ms"),
+        initial_task_delay: config.millis("log.initial.task.delay.ms"),
+        high_watermark_checkpoint_interval: config
+            .millis("replica.high.watermark.checkpoint.interval.ms"),
+        recovery_point_checkpoint_interval: config
+            .millis("log.flush.offset.checkpoint.interval.ms"),
+        log_start_checkpoint_interval: config
+            .millis("log.flush.start.offset.checkpoint.interval.ms"),
+        producer_expiry_interval: config.millis("producer.id.expiration.check.interval.ms"),
+        flush_check_interval: config
+            .millis("log.flush.scheduler.interval.ms")
+            .min(checked_often),
+    }
+}
+
+/// Of the keys `PREFIX.window.num` and `PREFIX.window.size.seconds`.
+fn windows(config: &NodeConfig, prefix: &str) -> Windows {
+    let count = config.int(&format!("{prefix}.window.num"));
+    let seconds = config.int(&format!("{prefix}.window.size.seconds"));
+    Windows {
+        count: count.max(1) as usize,
+        each: Duration::from_secs(seconds.max(1) as u64),
+    }
+}
+
+fn moves_at_once(config: &NodeConfig) -> usize {
+    let set = config.value("num.replica.alter.log.dirs.threads");
+    let set = set.map(|_| config.int("num.replica.alter.log.dirs.threads").max(1) as usize);
+    set.unwrap_or(config.log_dirs().len())
+}
+
+fn listeners(config: &NodeConfig, bound: &Bound) -> Vec<ListenerSettings> {
+    let advertised = config.advertised_broker_listeners();
+    let controllers = config.advertised_controller_listeners();
+    let rows = config
+        .listeners()
+        .iter()
+        .zip(&bound.ports)
+        .map(|(listener, port)| {
+            let endpoint = &listener.endpoint;
+            let mut told = advertised.iter().chain(&controllers);
+            let told = told.find(|e| e.listener == endpoint.listener);
+            // A listener that nobody is told of may be at all addresses in any cluster.
+            let tells_arrival = told.is_some_and(|told| told.host == ANY_ADDRESS);
+            let told = told.unwrap_or(endpoint);
+            ListenerSettings {
+                name: endpoint.listener.clone(),
+                kind: match listener.controller {
+                    true => ListenerKind::Controller,
+                    false => ListenerKind::Broker,
+                },
+                bind_host: endpoint.host.clone(),
+                bind_port: *port,
+                advertised_host: match told.host.as_str() {
+                    "" | ANY_ADDRESS => bound.host.clone(),
+                    host => host.to_owned(),
+                },
+                tells_arrival,
+                advertised_port: if told.port == 0 { *port } else { told.port },
+                security_protocol: endpoint.protocol.id(),
+                logins: None,
+            }
+        });
+    rows.collect()
+}
+
+fn registration(
+    config: &NodeConfig,
+    settings: &Settings,
+    owned: &Owned,
+    prng: &mut Prng,
+    previous_broker_epoch: i64,
+) -> Registration {
+    let brokers = settings
+        .listeners
+        .iter()
+        .filter(|l| l.kind == ListenerKind::Broker);
+    let good = owned.dirs.iter().filter(|(_, dir)| !dir.is_failed());
+    let mut log_dirs: Vec<Uuid> = good.map(|(id, _)| *id).collect();
+    log_dirs.sort();
+    Registration {
+        broker_id: settings.node.0,
+        cluster_id: settings.cluster_id.clone(),
+        incarnation: settings.forwarding.incarnation(Uuid::random(prng)),
+        listeners: brokers.map(listener).collect(),
+        features: features(),
+        rack: config.text("broker.rack").map(str::to_owned),
+        log_dirs,
+        previous_broker_epoch,
+        heartbeat_interval: config.millis("broker.heartbeat.interval.ms"),
+        registration_timeout: config.millis("initial.broker.registration.timeout.ms"),
+        startup_time_max: config.millis("server.max.startup.time.ms"),
+        dir_failure_timeout: config.millis("log.dir.failure.timeout.ms"),
+    }
+}
+
+fn listener(l: &ListenerSettings) -> Listener {
+    Listener {
+        name: l.name.clone().into(),
+        host: l.advertised_host.clone().into(),
+        port: l.advertised_port,
+        security_protocol: l.security_protocol,
+    }
+}
+
+fn features() -> Vec<Feature> {
+    let all = milena_metadata::supported_features().into_iter();
+    all.map(|(name, range)| Feature {
+        name: name.into(),
+        min_supported_version: range.min,
+        max_supported_version: range.max,
+    })
+    .collect()
+}
+
+fn lifecycle(
+    config: &NodeConfig,
+    broker: &Broker,
+    registration: Registration,
+    prng: &mut Prng,
+    now: Now,
+) -> Lifecycle {
+    let controller = controller_life(config, &broker.view, prng);
+    Lifecycle::new(
+        config.is_broker().then_some(registration),
+        config.is_controller().then_some(controller),
+        broker.view.published_cell(),
+        now,
+    )
+}
+
+fn controller_life(config: &NodeConfig, view: &View, prng: &mut Prng) -> ControllerLife {
+    let controllers = view.settings.listeners.iter();
+    let mine = controllers.filter(|l| l.kind == ListenerKind::Controller);
+    ControllerLife::new(
+        config.node_id(),
+        Uuid::random(prng),
+        mine.map(listener).collect(),
+        features(),
+    )
+}
+
+fn positive_ms(ms: i64) -> Option<Duration> {
+    (ms > 0).then(|| Duration::from_millis(ms as u64))
+}
+
+fn raft_config(config: &NodeConfig, settings: &Settings, owned: &Owned) -> RaftConfig {
+    let controllers = settings
+        .listeners
+        .iter()
+        .filter(|l| l.kind == ListenerKind::Controller);
+    let endpoints = controllers.map(|l| Endpoint {
+        name: l.name.clone(),
+        host: l.advertised_host.clone(),
+        port: l.advertised_port,
+    });
+    let mut raft = RaftConfig::new(
+        config.node_id(),
+        owned.metadata_directory,
+        &owned.cluster_id,
+    );
+    raft.endpoints = endpoints.collect();
+    if let Some(first) = config.controller_listener_names().first() {
+        raft.listener = first.clone();
+    }
+    raft.static_voters = static_voters(config.voters(), &raft.listener);
+    raft.bootstrap = bootstrap(config);
+    raft.auto_join = config.boolean("controller.quorum.auto.join.enable");
+    raft.auto_join_voters_max =
+        config.int("controller.quorum.auto.join.voters.max").max(1) as usize;
+    raft.auto_join_voters_odd = config.boolean("controller.quorum.auto.join.voters.odd");
+    raft.election_timeout = config.millis("controller.quorum.election.timeout.ms");
+    raft.fetch_timeout = config.millis("controller.quorum.fetch.timeout.ms");
+    raft.election_backoff_max = config.millis("controller.quorum.election.backoff.max.ms");
+    raft.request_timeout = config.millis("controller.quorum.request.timeout.ms");
+    raft.retry_backoff = config.millis("controller.quorum.retry.backoff.ms");
+    raft.append_linger = append_linger(config);
+    raft.fetch_bytes_max = config.int("controller.quorum.fetch.max.bytes");
+    raft.snapshot_bytes_max = config.int("controller.quorum.fetch.snapshot.max.bytes");
+    raft
+}
+
+/// Kafka's default linger is not waited for: records that come while a flush runs are gathered without it, and a client that
+/// creates one topic waits for the disk alone.
+fn append_linger(config: &NodeConfig) -> Duration {
+    match config.has_default("controller.quorum.append.linger.ms") {
+        true => Duration::ZERO,
+        false => {
+            Duration::from_millis(config.int("controller.quorum.append.linger.ms").max(0) as u64)
+        }
+    }
+}
+
+/// The addresses that are asked where no leader is known: `controller.quorum.bootstrap.servers`, and the static voters.
+fn bootstrap(config: &NodeConfig) -> Vec<(String, u16)> {
+    let others = config.voters().iter();
+    let others = others.filter(|voter| voter.id != config.node_id());
+    let others = others.map(|v| (v.host.clone(), v.port));
+    let mut servers = config.bootstrap_servers().to_vec();
+    servers.extend(others);
+    servers
+}
+
+fn static_voters(voters: &[ConfiguredVoter], listener: &str) -> VoterSet {
+    VoterSet::new(voters.iter().map(|voter| Voter {
+        key: ReplicaKey {
+            id: voter.id,
+            directory: voter.directory,
+        },
+        endpoints: vec![Endpoint {
+            name: listener.to_owned(),
+            host: voter.host.clone(),
+            port: voter.port,
+        }],
+        kraft_versions: KRAFT_VERSIONS,
+    }))
+}
+
+fn controller(
+    config: &NodeConfig,
+    cluster_id: &str,
+    bootstrap: Vec<VersionedRecord>,
+    prng: &mut Prng,
+) -> Controller {
+    Controller::new(Options {
+        cluster_id: cluster_id.to_owned(),
+        config: config.clone(),
+        bootstrap,
+        seed: prng.next_u64(),
+    })
+}
+
+fn groups(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> Groups {
+    let group_config = GroupConfig {
+        session_timeout_ms_min: config.int("group.min.session.timeout.ms"),
+        session_timeout_ms_max: config.int("group.max.session.timeout.ms"),
+        members_max: config.int("group.max.size"),
+        initial_rebalance_delay_ms: config.int("group.initial.rebalance.delay.ms"),
+        offset_metadata_max: config.int("offset.metadata.max.bytes").max(0) as usize,
+        offsets_retention_ms: i64::from(config.int("offsets.retention.minutes")) * 60_000,
+        offsets_retention_check_interval_ms: config
+            .long("offsets.retention.check.interval.ms")
+            .max(1) as u64,
+        offsets_commit_timeout_ms: config.int("offsets.commit.timeout.ms").max(1) as u64,
+        consumer: consumer_groups(config),
+        share: ShareGroupConfig {
+            members_max: config.int("group.share.max.size"),
+            ..ShareGroupConfig::default()
+        },
+        streams: StreamsGroupConfig {
+            members_max: config.int("group.streams.max.size"),
+            ..StreamsGroupConfig::default()
+        },
+        ..GroupConfig::default()
+    };
+    let load_bytes = config.int("offsets.load.buffer.size").max(1) as u32;
+    let codec = codec(config, "offsets.topic.compression.codec");
+    Groups::new(broker.clone(), group_config, load_bytes, codec, prng.fork())
+}
+
+fn codec(config: &NodeConfig, key: &str) -> Codec {
+    Codec::of(match config.int(key) {
+        1 => Compression::Gzip,
+        2 => Compression::Snappy,
+        3 => Compression::Lz4,
+        4 => Compression::Zstd,
+        _ => Compression::None,
+    })
+}
+
+fn consumer_groups(config: &NodeConfig) -> ConsumerGroupConfig {
+    let assignors = config.consumer_assignors();
+    ConsumerGroupConfig {
+        members_max: config.int("group.consumer.max.size"),
+        assignors: assignors
+            .iter()
+            .filter_map(|name| Assignor::named(name))
+            .collect(),
+        migration: config
+            .text("group.consumer.migration.policy")
+            .and_then(MigrationPolicy::named)
+            .unwrap_or(MigrationPolicy::Bidirectional),
+        regex_refresh_interval_ms: config.int("group.consumer.regex.refresh.interval.ms"),
+        ..ConsumerGroupConfig::default()
+    }
+}
+
+fn transactions(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> Transactions {
+    let txn = TxnConfig {
+        timeout_ms_max: config.int("transaction.max.timeout.ms"),
+        id_expiration_ms: i64::from(config.int("transactional.id.expiration.ms")),
+        abort_interval_ms: config
+            .int("transaction.abort.timed.out.transaction.cleanup.interval.ms")
+            .max(1) as u64,
+        expire_interval_ms: config
+            .int("transaction.remove.expired.transaction.cleanup.interval.ms")
+            .max(1) as u64,
+        commit_timeout_ms: config.int("request.timeout.ms").max(1) as u64,
+        two_phase_commit: config.boolean("transaction.two.phase.commit.enable"),
+        ..TxnConfig::default()
+    };
+    let options = TransactionsOptions {
+        load_bytes: config.int("transaction.state.log.load.buffer.size").max(1) as u32,
+        ask_again_after: config.millis("add.partitions.to.txn.retry.backoff.ms"),
+        ask_again_until: config.millis("add.partitions.to.txn.retry.backoff.max.ms"),
+        send_again_after: MARKER_RETRY,
+    };
+    Transactions::new(broker.clone(), txn, options, prng.fork())
+}
+
+fn share_states(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> ShareStates {
+    let share = ShareConfig {
+        updates_per_snapshot: config.int("share.coordinator.snapshot.update.records.per.snapshot"),
+        write_timeout: config.millis("share.coordinator.write.timeout.ms"),
+        prune_interval: config.millis("share.coordinator.state.topic.prune.interval.ms"),
+        cold_snapshot_interval: config
+            .millis("share.coordinator.cold.partition.snapshot.interval.ms"),
+    };
+    let load_bytes = config.int("share.coordinator.load.buffer.size").max(1) as u32;
+    let codec = codec(config, "share.coordinator.state.topic.compression.codec");
+    ShareStates::new(broker.clone(), share, load_bytes, codec, prng.fork())
+}
+
+/// The records that an empty metadata log begins with.
+fn bootstrap_records(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<VersionedRecord>, StartError> {
+    let unread = |why: String| StartError(format!("the bootstrap checkpoint can't be read: {why}"));
+    let values = metadata_log::bootstrap_records(disk, log_dir);
+    let values = values.map_err(|fault| unread(fault.to_string()))?;
+    let records = values.iter().map(MetadataRecord::decode_with_version);
+    let records: Result<Vec<_>, _> = records.collect();
+    records.map_err(|error| unread(error.to_string()))
+}
+
+/// By SCRAM: other mechanisms need nothing of the cluster.
+fn controllers_log_in(config: &NodeConfig) -> bool {
+    let names = config.controller_listener_names();
+    let mechanism = config.text("sasl.mechanism.controller.protocol");
+    config.is_controller()
+        && names.iter().any(|name| config.takes_logins(name))
+        && mechanism.is_some_and(|mechanism| mechanism.starts_with("SCRAM-"))
+}
+
+fn metadata_log_options(config: &NodeConfig) -> MetadataLogOptions {
+    let below_the_bound = config.long_option("internal.metadata.log.segment.bytes");
+    let segment_bytes = config.int("metadata.log.segment.bytes");
+    MetadataLogOptions {
+        segment_bytes: below_the_bound
+            .unwrap_or(segment_bytes.into())
+            .clamp(1, i32::MAX.into()) as u32,
+        segment_ms: config.long("metadata.log.segment.ms"),
+    }
+}
+
+/// The value of a key, unless it is left at its default.
+fn explicit_int(config: &NodeConfig, key: &str) -> Option<i32> {
+    config.is_set(key).then(|| config.int(key))
+}

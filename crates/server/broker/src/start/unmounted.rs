@@ -1,0 +1,188 @@
+//! An empty log directory may be the mount point of a disk that is not there. To fill it would make the disk's replicas anew
+//! beside it, without their records.
+//!
+//! Apache Kafka starts with no empty directory at all. Here one that was simply added is taken into use; one that stands where
+//! partitions of this node lay is refused, until somebody formats it and so says that it is new.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use milena_base::{Now, TopicPartition, Uuid, reached};
+use milena_config::NodeConfig;
+use milena_disk::Disk;
+use milena_log::LogDir;
+use milena_metadata::{Image, Loader, Provenance};
+use milena_protocol::MetadataRecord;
+use milena_raft::{Fault, ReplicatedLog, walk};
+
+use super::{StartError, metadata_log_options, refuse};
+use milena_node_dirs::metadata_log::MetadataLog;
+
+/// So much of the metadata is read at once.
+const READ_BYTES: usize = 8 << 20;
+
+/// Checks the empty ones among locked directories. Nothing was written to them yet.
+pub(super) fn check_empty(
+    config: &NodeConfig,
+    disk: &Arc<dyn Disk>,
+    locked: &[LogDir],
+    now: Now,
+) -> Result<(), StartError> {
+    let is_empty = |dir: &LogDir| !dir.is_failed() && dir.meta().is_none();
+    let Some(empty) = locked.iter().find(|dir| is_empty(dir)) else {
+        return Ok(());
+    };
+    let image = last_image(config, disk, now)
+        .map_err(|fault| StartError(format!("the metadata log can't be read: {fault}")))?;
+    let formatted = locked.iter().filter(|dir| dir.meta().is_some());
+    let formatted: Vec<&LogDir> = formatted.collect();
+    let why = match image.cluster.broker(config.node_id().0) {
+        Some(_) => Missing::of(&image, config, &**disk, &formatted).told(locked),
+        None if formatted.iter().any(|dir| holds_partitions(dir)) => {
+            reached("an empty log directory, and no metadata that tells of this node");
+            Some("the metadata log of this node does not say what lay in it".to_owned())
+        }
+        None => None,
+    };
+    match why {
+        None => Ok(()),
+        Some(why) => refuse(format!(
+            "{} is not formatted, and {why}: is its disk mounted? If the disk is new, run {} and start again",
+            empty.path().display(),
+            format_command(config, locked)
+        )),
+    }
+}
+
+/// Refuses a node that leaves its address to chance, where other brokers have to find it.
+pub(super) fn check_alone(
+    config: &NodeConfig,
+    disk: &Arc<dyn Disk>,
+    now: Now,
+) -> Result<(), StartError> {
+    let image = last_image(config, disk, now)
+        .map_err(|fault| StartError(format!("the metadata log can't be read: {fault}")))?;
+    let me = config.node_id().0;
+    match image.cluster.brokers.keys().find(|id| **id != me) {
+        None => Ok(()),
+        Some(other) => refuse(format!(
+            "listeners has 0.0.0.0, and broker {other} is in the cluster, too: name in advertised.listeners an address at which others reach this node"
+        )),
+    }
+}
+
+/// Partitions of this node that are in no directory that is here.
+#[derive(Default)]
+struct Missing {
+    count: usize,
+    example: Option<TopicPartition>,
+    /// Of the directories that they lie in.
+    ids: BTreeSet<Uuid>,
+}
+
+impl Missing {
+    fn of(image: &Image, config: &NodeConfig, disk: &dyn Disk, here: &[&LogDir]) -> Missing {
+        let node = config.node_id().0;
+        let ids = here.iter().filter_map(|dir| dir.meta()?.directory_id);
+        let ids: BTreeSet<Uuid> = ids.collect();
+        let mut missing = Missing::default();
+        for topic in image.topics.iter() {
+            for (index, partition) in &topic.partitions {
+                let Some(id) = partition.directory(node) else {
+                    continue;
+                };
+                // Where it was never told, the partition is new, and was perhaps never made.
+                if id == Uuid::DIRECTORY_UNASSIGNED || ids.contains(&id) {
+                    continue;
+                }
+                let name = TopicPartition::new(topic.name.as_str(), *index);
+                let lies_in = |dir: &&LogDir| is_there(disk, &dir.partition_path(&name));
+                if !here.iter().any(lies_in) {
+                    missing.count += 1;
+                    missing.ids.insert(id);
+                    missing.example.get_or_insert(name);
+                }
+            }
+        }
+        missing
+    }
+
+    /// Why an empty directory is not taken. One that failed may hold what is missing.
+    fn told(self, locked: &[LogDir]) -> Option<String> {
+        let failed = locked.iter().filter(|dir| dir.is_failed()).count();
+        let example = self.example.filter(|_| self.ids.len() > failed)?;
+        reached("an empty log directory where partitions lay");
+        Some(format!(
+            "{} partitions of this node lie in no directory that is here ({example} is one)",
+            self.count
+        ))
+    }
+}
+
+fn is_there(disk: &dyn Disk, path: &Path) -> bool {
+    matches!(disk.stat(path), Ok(Some(stat)) if stat.is_dir)
+}
+
+fn holds_partitions(dir: &LogDir) -> bool {
+    dir.partitions().is_ok_and(|found| !found.is_empty())
+}
+
+fn format_command(config: &NodeConfig, locked: &[LogDir]) -> String {
+    let cluster = locked.iter().find_map(|dir| dir.meta()?.cluster_id.clone());
+    let voters = match config.is_controller() && config.voters().is_empty() {
+        true => " --no-initial-controllers",
+        false => "",
+    };
+    format!(
+        "kafka-storage.sh format --ignore-formatted{voters} -t {} -c CONFIG",
+        cluster.unwrap_or_default()
+    )
+}
+
+/// The metadata as this node has it on its disk. What was not committed yet counts too: it is the best there is.
+fn last_image(config: &NodeConfig, disk: &Arc<dyn Disk>, now: Now) -> Result<Image, Fault> {
+    let options = metadata_log_options(config);
+    let (log, _) = MetadataLog::open(disk.clone(), config.metadata_log_dir(), options, now)?;
+    let mut loader = Loader::default();
+    let mut next = log.start_offset();
+    if let Some(id) = log.latest_snapshot() {
+        let mut records = Vec::new();
+        for batch in walk(log.read_whole_snapshot(id)?) {
+            records.extend(decode(&batch?.values)?);
+        }
+        let last = Provenance {
+            offset: id.offset - 1,
+            epoch: id.epoch,
+            ..Provenance::default()
+        };
+        let loaded = loader.load_snapshot(records, last);
+        loaded.map_err(|why| Fault::corrupt(why.to_string()))?;
+        next = next.max(id.offset);
+    }
+    while next < log.end_offset() {
+        let bytes = log.read(next, READ_BYTES)?;
+        if bytes.is_empty() {
+            return Err(Fault::corrupt("the metadata log ends early"));
+        }
+        for batch in walk(bytes) {
+            let batch = batch?;
+            next = batch.last_offset + 1;
+            let last = Provenance {
+                offset: batch.last_offset,
+                epoch: batch.epoch,
+                timestamp: batch.append_timestamp,
+            };
+            let loaded = loader.load_batch(&decode(&batch.values)?, last);
+            loaded.map_err(|why| Fault::corrupt(why.to_string()))?;
+        }
+    }
+    Ok(loader.image().clone())
+}
+
+fn decode(values: &[Bytes]) -> Result<Vec<MetadataRecord>, Fault> {
+    let records = values.iter().map(MetadataRecord::decode);
+    let records: Result<Vec<_>, _> = records.collect();
+    records.map_err(|why| Fault::corrupt(format!("a metadata record can't be read: {why}")))
+}

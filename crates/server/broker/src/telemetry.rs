@@ -1,0 +1,87 @@
+//! What clients push of their metrics: the subscriptions stand in the published metadata, and each client is known by its connection.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
+use milena_auth::Session;
+use milena_base::{LogLimit, NoRoom, Prng};
+use milena_config::NodeConfig;
+use milena_metadata::{ConfigResource, Configs, Image};
+use milena_telemetry::{Client, ClientMetrics};
+use tracing::warn;
+
+use crate::events::caller::Caller;
+
+/// See the module's words.
+pub struct Telemetry {
+    pub clients: ClientMetrics,
+    subscribed: Mutex<Subscribed>,
+    /// Log lines about clients whose series were refused.
+    pub(crate) refusals: LogLimit<()>,
+}
+
+/// The configurations from which the subscriptions were made, and what they say of clients' metrics.
+#[derive(Default)]
+struct Subscribed {
+    configs: Configs,
+    resources: Resources,
+}
+
+/// The keys and values of each subscription.
+type Resources = BTreeMap<String, BTreeMap<String, String>>;
+
+impl Telemetry {
+    pub(crate) fn new(config: &NodeConfig, prng: Prng) -> Telemetry {
+        let bytes_max = config.int("telemetry.max.bytes").max(0) as usize;
+        Telemetry {
+            clients: ClientMetrics::new(bytes_max, prng),
+            subscribed: Mutex::default(),
+            refusals: LogLimit::new(1, NoRoom::Skip),
+        }
+    }
+
+    /// Follows the subscriptions of this metadata. That costs next to nothing where no configuration has changed.
+    pub(crate) fn follow(&self, image: &Image) {
+        let mut subscribed = { self.subscribed.lock() }.unwrap_or_else(PoisonError::into_inner);
+        if subscribed.configs.is_same(&image.configs) {
+            return;
+        }
+        subscribed.configs = image.configs.clone();
+        let resources = resources(image);
+        if subscribed.resources == resources {
+            return;
+        }
+        let all = resources.iter();
+        let all = all.map(|(name, values)| (name.as_str(), values.clone()));
+        for name in self.clients.subscribe(all) {
+            warn!(
+                "the client metrics subscription {name} is for no client: its match has a pattern that can't be read here"
+            );
+        }
+        subscribed.resources = resources;
+    }
+}
+
+fn resources(image: &Image) -> Resources {
+    let all = image.configs.iter();
+    let mine = all.filter(|(resource, _)| resource.kind == ConfigResource::CLIENT_METRICS);
+    let texts = mine.map(|(resource, values)| {
+        let values = values.iter();
+        let values = values.map(|(key, value)| (key.to_string(), value.to_string()));
+        (resource.name.to_string(), values.collect())
+    });
+    texts.collect()
+}
+
+/// The client as the request shows it.
+pub(crate) fn client<'a>(caller: &'a Caller, session: &'a Session) -> Client<'a> {
+    let (software_name, software_version) = session.software();
+    Client {
+        id: caller.client_id.as_deref(),
+        software_name,
+        software_version,
+        address: caller.host,
+        port: caller.port,
+        connection: caller.to.connection.0,
+    }
+}

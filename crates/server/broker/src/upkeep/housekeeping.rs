@@ -1,0 +1,515 @@
+//! Housekeeping, which no client waits for: flushes of closed segments, retention, checkpoints, deletes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_base::{Instant, Now, Offset, TopicIdPartition, reached};
+use milena_log::{Fault, Flush, IdStep, Log, LogDir, Retained, remove_files};
+use milena_metadata::Image;
+use milena_node_dirs::metadata_log::SnapshotWriter;
+use milena_raft::SnapshotBuilder;
+use milena_replica::AppendRefused;
+use tracing::{info, warn};
+
+use crate::broker::Broker;
+use crate::events::mailbox::Mailbox;
+use crate::events::metadata::{MetadataEvent, QuorumEvent};
+use crate::events::reply::Outbox;
+use crate::events::upkeep::Chore;
+use crate::partitions::checkpoints::{self, Row, rows};
+use crate::partitions::hosted::Hosted;
+
+/// A start's first moment belongs to the partitions that somebody asks for.
+const REST_AFTER: Duration = Duration::from_millis(500);
+/// New logs are seen to so long after the first of them: others may follow, and their topics must not wait for the disk
+/// behind this. A first record that comes sooner sees to its log itself.
+const NEW_LOGS_PAUSE: Duration = Duration::from_secs(1);
+/// Deleted partitions' new names are made durable so long after the first of them: thousands may go at once.
+const RENAMES_PAUSE: Duration = Duration::from_millis(500);
+/// How often the free space of the log directories is noted.
+const DISKS_EVERY: Duration = Duration::from_secs(60);
+/// Up to so many new logs are synced one by one, more of them together.
+const NEW_LOGS_ALONE_MAX: usize = 32;
+
+/// When each kind of repeated work is next due.
+struct Schedule {
+    /// When logs that no client has asked for since the start are opened.
+    rest: Instant,
+    retention: Instant,
+    high_watermarks: Instant,
+    recovery_points: Instant,
+    log_starts: Instant,
+    cleaned_to: Instant,
+    flushes: Instant,
+    producers: Instant,
+    new_logs: Instant,
+    renames: Instant,
+    disks: Instant,
+}
+
+/// The mailbox of flushes, retention, checkpoints and deletes.
+pub struct Housekeeper {
+    broker: Broker,
+    schedule: Schedule,
+    removals: BTreeMap<(Instant, PathBuf), usize>,
+    /// Log directories in which partitions' directories were renamed.
+    renamed: BTreeSet<usize>,
+    new_logs: Vec<TopicIdPartition>,
+    /// The offsets of each partition that the checkpoints have, when they were last looked at.
+    seen: Vec<(TopicIdPartition, [Offset; 4])>,
+    /// Which of the checkpoints are behind that: an idle node writes nothing.
+    stale: [bool; 4],
+    stopped: bool,
+}
+
+impl Housekeeper {
+    pub fn new(broker: Broker, now: Now) -> Housekeeper {
+        let s = &broker.view.settings;
+        let schedule = Schedule {
+            rest: Instant::NEVER,
+            // From when there are logs to look at.
+            retention: Instant::NEVER,
+            high_watermarks: now.mono + s.high_watermark_checkpoint_interval,
+            recovery_points: now.mono + s.recovery_point_checkpoint_interval,
+            log_starts: now.mono + s.log_start_checkpoint_interval,
+            cleaned_to: now.mono + s.recovery_point_checkpoint_interval,
+            flushes: now.mono + s.flush_check_interval,
+            producers: now.mono + s.producer_expiry_interval,
+            new_logs: Instant::NEVER,
+            renames: Instant::NEVER,
+            disks: now.mono,
+        };
+        Housekeeper {
+            broker,
+            schedule,
+            removals: BTreeMap::new(),
+            renamed: BTreeSet::new(),
+            new_logs: Vec::new(),
+            seen: Vec::new(),
+            stale: [false; 4],
+            stopped: false,
+        }
+    }
+
+    fn flush(&self, id: TopicIdPartition, flush: &Flush, now: Now, out: &mut Outbox) {
+        let Some(hosted) = self.broker.partitions.hosted(id) else {
+            return; // deleted meanwhile
+        };
+        if self.broker.partitions.is_silent(&hosted) {
+            return; // the next flush takes in what this one was for
+        }
+        match hosted.partition.make_durable(flush, now) {
+            Ok(true) => self.broker.waiting.high_watermark_moved(id, &hosted, out),
+            Ok(false) => {}
+            Err(AppendRefused::Fault(fault)) => self.broker.partitions.on_fault(fault, out),
+            Err(AppendRefused::Refused(..)) => {}
+        }
+    }
+
+    /// Opens the logs that are not open yet. What does not open by itself is the publisher's.
+    fn open_rest(&mut self, now: Now, out: &mut Outbox) {
+        let broker = &self.broker;
+        let rest = broker.partitions.unopened.all();
+        if rest.is_empty() {
+            return;
+        }
+        let logs = rest.len();
+        for (id, hosted) in broker
+            .partitions
+            .side_by_side(rest, |id| (id, broker.partitions.open_now(id)))
+        {
+            let is_nameless =
+                |hosted: Arc<Hosted>| hosted.partition.with_log(|log| log.lacks_topic_id());
+            match hosted.map(is_nameless) {
+                Some(Some(true)) => self.new_logs.push(id),
+                Some(_) => {}
+                None => {
+                    reached("a log that was left for later does not open");
+                    out.post(MetadataEvent::NotOpened(id));
+                }
+            }
+            broker.partitions.unopened.remove(id);
+        }
+        if !self.new_logs.is_empty() {
+            self.schedule.new_logs = self.schedule.new_logs.min(now.mono + NEW_LOGS_PAUSE);
+        }
+        info!(logs, "all logs are open");
+    }
+
+    fn retention(&mut self, now: Now, out: &mut Outbox) {
+        for (id, hosted) in self.broker.partitions.all_answering() {
+            let high_watermark = hosted.partition.high_watermark();
+            let _begun = self.broker.partitions.begin_in(&hosted);
+            let kept = hosted.partition.with_log(|log| {
+                log.close_idle_files();
+                log.retention(now, high_watermark)
+            });
+            match kept {
+                Some(Ok(done)) => {
+                    tell_retained(&hosted, &done);
+                    if let Some(flush) = done.rolled {
+                        self.flush(id, &flush, now, out);
+                    }
+                }
+                Some(Err(fault)) => self.broker.partitions.on_fault(fault, out),
+                None => {}
+            }
+        }
+    }
+
+    fn expire_producers(&self, now: Now) {
+        for (_, hosted) in self.broker.partitions.all_answering() {
+            hosted.partition.expire_producers(now.wall);
+        }
+    }
+
+    /// Flushes logs whose `flush.ms` has passed, and removes files whose delay has passed.
+    fn flush_and_remove(&mut self, now: Now, out: &mut Outbox) {
+        for (id, hosted) in self.broker.partitions.all_answering() {
+            let begun = self.broker.partitions.begin_in(&hosted);
+            let work = hosted.partition.with_log(|log| flush_work(log, now));
+            let Some((due, flush)) = work else { continue };
+            for path in due {
+                // A directory that is missing had the name of one that was deleted later, and was removed with it.
+                if let Err(error) = remove_files(&*self.broker.partitions.dirs.disk, &[path]) {
+                    warn!("a deleted segment's file stays: {error}");
+                }
+            }
+            drop(begun);
+            match flush {
+                Ok(Some(flush)) => self.flush(id, &flush, now, out),
+                Ok(None) => {}
+                Err(fault) => self.broker.partitions.on_fault(fault, out),
+            }
+        }
+    }
+
+    /// Writes `partition.metadata` into new logs, so that their first records need not wait for that.
+    fn name_new_logs(&mut self, out: &mut Outbox) {
+        self.schedule.new_logs = Instant::NEVER;
+        let mut by_dir: BTreeMap<usize, Vec<Arc<Hosted>>> = BTreeMap::new();
+        for id in std::mem::take(&mut self.new_logs) {
+            if let Some(hosted) = self.broker.partitions.hosted(id) {
+                by_dir.entry(hosted.dir()).or_default().push(hosted);
+            }
+        }
+        for (dir, new) in by_dir {
+            let log_dir = &self.broker.partitions.dirs.get(dir).log_dir;
+            let together = new.len() > NEW_LOGS_ALONE_MAX && log_dir.can_sync_file_system();
+            let named = match together {
+                true => name_together(log_dir, &new),
+                false => on_each(&new, Log::write_topic_id),
+            };
+            if let Err(fault) = named {
+                self.broker.partitions.on_fault(fault, out);
+            }
+        }
+    }
+
+    fn sync_renames(&mut self, out: &mut Outbox) {
+        self.schedule.renames = Instant::NEVER;
+        for dir in std::mem::take(&mut self.renamed) {
+            if let Err(fault) = self.broker.partitions.dirs.get(dir).log_dir.sync_names() {
+                self.broker.partitions.on_fault(fault, out);
+            }
+        }
+    }
+
+    fn look_at_disks(&self, now: Now) {
+        let dirs = &self.broker.partitions.dirs;
+        let silent = dirs.silent();
+        for (index, dir) in dirs.all().iter().enumerate() {
+            if !dir.is_offline()
+                && !silent.contains(&index)
+                && let Ok(space) = dirs.disk.space(dir.log_dir.path())
+            {
+                let disks = &self.broker.view.counts.disks;
+                disks.saw(index, space.free, now.mono);
+            }
+        }
+    }
+
+    fn remove_dirs(&mut self, now: Now, out: &mut Outbox) {
+        while let Some(entry) = self.removals.first_entry() {
+            if entry.key().0 > now.mono {
+                return;
+            }
+            let ((_, path), dir) = entry.remove_entry();
+            if let Err(fault) = self.broker.partitions.dirs.get(dir).log_dir.remove(&path) {
+                self.broker.partitions.on_fault(fault, out);
+            }
+        }
+    }
+
+    fn checkpoint(
+        &mut self,
+        out: &mut Outbox,
+        write: fn(&milena_log::LogDir, &[Row]) -> Result<(), Fault>,
+    ) {
+        self.broker.partitions.open_all_now();
+        let silent = self.broker.partitions.dirs.silent();
+        for (index, dir) in self.broker.partitions.dirs.all().iter().enumerate() {
+            if dir.is_offline() || silent.contains(&index) {
+                continue;
+            }
+            let _begun = dir.pace.begin();
+            let _writing = dir.write_checkpoints_alone();
+            if let Err(fault) = write(
+                &dir.log_dir,
+                &rows(self.broker.partitions.all_hosted(), index),
+            ) {
+                self.broker.partitions.on_fault(fault, out);
+            }
+        }
+    }
+
+    /// Writes a snapshot beside its name, makes it durable, and renames it.
+    fn write_snapshot(
+        &self,
+        mut builder: SnapshotBuilder,
+        image: &Image,
+        now: Now,
+    ) -> Result<(), String> {
+        let disk = self.broker.partitions.dirs.disk.clone();
+        let dir = &self.broker.view.settings.metadata_dir;
+        let said = |fault: milena_raft::Fault| fault.to_string();
+        let mut writer = SnapshotWriter::create(disk, dir, builder.id()).map_err(said)?;
+        // One record at a time: together they may take more memory than the image itself.
+        let mut done = Ok(());
+        let written = image.write(image.metadata_version(), &mut |(record, version)| {
+            if done.is_ok() {
+                let value = record.encode(version).map_err(|e| e.to_string());
+                done = value.and_then(|value| {
+                    builder.append(value, now.wall);
+                    writer.append(&builder.take()).map_err(said)
+                });
+            }
+        });
+        written.map_err(|e| e.0)?;
+        done?;
+        writer.append(&builder.finish(now.wall)).map_err(said)?;
+        writer.freeze().map(|_| ()).map_err(said)
+    }
+
+    /// Looks whether any offset that a checkpoint that is due holds has moved, without a lock on any partition.
+    fn look_for_moves(&mut self, due: [bool; 4]) {
+        let (seen, stale) = (&mut self.seen, &mut self.stale);
+        let mut index = 0;
+        self.broker.partitions.look_at_all(|(id, hosted)| {
+            match seen.get_mut(index) {
+                Some((known, old)) if known == id => {
+                    for which in (0..4).filter(|which| due[*which]) {
+                        let new = offset(hosted, which);
+                        stale[which] |= std::mem::replace(&mut old[which], new) != new;
+                    }
+                }
+                // Partitions came or went.
+                _ => {
+                    seen.truncate(index);
+                    seen.push((*id, [0, 1, 2, 3].map(|which| offset(hosted, which))));
+                    *stale = [true; 4];
+                }
+            }
+            index += 1;
+        });
+        // A topic may have come and gone since the last look.
+        let mut dirs = self.broker.partitions.dirs.all().iter();
+        if index < seen.len() || dirs.any(|dir| dir.log_dir.has_stale_lines()) {
+            seen.truncate(index);
+            *stale = [true; 4];
+        }
+    }
+
+    /// Writes the checkpoints that are due, if anything in them has moved.
+    fn write_checkpoints(&mut self, due: [bool; 4], out: &mut Outbox) {
+        if !due.contains(&true) {
+            return;
+        }
+        self.look_for_moves(due);
+        let writes = [
+            checkpoints::write_high_watermarks,
+            checkpoints::write_recovery_points,
+            checkpoints::write_log_starts,
+            checkpoints::write_cleaned_to,
+        ];
+        for (which, write) in writes.into_iter().enumerate() {
+            if due[which] && std::mem::take(&mut self.stale[which]) {
+                self.checkpoint(out, write);
+            }
+        }
+    }
+}
+
+/// What a checkpoint holds of a partition, in the order of [`Housekeeper::stale`].
+fn offset(hosted: &Hosted, which: usize) -> Offset {
+    let partition = &hosted.partition;
+    match which {
+        0 => partition.high_watermark(),
+        1 => partition.reader().recovery_point(),
+        2 => partition.reader().log_start(),
+        _ => hosted.cleaned_to().unwrap_or(Offset::NONE),
+    }
+}
+
+fn on_each(
+    logs: &[Arc<Hosted>],
+    mut work: impl FnMut(&mut Log) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    let done = logs
+        .iter()
+        .filter_map(|hosted| hosted.partition.with_log(&mut work));
+    done.collect()
+}
+
+fn name_together(dir: &LogDir, new: &[Arc<Hosted>]) -> Result<(), Fault> {
+    reached("many new logs get their topic's id together");
+    on_each(new, |log| log.write_topic_id_step(IdStep::Stage))?;
+    dir.sync()?;
+    on_each(new, |log| log.write_topic_id_step(IdStep::Place))?;
+    dir.sync()?;
+    on_each(new, |log| log.write_topic_id_step(IdStep::Done))
+}
+
+fn tell_retained(hosted: &Hosted, done: &Retained) {
+    let name = &hosted.partition.name;
+    if done.segments > 0 {
+        let why = done.reasons.join(", ");
+        info!(partition = %name, segments = done.segments, bytes = done.bytes, log_start = done.log_start.0, "retention dropped segments: {why}");
+    }
+    if let Some(time) = done.from_future {
+        warn!(partition = %name, "records have timestamps of the future (up to {}): retention.ms goes by the time of their file", time.0);
+    }
+}
+
+fn flush_work(log: &mut Log, now: Now) -> (Vec<PathBuf>, Result<Option<Flush>, Fault>) {
+    let due = log.take_due_deletions(now.mono);
+    let flush = match log.is_flush_due_by_time(now.mono) {
+        true => log.start_flush(),
+        false => Ok(None),
+    };
+    (due, flush)
+}
+
+impl Mailbox for Housekeeper {
+    type Event = Chore;
+
+    fn step(&mut self, chore: Chore, now: Now, out: &mut Outbox) {
+        match chore {
+            // A stop makes all that waits durable at once.
+            Chore::Flush { .. } if self.broker.partitions.is_stopping() => {}
+            Chore::Flush { partition, flush } => self.flush(partition, &flush, now, out),
+            Chore::RemoveDir { dir, path, due } => {
+                self.removals.insert((due, path), dir);
+                self.renamed.insert(dir);
+                self.schedule.renames = self.schedule.renames.min(now.mono + RENAMES_PAUSE);
+            }
+            Chore::Checkpoint => self.checkpoint(out, checkpoints::write_checkpoints),
+            Chore::Snapshot { builder, image } => {
+                let id = builder.id();
+                let written = self.write_snapshot(*builder, &image, now);
+                match &written {
+                    Ok(()) => info!(offset = id.offset.0, "wrote a metadata snapshot"),
+                    Err(why) => warn!("a metadata snapshot was not written: {why}"),
+                }
+                out.post(QuorumEvent::SnapshotWritten(id, written.is_ok()));
+            }
+            Chore::NewLogs(ids) => {
+                self.new_logs.extend(ids);
+                self.schedule.new_logs = self.schedule.new_logs.min(now.mono + NEW_LOGS_PAUSE);
+            }
+            Chore::LogsLoaded => {
+                // As Kafka does it, the first look comes soon after the start.
+                let s = &self.broker.view.settings;
+                let delay = s.retention_check_interval.min(s.initial_task_delay);
+                self.schedule.retention = now.mono + delay;
+                self.schedule.rest = now.mono + REST_AFTER;
+            }
+            Chore::Stop => self.stopped = true,
+        }
+    }
+
+    fn tick(&mut self, now: Now, out: &mut Outbox) {
+        let s = self.broker.view.settings.clone();
+        let due = |at: &mut Instant, every| {
+            let is_due = *at <= now.mono;
+            if is_due {
+                *at = now.mono + every;
+            }
+            is_due
+        };
+        if self.schedule.rest <= now.mono {
+            self.schedule.rest = Instant::NEVER;
+            self.open_rest(now, out);
+        }
+        if due(&mut self.schedule.retention, s.retention_check_interval) {
+            self.retention(now, out);
+        }
+        if due(&mut self.schedule.flushes, s.flush_check_interval) {
+            self.flush_and_remove(now, out);
+        }
+        let checkpoints = [
+            due(
+                &mut self.schedule.high_watermarks,
+                s.high_watermark_checkpoint_interval,
+            ),
+            due(
+                &mut self.schedule.recovery_points,
+                s.recovery_point_checkpoint_interval,
+            ),
+            due(
+                &mut self.schedule.log_starts,
+                s.log_start_checkpoint_interval,
+            ),
+            due(
+                &mut self.schedule.cleaned_to,
+                s.recovery_point_checkpoint_interval,
+            ),
+        ];
+        self.write_checkpoints(checkpoints, out);
+        if due(&mut self.schedule.producers, s.producer_expiry_interval) {
+            self.expire_producers(now);
+            self.broker.waiting.sessions.expire(now.mono);
+            self.broker.view.creations.forget(now);
+            self.broker.view.quotas.forget(now.mono);
+        }
+        if self.schedule.new_logs <= now.mono {
+            self.name_new_logs(out);
+        }
+        if self.schedule.renames <= now.mono {
+            self.sync_renames(out);
+        }
+        self.remove_dirs(now, out);
+        if due(&mut self.schedule.disks, DISKS_EVERY) {
+            self.look_at_disks(now);
+        }
+    }
+
+    fn deadline(&self) -> Instant {
+        let s = &self.schedule;
+        let times = [
+            s.rest,
+            s.retention,
+            s.high_watermarks,
+            s.recovery_points,
+            s.log_starts,
+            s.cleaned_to,
+            s.flushes,
+            s.producers,
+            s.new_logs,
+            s.renames,
+            s.disks,
+        ];
+        let removal = self.removals.keys().map(|(at, _)| *at).next();
+        times
+            .into_iter()
+            .chain(removal)
+            .min()
+            .unwrap_or(Instant::NEVER)
+    }
+
+    fn is_finished(&self) -> bool {
+        self.stopped
+    }
+}

@@ -1,0 +1,94 @@
+//! The node's configuration as it is now: the file, and over it what the metadata says for all brokers and for this
+//! one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use milena_base::{TopicIdPartition, Uuid};
+use milena_config::{
+    Layers, OwnKey, Owner, RETENTION_ON_FULL, ReleaseDelays, TopicSettings, switch,
+};
+use milena_log::LogOptions;
+use milena_metadata::{ConfigResource, Image};
+use tracing::warn;
+
+use super::{View, topic_rules};
+
+/// A resource's own configs.
+pub(crate) type Own = BTreeMap<String, String>;
+
+/// What the metadata sets for a resource.
+pub(crate) fn own(image: &Image, resource: &ConfigResource) -> Own {
+    let set = image.configs.get(resource);
+    set.iter()
+        .map(|(k, v)| (k.to_string(), v.to_string()))
+        .collect()
+}
+
+impl View {
+    /// The layers of this node's configuration.
+    pub fn layers(&self) -> Arc<Layers> {
+        self.layers.load_full()
+    }
+
+    /// Takes over dynamic broker configs. A value that can't be read is passed over, and the log says so.
+    pub(crate) fn relayer(&self, image: &Image) {
+        let default = own(image, &ConfigResource::default_broker());
+        let mine = own(image, &ConfigResource::broker(self.node().0));
+        let (layers, warnings) = self.layers.load().with_dynamic(&default, &mine);
+        for warning in warnings {
+            warn!("a stored broker config is passed over: {}", warning.0);
+        }
+        let earlier = self.layers.swap(Arc::new(layers));
+        let now = self.layers.load();
+        self.logins.renew(earlier.current(), now.current());
+        let own = &self.settings.peer_logins;
+        own.renew(earlier.current(), now.current());
+    }
+
+    /// How long a share group holds released records back, as it is now.
+    pub fn release_delays(&self, group: &str) -> ReleaseDelays {
+        let image = self.image();
+        let all = ConfigResource::default_broker();
+        ReleaseDelays::of(|key| {
+            let key = OwnKey::of(Owner::Group, key)?;
+            let value = image.configs.value(&all, &key.stored(group))?;
+            Some(value.as_str())
+        })
+    }
+
+    /// `max.message.bytes` of `__share_group_state`, which limits the size of a share partition's snapshot.
+    pub(crate) fn share_state_bytes_max(&self) -> usize {
+        let settings = self.topic_settings(&self.image(), super::topics::SHARE_GROUP_STATE);
+        settings.max_message_bytes.max(0) as usize
+    }
+
+    /// The topics with `retention.on.full=true`.
+    pub(crate) fn topics_to_drop_from(&self) -> BTreeSet<Uuid> {
+        let all = self.image().configs.get(&ConfigResource::default_broker());
+        let topics = all.iter().filter_map(|(stored, value)| {
+            let (key, id) = OwnKey::parse_stored(stored)?;
+            let is_told = key.name == RETENTION_ON_FULL && switch(value) == Some(true);
+            is_told.then(|| id.parse().ok()).flatten()
+        });
+        topics.collect()
+    }
+
+    /// A topic's settings on this broker.
+    pub(crate) fn topic_settings(&self, image: &Image, topic: &str) -> TopicSettings {
+        let own = own(image, &ConfigResource::topic(topic));
+        let layers = self.layers.load();
+        let (settings, refused) = TopicSettings::resolve_lenient(layers.current(), &own);
+        for invalid in refused {
+            warn!(topic, "a stored topic config is passed over: {}", invalid.0);
+        }
+        settings
+    }
+
+    /// The options of one partition's log.
+    pub(crate) fn log_options(&self, settings: &TopicSettings, id: TopicIdPartition) -> LogOptions {
+        let layers = self.layers.load();
+        let expiration = layers.current().int("producer.id.expiration.ms");
+        topic_rules::log_options(settings, id, i64::from(expiration))
+    }
+}

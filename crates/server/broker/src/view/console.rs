@@ -1,0 +1,73 @@
+//! What the consoles of the cluster need from a broker: signed browser addresses, and the choice of listener and mechanism.
+
+use std::net::IpAddr;
+
+use milena_auth::{ForwardedClient, InvalidClaim};
+use milena_base::{BrokerId, Timestamp};
+use milena_metadata::Broker;
+
+use super::View;
+
+impl View {
+    /// Verifies the claim of a console against the published broker registrations.
+    pub(crate) fn verify_claim(
+        &self,
+        claim: &[u8],
+        now: Timestamp,
+    ) -> Result<ForwardedClient, InvalidClaim> {
+        let image = self.image();
+        let registered = |id: BrokerId| Some(image.cluster.broker(id.0)?.incarnation);
+        ForwardedClient::verify(claim, registered, now)
+    }
+
+    /// See [`milena_auth::LocalBroker::mechanism_for`].
+    pub fn mechanism_for(
+        &self,
+        listener: &str,
+        user: &str,
+        password: &str,
+    ) -> Option<&'static str> {
+        let mut listeners = self.settings.listeners.iter();
+        let index = listeners.position(|own| own.name.eq_ignore_ascii_case(listener))?;
+        let logins = self.logins.at(index)?;
+        logins.mechanism_for(user, password, &self.image().security)
+    }
+
+    /// See [`milena_auth::LocalBroker::reaches_every_broker`].
+    pub fn reaches_every_broker(&self, listener: &str) -> bool {
+        let image = self.image();
+        let brokers = image.cluster.brokers.values();
+        let mut others = brokers.filter(|broker| broker.id != self.node().0 && !broker.fenced);
+        let internal = &self.settings.inter_broker_listener;
+        others.all(|broker| is_usable(host(broker, listener), host(broker, internal)))
+    }
+}
+
+fn host<'a>(broker: &'a Broker, listener: &str) -> Option<&'a str> {
+    let endpoint = broker.listeners.get(listener);
+    endpoint.map(|endpoint| endpoint.host.as_str())
+}
+
+/// A loopback address leads to another broker only if that broker runs on this host, which its inter-broker address
+/// shows. Containers often advertise `localhost` for clients outside.
+fn is_usable(host: Option<&str>, inter_broker_host: Option<&str>) -> bool {
+    host.is_some_and(|host| !is_loopback(host) || inter_broker_host.is_none_or(is_loopback))
+}
+
+fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_usable;
+
+    #[test]
+    fn a_loopback_address_is_usable_only_on_the_same_host() {
+        assert!(is_usable(Some("kafka2.example.com"), Some("kafka2")));
+        assert!(is_usable(Some("localhost"), Some("127.0.0.1")));
+        assert!(!is_usable(Some("localhost"), Some("kafka2")));
+        assert!(!is_usable(Some("127.0.0.1"), Some("10.0.0.2")));
+        assert!(!is_usable(None, Some("kafka2")));
+    }
+}

@@ -1,0 +1,269 @@
+//! What this node knows: the published metadata, its configuration, and the active controller.
+
+pub(crate) mod addresses;
+pub(crate) mod auto_create;
+pub(crate) mod configs;
+mod console;
+mod controller;
+mod creations;
+pub(crate) mod loggers;
+mod logins;
+pub(crate) mod peer_logins;
+pub(crate) mod quotas;
+pub(crate) mod remembered;
+mod rights;
+pub(crate) mod settings;
+pub(crate) mod topic_rules;
+pub mod topics;
+
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicI16, AtomicI32, AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use arc_swap::ArcSwap;
+use milena_auth::{Authorizer, Principal, Session, StandardAuthorizer};
+use milena_base::{BrokerId, ErrorCode, Offset, Plant, TopicIdPartition, Uuid, planted};
+use milena_config::{Layers, NodeConfig};
+use milena_metadata::{Image, Security};
+use milena_protocol::Str;
+
+use addresses::Addresses;
+use creations::Creations;
+use loggers::Loggers;
+use logins::CurrentLogins;
+use quotas::Quotas;
+use settings::{ListenerKind, Settings};
+
+use crate::counts::Counts;
+use crate::events::verification::Support;
+
+/// Says whether a node could go on with a configuration's certificates.
+pub type CheckCertificates = Box<dyn Fn(&NodeConfig) -> Result<(), String> + Send + Sync>;
+
+/// What this node knows of the cluster and of itself. Shared by all threads of the edge.
+pub struct View {
+    pub settings: Settings,
+    /// Who is let in at each listener.
+    logins: CurrentLogins,
+    image: ArcSwap<Image>,
+    layers: ArcSwap<Layers>,
+    /// See [`View::published`].
+    published: Arc<AtomicI64>,
+    broker_epoch: AtomicI64,
+    active_controller: AtomicI32,
+    kraft_version: AtomicI16,
+    /// Where the edge has a log filter that can be changed.
+    loggers: OnceLock<Loggers>,
+    /// Decides by the ACLs of the published metadata.
+    authorizer: Option<Arc<StandardAuthorizer>>,
+    /// Where the edge has certificates.
+    certificates: OnceLock<CheckCertificates>,
+    early_users: OnceLock<Security>,
+    pub(crate) creations: Creations,
+    pub quotas: Quotas,
+    /// What this node counts of itself.
+    pub counts: Counts,
+    addresses: Addresses,
+}
+
+impl View {
+    pub(crate) fn new(settings: Settings, config: NodeConfig) -> View {
+        View {
+            quotas: Quotas::new(&settings),
+            authorizer: rights::authorizer(&config),
+            logins: CurrentLogins::of(&settings),
+            settings,
+            image: ArcSwap::default(),
+            layers: ArcSwap::from_pointee(Layers::new(config)),
+            published: Arc::new(AtomicI64::new(-1)),
+            broker_epoch: AtomicI64::new(-1),
+            active_controller: AtomicI32::new(-1),
+            kraft_version: AtomicI16::new(0),
+            loggers: OnceLock::new(),
+            certificates: OnceLock::new(),
+            early_users: OnceLock::new(),
+            creations: Creations::default(),
+            counts: Counts::default(),
+            addresses: Addresses::default(),
+        }
+    }
+
+    /// Lets clients see and set log levels. Called once, by the edge.
+    pub fn log_by(&self, loggers: Loggers) {
+        let known = self.loggers.set(loggers);
+        known.expect("a node gets its loggers once");
+    }
+
+    /// Lets changes of certificates be checked before they are stored. Called once, by the edge.
+    pub fn certify_by(&self, check: CheckCertificates) {
+        let known = self.certificates.set(check);
+        assert!(known.is_ok(), "a node gets its certificates once");
+    }
+
+    /// Users by whom controllers log in to one another before there is metadata. Called once, by the start.
+    pub(crate) fn know_early(&self, users: Security) {
+        let known = self.early_users.set(users);
+        assert!(known.is_ok(), "a node reads its users once");
+    }
+
+    /// Whom a listener lets in, while nothing is published.
+    pub(crate) fn early_users(&self, listener: usize) -> Option<&Security> {
+        let is_early = self.published() < Offset::ZERO;
+        let is_for_it = is_early && self.listener_kind(listener) == ListenerKind::Controller;
+        self.early_users.get().filter(|_| is_for_it)
+    }
+
+    pub(crate) fn check_certificates(&self, config: &NodeConfig) -> Result<(), String> {
+        self.certificates
+            .get()
+            .map_or(Ok(()), |check| check(config))
+    }
+
+    pub(crate) fn loggers(&self) -> Option<&Loggers> {
+        self.loggers.get()
+    }
+
+    pub fn node(&self) -> BrokerId {
+        self.settings.node
+    }
+
+    pub fn listener_kind(&self, listener: usize) -> ListenerKind {
+        self.settings.listeners[listener].kind
+    }
+
+    pub fn listener_name(&self, listener: usize) -> &str {
+        &self.settings.listeners[listener].name
+    }
+
+    /// A client has connected from this address. `certified` is the name in its certificate, where it has shown one: where it has
+    /// to log in as well, that is only a condition.
+    pub fn begin_session(
+        &self,
+        listener: usize,
+        peer: IpAddr,
+        certified: Option<Principal>,
+    ) -> Arc<Session> {
+        Arc::new(match self.logins.at(listener) {
+            Some(logins) => Session::closed(logins, peer),
+            None => Session::open(certified.unwrap_or(Principal::ANONYMOUS)),
+        })
+    }
+
+    /// Decides what clients may do; without one they may do everything.
+    pub(crate) fn authorizer(&self) -> Option<Arc<dyn Authorizer>> {
+        let authorizer = self.authorizer.clone()?;
+        Some(authorizer)
+    }
+
+    /// The published metadata. The guard is for the length of one request.
+    pub fn image(&self) -> Arc<Image> {
+        self.image.load_full()
+    }
+
+    /// Publishes new metadata. Called by the metadata mailbox alone.
+    pub(crate) fn set_image(&self, image: Image) {
+        let upto = image.provenance.offset;
+        if !image.quotas.is_same(&self.image.load().quotas) {
+            self.quotas.set(&image.quotas);
+        }
+        self.publish_acls(&image);
+        self.image.store(Arc::new(image));
+        self.set_published(upto);
+    }
+
+    /// The last committed metadata record that the image accounts for. It may be ahead of the image's own offset, by records
+    /// that say nothing.
+    pub fn published(&self) -> Offset {
+        Offset(self.published.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn set_published(&self, offset: Offset) {
+        self.published.fetch_max(offset.0, Ordering::AcqRel);
+    }
+
+    /// [`View::published`], for code that has no view.
+    pub(crate) fn published_cell(&self) -> Arc<AtomicI64> {
+        self.published.clone()
+    }
+
+    pub fn topic_id(&self, name: &str) -> Option<Uuid> {
+        self.image.load().topics.id(name)
+    }
+
+    pub fn topic_name(&self, id: Uuid) -> Option<Str> {
+        let image = self.image.load();
+        image.topics.get(id).map(|topic| topic.name.clone())
+    }
+
+    /// What a client is told of a partition that is not hosted here.
+    pub(crate) fn why_not_hosted(&self, id: TopicIdPartition) -> ErrorCode {
+        let image = self.image.load();
+        match image.topics.partition(id.topic_id, id.partition) {
+            Some(_) => ErrorCode::NotLeaderOrFollower,
+            None => ErrorCode::UnknownTopicOrPartition,
+        }
+    }
+
+    /// A broker that clients may send controller requests to: they are forwarded.
+    pub(crate) fn any_alive_broker(&self, image: &Image) -> i32 {
+        let me = self.node().0;
+        let alive = |id: i32| image.cluster.broker(id).is_some_and(|b| !b.fenced);
+        if alive(me) {
+            return me;
+        }
+        let mut others = image.cluster.brokers.values();
+        others.find(|b| !b.fenced).map_or(-1, |b| b.id)
+    }
+
+    pub fn set_broker_epoch(&self, epoch: i64) {
+        self.broker_epoch.store(epoch, Ordering::Release);
+    }
+
+    pub fn broker_epoch(&self) -> i64 {
+        self.broker_epoch.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn active_controller(&self) -> i32 {
+        self.active_controller.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_active_controller(&self, id: i32) {
+        self.active_controller.store(id, Ordering::Release);
+    }
+
+    /// The version in which this broker fetches as a follower, as the finalised features allow.
+    pub(crate) fn fetch_version_max(&self) -> i16 {
+        let image = self.image.load();
+        image.metadata_version().fetch_request_version()
+    }
+
+    /// The finalised level of `kraft.version`, which stands in the quorum's control records.
+    pub(crate) fn kraft_version(&self) -> i16 {
+        self.kraft_version.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_kraft_version(&self, level: i16) {
+        self.kraft_version.store(level, Ordering::Release);
+    }
+
+    /// The partition of `__consumer_offsets` that a group's offsets are in.
+    pub(crate) fn offsets_partition(&self, group: &str) -> i32 {
+        let image = self.image.load();
+        let topic = image.topics.named(topics::CONSUMER_OFFSETS);
+        let count = topic.map_or(self.settings.offsets_topic_partitions, |topic| {
+            topic.partitions.len() as i32
+        });
+        milena_coordinator::partition_for(group, count)
+    }
+
+    /// Whether the coordinator is asked before a client of this kind writes to a transaction.
+    pub(crate) fn verifies(&self, support: Support) -> bool {
+        support == Support::AddsImplicitly
+            || self
+                .layers
+                .load()
+                .current()
+                .boolean("transaction.partition.verification.enable")
+                && !planted(Plant::Kafka14402)
+    }
+}

@@ -1,0 +1,222 @@
+//! Which quota holds for a client: the most specific one that names it, in Kafka's order.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use milena_metadata::{QuotaEntity, Quotas};
+use milena_protocol::Str;
+
+/// What is counted of a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Produced,
+    Fetched,
+    /// Time that its requests take.
+    Time,
+    /// Partitions that it creates and deletes.
+    Mutations,
+}
+
+const KINDS: [(Kind, &str); 4] = [
+    (Kind::Produced, "producer_byte_rate"),
+    (Kind::Fetched, "consumer_byte_rate"),
+    (Kind::Time, "request_percentage"),
+    (Kind::Mutations, "controller_mutation_rate"),
+];
+
+impl Kind {
+    pub fn bit(self) -> u8 {
+        1 << self as u8
+    }
+}
+
+/// Users or client ids, as a quota names them.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Named {
+    One(Str),
+    /// All that have no quota of their own.
+    Others,
+    /// The quota says nothing about them.
+    Unsaid,
+}
+
+type Name = fn(&Str) -> Named;
+
+/// How a quota can name a user and a client id, the most specific first.
+const LEVELS: [[Name; 2]; 8] = {
+    const ONE: Name = |name| Named::One(name.clone());
+    const OTHERS: Name = |_| Named::Others;
+    const UNSAID: Name = |_| Named::Unsaid;
+    [
+        [ONE, ONE],
+        [ONE, OTHERS],
+        [ONE, UNSAID],
+        [OTHERS, ONE],
+        [OTHERS, OTHERS],
+        [OTHERS, UNSAID],
+        [UNSAID, ONE],
+        [UNSAID, OTHERS],
+    ]
+};
+
+/// Who uses a quota together: all clients of this user, all with this client id, or all that have both.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Sharers {
+    pub user: Option<Str>,
+    pub client_id: Option<Str>,
+}
+
+/// The quota that holds for a client.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Share {
+    pub of: Sharers,
+    /// A second.
+    pub quota: f64,
+}
+
+/// All quotas of the cluster.
+#[derive(Debug, Default)]
+pub struct Limits {
+    clients: [BTreeMap<[Named; 2], f64>; 4],
+    addresses: BTreeMap<IpAddr, f64>,
+    other_addresses: Option<f64>,
+}
+
+fn named(entity: &QuotaEntity, kind: &str) -> Named {
+    match entity.iter().find(|(known, _)| *known == kind) {
+        Some((_, Some(name))) => Named::One(name.clone()),
+        Some((_, None)) => Named::Others,
+        None => Named::Unsaid,
+    }
+}
+
+impl Limits {
+    pub fn of(quotas: &Quotas) -> Limits {
+        let mut limits = Limits::default();
+        for (entity, values) in quotas.iter() {
+            let client = [named(entity, "user"), named(entity, "client-id")];
+            for (kind, key) in KINDS {
+                if let Some(quota) = values.get(key) {
+                    limits.clients[kind as usize].insert(client.clone(), *quota);
+                }
+            }
+            let Some(rate) = values.get("connection_creation_rate") else {
+                continue;
+            };
+            match named(entity, "ip") {
+                Named::One(ip) => {
+                    // Whoever took over a log of Apache Kafka may have names of hosts in it: they count for nobody.
+                    if let Ok(address) = ip.parse::<IpAddr>() {
+                        limits.addresses.insert(address.to_canonical(), *rate);
+                    }
+                }
+                Named::Others => limits.other_addresses = Some(*rate),
+                Named::Unsaid => {}
+            }
+        }
+        limits
+    }
+
+    /// A bit for each kind of which there are any.
+    pub fn kinds(&self) -> u8 {
+        let set = KINDS
+            .iter()
+            .filter(|(kind, _)| !self.clients[*kind as usize].is_empty());
+        set.fold(0, |bits, (kind, _)| bits | kind.bit())
+    }
+
+    pub fn find(&self, kind: Kind, user: &str, client_id: &str) -> Option<Share> {
+        let quotas = &self.clients[kind as usize];
+        let client = [Str::copy(user), Str::copy(client_id)];
+        LEVELS.iter().find_map(|level| {
+            let names = [level[0](&client[0]), level[1](&client[1])];
+            let quota = *quotas.get(&names)?;
+            let [user, client_id] = [0, 1].map(|at| {
+                let is_said = names[at] != Named::Unsaid;
+                is_said.then(|| client[at].clone())
+            });
+            let of = Sharers { user, client_id };
+            Some(Share { of, quota })
+        })
+    }
+
+    /// Connections a second that an address may open.
+    pub fn of_address(&self, address: IpAddr) -> Option<f64> {
+        self.addresses
+            .get(&address)
+            .copied()
+            .or(self.other_addresses)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_metadata::Image;
+    use milena_protocol::client_quota_record::EntityData;
+    use milena_protocol::{ClientQuotaRecord, MetadataRecord};
+
+    use super::*;
+
+    type Entity<'a> = &'a [(&'static str, &'static str)];
+
+    fn limits(quotas: &[(Entity<'_>, &'static str, f64)]) -> Limits {
+        let mut image = Image::default();
+        for (entity, key, value) in quotas {
+            let part = |(kind, name): &(&'static str, &'static str)| EntityData {
+                entity_type: (*kind).into(),
+                entity_name: (!name.is_empty()).then(|| (*name).into()),
+            };
+            let record = ClientQuotaRecord {
+                entity: entity.iter().map(part).collect(),
+                key: (*key).into(),
+                value: *value,
+                remove: false,
+            };
+            let record = MetadataRecord::ClientQuota(record);
+            image.replay(&record).expect("it is well formed");
+        }
+        Limits::of(&image.quotas)
+    }
+
+    /// `""` stands for all others of a type.
+    #[test]
+    fn the_most_specific_quota_holds() {
+        const KEY: &str = "producer_byte_rate";
+        let all = limits(&[
+            (&[("user", "u"), ("client-id", "c")], KEY, 1.0),
+            (&[("user", "u"), ("client-id", "")], KEY, 2.0),
+            (&[("user", "v")], KEY, 3.0),
+            (&[("user", ""), ("client-id", "c")], KEY, 4.0),
+            (&[("user", ""), ("client-id", "d")], KEY, 5.0),
+            (&[("user", "")], KEY, 6.0),
+            (&[("client-id", "e")], KEY, 7.0),
+            (&[("client-id", "")], KEY, 8.0),
+        ]);
+        let of = |user, client_id| all.find(Kind::Produced, user, client_id).unwrap();
+        let quota = |user, client_id| of(user, client_id).quota;
+        assert_eq!([quota("u", "c"), quota("u", "d")], [1.0, 2.0]);
+        assert_eq!([quota("v", "c"), quota("w", "c")], [3.0, 4.0]);
+        assert_eq!([quota("w", "d"), quota("w", "e")], [5.0, 6.0]);
+        // A user's clients share its quota; each client id has one for itself.
+        assert_eq!(of("v", "c").of, of("v", "d").of);
+        assert_ne!(of("u", "d").of, of("u", "e").of);
+        assert_eq!(all.find(Kind::Fetched, "u", "c"), None);
+        assert_eq!(all.kinds(), Kind::Produced.bit());
+        let clients = limits(&[
+            (&[("client-id", "e")], KEY, 7.0),
+            (&[("client-id", "")], KEY, 8.0),
+        ]);
+        let of = |user, client_id| clients.find(Kind::Produced, user, client_id).unwrap();
+        assert_eq!([of("u", "e").quota, of("u", "").quota], [7.0, 8.0]);
+        assert_eq!(of("u", "e").of, of("v", "e").of);
+    }
+
+    #[test]
+    fn an_address_has_its_own_rate_or_that_of_all_others() {
+        const KEY: &str = "connection_creation_rate";
+        let all = limits(&[(&[("ip", "10.0.0.1")], KEY, 5.0), (&[("ip", "")], KEY, 9.0)]);
+        let of = |last| all.of_address([10, 0, 0, last].into());
+        assert_eq!((of(1), of(2)), (Some(5.0), Some(9.0)));
+        assert_eq!(Limits::default().of_address([10, 0, 0, 1].into()), None);
+    }
+}

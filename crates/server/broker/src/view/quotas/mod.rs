@@ -1,0 +1,226 @@
+//! Client quotas: what each client has used, and how long it is held back for it (KIP-13, KIP-124, KIP-219, KIP-599).
+
+mod limits;
+
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use milena_base::Instant;
+use milena_connection::Incoming;
+use milena_protocol::{ApiKey, FetchRequest, Message};
+use milena_quota::{Allowance, Bucket, Rate, Recent, Windows};
+
+use super::settings::Settings;
+use crate::events::ask::Ask;
+use crate::events::caller::{Caller, Operation, Resource};
+use crate::events::peers::PeerRequest;
+pub(crate) use limits::Kind;
+pub use limits::Share;
+use limits::{Limits, Sharers};
+
+/// So many clients are counted, each by itself, for each kind of quota. The longest unused are forgotten before their time where
+/// there are more.
+const CLIENTS_MAX: usize = 50_000;
+/// How long a bucket is kept that nobody takes from, as Kafka keeps its sensors.
+const BUCKET_KEPT: Duration = Duration::from_secs(3600);
+
+/// What only other nodes ask, and logins: nobody is held back for the time that these take.
+const EXEMPT: &[ApiKey] = &[
+    ApiKey::SaslHandshake,
+    ApiKey::SaslAuthenticate,
+    ApiKey::WriteTxnMarkers,
+    ApiKey::Vote,
+    ApiKey::BeginQuorumEpoch,
+    ApiKey::EndQuorumEpoch,
+    ApiKey::AlterPartition,
+    ApiKey::Envelope,
+    ApiKey::FetchSnapshot,
+    ApiKey::BrokerRegistration,
+    ApiKey::BrokerHeartbeat,
+    ApiKey::AllocateProducerIds,
+    ApiKey::ControllerRegistration,
+    ApiKey::AssignReplicasToDirs,
+    ApiKey::UpdateRaftVoter,
+];
+
+type Clients<V> = Mutex<Recent<Sharers, V>>;
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no panic while held")
+}
+
+/// In whole milliseconds, as an answer has it.
+fn millis(wait: Duration) -> i32 {
+    let rounded = wait.saturating_add(Duration::from_micros(500)).as_millis();
+    i32::try_from(rounded).unwrap_or(i32::MAX)
+}
+
+/// See the module's words. Shared by all threads of the edge.
+pub struct Quotas {
+    /// A bit for each [`Kind`] of which there is any quota. Without one a request costs this one load.
+    kinds: AtomicU8,
+    limits: ArcSwap<Limits>,
+    windows: Windows,
+    mutation_windows: Windows,
+    produced: Clients<Rate>,
+    fetched: Clients<Rate>,
+    time: Clients<Rate>,
+    mutations: Clients<Bucket>,
+}
+
+impl Quotas {
+    pub(super) fn new(settings: &Settings) -> Quotas {
+        let windows = settings.client_windows;
+        let rates = || Mutex::new(Recent::new(windows.whole(), CLIENTS_MAX));
+        Quotas {
+            kinds: AtomicU8::new(0),
+            limits: ArcSwap::default(),
+            windows,
+            mutation_windows: settings.mutation_windows,
+            produced: rates(),
+            fetched: rates(),
+            time: rates(),
+            mutations: Mutex::new(Recent::new(BUCKET_KEPT, CLIENTS_MAX)),
+        }
+    }
+
+    /// Takes over what the metadata says now. What was used already counts on.
+    pub(super) fn set(&self, quotas: &milena_metadata::Quotas) {
+        let limits = Limits::of(quotas);
+        let kinds = limits.kinds();
+        self.limits.store(limits.into());
+        self.kinds.store(kinds, Ordering::Release);
+    }
+
+    /// The quota of a kind that holds for a client, if any does.
+    pub(crate) fn share(&self, kind: Kind, caller: &Caller) -> Option<Share> {
+        if self.kinds.load(Ordering::Relaxed) & kind.bit() == 0 {
+            return None;
+        }
+        let client_id = caller.client_id.as_deref().unwrap_or_default();
+        let limits = self.limits.load();
+        limits.find(kind, caller.principal.name(), client_id)
+    }
+
+    /// How many milliseconds a client is held back behind the answer to this request. The bytes of a produce are counted.
+    pub(crate) fn hold_back(&self, caller: &Caller, incoming: &Incoming) -> i32 {
+        if self.kinds.load(Ordering::Relaxed) == 0 {
+            return 0;
+        }
+        let (windows, now) = (self.windows, caller.now.mono);
+        let is_produce = incoming.api == ApiKey::Produce;
+        let produced = is_produce.then(|| self.share(Kind::Produced, caller));
+        let for_bytes = produced.flatten().map(|share| {
+            let mut clients = lock(&self.produced);
+            let rate = clients.get(&share.of, now);
+            rate.record(incoming.body.len() as f64, windows, now);
+            rate.wait(share.quota, windows, now)
+        });
+        let for_time = self.timed(caller, incoming).map(|share| {
+            let mut clients = lock(&self.time);
+            let wait = clients.get(&share.of, now).wait(share.quota, windows, now);
+            wait.min(windows.each)
+        });
+        millis(for_bytes.max(for_time).unwrap_or_default())
+    }
+
+    /// The quota for whose sake the edge is to time this request; see [`Quotas::took`].
+    pub fn timed(&self, caller: &Caller, incoming: &Incoming) -> Option<Share> {
+        let share = self.share(Kind::Time, caller)?;
+        (!is_of_node(caller, incoming)).then_some(share)
+    }
+
+    /// A request that was to be timed took so long.
+    pub fn took(&self, share: &Share, time: Duration, now: Instant) {
+        let percent = time.as_secs_f64() * 100.0;
+        let mut clients = lock(&self.time);
+        clients
+            .get(&share.of, now)
+            .record(percent, self.windows, now);
+    }
+
+    /// As much as a consumer may get at once: more would never be within its quota.
+    pub(crate) fn fetch_bytes_max(&self, share: &Share) -> usize {
+        (share.quota * self.windows.shortest().as_secs_f64()) as usize
+    }
+
+    /// Counts what a consumer gets, and says how many milliseconds it is held back behind it. Fails where it gets nothing, and is
+    /// held back for so long.
+    pub(crate) fn fetch(&self, share: &Share, bytes: usize, now: Instant) -> Result<i32, i32> {
+        let mut clients = lock(&self.fetched);
+        let rate = clients.get(&share.of, now);
+        let taken = rate.take(bytes as f64, share.quota, self.windows, now);
+        let wait = taken.map(|()| rate.wait(share.quota, self.windows, now));
+        wait.map(millis).map_err(|wait| millis(wait).max(1))
+    }
+
+    /// How many partitions a request to the controller may create and delete, where its client has a quota for that.
+    pub(crate) fn allowance(&self, ask: &Ask, now: Instant) -> Option<Allowance> {
+        let caller = &ask.client.as_ref()?.caller;
+        // From then on a client knows the code of a refusal.
+        let strict_from = match ask.wanted.api() {
+            ApiKey::CreateTopics => 6,
+            ApiKey::DeleteTopics => 5,
+            ApiKey::CreatePartitions => 3,
+            _ => return None,
+        };
+        let share = self.share(Kind::Mutations, caller)?;
+        let bucket = *lock(&self.mutations).get(&share.of, now);
+        let is_strict = caller.version() >= strict_from;
+        let windows = self.mutation_windows;
+        Some(Allowance::of(bucket, share.quota, windows, is_strict, now))
+    }
+
+    /// The request was decided, and this is left of its allowance.
+    pub(crate) fn settle(&self, ask: &mut Ask, left: Allowance, now: Instant) {
+        let client = ask.client.as_ref();
+        let share = client.and_then(|client| self.share(Kind::Mutations, &client.caller));
+        if let Some(share) = share {
+            *lock(&self.mutations).get(&share.of, now) = left.into_bucket();
+        }
+        ask.hold_back(millis(left.wait()));
+    }
+
+    /// What clients with a quota use now, on average: bytes, or percent of a thread, in a second.
+    pub(crate) fn used(&self, now: Instant) -> Vec<(Kind, Sharers, f64)> {
+        let kinds = [
+            (Kind::Produced, &self.produced),
+            (Kind::Fetched, &self.fetched),
+            (Kind::Time, &self.time),
+        ];
+        let mut all = Vec::new();
+        for (kind, clients) in kinds {
+            for (of, rate) in lock(clients).iter_mut() {
+                all.push((kind, of.clone(), rate.average(self.windows, now)));
+            }
+        }
+        all
+    }
+
+    /// Forgets clients that have gone.
+    pub(crate) fn forget(&self, now: Instant) {
+        for rates in [&self.produced, &self.fetched, &self.time] {
+            lock(rates).forget(now);
+        }
+        lock(&self.mutations).forget(now);
+    }
+
+    /// `connection_creation_rate` of an address, if there is any.
+    pub fn connection_rate(&self, address: IpAddr) -> Option<f64> {
+        self.limits.load().of_address(address)
+    }
+}
+
+fn is_of_node(caller: &Caller, incoming: &Incoming) -> bool {
+    let is_fetch = incoming.api == ApiKey::Fetch;
+    (EXEMPT.contains(&incoming.api) || is_fetch && is_of_follower(incoming))
+        && caller.may(Operation::ClusterAction, Resource::Cluster)
+}
+
+fn is_of_follower(incoming: &Incoming) -> bool {
+    let request = FetchRequest::from_bytes(incoming.body.clone(), incoming.version);
+    request.is_ok_and(|fetch| fetch.replica_id.max(fetch.replica_state.replica_id) >= 0)
+}

@@ -1,0 +1,84 @@
+//! Who decides what clients may do.
+
+use std::sync::Arc;
+
+use milena_auth::{AuthorizerOptions, Principal, StandardAuthorizer, jaas, listener_key};
+use milena_config::{NodeConfig, SecurityProtocol};
+use milena_metadata::Image;
+use tracing::{info, warn};
+
+use super::View;
+
+/// By `authorizer.class.name`; without one there is nobody, and everybody may do everything.
+pub(super) fn authorizer(config: &NodeConfig) -> Option<Arc<StandardAuthorizer>> {
+    if !config.has_authorizer() {
+        return None;
+    }
+    let authorizer = StandardAuthorizer::new(AuthorizerOptions {
+        super_users: config.super_users(),
+        allow_if_no_acl: config.boolean("allow.everyone.if.no.acl.found"),
+    });
+    warn_of_own(config, &authorizer);
+    Some(Arc::new(authorizer))
+}
+
+/// Says which of the names by which this node asks others is no super user: without rights of its own it can't join them, and
+/// all that the others log is that somebody was refused.
+fn warn_of_own(config: &NodeConfig, authorizer: &StandardAuthorizer) {
+    let between_brokers = config.is_broker().then_some(config.inter_broker_listener());
+    let to_controllers = config.controller_listener_names().first();
+    let listeners = [
+        (between_brokers, "sasl.mechanism.inter.broker.protocol"),
+        (
+            to_controllers.map(String::as_str),
+            "sasl.mechanism.controller.protocol",
+        ),
+    ];
+    for (listener, mechanism) in listeners {
+        let Some(listener) = listener else { continue };
+        if let Some(own) = own_name(config, listener, mechanism)
+            && !authorizer.is_super_user(&own)
+        {
+            warn!(
+                "this node is {own} to those whom it asks by listener {listener}, which is not among super.users: \
+                 it needs an ACL for CLUSTER_ACTION on the cluster to work with them"
+            );
+        }
+    }
+}
+
+/// Who this node is to those whom it asks; `None` where a certificate, a ticket or a token says it.
+fn own_name(config: &NodeConfig, listener: &str, mechanism_key: &str) -> Option<Principal> {
+    match config.security_protocols().get(listener) {
+        None | Some(SecurityProtocol::Plaintext) => return Some(Principal::ANONYMOUS),
+        Some(SecurityProtocol::Ssl) => return None,
+        Some(SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl) => {}
+    }
+    let mechanism = config.text(mechanism_key)?;
+    let key = listener_key(listener, mechanism, "sasl.jaas.config");
+    let modules = jaas::parse_line(config.originals().get(&key)?).ok()?;
+    let name = modules.first()?.option("username")?;
+    Some(Principal::user(name.reveal()))
+}
+
+impl View {
+    pub(super) fn publish_acls(&self, image: &Image) {
+        let is_first = self.image.load().provenance.offset.0 < 0;
+        match &self.authorizer {
+            Some(authorizer) => {
+                authorizer.publish(&image.security.acls);
+                if is_first {
+                    info!(
+                        acls = image.security.acls.len(),
+                        "clients need rights from now on"
+                    );
+                }
+            }
+            None if is_first && !image.security.acls.is_empty() => warn!(
+                "the metadata has {} ACLs, and without authorizer.class.name nothing enforces them: everybody may do everything",
+                image.security.acls.len()
+            ),
+            None => {}
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Which requests are handled by the thread `aside`, where no other client waits behind them: those that would wait for a slow log
+//! directory, those whose answer grows with the cluster, and logins by Kerberos. Only their first bytes are looked at.
+
+use milena_base::TopicIdPartition;
+use milena_connection::Incoming;
+use milena_protocol::{ApiKey, Message, ProduceRequest};
+
+use super::Waiting;
+use crate::events::caller::Caller;
+
+/// A request that names so many things, by its bytes, takes a millisecond or more.
+const NAMES_BYTES_MAX: usize = 4 * 1024;
+/// So many topics may be described where others wait.
+const TOPICS_MAX: usize = 100;
+
+/// Where a request waits for its turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Aside {
+    /// Behind others that wait for this log directory, by its place in `log.dirs`.
+    Directory(usize),
+    /// Behind others whose answers are as large as the cluster.
+    Large,
+    /// Behind other logins by Kerberos, whose library reads files.
+    Logins,
+}
+
+impl Waiting {
+    /// Where a request is to be handled, if not at once. Costs next to nothing for those that are.
+    pub fn aside(&self, caller: &Caller, incoming: &Incoming) -> Option<Aside> {
+        match incoming.api {
+            ApiKey::SaslAuthenticate => {
+                let session = caller.session.as_ref();
+                let is_slow = session.is_some_and(|session| session.may_take_long());
+                is_slow.then_some(Aside::Logins)
+            }
+            ApiKey::Fetch => None,
+            ApiKey::Produce if self.partitions.is_any_slow() => {
+                self.slow_dir(incoming).map(Aside::Directory)
+            }
+            ApiKey::Produce => None,
+            api => self.is_large(api, incoming).then_some(Aside::Large),
+        }
+    }
+
+    fn is_large(&self, api: ApiKey, incoming: &Incoming) -> bool {
+        let of_all = match (api, incoming.version) {
+            (ApiKey::Metadata, 0) => Some(&[0; 4][..]),
+            (ApiKey::Metadata, 1..9) | (ApiKey::DescribeLogDirs, ..2) => Some(&[0xff; 4][..]),
+            (ApiKey::Metadata | ApiKey::DescribeLogDirs, _) => Some(&[0][..]),
+            (
+                ApiKey::ListOffsets
+                | ApiKey::DescribeConfigs
+                | ApiKey::DescribeProducers
+                | ApiKey::DescribeTopicPartitions
+                | ApiKey::OffsetForLeaderEpoch
+                | ApiKey::PushTelemetry,
+                _,
+            ) => None,
+            _ => return false,
+        };
+        let wants_all = || of_all.is_some_and(|null| incoming.body.starts_with(null));
+        incoming.body.len() > NAMES_BYTES_MAX
+            || wants_all() && self.partitions.view.image().topics.len() > TOPICS_MAX
+    }
+
+    /// The directory that a produce would wait for.
+    fn slow_dir(&self, incoming: &Incoming) -> Option<usize> {
+        let request = ProduceRequest::from_bytes(incoming.body.clone(), incoming.version).ok()?;
+        let is_slow = |dir: &usize| {
+            let dir = self.partitions.dirs.get(*dir);
+            dir.pace.is_slow() && !dir.is_offline()
+        };
+        request.topic_data.iter().find_map(|topic| {
+            let id = match incoming.version >= 13 {
+                true => topic.topic_id,
+                false => self.partitions.view.topic_id(&topic.name)?,
+            };
+            let partitions = topic.partition_data.iter();
+            let ids = partitions.map(|data| TopicIdPartition::new(id, data.index));
+            let dirs =
+                ids.filter_map(|id| self.partitions.hosted_open(id).map(|hosted| hosted.dir()));
+            { dirs }.find(is_slow)
+        })
+    }
+}

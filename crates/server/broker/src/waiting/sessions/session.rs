@@ -1,0 +1,282 @@
+//! One session: what is wanted of each partition, what was told of it, and which are to be looked at.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use milena_base::{ErrorCode, Instant, TopicIdPartition, Uuid};
+use milena_metadata::Image;
+use milena_protocol::fetch_response::PartitionData;
+use milena_protocol::{FetchRequest, Str};
+
+/// Session epoch of a request that opens a session.
+pub(super) const EPOCH_INITIAL: i32 = 0;
+
+/// A partition as a fetch request names it: by id from version 13 on, by name before.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FetchKey {
+    pub topic_id: Uuid,
+    pub topic: Str,
+    pub partition: i32,
+}
+
+impl FetchKey {
+    /// The partition that it names.
+    pub(crate) fn resolve(&self, image: &Image) -> Result<TopicIdPartition, ErrorCode> {
+        self.resolve_with_name(image).map(|(id, _)| id)
+    }
+
+    /// The partition that it names, and the name of its topic.
+    pub(crate) fn resolve_with_name<'a>(
+        &self,
+        image: &'a Image,
+    ) -> Result<(TopicIdPartition, &'a str), ErrorCode> {
+        let by_name = !self.topic.is_empty();
+        let found = match by_name {
+            true => image.topics.named(&self.topic),
+            false => image.topics.get(self.topic_id),
+        };
+        match found {
+            Some(topic) => Ok((
+                TopicIdPartition::new(topic.id, self.partition),
+                topic.name.as_str(),
+            )),
+            None if by_name => Err(ErrorCode::UnknownTopicOrPartition),
+            None => Err(ErrorCode::UnknownTopicId),
+        }
+    }
+}
+
+/// What is wanted of one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FetchParameters {
+    pub offset: i64,
+    pub max_bytes: i32,
+    pub current_leader_epoch: i32,
+    pub last_fetched_epoch: i32,
+    pub log_start: i64,
+}
+
+/// A partition that a fetch is to look at.
+#[derive(Clone, Debug)]
+pub struct AskedPartition {
+    /// Shared with the session, whose interest in the partition ends when nobody holds it.
+    pub key: Arc<FetchKey>,
+    pub wanted: FetchParameters,
+    /// How often it had changed before the look.
+    changes: u64,
+}
+
+/// What the authorization of a session's fetches depends on. If it changes, the next fetch checks the partitions at
+/// rest too, so that the client gets the error without waiting for new records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FetchRights {
+    pub host: IpAddr,
+    pub is_follower: bool,
+    /// See `Authorizer::revision`.
+    pub revision: u64,
+}
+
+/// What a look found.
+pub struct Looked {
+    pub asked: AskedPartition,
+    pub data: PartitionData,
+    /// There is nothing more until something happens to the partition.
+    pub at_rest: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct SentOffsets {
+    high_watermark: i64,
+    log_start: i64,
+}
+
+const NOTHING_TOLD: SentOffsets = SentOffsets {
+    high_watermark: -1,
+    log_start: -1,
+};
+
+impl SentOffsets {
+    /// Whether this answer holds anything that the fetcher does not know.
+    fn lacks(&self, data: &PartitionData) -> bool {
+        data.records.as_ref().is_some_and(|r| !r.is_empty())
+            || data.error_code != 0
+            || self.high_watermark != data.high_watermark
+            || self.log_start != data.log_start_offset
+            || data.preferred_read_replica >= 0
+            || data.diverging_epoch.end_offset >= 0
+    }
+}
+
+struct Entry {
+    /// The key that is watched: a later request may name the partition by an equal one.
+    key: Arc<FetchKey>,
+    /// In the order in which partitions are read: those that gave data go to the end.
+    place: u64,
+    wanted: FetchParameters,
+    told: SentOffsets,
+    changes: u64,
+}
+
+pub(super) struct Session {
+    pub epoch: i32,
+    pub used_at: Instant,
+    /// When the next fetch looks at all of it again.
+    pub whole_at: Instant,
+    pub by_id: bool,
+    /// Those of the last fetch; `None` without an authorizer.
+    pub rights: Option<FetchRights>,
+    partitions: BTreeMap<Arc<FetchKey>, Entry>,
+    /// What is to be looked at, by place.
+    ready: BTreeMap<u64, Arc<FetchKey>>,
+    next_place: u64,
+}
+
+impl Session {
+    pub fn new(by_id: bool, now: Instant, whole_at: Instant) -> Session {
+        Session {
+            epoch: EPOCH_INITIAL + 1,
+            used_at: now,
+            whole_at,
+            by_id,
+            rights: None,
+            partitions: BTreeMap::new(),
+            ready: BTreeMap::new(),
+            next_place: 0,
+        }
+    }
+
+    pub fn want(&mut self, key: Arc<FetchKey>, wanted: FetchParameters) {
+        if let Some(entry) = self.partitions.get_mut(&key) {
+            entry.wanted = wanted;
+            return self.mark_changed(&key);
+        }
+        let entry = Entry {
+            key: key.clone(),
+            place: self.next_place,
+            wanted,
+            told: NOTHING_TOLD,
+            changes: 0,
+        };
+        self.next_place += 1;
+        self.ready.insert(entry.place, key.clone());
+        self.partitions.insert(key, entry);
+    }
+
+    pub fn forget(&mut self, key: &FetchKey) {
+        if let Some(entry) = self.partitions.remove(key) {
+            self.ready.remove(&entry.place);
+        }
+    }
+
+    pub fn mark_changed(&mut self, key: &FetchKey) {
+        if let Some(entry) = self.partitions.get_mut(key) {
+            entry.changes += 1;
+            self.ready.insert(entry.place, entry.key.clone());
+        }
+    }
+
+    pub fn mark_all_changed(&mut self) {
+        let all = self.partitions.values();
+        self.ready = all.map(|e| (e.place, e.key.clone())).collect();
+    }
+
+    pub fn len(&self) -> usize {
+        self.partitions.len()
+    }
+
+    pub fn asked(&self) -> Vec<AskedPartition> {
+        let ready = self.ready.values().map(|key| {
+            let entry = &self.partitions[&**key];
+            AskedPartition {
+                key: key.clone(),
+                wanted: entry.wanted,
+                changes: entry.changes,
+            }
+        });
+        ready.collect()
+    }
+
+    pub fn looked(&mut self, looked: &Looked) {
+        let AskedPartition { key, changes, .. } = &looked.asked;
+        let Some(entry) = self.partitions.get(key) else {
+            return;
+        };
+        let rests = looked.at_rest && entry.changes == *changes && !entry.told.lacks(&looked.data);
+        match rests {
+            true => drop(self.ready.remove(&entry.place)),
+            false => drop(self.ready.insert(entry.place, entry.key.clone())),
+        }
+    }
+
+    /// Notes that this is told now. Whether it is news.
+    pub fn tell(&mut self, key: &FetchKey, data: &PartitionData) -> bool {
+        let Some(entry) = self.partitions.get_mut(key) else {
+            return true;
+        };
+        let news = entry.told.lacks(data);
+        entry.told = SentOffsets {
+            high_watermark: match data.error_code {
+                0 => data.high_watermark,
+                _ => -1, // so that the end of the error is news
+            },
+            log_start: data.log_start_offset,
+        };
+        if data.records.as_ref().is_some_and(|r| !r.is_empty()) {
+            self.ready.remove(&entry.place);
+            entry.place = self.next_place;
+            self.ready.insert(entry.place, entry.key.clone());
+            self.next_place += 1;
+        }
+        news
+    }
+}
+
+/// Makes the keys of a topic's partitions. They share one copy of its name.
+fn keys(by_id: bool, topic_id: Uuid, topic: &Str) -> impl Fn(i32) -> FetchKey + use<> {
+    // Detached: a session outlives the request's buffer.
+    let (topic_id, topic) = if by_id {
+        (topic_id, Str::default())
+    } else {
+        (Uuid::ZERO, topic.detached())
+    };
+    move |partition| FetchKey {
+        topic_id,
+        topic: topic.clone(),
+        partition,
+    }
+}
+
+pub(super) fn wanted_of(request: &FetchRequest, by_id: bool) -> Vec<AskedPartition> {
+    let mut all = Vec::new();
+    for topic in &request.topics {
+        let key = keys(by_id, topic.topic_id, &topic.topic);
+        for partition in &topic.partitions {
+            let wanted = FetchParameters {
+                offset: partition.fetch_offset,
+                max_bytes: partition.partition_max_bytes,
+                current_leader_epoch: partition.current_leader_epoch,
+                last_fetched_epoch: partition.last_fetched_epoch,
+                log_start: partition.log_start_offset,
+            };
+            all.push(AskedPartition {
+                key: Arc::new(key(partition.partition)),
+                wanted,
+                changes: 0,
+            });
+        }
+    }
+    all
+}
+
+pub(super) fn forgotten_of(request: &FetchRequest, by_id: bool) -> Vec<FetchKey> {
+    let topics = request.forgotten_topics_data.iter();
+    topics
+        .flat_map(|topic| {
+            let partitions = topic.partitions.iter();
+            partitions
+                .copied()
+                .map(keys(by_id, topic.topic_id, &topic.topic))
+        })
+        .collect()
+}

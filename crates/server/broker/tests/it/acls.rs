@@ -1,0 +1,233 @@
+//! A node with an authorizer: who may do what follows from the ACLs of its metadata.
+
+use milena_auth::Principal;
+use milena_base::ErrorCode::{self, ClusterAuthorizationFailed, TopicAuthorizationFailed};
+use milena_base::TokenSecret;
+use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
+use milena_protocol::*;
+
+use crate::lone::Lone;
+
+const PROPERTIES: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+     super.users=User:root;User:ANONYMOUS\ndelegation.token.secret.key=sesame\n";
+const CONTROLLERS: usize = 1;
+
+fn start() -> Lone {
+    start_with("")
+}
+
+fn start_with(more: &str) -> Lone {
+    let mut lone = Lone::start(&format!("{PROPERTIES}{more}"));
+    be(&mut lone, "root");
+    let topic = create_topics_request::CreatableTopic {
+        name: "orders".into(),
+        num_partitions: 1,
+        replication_factor: 1,
+        ..Default::default()
+    };
+    let request = CreateTopicsRequest {
+        topics: vec![topic],
+        ..Default::default()
+    };
+    assert_eq!(ask(&mut lone, &request).topics[0].error_code, 0);
+    lone
+}
+
+/// Whoever asks from now on.
+fn be(lone: &mut Lone, name: &str) {
+    lone.principal = Some(Principal::user(name));
+}
+
+fn ask<R: Request>(lone: &mut Lone, request: &R) -> R::Response {
+    let on = lone.connect();
+    lone.ask(on, R::API_KEY.max_version(), request)
+}
+
+fn allow_reading(principal: &str) -> create_acls_request::AclCreation {
+    create_acls_request::AclCreation {
+        resource_type: ResourceType::Topic.code(),
+        resource_name: "ord".into(),
+        resource_pattern_type: PatternType::Prefixed.code(),
+        principal: Str::copy(principal),
+        host: "*".into(),
+        operation: AclOperation::Read.code(),
+        permission_type: Permission::Allow.code(),
+    }
+}
+
+/// What bob is told about the topic.
+fn topic_code(lone: &mut Lone) -> i16 {
+    be(lone, "bob");
+    let topic = metadata_request::MetadataRequestTopic {
+        name: Some("orders".into()),
+        ..Default::default()
+    };
+    let request = MetadataRequest {
+        topics: Some(vec![topic]),
+        ..Default::default()
+    };
+    ask(lone, &request).topics[0].error_code
+}
+
+#[test]
+fn a_topic_without_acls_may_be_open_to_everybody() {
+    let mut lone = start_with("allow.everyone.if.no.acl.found=true");
+    assert_eq!(topic_code(&mut lone), 0);
+    be(&mut lone, "root");
+    let creations = vec![allow_reading("User:alice")];
+    ask(&mut lone, &CreateAclsRequest { creations });
+    assert_eq!(topic_code(&mut lone), TopicAuthorizationFailed.code());
+}
+
+#[test]
+fn an_acl_that_is_created_gives_a_right_until_it_is_deleted() {
+    let mut lone = start();
+    let refused = TopicAuthorizationFailed.code();
+    assert_eq!(topic_code(&mut lone), refused);
+    let creations = vec![allow_reading("User:bob")];
+    let request = CreateAclsRequest { creations };
+    let code = ask(&mut lone, &request).results[0].error_code;
+    assert_eq!(
+        code,
+        ClusterAuthorizationFailed.code(),
+        "not by bob himself"
+    );
+    be(&mut lone, "root");
+    assert_eq!(ask(&mut lone, &request).results[0].error_code, 0);
+    assert_eq!(topic_code(&mut lone), 0);
+
+    be(&mut lone, "root");
+    let all = DescribeAclsRequest {
+        resource_type_filter: ResourceType::Any.code(),
+        pattern_type_filter: PatternType::Any.code(),
+        operation: AclOperation::Any.code(),
+        permission_type: Permission::Any.code(),
+        resource_name_filter: None,
+        principal_filter: None,
+        host_filter: None,
+    };
+    let found = ask(&mut lone, &all).resources;
+    assert_eq!((found.len(), &*found[0].acls[0].principal), (1, "User:bob"));
+    let filter = delete_acls_request::DeleteAclsFilter {
+        resource_type_filter: ResourceType::Topic.code(),
+        resource_name_filter: Some("orders".into()),
+        pattern_type_filter: PatternType::Match.code(),
+        operation: AclOperation::Any.code(),
+        permission_type: Permission::Any.code(),
+        principal_filter: None,
+        host_filter: None,
+    };
+    let request = DeleteAclsRequest {
+        filters: vec![filter],
+    };
+    let deleted = &ask(&mut lone, &request).filter_results[0];
+    assert_eq!((deleted.error_code, deleted.matching_acls.len()), (0, 1));
+    assert!(ask(&mut lone, &all).resources.is_empty());
+    assert_eq!(topic_code(&mut lone), refused);
+}
+
+/// CVE-2026-112375: whoever may not change a broker learns nothing from the way in which a value is refused, and a value from
+/// the wire names no file.
+#[test]
+fn a_config_is_refused_before_its_value_is_looked_at_and_nothing_in_it_is_resolved() {
+    let mut lone = start();
+    let secret = tempfile::NamedTempFile::new().expect("a temporary file");
+    std::fs::write(secret.path(), "key=471100\n").expect("it is written");
+    let reference = format!("${{file:{}:key}}", secret.path().display());
+    let mut alter = |who: &str, key: &'static str| {
+        be(&mut lone, who);
+        let config = incremental_alter_configs_request::AlterableConfig {
+            name: key.into(),
+            config_operation: 0,
+            value: Some(reference.clone().into()),
+        };
+        let broker = incremental_alter_configs_request::AlterConfigsResource {
+            resource_type: 4,
+            resource_name: "1".into(),
+            configs: vec![config],
+        };
+        let request = IncrementalAlterConfigsRequest {
+            resources: vec![broker],
+            ..Default::default()
+        };
+        let answer = ask(&mut lone, &request).responses.remove(0);
+        (
+            answer.error_code,
+            answer.error_message.unwrap_or_default().to_string(),
+        )
+    };
+    let refused = ClusterAuthorizationFailed.code();
+    for key in ["log.retention.ms", "no.such.key", "node.id"] {
+        let (code, why) = alter("bob", key);
+        assert_eq!(code, refused, "{key}: {why}");
+        assert!(!why.contains("file"), "{key}: {why}");
+    }
+    let (code, why) = alter("root", "log.retention.ms");
+    assert_eq!(code, ErrorCode::InvalidRequest.code(), "{why}");
+    assert!(why.contains("${file:") && !why.contains("471100"), "{why}");
+}
+
+/// As a broker passes on what a client has asked it for.
+fn forwarded<R: Request>(lone: &mut Lone, who: &Principal, request: &R) -> R::Response {
+    let version = R::API_KEY.max_version();
+    let header = RequestHeader {
+        request_api_key: R::API_KEY.code(),
+        request_api_version: version,
+        correlation_id: 7,
+        client_id: None,
+    };
+    let frame = milena_connection::call::encode_with(header, |w| request.encode(w, version));
+    let envelope = EnvelopeRequest {
+        request_data: frame.expect("it fits").slice(4..),
+        request_principal: Some(who.to_bytes().expect("it is short")),
+        client_host_address: vec![10, 0, 0, 7].into(),
+    };
+    be(lone, "root");
+    lone.listener = CONTROLLERS;
+    let answer = ask(lone, &envelope);
+    lone.listener = 0;
+    assert_eq!(answer.error_code, 0);
+    let bytes = answer.response_data.expect("an answer");
+    milena_connection::call::decode::<R>(bytes, version).expect("an answer of this kind")
+}
+
+#[test]
+fn tokens_are_for_oneself_or_for_those_who_allow_it() {
+    let mut lone = start();
+    let alice = Principal::user("alice");
+    let own = CreateDelegationTokenRequest {
+        max_lifetime_ms: -1,
+        ..Default::default()
+    };
+    let made = forwarded(&mut lone, &alice, &own);
+    assert_eq!(made.error_code, 0);
+    let secret = TokenSecret::new("sesame");
+    assert_eq!(*made.hmac, secret.hmac(&made.token_id), "by the node's key");
+    let for_bob = CreateDelegationTokenRequest {
+        owner_principal_type: Some("User".into()),
+        owner_principal_name: Some("bob".into()),
+        ..own.clone()
+    };
+    let refused = forwarded(&mut lone, &alice, &for_bob);
+    let code = ErrorCode::DelegationTokenAuthorizationFailed.code();
+    assert_eq!(
+        (refused.error_code, &*refused.principal_name),
+        (code, "bob")
+    );
+    let root = Principal::user("root");
+    assert_eq!(forwarded(&mut lone, &root, &for_bob).error_code, 0);
+
+    // A token gives no further tokens, and no longer life.
+    let mut by_token = alice.clone();
+    by_token.by_token = true;
+    let code = ErrorCode::DelegationTokenRequestNotAllowed.code();
+    assert_eq!(forwarded(&mut lone, &by_token, &own).error_code, code);
+    let renew = RenewDelegationTokenRequest {
+        hmac: made.hmac.clone(),
+        renew_period_ms: -1,
+    };
+    assert_eq!(forwarded(&mut lone, &by_token, &renew).error_code, code);
+    let mismatch = ErrorCode::DelegationTokenOwnerMismatch.code();
+    assert_eq!(forwarded(&mut lone, &root, &renew).error_code, mismatch);
+    assert_eq!(forwarded(&mut lone, &alice, &renew).error_code, 0);
+}

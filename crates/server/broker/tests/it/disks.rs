@@ -1,0 +1,200 @@
+//! Log directories that are not what was there when the node last ran: missing, in each other's place, copied, or formatted
+//! long ago.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use milena_auth::NoKerberos;
+use milena_base::{Prng, Timestamp, Uuid};
+use milena_broker::Outbox;
+use milena_broker::start::{Bound, start};
+use milena_config::{NodeConfig, Properties};
+use milena_disk::{Disk, SimDisk, read_all, replace};
+use milena_node_dirs::format::{FormatRequest, format};
+use milena_protocol::{MetadataRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord};
+
+use crate::replica::{CLUSTER, Replica, at, directory_id};
+use crate::start::NODE;
+
+const ONE: &str = "/data/one";
+const TWO: &str = "/data/two";
+const ASIDE: &str = "/data/aside";
+
+fn config(log_dirs: &[&str]) -> NodeConfig {
+    let dirs = format!("log.dirs={}", log_dirs.join(","));
+    let text = String::from_utf8(NODE.to_vec()).unwrap();
+    let properties = Properties::parse(text.replace("log.dirs=/data", &dirs).as_bytes()).unwrap();
+    NodeConfig::from_properties(&properties).unwrap().0
+}
+
+fn format_them(disk: &Arc<dyn Disk>, seed: u64) {
+    let mut request = FormatRequest::new(&config(&[ONE, TWO]), CLUSTER);
+    request.ignore_formatted = true;
+    format(disk, &request, &mut Prng::new(seed), Timestamp(1)).unwrap();
+}
+
+/// A node with two directories. The second one holds a partition, as the metadata log in the first one says.
+fn used() -> Arc<dyn Disk> {
+    let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+    format_them(&disk, 1);
+    let ids = [ONE, TWO].map(|dir| directory_id(&*disk, Path::new(dir)));
+    let id = Uuid::from_parts(7, 7);
+    let broker = RegisterBrokerRecord {
+        broker_id: 1,
+        log_dirs: ids.to_vec(),
+        ..RegisterBrokerRecord::default()
+    };
+    let topic = TopicRecord {
+        name: "t".into(),
+        topic_id: id,
+    };
+    let partition = PartitionRecord {
+        partition_id: 0,
+        topic_id: id,
+        replicas: vec![1],
+        isr: vec![1],
+        leader: 1,
+        directories: vec![ids[1]],
+        ..PartitionRecord::default()
+    };
+    let records: [(MetadataRecord, i16); 3] =
+        [(broker.into(), 3), (topic.into(), 0), (partition.into(), 1)];
+    let values = records.map(|(record, version)| record.encode(version).unwrap());
+    let mut replica = Replica::open(&disk, Path::new("/data"), 1 << 20, at(0)).unwrap();
+    replica.append(&values, at(1)).unwrap();
+    disk.create_dir_all(&Path::new(TWO).join("t-0")).unwrap();
+    disk
+}
+
+/// Starts the node and ends it; what it said where it refused.
+fn start_on(disk: &Arc<dyn Disk>, log_dirs: &[&str]) -> Result<(), String> {
+    let bound = Bound {
+        ports: vec![9092, 9093],
+        host: "n1".to_owned(),
+        random: [1; 32],
+        kerberos: Arc::new(NoKerberos),
+    };
+    let mut out = Outbox::default();
+    let parts = start(config(log_dirs), &bound, disk.clone(), 1, at(5), &mut out);
+    parts.map(drop).map_err(|error| error.to_string())
+}
+
+fn rename(disk: &Arc<dyn Disk>, from: &str, to: &str) {
+    disk.rename(Path::new(from), Path::new(to)).unwrap();
+}
+
+fn meta(disk: &Arc<dyn Disk>, dir: &str) -> Option<String> {
+    let path = Path::new(dir).join("meta.properties");
+    let bytes = read_all(&**disk, &path, 10_000).unwrap()?;
+    Some(String::from_utf8(bytes).unwrap())
+}
+
+fn set_meta(disk: &Arc<dyn Disk>, dir: &str, text: &str) {
+    let path = Path::new(dir).join("meta.properties");
+    replace(&**disk, &path, text.as_bytes()).unwrap();
+}
+
+#[test]
+fn an_empty_directory_is_refused_where_partitions_lay() {
+    let disk = used();
+    rename(&disk, TWO, ASIDE);
+    disk.create_dir_all(Path::new(TWO)).unwrap();
+    let said = start_on(&disk, &[ONE, TWO]).unwrap_err();
+    assert!(said.contains("is its disk mounted?"), "{said}");
+    assert!(said.contains("format --ignore-formatted -t"), "{said}");
+    assert_eq!(meta(&disk, TWO), None, "the mount point is left empty");
+    // The disk is lost for good, and the new one is formatted, as the refusal says.
+    format_them(&disk, 2);
+    assert_eq!(start_on(&disk, &[ONE, TWO]), Ok(()));
+}
+
+/// A start that formatted it without a look would lose what a controller has promised.
+#[test]
+fn an_empty_directory_of_the_metadata_log_is_refused_with_the_same_question() {
+    let disk = used();
+    rename(&disk, ONE, ASIDE);
+    disk.create_dir_all(Path::new(ONE)).unwrap();
+    let said = start_on(&disk, &[ONE, TWO]).unwrap_err();
+    assert!(said.contains("is its disk mounted?"), "{said}");
+}
+
+#[test]
+fn an_empty_directory_is_taken_where_it_was_added() {
+    let disk = used();
+    assert_eq!(start_on(&disk, &[ONE, TWO, "/data/three"]), Ok(()));
+    assert!(meta(&disk, "/data/three").is_some());
+}
+
+/// Without a metadata log that tells of the node, nobody knows what lay there.
+#[test]
+fn an_empty_directory_beside_partitions_is_refused_where_the_metadata_is_lost() {
+    let disk = used();
+    let metadata = Path::new(ONE).join("__cluster_metadata-0");
+    disk.remove_dir_all(&metadata).unwrap();
+    let said = start_on(&disk, &[ONE, TWO, "/data/three"]).unwrap_err();
+    assert!(said.contains("does not say what lay in it"), "{said}");
+    disk.remove_dir_all(&Path::new(TWO).join("t-0")).unwrap();
+    let new = start_on(&disk, &[ONE, TWO, "/data/three"]);
+    assert_eq!(new, Ok(()), "a new node has nothing to miss");
+}
+
+#[test]
+fn disks_that_changed_places_are_refused() {
+    let disk = used();
+    let swap = || {
+        rename(&disk, ONE, ASIDE);
+        rename(&disk, TWO, ONE);
+        rename(&disk, ASIDE, TWO);
+    };
+    swap();
+    let said = start_on(&disk, &[ONE, TWO]).unwrap_err();
+    assert!(said.contains("have two disks changed places?"), "{said}");
+    swap();
+    assert_eq!(start_on(&disk, &[ONE, TWO]), Ok(()));
+}
+
+#[test]
+fn a_copy_of_another_directory_is_refused() {
+    let disk = used();
+    set_meta(&disk, TWO, &meta(&disk, ONE).unwrap());
+    let said = start_on(&disk, &[ONE, TWO]).unwrap_err();
+    assert!(said.contains("one is a copy of the other"), "{said}");
+}
+
+/// A directory that is refused may be another's; those beside it still count as cleanly stopped.
+#[test]
+fn a_refused_start_changes_no_directory() {
+    let disk = used();
+    let marker = Path::new(ONE).join(".kafka_cleanshutdown");
+    replace(&*disk, &marker, b"{\"version\":0,\"brokerEpoch\":9}").unwrap();
+    let own = meta(&disk, TWO).unwrap();
+    set_meta(&disk, TWO, &own.replace("node.id=1", "node.id=2"));
+    let said = start_on(&disk, &[ONE, TWO]).unwrap_err();
+    assert!(said.contains("belongs to node 2"), "{said}");
+    assert!(disk.stat(&marker).unwrap().is_some());
+}
+
+/// Kafka before 3.7 formatted without ids; 4.4 writes them at its next start.
+#[test]
+fn a_directory_without_an_id_gets_one_for_good() {
+    let disk = used();
+    let old = meta(&disk, TWO).unwrap();
+    let old = old.lines().filter(|line| !line.starts_with("directory.id"));
+    let old: String = old.map(|line| format!("{line}\n")).collect();
+    set_meta(&disk, TWO, &old);
+    assert_eq!(start_on(&disk, &[ONE, TWO]), Ok(()));
+    let id = directory_id(&*disk, Path::new(TWO));
+    assert_eq!(start_on(&disk, &[ONE, TWO]), Ok(()));
+    assert_eq!(directory_id(&*disk, Path::new(TWO)), id);
+
+    // The first version of the file is of clusters with ZooKeeper, and stays when they are migrated.
+    let first = format!("version=0\nbroker.id=1\ncluster.id={CLUSTER}\n");
+    set_meta(&disk, TWO, &first);
+    assert_eq!(start_on(&disk, &[ONE, TWO]), Ok(()));
+    assert!(meta(&disk, TWO).unwrap().contains("node.id=1"));
+    set_meta(&disk, ONE, &first);
+    let metadata = Path::new(ONE).join("__cluster_metadata-0");
+    disk.remove_dir_all(&metadata).unwrap();
+    let said = start_on(&disk, &[ONE, TWO]).unwrap_err();
+    assert!(said.contains("ZooKeeper"), "{said}");
+}

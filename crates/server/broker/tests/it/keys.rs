@@ -1,0 +1,610 @@
+//! What single keys of a node's properties change, as its clients and other nodes see it. Each test sets keys and moves time.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use milena_base::{ErrorCode, Uuid};
+use milena_broker::{Answered, ConnectionId, Lane, PeerCall, Unanswered, Workers};
+use milena_config::{NodeConfig, Properties};
+use milena_connection::call;
+use milena_disk::{Disk, Op, SimDisk};
+use milena_protocol::*;
+
+use crate::lone::Lone;
+use crate::memory::{TOPIC, first_batch, init};
+use crate::replica::CLUSTER;
+use crate::start::NODE;
+
+const BROKERS: usize = 0;
+const CONTROLLERS: usize = 1;
+const OFFSETS: &str = "__consumer_offsets";
+const TRANSACTIONS: &str = "__transaction_state";
+const DATA: &str = "/data";
+/// The other broker: it is registered, and answers nobody.
+pub const OTHER: i32 = 2;
+/// With one heartbeat it stays for the whole test.
+pub const PATIENCE: &str = "broker.session.timeout.ms=3600000\n";
+
+/// Registers the other broker. One that does not `serve` is in sync with nothing.
+pub fn register_other(lone: &mut Lone, serves: bool) {
+    let features = milena_metadata::supported_features().into_iter();
+    let features = features.map(|(name, range)| broker_registration_request::Feature {
+        name: name.into(),
+        min_supported_version: range.min,
+        max_supported_version: range.max,
+    });
+    let registration = BrokerRegistrationRequest {
+        broker_id: OTHER,
+        cluster_id: CLUSTER.into(),
+        incarnation_id: Uuid::from_parts(5, 5),
+        listeners: vec![broker_registration_request::Listener {
+            name: "PLAINTEXT".into(),
+            host: "n2".into(),
+            port: 9092,
+            ..Default::default()
+        }],
+        features: features.collect(),
+        log_dirs: vec![Uuid::from_parts(6, 6)],
+        ..Default::default()
+    };
+    lone.listener = CONTROLLERS;
+    let on = lone.connect();
+    let registered = lone.ask(on, 4, &registration);
+    assert_eq!(registered.error_code, 0);
+    if serves {
+        let heartbeat = BrokerHeartbeatRequest {
+            broker_id: OTHER,
+            broker_epoch: registered.broker_epoch,
+            current_metadata_offset: registered.broker_epoch,
+            ..Default::default()
+        };
+        assert!(!lone.ask(on, 1, &heartbeat).is_fenced);
+    }
+    lone.listener = BROKERS;
+}
+
+/// Creates a topic of so many partitions, all with these replicas; the first one leads.
+pub fn create_at(lone: &mut Lone, name: &'static str, partitions: i32, replicas: &[i32]) {
+    let assigned = |partition_index| create_topics_request::CreatableReplicaAssignment {
+        partition_index,
+        broker_ids: replicas.to_vec(),
+    };
+    let topic = create_topics_request::CreatableTopic {
+        name: name.into(),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments: (0..partitions).map(assigned).collect(),
+        ..Default::default()
+    };
+    let request = CreateTopicsRequest {
+        topics: vec![topic],
+        ..Default::default()
+    };
+    let on = lone.connect();
+    let answer = lone.ask(on, 7, &request);
+    assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
+    lone.pass(100);
+}
+
+/// Sets one dynamic config of a resource (2 is a topic, 4 a broker, 16 a metrics subscription).
+fn set(
+    lone: &mut Lone,
+    on: ConnectionId,
+    kind: i8,
+    resource: &'static str,
+    key: &'static str,
+    value: String,
+) {
+    let config = incremental_alter_configs_request::AlterableConfig {
+        name: key.into(),
+        value: Some(value.into()),
+        ..Default::default()
+    };
+    let request = IncrementalAlterConfigsRequest {
+        resources: vec![incremental_alter_configs_request::AlterConfigsResource {
+            resource_type: kind,
+            resource_name: resource.into(),
+            configs: vec![config],
+        }],
+        ..Default::default()
+    };
+    let answer = lone.ask(on, 1, &request);
+    assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
+}
+
+/// Asks, and says how many milliseconds the answer took.
+pub fn timed<R: Request>(lone: &mut Lone, version: i16, request: &R) -> (R::Response, u128) {
+    let (on, asked) = (lone.connect(), lone.now);
+    let answer = lone.ask(on, version, request);
+    (answer, lone.now.mono.since(asked.mono).as_millis())
+}
+
+/// A request to another node, as that node reads it.
+fn read<R: Request>(call: &PeerCall) -> R {
+    let version = R::API_KEY.max_version();
+    let frame = call.request.frame(version, 0, None).unwrap();
+    let (_, _, body) = call::request(frame.slice(4..)).unwrap().unwrap();
+    R::decode(&mut Reader::new(body), version).unwrap()
+}
+
+/// The requests of one kind to other nodes: when each was sent, how long it may take (both in ms), and the call.
+fn sent(lone: &Lone, api: ApiKey) -> Vec<(u64, u128, &PeerCall)> {
+    let calls = lone
+        .calls
+        .iter()
+        .filter(|(_, call)| call.request.api() == api);
+    calls
+        .map(|(at, call)| {
+            let patience = call.deadline.since(at.mono).as_millis();
+            (at.mono.as_millis(), patience, call)
+        })
+        .collect()
+}
+
+#[test]
+fn leaders_are_asked_for_copies_as_the_keys_say() {
+    let keys = "
+replica.fetch.min.bytes=7
+replica.fetch.wait.max.ms=70
+replica.socket.timeout.ms=1234
+num.replica.fetchers=3
+";
+    let mut lone = Lone::start(&format!("{PATIENCE}{keys}"));
+    register_other(&mut lone, true);
+    create_at(&mut lone, TOPIC, 6, &[OTHER, 1]);
+    let fetches = sent(&lone, ApiKey::Fetch);
+    let lanes: BTreeSet<Lane> = fetches.iter().map(|(_, _, call)| call.lane).collect();
+    assert_eq!(lanes, (0..3).map(Lane::Fetch).collect());
+    for (_, patience, call) in fetches {
+        let fetch: FetchRequest = read(call);
+        assert_eq!(
+            (fetch.min_bytes, fetch.max_wait_ms, patience),
+            (7, 70, 1234)
+        );
+    }
+}
+
+/// The leader's log begins after everything that this node has.
+fn names_a_snapshot(call: &PeerCall) -> Result<Answered, Unanswered> {
+    if call.request.api() != ApiKey::Fetch {
+        return Err(Unanswered::Unknown);
+    }
+    let partition = fetch_response::PartitionData {
+        current_leader: fetch_response::LeaderIdAndEpoch {
+            leader_id: OTHER,
+            leader_epoch: 5,
+        },
+        snapshot_id: fetch_response::SnapshotId {
+            end_offset: 10,
+            epoch: 4,
+        },
+        ..Default::default()
+    };
+    let answer = FetchResponse {
+        responses: vec![fetch_response::FetchableTopicResponse {
+            topic_id: Uuid::METADATA_TOPIC,
+            partitions: vec![partition],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let version = ApiKey::Fetch.max_version();
+    let mut writer = Writer::new();
+    let header = ResponseHeader { correlation_id: 0 };
+    header.encode(&mut writer, 1).unwrap();
+    answer.encode(&mut writer, version).unwrap();
+    Ok(Answered::new(version, writer.into_bytes().unwrap()))
+}
+
+#[test]
+fn other_voters_are_asked_as_the_keys_say() {
+    let keys = "
+controller.quorum.voters=1@n1:9093,2@n2:9093,3@n3:9093
+controller.quorum.fetch.max.bytes=1111
+controller.quorum.fetch.snapshot.max.bytes=2222
+controller.quorum.request.timeout.ms=1234
+controller.quorum.retry.backoff.ms=77
+controller.quorum.election.backoff.max.ms=800
+";
+    let mut lone = Lone::begin(Arc::new(SimDisk::new(1)), Path::new(DATA), keys);
+    lone.peers = names_a_snapshot;
+    lone.listener = CONTROLLERS;
+    let on = lone.connect();
+    let elected = begin_quorum_epoch_request::PartitionData {
+        leader_id: OTHER,
+        leader_epoch: 5,
+        ..Default::default()
+    };
+    let request = BeginQuorumEpochRequest {
+        topics: vec![begin_quorum_epoch_request::TopicData {
+            topic_name: "__cluster_metadata".into(),
+            partitions: vec![elected],
+        }],
+        ..Default::default()
+    };
+    lone.ask(on, 0, &request);
+    lone.pass(100);
+    let (_, patience, fetch) = sent(&lone, ApiKey::Fetch)[0];
+    assert_eq!(
+        (read::<FetchRequest>(fetch).max_bytes, patience),
+        (1111, 1234)
+    );
+    let tries = sent(&lone, ApiKey::FetchSnapshot);
+    assert_eq!(read::<FetchSnapshotRequest>(tries[0].2).max_bytes, 2222);
+    assert_eq!(tries[1].0 - tries[0].0, 77);
+
+    // The second in the line of successors leaves the first one half of the time.
+    let resigned = end_quorum_epoch_request::PartitionData {
+        leader_id: OTHER,
+        leader_epoch: 5,
+        preferred_successors: vec![3, 1],
+        ..Default::default()
+    };
+    let request = EndQuorumEpochRequest {
+        topics: vec![end_quorum_epoch_request::TopicData {
+            topic_name: "__cluster_metadata".into(),
+            partitions: vec![resigned],
+        }],
+        ..Default::default()
+    };
+    lone.forget();
+    let told = lone.now.mono.as_millis();
+    lone.ask(on, 0, &request);
+    lone.pass(500);
+    assert_eq!(sent(&lone, ApiKey::Vote)[0].0 - told, 400);
+}
+
+#[test]
+fn brokers_reach_each_other_by_the_listener_of_their_protocol() {
+    let set = |protocol: &str| {
+        let line = format!("security.inter.broker.protocol={protocol}\n");
+        let text = [NODE, line.as_bytes()].concat();
+        NodeConfig::from_properties(&Properties::parse(&text).unwrap())
+    };
+    let (config, _) = set("PLAINTEXT").unwrap();
+    assert_eq!(config.inter_broker_listener(), "PLAINTEXT");
+    let refused = set("SSL").unwrap_err().to_string();
+    assert!(refused.contains("by SSL"), "{refused}");
+}
+
+fn commit(lone: &mut Lone) -> (i16, u128) {
+    let request = OffsetCommitRequest {
+        group_id: "g".into(),
+        generation_id_or_member_epoch: -1,
+        topics: vec![offset_commit_request::OffsetCommitRequestTopic {
+            name: TOPIC.into(),
+            partitions: vec![offset_commit_request::OffsetCommitRequestPartition {
+                committed_offset: 9,
+                ..Default::default()
+            }],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let (answer, took) = timed(lone, 8, &request);
+    (answer.topics[0].partitions[0].error_code, took)
+}
+
+fn committed(lone: &mut Lone) -> i64 {
+    let request = OffsetFetchRequest {
+        group_id: "g".into(),
+        topics: Some(vec![offset_fetch_request::OffsetFetchRequestTopic {
+            name: TOPIC.into(),
+            partition_indexes: vec![0],
+        }]),
+        ..Default::default()
+    };
+    let answer = timed(lone, 7, &request).0;
+    answer.topics[0].partitions[0].committed_offset
+}
+
+#[test]
+fn offsets_expire_after_their_retention_when_it_is_checked() {
+    let keys = "
+offsets.retention.minutes=2
+offsets.retention.check.interval.ms=10000
+";
+    let mut lone = Lone::start(keys);
+    create_at(&mut lone, TOPIC, 1, &[1]);
+    create_at(&mut lone, OFFSETS, 1, &[1]);
+    assert_eq!(commit(&mut lone).0, 0);
+    lone.pass(119_000);
+    assert_eq!(committed(&mut lone), 9);
+    lone.pass(12_000);
+    assert_eq!(committed(&mut lone), -1);
+}
+
+#[test]
+fn coordinators_wait_for_other_replicas_as_long_as_is_set() {
+    let keys = "
+offsets.commit.timeout.ms=1500
+request.timeout.ms=2500
+";
+    let mut lone = Lone::start(&format!("{PATIENCE}{keys}"));
+    register_other(&mut lone, true);
+    create_at(&mut lone, TOPIC, 1, &[1]);
+    for topic in [OFFSETS, TRANSACTIONS] {
+        create_at(&mut lone, topic, 1, &[1, OTHER]);
+    }
+    let given_up = ErrorCode::CoordinatorNotAvailable.code();
+    assert_eq!(commit(&mut lone), (given_up, 1500));
+    let request = InitProducerIdRequest {
+        transactional_id: Some("x".into()),
+        transaction_timeout_ms: 10_000,
+        ..Default::default()
+    };
+    let (answer, took) = timed(&mut lone, 4, &request);
+    assert_eq!((answer.error_code, took), (given_up, 2500));
+}
+
+/// The markers of the transaction before do not reach the other broker.
+#[test]
+fn a_producer_waits_for_the_end_of_its_last_transaction_as_long_as_is_set() {
+    let keys = "
+add.partitions.to.txn.retry.backoff.ms=300
+add.partitions.to.txn.retry.backoff.max.ms=700
+";
+    let mut lone = Lone::start(&format!("{PATIENCE}{keys}"));
+    register_other(&mut lone, true);
+    create_at(&mut lone, TOPIC, 1, &[1]);
+    create_at(&mut lone, "there", 1, &[OTHER]);
+    create_at(&mut lone, TRANSACTIONS, 1, &[1]);
+    let on = lone.connect();
+    let name = Str::from("x");
+    let (id, epoch) = init(&mut lone, on, Some(name.clone()));
+    let request = AddPartitionsToTxnRequest {
+        v3_and_below_transactional_id: name.clone(),
+        v3_and_below_producer_id: id,
+        v3_and_below_producer_epoch: epoch,
+        v3_and_below_topics: vec![add_partitions_to_txn_request::AddPartitionsToTxnTopic {
+            name: "there".into(),
+            partitions: vec![0],
+        }],
+        ..Default::default()
+    };
+    lone.ask(on, 3, &request);
+    let request = EndTxnRequest {
+        transactional_id: name.clone(),
+        producer_id: id,
+        producer_epoch: epoch,
+        committed: true,
+    };
+    let ended = lone.ask(on, 5, &request);
+    assert_eq!(ended.error_code, 0);
+    let next = (ended.producer_id, ended.producer_epoch);
+    let (answer, took) = timed(&mut lone, 12, &first_batch(Some(name), next, b"value"));
+    assert_ne!(answer.responses[0].partition_responses[0].error_code, 0);
+    assert_eq!(took, 900, "the third try is the first one after 700 ms");
+}
+
+/// Where a partition's log ends.
+fn end_of(lone: &mut Lone, topic: &'static str) -> i64 {
+    let request = ListOffsetsRequest {
+        replica_id: -1,
+        topics: vec![list_offsets_request::ListOffsetsTopic {
+            name: topic.into(),
+            partitions: vec![list_offsets_request::ListOffsetsPartition {
+                timestamp: -1,
+                ..Default::default()
+            }],
+        }],
+        ..Default::default()
+    };
+    timed(lone, 5, &request).0.topics[0].partitions[0].offset
+}
+
+/// Each look at the topics for a regular expression leaves a record.
+#[test]
+fn topics_are_looked_at_for_a_regular_expression_as_often_as_is_set() {
+    let mut lone = Lone::start("group.consumer.regex.refresh.interval.ms=20000\n");
+    create_at(&mut lone, TOPIC, 1, &[1]);
+    create_at(&mut lone, OFFSETS, 1, &[1]);
+    let mut epoch = 0;
+    let mut beat = |lone: &mut Lone| {
+        let joins = epoch == 0;
+        let request = ConsumerGroupHeartbeatRequest {
+            group_id: "g".into(),
+            member_id: "m".into(),
+            member_epoch: epoch,
+            rebalance_timeout_ms: if joins { 10_000 } else { -1 },
+            subscribed_topic_regex: joins.then(|| "t.*".into()),
+            topic_partitions: joins.then(Vec::new),
+            ..Default::default()
+        };
+        let answer = timed(lone, 1, &request).0;
+        assert_eq!(answer.error_code, 0, "{answer:?}");
+        epoch = answer.member_epoch;
+        lone.pass(1000);
+        end_of(lone, OFFSETS)
+    };
+    (0..5).for_each(|_| _ = beat(&mut lone));
+    let settled = beat(&mut lone);
+    lone.pass(12_000);
+    assert_eq!(beat(&mut lone), settled, "after 18 s");
+    lone.pass(3000);
+    assert_eq!(beat(&mut lone), settled + 1, "after 22 s");
+}
+
+/// The rate is a mean over the windows that are kept. A copy that was too large counts until its window is forgotten.
+#[test]
+fn throttled_copies_are_counted_in_windows_as_they_are_set() {
+    let keys = "
+replication.quota.window.num=2
+replication.quota.window.size.seconds=2
+";
+    let mut lone = Lone::start(keys);
+    register_other(&mut lone, false);
+    create_at(&mut lone, TOPIC, 1, &[1, OTHER]);
+    let on = lone.connect();
+    let replicas = "leader.replication.throttled.replicas";
+    set(&mut lone, on, 2, TOPIC, replicas, "*".into());
+    set(
+        &mut lone,
+        on,
+        4,
+        "1",
+        "leader.replication.throttled.rate",
+        "1000".into(),
+    );
+    let producer = init(&mut lone, on, None);
+    let produced = lone.ask(on, 9, &first_batch(None, producer, &[0; 5000]));
+    assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
+    let copied = |lone: &mut Lone| {
+        let request = FetchRequest {
+            replica_id: OTHER,
+            topics: vec![fetch_request::FetchTopic {
+                topic: TOPIC.into(),
+                partitions: vec![fetch_request::FetchPartition {
+                    partition_max_bytes: 1 << 20,
+                    ..Default::default()
+                }],
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let answer = timed(lone, 11, &request).0;
+        match &answer.responses[0].partitions[0].records {
+            Some(Records::Bytes(bytes)) => bytes.len(),
+            _ => 0,
+        }
+    };
+    assert!(copied(&mut lone) > 5000);
+    lone.pass(3900);
+    assert_eq!(
+        copied(&mut lone),
+        0,
+        "two windows of two seconds are not over"
+    );
+    lone.pass(200);
+    assert!(copied(&mut lone) > 5000);
+}
+
+#[test]
+fn logs_are_flushed_by_the_scheduler_where_it_is_set() {
+    for (key, flushed) in [("", 0), ("log.flush.scheduler.interval.ms=2000\n", 1)] {
+        let mut lone = Lone::start(key);
+        create_at(&mut lone, TOPIC, 1, &[1]);
+        let on = lone.connect();
+        let producer = init(&mut lone, on, None);
+        lone.ask(on, 9, &first_batch(None, producer, b"value"));
+        let recovery_point = |lone: &Lone| {
+            let open = lone.parts.broker.partitions.all_open();
+            let (_, hosted) = open
+                .iter()
+                .find(|(_, hosted)| &*hosted.partition.name.topic == TOPIC)
+                .unwrap();
+            hosted.partition.reader().recovery_point().0
+        };
+        assert_eq!(recovery_point(&lone), 0);
+        lone.pass(4100);
+        assert_eq!(recovery_point(&lone), flushed, "{key}");
+    }
+}
+
+#[test]
+fn the_metadata_log_has_segments_as_the_keys_say() {
+    let disk = SimDisk::new(1);
+    let keys = "
+metadata.log.segment.bytes=8388608
+metadata.log.segment.ms=60000
+";
+    let mut lone = Lone::on(Arc::new(disk.clone()), Path::new(DATA), keys);
+    let segments = || {
+        let dir = Path::new(DATA).join("__cluster_metadata-0");
+        let files = disk.list(&dir).unwrap().into_iter();
+        files.filter(|file| file.name.ends_with(".log")).count()
+    };
+    let on = lone.connect();
+    let write = |lone: &mut Lone, i: usize| {
+        let value = ["a", "b"][i % 2].repeat(30_000);
+        set(lone, on, 16, "s", "metrics", value);
+    };
+    (0..300).for_each(|i| write(&mut lone, i));
+    assert_eq!(segments(), 2, "9 MB");
+    lone.pass(60_000);
+    write(&mut lone, 300);
+    assert_eq!(segments(), 3, "a minute");
+}
+
+#[test]
+fn a_metadata_snapshot_is_taken_after_as_many_bytes_as_is_set() {
+    let disk = SimDisk::new(1);
+    let key = "metadata.log.max.record.bytes.between.snapshots=20000\n";
+    let mut lone = Lone::on(Arc::new(disk.clone()), Path::new(DATA), key);
+    create_at(&mut lone, TOPIC, 1, &[1]);
+    let snapshots = || {
+        let dir = Path::new(DATA).join("__cluster_metadata-0");
+        let names = disk.list(&dir).unwrap().into_iter().map(|file| file.name);
+        let mut names: Vec<String> = names.filter(|name| name.contains(".checkpoint")).collect();
+        names.sort();
+        names
+    };
+    assert_eq!(snapshots().len(), 1, "that of the format");
+    let on = lone.connect();
+    set(&mut lone, on, 16, "s", "metrics", "a".repeat(30_000));
+    lone.pass(1000);
+    let taken = snapshots();
+    assert_eq!(taken.len(), 2, "{taken:?}");
+    assert!(taken[1].ends_with(".checkpoint"), "{taken:?}");
+    drop(lone);
+
+    let disk = Arc::new(disk.fork(1));
+    let mut lone = Lone::on(disk, Path::new(DATA), "");
+    assert_eq!(end_of(&mut lone, TOPIC), 0, "the topic is in the snapshot");
+}
+
+/// Does one piece after the other, and knows how many it was to do at once.
+#[derive(Default)]
+struct Team(AtomicUsize);
+
+impl Workers for Team {
+    fn each(&self, at_once: usize, count: usize, piece: &(dyn Fn(usize) + Sync)) {
+        self.0.store(at_once, Ordering::Relaxed);
+        (0..count).for_each(piece);
+    }
+}
+
+#[test]
+fn as_many_logs_are_closed_at_once_as_there_are_threads() {
+    let mut lone = Lone::start("num.recovery.threads.per.data.dir=3\n");
+    create_at(&mut lone, TOPIC, 5, &[1]);
+    let team = Arc::new(Team::default());
+    let partitions = &lone.parts.broker.partitions;
+    partitions.work_by(team.clone());
+    partitions.close(lone.now);
+    assert_eq!(team.0.load(Ordering::Relaxed), 3);
+}
+
+#[test]
+fn offsets_are_loaded_in_pieces_of_the_size_that_is_set() {
+    const COMMITS: u64 = 20;
+    let disk = SimDisk::new(1);
+    let mut lone = Lone::on(Arc::new(disk.clone()), Path::new(DATA), "");
+    create_at(&mut lone, TOPIC, 1, &[1]);
+    create_at(&mut lone, OFFSETS, 1, &[1]);
+    for _ in 0..COMMITS {
+        assert_eq!(commit(&mut lone).0, 0);
+    }
+    drop(lone);
+    let [single, together] = [1, 1 << 20].map(|bytes| {
+        let disk = disk.fork(1);
+        let key = format!("offsets.load.buffer.size={bytes}\n");
+        let mut lone = Lone::on(Arc::new(disk.clone()), Path::new(DATA), &key);
+        assert_eq!(committed(&mut lone), 9);
+        disk.calls(Op::Read)
+    });
+    assert!(
+        single >= together + COMMITS - 1,
+        "{single} reads, {together}"
+    );
+}
+
+#[test]
+fn a_client_is_told_how_large_its_metrics_may_be() {
+    let mut lone = Lone::start("telemetry.max.bytes=700\n");
+    let on = lone.connect();
+    let told = lone.ask(on, 0, &GetTelemetrySubscriptionsRequest::default());
+    assert_eq!((told.error_code, told.telemetry_max_bytes), (0, 700));
+}

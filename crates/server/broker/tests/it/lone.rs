@@ -1,0 +1,369 @@
+//! A whole node without an edge: its mailboxes take turns on this thread, and its time passes when a test says so.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use milena_auth::{NoKerberos, Principal};
+use milena_base::{Instant, Now, Prng, Timestamp};
+use milena_broker::start::{Bound, Parts, start};
+use milena_broker::{
+    Answered, Authorizer, Caller, ClientEnd, ConnectionId, Mailbox, Outbox, PeerCall, Post, Reply,
+    Unanswered,
+};
+use milena_config::{NodeConfig, Properties};
+use milena_connection::{Frame, Incoming, Part, call};
+use milena_disk::{Disk, OsDisk};
+use milena_node_dirs::format::{FormatRequest, format};
+use milena_protocol::{ApiKey, Request, Str, Writer};
+use milena_testkit::temp_dir;
+
+use crate::replica::{CLUSTER, at};
+
+/// How long an answer may take, and how many posts may follow from one thing.
+const ANSWER_MS_MAX: u64 = 10_000;
+const POSTS_MAX: usize = 1_000_000;
+
+/// A whole node without an edge.
+pub struct Lone {
+    pub parts: Parts,
+    pub now: Now,
+    posts: VecDeque<Post>,
+    answers: BTreeMap<(ConnectionId, u64), Frame>,
+    connections: u64,
+    requests: u64,
+    serves: bool,
+    /// What other nodes were asked, and when.
+    pub calls: Vec<(Now, PeerCall)>,
+    /// What they answer: nobody is there, unless a test says otherwise.
+    pub peers: fn(&PeerCall) -> Result<Answered, Unanswered>,
+    /// By which its clients come: a broker's is the first, a controller's the second.
+    pub listener: usize,
+    pub client_id: Str,
+    /// At which address of the node they arrive.
+    pub arrived_at: IpAddr,
+    /// What they may do.
+    pub authorizer: Option<Arc<dyn Authorizer>>,
+    /// Who they are; without one nobody vouches for them.
+    pub principal: Option<Principal>,
+    _dir: Option<tempfile::TempDir>,
+}
+
+/// Calls a macro for every mailbox.
+macro_rules! each_mailbox {
+    ($do:ident) => {
+        $do!(quorum);
+        $do!(publisher);
+        $do!(groups);
+        $do!(transactions);
+        $do!(share_states);
+        $do!(lifecycle);
+        $do!(to_controller);
+        $do!(housekeeper);
+        $do!(cleaner);
+        $do!(moves);
+        $do!(followers);
+        $do!(catch_up);
+        $do!(insync);
+        $do!(surveyor);
+    };
+}
+
+impl Lone {
+    /// Formats a directory and starts a broker that is its own controller. `more`: lines of its properties.
+    pub fn start(more: &str) -> Lone {
+        let dir = temp_dir();
+        let mut lone = Lone::on(Arc::new(OsDisk), dir.path(), more);
+        lone._dir = Some(dir);
+        lone
+    }
+
+    /// The same on this disk, where an earlier life of the node may have left something.
+    pub fn on(disk: Arc<dyn Disk>, dir: &Path, more: &str) -> Lone {
+        let mut lone = Lone::begin(disk, dir, more);
+        lone.pass(ANSWER_MS_MAX);
+        assert!(lone.serves, "the broker is not let in");
+        lone
+    }
+
+    /// The same, whether it gets to serve or not.
+    pub fn begin(disk: Arc<dyn Disk>, dir: &Path, more: &str) -> Lone {
+        let text = format!(
+            "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://n1:9092,CONTROLLER://n1:9093\n\
+             controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@n1:9093\nlog.dirs={}\n{more}",
+            dir.display()
+        );
+        let properties = Properties::parse(text.as_bytes()).unwrap();
+        let (config, _) = NodeConfig::from_properties(&properties).unwrap();
+        let mut request = FormatRequest::new(&config, CLUSTER);
+        request.ignore_formatted = true;
+        format(&disk, &request, &mut Prng::new(1), Timestamp(1)).unwrap();
+        let bound = Bound {
+            ports: vec![9092, 9093],
+            host: "n1".to_owned(),
+            random: [1; 32],
+            kerberos: Arc::new(NoKerberos),
+        };
+        let mut out = Outbox::default();
+        let parts = start(config, &bound, disk, 1, at(0), &mut out).unwrap();
+        let mut lone = Lone {
+            parts,
+            now: at(0),
+            posts: VecDeque::new(),
+            answers: BTreeMap::new(),
+            connections: 0,
+            requests: 0,
+            serves: false,
+            calls: Vec::new(),
+            peers: |_| Err(Unanswered::Unknown),
+            listener: 0,
+            client_id: "lone".into(),
+            arrived_at: IpAddr::V4(Ipv4Addr::LOCALHOST),
+            authorizer: None,
+            principal: None,
+            _dir: None,
+        };
+        lone.take(out);
+        lone
+    }
+
+    /// Carries out what something caused, and what follows from that.
+    fn take(&mut self, out: Outbox) {
+        self.keep(out);
+        for _ in 0..POSTS_MAX {
+            let Some(post) = self.posts.pop_front() else {
+                return;
+            };
+            let mut out = Outbox::default();
+            self.step(post, &mut out);
+            self.keep(out);
+        }
+        panic!("one thing leads to another without end");
+    }
+
+    fn keep(&mut self, out: Outbox) {
+        for (to, reply) in out.replies {
+            match reply {
+                Reply::Now(frame) => drop(self.answers.insert((to.connection, to.sequence), frame)),
+                Reply::Parked | Reply::Held | Reply::Silent(_) => {}
+                Reply::Close(why) => panic!("the connection is closed: {why}"),
+            }
+        }
+        self.posts.extend(out.posts);
+    }
+
+    fn step(&mut self, post: Post, out: &mut Outbox) {
+        let (parts, now) = (&mut self.parts, self.now);
+        match post {
+            Post::Quorum(event) => parts.quorum.step(event, now, out),
+            Post::Metadata(event) => parts.publisher.step(event, now, out),
+            Post::Groups(event) => parts.groups.step(event, now, out),
+            Post::Transactions(event) => parts.transactions.step(event, now, out),
+            Post::ShareState(event) => parts.share_states.step(event, now, out),
+            Post::Lifecycle(event) => parts.lifecycle.step(event, now, out),
+            Post::ToController(event) => parts.to_controller.step(event, now, out),
+            Post::Chore(event) => parts.housekeeper.step(event, now, out),
+            Post::Cleaner(event) => parts.cleaner.step(event, now, out),
+            Post::Moves(event) => parts.moves.step(event, now, out),
+            Post::Followers(event) => parts.followers.step(event, now, out),
+            Post::CatchUp(event) => parts.catch_up.step(event, now, out),
+            Post::InSync(event) => parts.insync.step(event, now, out),
+            Post::Survey(event) => parts.surveyor.step(event, now, out),
+            Post::Call(call) => {
+                out.post(call.end((self.peers)(&call)).into_post());
+                self.calls.push((now, *call));
+            }
+            Post::Append(append) => append.carry_out(now, out),
+            Post::Large(answer) => answer.send(out),
+            Post::BrokerEpoch(epoch) => parts.broker.view.set_broker_epoch(epoch),
+            Post::Unfenced => self.serves = true,
+            Post::WaiterDeadline | Post::Left => {}
+            Post::Halt(why) => panic!("the node halts: {why}"),
+        }
+    }
+
+    /// Tells a mailbox something.
+    pub fn post(&mut self, post: impl Into<Post>) {
+        let mut out = Outbox::default();
+        out.post(post);
+        self.take(out);
+    }
+
+    /// Lets time pass. Everything happens when it is due.
+    pub fn pass(&mut self, millis: u64) {
+        let end = self.now.mono.as_millis() + millis;
+        loop {
+            let due = self.next_deadline().0.div_ceil(1_000_000);
+            let next = due.max(self.now.mono.as_millis() + 1);
+            self.now = at(next.min(end));
+            if next > end {
+                return;
+            }
+            self.tick();
+        }
+    }
+
+    fn next_deadline(&self) -> Instant {
+        let parts = &self.parts;
+        let mut next = parts.broker.waiting.deadline().unwrap_or(Instant::NEVER);
+        macro_rules! look {
+            ($mailbox:ident) => {
+                next = next.min(parts.$mailbox.deadline());
+            };
+        }
+        each_mailbox!(look);
+        next
+    }
+
+    fn tick(&mut self) {
+        let now = self.now;
+        let mut out = Outbox::default();
+        self.parts.broker.waiting.expire(now, &mut out);
+        self.take(out);
+        macro_rules! tick {
+            ($mailbox:ident) => {
+                if self.parts.$mailbox.deadline() <= now.mono {
+                    let mut out = Outbox::default();
+                    self.parts.$mailbox.tick(now, &mut out);
+                    self.take(out);
+                }
+            };
+        }
+        each_mailbox!(tick);
+    }
+
+    /// A client's new connection.
+    pub fn connect(&mut self) -> ConnectionId {
+        self.connections += 1;
+        ConnectionId(self.connections)
+    }
+
+    pub fn hang_up(&mut self, connection: ConnectionId) {
+        self.parts.broker.hung_up(connection);
+        let mut out = Outbox::default();
+        out.posts
+            .extend(self.parts.broker.shares.hung_up(connection));
+        self.take(out);
+    }
+
+    /// Sends a request and does not wait for its answer.
+    pub fn send<R: Request>(&mut self, on: ConnectionId, version: i16, request: &R) -> u64 {
+        let out = self.hand_in(on, version, request);
+        self.take(out);
+        self.requests
+    }
+
+    /// Sends a request and hangs up, before anything follows from it.
+    pub fn send_and_go<R: Request>(&mut self, on: ConnectionId, version: i16, request: &R) {
+        let out = self.hand_in(on, version, request);
+        self.hang_up(on);
+        self.take(out);
+    }
+
+    fn hand_in<R: Request>(&mut self, on: ConnectionId, version: i16, request: &R) -> Outbox {
+        let mut writer = Writer::new();
+        request.encode(&mut writer, version).unwrap();
+        self.requests += 1;
+        let body = writer.into_bytes().unwrap();
+        let (caller, incoming) = self.request(on, R::API_KEY, version, body);
+        let mut out = Outbox::default();
+        let reply = milena_broker::handle(&self.parts.broker, &caller, incoming, &mut out);
+        out.replies.push((caller.to, reply));
+        out
+    }
+
+    /// A request as the edge hands it in.
+    fn request(
+        &self,
+        on: ConnectionId,
+        api: ApiKey,
+        version: i16,
+        body: Bytes,
+    ) -> (Caller, Incoming) {
+        let incoming = Incoming {
+            sequence: self.requests,
+            api,
+            version,
+            correlation_id: 0,
+            client_id: Some(self.client_id.clone()),
+            unsupported_version: false,
+            body,
+        };
+        let host = IpAddr::V4(Ipv4Addr::LOCALHOST);
+        let client = ClientEnd {
+            connection: on,
+            host,
+            port: 0,
+            arrived_at: self.arrived_at,
+            listener: self.listener,
+            session: self.parts.broker.view.begin_session(
+                self.listener,
+                host,
+                self.principal.clone(),
+            ),
+        };
+        let mut caller = self.parts.broker.caller(&client, &incoming, self.now);
+        if self.authorizer.is_some() {
+            caller.authorizer = self.authorizer.clone();
+        }
+        (caller, incoming)
+    }
+
+    /// A request of the client has taken so long, as the edge measures it.
+    pub fn busy(&mut self, time: Duration) {
+        let on = self.connect();
+        let (caller, incoming) = self.request(on, ApiKey::Metadata, 0, Bytes::new());
+        let quotas = &self.parts.broker.view.quotas;
+        let share = quotas.timed(&caller, &incoming).expect("it has a quota");
+        quotas.took(&share, time, self.now.mono);
+    }
+
+    /// Drops what nobody waited for.
+    pub fn forget(&mut self) {
+        self.answers.clear();
+        self.calls.clear();
+    }
+
+    /// The answer to a request that was sent, if it is there.
+    pub fn answered<R: Request>(
+        &mut self,
+        on: ConnectionId,
+        sequence: u64,
+        version: i16,
+    ) -> Option<R::Response> {
+        let bytes = self.response_bytes(on, sequence)?;
+        Some(call::decode::<R>(bytes, version).unwrap())
+    }
+
+    /// The response to a request as the client receives it, if it is ready.
+    pub fn response_bytes(&mut self, on: ConnectionId, sequence: u64) -> Option<Bytes> {
+        self.answers.remove(&(on, sequence)).as_ref().map(bytes_of)
+    }
+
+    /// Sends a request and waits for its answer.
+    pub fn ask<R: Request>(&mut self, on: ConnectionId, version: i16, request: &R) -> R::Response {
+        let sequence = self.send(on, version, request);
+        for _ in 0..ANSWER_MS_MAX {
+            if let Some(answer) = self.answered::<R>(on, sequence, version) {
+                return answer;
+            }
+            self.pass(1);
+        }
+        panic!("no answer to {:?}", R::API_KEY);
+    }
+}
+
+/// An answer without its length prefix.
+fn bytes_of(frame: &Frame) -> Bytes {
+    let mut bytes = BytesMut::new();
+    for part in &frame.parts {
+        match part {
+            Part::Bytes(part) => bytes.put_slice(part),
+            Part::Slice(slice) => bytes.put_slice(&slice.read().unwrap()),
+        }
+    }
+    bytes.freeze().slice(4..)
+}

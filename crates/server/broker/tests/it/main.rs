@@ -1,0 +1,27 @@
+mod acls;
+mod addresses;
+mod authorization;
+mod disks;
+mod full_disk;
+mod keys;
+mod large_requests;
+mod lone;
+mod memory;
+mod metrics;
+mod pace;
+mod publisher;
+mod quorum;
+mod quotas;
+/// That of `storage`: some tests here begin with what a controller has written.
+#[allow(dead_code)]
+#[path = "../../../../cluster/node-dirs/tests/it/replica.rs"]
+mod replica;
+mod rights;
+mod rights_matrix;
+/// `interop` asks the same of Apache Kafka, and needs some more of it.
+#[allow(dead_code, unused_imports)]
+mod rights_table;
+mod shares;
+mod start;
+mod streams;
+mod survey;

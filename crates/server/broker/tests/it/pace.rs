@@ -1,0 +1,73 @@
+//! Log directories whose device does not answer.
+
+use std::sync::Arc;
+
+use milena_auth::NoKerberos;
+use milena_base::{Prng, Timestamp};
+use milena_broker::start::{Bound, Parts, start};
+use milena_broker::{Outbox, PaceWatch};
+use milena_config::{NodeConfig, Properties};
+use milena_disk::{Disk, SimDisk};
+use milena_node_dirs::format::{FormatRequest, format};
+
+use crate::replica::{CLUSTER, at};
+
+const NODE: &[u8] = b"process.roles=broker,controller
+node.id=1
+listeners=PLAINTEXT://n1:9092,CONTROLLER://n1:9093
+controller.listener.names=CONTROLLER
+controller.quorum.voters=1@n1:9093
+log.dirs=/one,/other
+";
+
+fn node() -> Parts {
+    let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+    let properties = Properties::parse(NODE).unwrap();
+    let (config, _) = NodeConfig::from_properties(&properties).unwrap();
+    let request = FormatRequest::new(&config, CLUSTER);
+    format(&disk, &request, &mut Prng::new(1), Timestamp(1)).unwrap();
+    let bound = Bound {
+        ports: vec![9092, 9093],
+        host: "n1".to_owned(),
+        random: [1; 32],
+        kerberos: Arc::new(NoKerberos),
+    };
+    start(config, &bound, disk, 1, at(0), &mut Outbox::default()).unwrap()
+}
+
+#[test]
+fn a_directory_that_does_not_answer_is_left_alone_until_it_does() {
+    let broker = node().broker;
+    let (one, other) = (broker.partitions.dirs.get(0), broker.partitions.dirs.get(1));
+    let mut watch = PaceWatch::new(broker.partitions.clone());
+    let mut look = |millis| watch.look(at(millis), &mut Outbox::default());
+    look(0);
+    let waits = one.pace.begin();
+    look(250);
+    assert!(!one.pace.is_slow(), "it may have begun just now");
+    look(270);
+    assert!(one.pace.is_slow() && !one.pace.is_silent());
+    for millis in (290..40_000).step_by(20) {
+        drop(other.pace.begin());
+        look(millis);
+    }
+    assert!(one.pace.is_silent());
+    assert!(!other.pace.is_slow());
+    assert!(!one.is_offline(), "nobody else could lead");
+    drop(waits);
+    look(40_000);
+    assert!(!one.pace.is_slow());
+}
+
+#[test]
+fn a_process_that_stood_still_blames_no_device() {
+    let broker = node().broker;
+    let one = broker.partitions.dirs.get(0);
+    let mut watch = PaceWatch::new(broker.partitions.clone());
+    let mut look = |millis| watch.look(at(millis), &mut Outbox::default());
+    look(0);
+    let _waits = one.pace.begin();
+    look(20);
+    look(60_000);
+    assert!(!one.pace.is_slow());
+}

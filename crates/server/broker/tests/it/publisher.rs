@@ -1,0 +1,121 @@
+//! What committed metadata does to a broker's directories.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use milena_auth::NoKerberos;
+use milena_base::{Prng, Timestamp, TopicIdPartition, Uuid};
+use milena_broker::start::{Bound, Parts, start};
+use milena_broker::{Mailbox, MetadataEvent, Outbox, Post, Publisher};
+use milena_config::{NodeConfig, Properties};
+use milena_disk::{Disk, SimDisk};
+use milena_metadata::Provenance;
+use milena_node_dirs::format::{FormatRequest, format};
+use milena_protocol::{MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
+
+use crate::replica::{CLUSTER, at};
+use crate::start::NODE;
+
+fn topic(id: Uuid) -> [MetadataRecord; 2] {
+    let topic = TopicRecord {
+        name: "again".into(),
+        topic_id: id,
+    };
+    let partition = PartitionRecord {
+        topic_id: id,
+        partition_id: 0,
+        replicas: vec![1],
+        isr: vec![1],
+        leader: 1,
+        ..PartitionRecord::default()
+    };
+    [topic.into(), partition.into()]
+}
+
+fn start_on(disk: &Arc<dyn Disk>) -> Parts {
+    let (config, _) = NodeConfig::from_properties(&Properties::parse(NODE).unwrap()).unwrap();
+    let request = FormatRequest::new(&config, CLUSTER);
+    format(disk, &request, &mut Prng::new(1), Timestamp(1)).unwrap();
+    let bound = Bound {
+        ports: vec![9092, 9093],
+        host: "n1".to_owned(),
+        random: [1; 32],
+        kerberos: Arc::new(NoKerberos),
+    };
+    let mut out = Outbox::default();
+    start(config, &bound, disk.clone(), 1, at(0), &mut out).unwrap()
+}
+
+#[test]
+fn a_log_is_deleted_by_a_record_but_only_set_aside_by_a_snapshot() {
+    let topic_id = Uuid::from_parts(1, 1);
+    let last = |offset| Provenance {
+        offset: milena_base::Offset(offset),
+        ..Provenance::default()
+    };
+    let removal = MetadataEvent::Batch {
+        records: vec![RemoveTopicRecord { topic_id }.into()],
+        last: last(9),
+    };
+    let snapshot = MetadataEvent::Snapshot {
+        records: Vec::new(),
+        last: last(9),
+    };
+    for (event, suffix) in [(removal, "-delete"), (snapshot, "-stray")] {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+        let mut publisher = Publisher::new(start_on(&disk).broker, None, Prng::new(1));
+        let creation = MetadataEvent::Batch {
+            records: topic(topic_id).to_vec(),
+            last: last(1),
+        };
+        for event in [creation, MetadataEvent::CaughtUp, event] {
+            publisher.step(event, at(1), &mut Outbox::default());
+        }
+        let entries = disk.list(Path::new("/data")).unwrap();
+        let mut names = entries.iter().map(|entry| &entry.name);
+        let name = names.find(|name| name.starts_with("again-0")).unwrap();
+        assert!(name.ends_with(suffix), "{name}");
+    }
+}
+
+/// One delta may tell of both: of a batch that gathered them, or of a snapshot.
+#[test]
+fn a_topic_that_is_made_anew_in_one_delta_keeps_its_directory() {
+    let (low, high) = (Uuid::from_parts(1, 1), Uuid::from_parts(2, 2));
+    for (old, new) in [(low, high), (high, low)] {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+        let parts = start_on(&disk);
+        let mut publisher = Publisher::new(parts.broker.clone(), None, Prng::new(1));
+        let mut publish = |offset, records: Vec<MetadataRecord>| {
+            let last = Provenance {
+                offset: milena_base::Offset(offset),
+                ..Provenance::default()
+            };
+            let event = MetadataEvent::Batch { records, last };
+            let mut out = Outbox::default();
+            publisher.step(event, at(1), &mut out);
+            if offset == 1 {
+                publisher.step(MetadataEvent::CaughtUp, at(1), &mut out);
+            }
+            let halts = out.posts.iter().find(|post| matches!(post, Post::Halt(_)));
+            assert!(halts.is_none(), "{halts:?}");
+        };
+        publish(1, topic(old).to_vec());
+        let gone = RemoveTopicRecord { topic_id: old };
+        let both = [vec![gone.into()], topic(new).to_vec()].concat();
+        publish(4, both);
+
+        let id = TopicIdPartition::new(new, 0);
+        let hosted = parts.broker.partitions.hosted(id).expect("it is here");
+        let dir = hosted
+            .partition
+            .with_log(|log| log.dir())
+            .expect("it is open");
+        assert_eq!(&*dir, Path::new("/data/again-0"));
+        assert!(
+            disk.stat(&dir).unwrap().is_some(),
+            "{} is there",
+            dir.display()
+        );
+    }
+}

@@ -1,0 +1,125 @@
+//! The quorum's mailbox of a whole node on a simulated disk, with a clock that stands until it is moved.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_auth::NoKerberos;
+use milena_base::{ErrorCode, Instant, Prng, Timestamp};
+use milena_broker::start::{Bound, start};
+use milena_broker::{Mailbox, Outbox, Quorum};
+use milena_config::{NodeConfig, Properties};
+use milena_disk::{Disk, SimDisk};
+use milena_node_dirs::format::{InitialControllers, format};
+use milena_protocol::{
+    BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchRequest, FetchSnapshotRequest,
+    VoteRequest, begin_quorum_epoch_request, end_quorum_epoch_request, fetch_request,
+    fetch_snapshot_request, vote_request,
+};
+
+use crate::lone::Lone;
+use crate::replica::{at, request};
+
+/// A lone controller that has just been elected, at 0 ms.
+fn elected(extra: &[(&str, &str)]) -> Quorum {
+    let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+    let request = request(Path::new("/data"), InitialControllers::Standalone);
+    format(&disk, &request, &mut Prng::new(7), Timestamp(1)).expect("it is formatted");
+    let mut properties = Properties::from_iter([
+        ("process.roles", "controller"),
+        ("node.id", "1"),
+        ("controller.listener.names", "CONTROLLER"),
+        ("listeners", "CONTROLLER://127.0.0.1:29193"),
+        ("controller.quorum.bootstrap.servers", "127.0.0.1:29193"),
+        ("log.dirs", "/data/one,/data/two"),
+    ]);
+    for (key, value) in extra {
+        properties.set(*key, *value);
+    }
+    let (config, _) = NodeConfig::from_properties(&properties).expect("good");
+    let bound = Bound {
+        ports: vec![29193],
+        host: "here".into(),
+        random: [1; 32],
+        kerberos: Arc::new(NoKerberos),
+    };
+    let parts = start(config, &bound, disk, 5, at(0), &mut Outbox::default());
+    parts.expect("it starts").quorum
+}
+
+fn has_committed_all(quorum: &Quorum) -> bool {
+    let raft = quorum.raft();
+    raft.high_watermark() == Some(raft.log().end_offset())
+}
+
+#[test]
+fn records_are_gathered_for_as_long_as_is_set() {
+    let mut quorum = elected(&[("controller.quorum.append.linger.ms", "40")]);
+    assert!(
+        !has_committed_all(&quorum),
+        "its first records are gathered"
+    );
+    assert_eq!(quorum.deadline(), Instant::ZERO + Duration::from_millis(40));
+    quorum.tick(at(39), &mut Outbox::default());
+    assert!(!has_committed_all(&quorum));
+    quorum.tick(at(40), &mut Outbox::default());
+    assert!(has_committed_all(&quorum));
+    // Kafka's default makes nobody wait.
+    assert!(has_committed_all(&elected(&[])));
+}
+
+/// Only later versions say where the leader listens; a node of an older release asks in these.
+#[test]
+fn a_leader_answers_the_first_versions() {
+    let mut lone = Lone::start("");
+    lone.listener = 1;
+    let on = lone.connect();
+    let topic_name = "__cluster_metadata";
+    let vote = VoteRequest {
+        topics: vec![vote_request::TopicData {
+            topic_name: topic_name.into(),
+            partitions: vec![vote_request::PartitionData::default()],
+        }],
+        ..Default::default()
+    };
+    let voted = lone.ask(on, 0, &vote);
+    assert_eq!(voted.topics[0].partitions[0].leader_id, 1);
+    let begin = BeginQuorumEpochRequest {
+        topics: vec![begin_quorum_epoch_request::TopicData {
+            topic_name: topic_name.into(),
+            partitions: vec![begin_quorum_epoch_request::PartitionData::default()],
+        }],
+        ..Default::default()
+    };
+    let begun = lone.ask(on, 0, &begin);
+    assert_eq!(begun.topics[0].partitions[0].leader_id, 1);
+    let end = EndQuorumEpochRequest {
+        topics: vec![end_quorum_epoch_request::TopicData {
+            topic_name: topic_name.into(),
+            partitions: vec![end_quorum_epoch_request::PartitionData::default()],
+        }],
+        ..Default::default()
+    };
+    let ended = lone.ask(on, 0, &end);
+    assert_eq!(ended.topics[0].partitions[0].leader_id, 1);
+    let snapshot = FetchSnapshotRequest {
+        topics: vec![fetch_snapshot_request::TopicSnapshot {
+            name: topic_name.into(),
+            partitions: vec![fetch_snapshot_request::PartitionSnapshot::default()],
+        }],
+        ..Default::default()
+    };
+    let told = lone.ask(on, 0, &snapshot);
+    assert_eq!(told.topics[0].partitions[0].current_leader.leader_id, 1);
+    let fetch = FetchRequest {
+        topics: vec![fetch_request::FetchTopic {
+            topic: topic_name.into(),
+            partitions: vec![fetch_request::FetchPartition::default()],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let refused = lone.ask(on, 11, &fetch);
+    let code = refused.responses[0].partitions[0].error_code;
+    assert_eq!(code, ErrorCode::InvalidRequest.code());
+}

@@ -1,0 +1,61 @@
+//! Every API looks at the same rights as Apache Kafka's, whose answers are in `dev/interop/rights.txt`.
+
+use milena_auth::Principal;
+use milena_protocol::Request;
+
+use crate::lone::Lone;
+use crate::rights_table::{self, Node, On};
+
+const KAFKA: &str = include_str!("../../../../../dev/interop/rights.txt");
+
+impl Node for Lone {
+    fn ask<R: Request>(&mut self, user: &str, on: On, version: i16, request: &R) -> R::Response {
+        self.principal = Some(Principal::user(user));
+        self.listener = on as usize;
+        let connection = self.connect();
+        let answer = Lone::ask(self, connection, version, request);
+        self.hang_up(connection);
+        answer
+    }
+
+    fn wait(&mut self) {
+        self.pass(100);
+    }
+}
+
+#[test]
+fn each_api_looks_at_the_rights_that_kafka_looks_at() {
+    let mut lone = Lone::start(
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+         super.users=User:root\noffsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\n\
+         transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n\
+         transaction.state.log.num.partitions=1\ndelegation.token.secret.key=sesame\n\
+         share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n\
+         share.coordinator.state.topic.num.partitions=1\ngroup.consumer.assignment.interval.ms=0\n\
+         listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT\ninter.broker.listener.name=PLAINTEXT\n",
+    );
+    let ours = rights_table::of(&mut lone);
+    let questions = |table: &str| -> Vec<String> {
+        let parts = table.split("\n== ").skip(1);
+        parts.map(|part| part.trim().to_owned()).collect()
+    };
+    let (ours, kafka) = (questions(&ours), questions(KAFKA));
+    let differing = ours
+        .iter()
+        .zip(&kafka)
+        .filter(|(ours, kafka)| ours != kafka);
+    let shown: Vec<String> = differing
+        .map(|(ours, kafka)| format!("{ours}\n-- Apache Kafka: --\n{kafka}\n"))
+        .collect();
+    assert!(
+        shown.is_empty(),
+        "{} differ:\n{}",
+        shown.len(),
+        shown.join("\n")
+    );
+    assert_eq!(
+        ours.len(),
+        kafka.len(),
+        "the file is made anew by `cargo xtask interop rights`"
+    );
+}

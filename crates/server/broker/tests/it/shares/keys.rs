@@ -1,0 +1,233 @@
+//! What single keys of share groups and of their coordinator change.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use milena_base::ErrorCode;
+use milena_disk::{Op, SimDisk};
+
+use super::*;
+use crate::keys::{OTHER, PATIENCE, create_at, register_other, timed};
+
+const STATES: &str = "__share_group_state";
+const RENEW: i8 = 4;
+
+/// A group with these configs on the topic `t`, and its member.
+fn member(lone: &mut Lone, configs: &[(&'static str, &'static str)]) -> Member {
+    let topic = create(lone, "t", &[]);
+    begin(lone, topic, configs);
+    Member::of(lone, "a", topic)
+}
+
+/// So many records are accepted one by one.
+fn accept(lone: &mut Lone, member: &mut Member, count: i64) {
+    produce(lone, "t", count as usize);
+    assert_eq!(member.fetch(lone, &[], 100), [(0, count - 1, 1)]);
+    for offset in 0..count {
+        assert_eq!(member.say(lone, offset, offset, ACCEPT), 0);
+    }
+}
+
+/// A record is rejected, and its dead letter has time to be written.
+fn reject_one(lone: &mut Lone, member: &mut Member) {
+    produce(lone, "t", 1);
+    assert_eq!(member.fetch(lone, &[], 5), [(0, 0, 1)]);
+    assert_eq!(member.say(lone, 0, 0, REJECT), 0);
+    lone.pass(5000);
+}
+
+/// The records of the coordinator's topic: `S` for a snapshot, `u` for an update.
+fn stored(lone: &mut Lone) -> String {
+    let kind = |record: Record| match record.key.expect("a key")[1] {
+        0 => 'S',
+        _ => 'u',
+    };
+    let mut kinds = String::new();
+    for batch in batches(fetched(lone, STATES)) {
+        let batch = batch.unwrap();
+        let records = batch.records(Default::default());
+        kinds.extend(records.map(Result::unwrap).map(kind));
+    }
+    kinds
+}
+
+#[test]
+fn the_brokers_keys_limit_locks_and_their_time() {
+    let mut lone = start_with(
+        "group.share.partition.max.record.locks=100\n\
+         group.share.record.lock.duration.ms=20000",
+    );
+    let mut member = member(&mut lone, &[]);
+    produce(&mut lone, "t", 100);
+    produce(&mut lone, "t", 1);
+    assert_eq!(member.fetch(&mut lone, &[], 100), [(0, 99, 1)]);
+    lone.pass(19_000);
+    assert_eq!(member.fetch(&mut lone, &[], 100), []);
+    lone.pass(2000);
+    assert_eq!(member.fetch(&mut lone, &[], 100), [(0, 99, 2)]);
+}
+
+#[test]
+fn a_group_may_forbid_to_renew_locks() {
+    for (value, is_renewed) in [("true", true), ("false", false)] {
+        let mut lone = start();
+        let mut member = member(&mut lone, &[("share.renew.acknowledge.enable", value)]);
+        produce(&mut lone, "t", 1);
+        assert_eq!(member.fetch(&mut lone, &[], 5), [(0, 0, 1)]);
+        let mut request = member.request(&[(0, 0, RENEW)], 0);
+        (request.max_wait_ms, request.min_bytes, request.max_bytes) = (0, 0, 0);
+        request.is_renew_ack = true;
+        let answer = Member::answer(&lone.ask(member.on, 2, &request));
+        assert_eq!(answer.acknowledge_error_code == 0, is_renewed);
+    }
+}
+
+#[test]
+fn a_group_may_wait_for_the_end_of_transactions() {
+    for (level, got) in [("read_uncommitted", 1), ("read_committed", 0)] {
+        let mut lone = start_with("transaction.partition.verification.enable=false");
+        let mut member = member(&mut lone, &[("share.isolation.level", level)]);
+        let builder = BatchBuilder::new(Codec::NONE);
+        let mut builder = builder.producer(7, 0, 0).transactional(true);
+        let record = NewRecord {
+            timestamp: MADE,
+            ..Default::default()
+        };
+        builder.append(record).unwrap();
+        send(&mut lone, "t", builder, Some("x"));
+        assert_eq!(member.fetch(&mut lone, &[], 5).len(), got, "{level}");
+    }
+}
+
+#[test]
+fn dead_letters_go_only_to_topics_that_are_open_to_them() {
+    for (name, is_open, letters) in [
+        ("dead.t", "true", 1),
+        ("dead.t", "false", 0),
+        ("dlq.t", "true", 0),
+    ] {
+        let mut lone = start_with("errors.deadletterqueue.topic.name.prefix=dead.");
+        create(
+            &mut lone,
+            name,
+            &[("errors.deadletterqueue.group.enable", is_open)],
+        );
+        let mut member = member(&mut lone, &[("errors.deadletterqueue.topic.name", name)]);
+        reject_one(&mut lone, &mut member);
+        let written = batches(fetched(&mut lone, name)).count();
+        assert_eq!(written, letters, "{name} {is_open}");
+    }
+}
+
+#[test]
+fn a_topic_for_dead_letters_is_made_only_where_the_key_allows_it() {
+    for is_allowed in [true, false] {
+        let key = format!("errors.deadletterqueue.auto.create.topics.enable={is_allowed}");
+        let mut lone = start_with(&key);
+        let mut member = member(&mut lone, &[("errors.deadletterqueue.topic.name", "dlq.t")]);
+        reject_one(&mut lone, &mut member);
+        let made = lone.parts.broker.view.topic_id("dlq.t");
+        assert_eq!(made.is_some(), is_allowed);
+    }
+}
+
+#[test]
+fn a_groups_assignment_interval_lies_between_the_brokers_bounds() {
+    let mut lone = start_with(
+        "group.share.min.assignment.interval.ms=500\n\
+         group.share.max.assignment.interval.ms=2000",
+    );
+    let is_taken = |value| configure(&mut lone, &[("share.assignment.interval.ms", value)]) == 0;
+    let taken = ["499", "500", "2000", "2001"].map(is_taken);
+    assert_eq!(taken, [false, true, true, false]);
+}
+
+#[test]
+fn snapshots_follow_so_many_updates_and_so_long_a_rest() {
+    let mut lone = start_with(
+        "share.coordinator.snapshot.update.records.per.snapshot=3\n\
+         share.coordinator.cold.partition.snapshot.interval.ms=20000",
+    );
+    let mut member = member(&mut lone, &[]);
+    accept(&mut lone, &mut member, 9);
+    let before = stored(&mut lone);
+    assert!(before.contains("SuuuSuuuS"), "{before}");
+    lone.pass(41_000);
+    assert_eq!(stored(&mut lone), before + "S");
+}
+
+#[test]
+fn records_before_the_last_snapshot_are_deleted_as_often_as_is_set() {
+    let mut lone = start_with(
+        "share.coordinator.snapshot.update.records.per.snapshot=3\n\
+         share.coordinator.state.topic.prune.interval.ms=20000",
+    );
+    let mut member = member(&mut lone, &[]);
+    accept(&mut lone, &mut member, 9);
+    let start = |lone: &mut Lone| {
+        let request = fetch_of(lone, STATES);
+        let on = lone.connect();
+        lone.ask(on, 13, &request).responses[0].partitions[0].error_code
+    };
+    assert_eq!(start(&mut lone), 0);
+    lone.pass(21_000);
+    assert_eq!(start(&mut lone), ErrorCode::OffsetOutOfRange.code());
+}
+
+#[test]
+fn the_coordinators_topic_has_the_codec_and_the_segments_that_are_set() {
+    let mut lone = start_with(
+        "share.coordinator.state.topic.compression.codec=3\n\
+         share.coordinator.state.topic.segment.bytes=2000000",
+    );
+    member(&mut lone, &[]);
+    // The codec stands in the lowest bits of a batch's attributes.
+    assert_eq!(fetched(&mut lone, STATES)[22] & 7, 3);
+    let image = lone.parts.broker.view.image();
+    let topic = milena_metadata::ConfigResource::topic(STATES);
+    let bytes = image.configs.value(&topic, "segment.bytes");
+    assert_eq!(bytes.map(|bytes| &**bytes), Some("2000000"));
+}
+
+#[test]
+fn the_coordinator_waits_for_other_replicas_as_long_as_is_set() {
+    let mut lone = start_with(&format!(
+        "{PATIENCE}share.coordinator.write.timeout.ms=1500"
+    ));
+    register_other(&mut lone, true);
+    create_at(&mut lone, "t", 1, &[1]);
+    create_at(&mut lone, STATES, 1, &[1, OTHER]);
+    let topic = lone.parts.broker.view.topic_id("t").expect("it is there");
+    let (answer, took) = timed(&mut lone, 0, &initialization(topic));
+    let given_up = ErrorCode::CoordinatorNotAvailable.code();
+    assert_eq!(
+        (answer.results[0].partitions[0].error_code, took),
+        (given_up, 1500)
+    );
+}
+
+#[test]
+fn states_are_loaded_in_pieces_of_the_size_that_is_set() {
+    const UPDATES: i64 = 20;
+    let on = |disk: &SimDisk, more: &str| {
+        let configs = format!("{CONFIGS}{more}");
+        Lone::on(Arc::new(disk.clone()), Path::new("/data"), &configs)
+    };
+    let disk = SimDisk::new(1);
+    let mut lone = on(&disk, "");
+    let mut member = member(&mut lone, &[]);
+    accept(&mut lone, &mut member, UPDATES);
+    drop(lone);
+    let [single, together] = [1, 1 << 20].map(|bytes| {
+        let disk = disk.fork(1);
+        on(
+            &disk,
+            &format!("share.coordinator.load.buffer.size={bytes}"),
+        );
+        disk.calls(Op::Read)
+    });
+    assert!(
+        single >= together + UPDATES as u64 - 1,
+        "{single} reads, {together}"
+    );
+}

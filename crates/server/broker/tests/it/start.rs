@@ -1,0 +1,82 @@
+//! Lives of a node that come to nothing.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use milena_auth::NoKerberos;
+use milena_base::{Prng, Timestamp};
+use milena_broker::start::{Bound, start};
+use milena_broker::{Mailbox, Outbox};
+use milena_config::{NodeConfig, Properties};
+use milena_disk::{Disk, SimDisk};
+use milena_log::LogDir;
+use milena_node_dirs::format::{FormatRequest, format};
+
+use crate::replica::{CLUSTER, at};
+
+pub const NODE: &[u8] = b"process.roles=broker,controller
+node.id=1
+listeners=PLAINTEXT://n1:9092,CONTROLLER://n1:9093
+controller.listener.names=CONTROLLER
+controller.quorum.voters=1@n1:9093
+log.dirs=/data
+log.dir.reserve.bytes=8388608
+";
+
+fn bound() -> Bound {
+    Bound {
+        ports: vec![9092, 9093],
+        host: "n1".to_owned(),
+        random: [1; 32],
+        kerberos: Arc::new(NoKerberos),
+    }
+}
+
+#[test]
+fn a_node_starts_without_a_free_byte_as_often_as_it_has_to() {
+    let sim = SimDisk::new(1);
+    let disk: Arc<dyn Disk> = Arc::new(sim.clone());
+    let properties = Properties::parse(NODE).unwrap();
+    let (config, _) = NodeConfig::from_properties(&properties).unwrap();
+    let request = FormatRequest::new(&config, CLUSTER);
+    format(&disk, &request, &mut Prng::new(1), Timestamp(1)).unwrap();
+    for life in 0..10 {
+        let mut out = Outbox::default();
+        let started = start(
+            config.clone(),
+            &bound(),
+            disk.clone(),
+            life,
+            at(life),
+            &mut out,
+        );
+        let parts = started.unwrap_or_else(|why| panic!("life {life}: {why}"));
+        assert!(!parts.quorum.is_finished(), "life {life}");
+        drop((parts, out));
+        // Others take all that is left.
+        let space = disk.space(Path::new("/data")).unwrap();
+        sim.set_quota(Some(space.total - space.free));
+    }
+}
+
+#[test]
+fn a_stop_before_the_registration_leaves_the_epoch_of_the_last() {
+    let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+    let properties = Properties::parse(NODE).unwrap();
+    let (config, _) = NodeConfig::from_properties(&properties).unwrap();
+    let request = FormatRequest::new(&config, CLUSTER);
+    format(&disk, &request, &mut Prng::new(1), Timestamp(1)).unwrap();
+    let load = || {
+        let mut dir = LogDir::lock(disk.clone(), Path::new("/data")).unwrap();
+        dir.load().unwrap();
+        dir
+    };
+    load().write_clean_shutdown(17).unwrap();
+
+    let mut out = Outbox::default();
+    let parts = start(config, &bound(), disk.clone(), 1, at(0), &mut out).unwrap();
+    parts.broker.partitions.close(at(1));
+    drop((parts, out));
+
+    assert_eq!(load().clean_broker_epoch(), Some(17));
+}

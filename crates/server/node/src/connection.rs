@@ -1,0 +1,451 @@
+//! The task of one connection: it reads requests, executes them, and sends the answers in order. Record batches are stored out of
+//! the buffer that the socket was read into, without a copy.
+
+use std::future::Future;
+use std::future::poll_fn;
+use std::io;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use milena_broker::{ClientEnd, ListenerKind, Outbox, Reply, RequestKind, serves};
+use milena_connection::{Connection, Expects, Frame, Incoming, Next, Refused};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{debug, warn};
+
+use crate::aside::Work;
+use crate::connections::Traffic;
+use crate::edge::Edge;
+use crate::handshake::LOGIN_MAX;
+use crate::memory::{Claim, RequestMemory};
+use crate::network_threads;
+use crate::request_times::RequestTimes;
+use crate::tls::Tls;
+use crate::transmit::{Sent, Transmit};
+
+/// A TLS handshake begins with these bytes, which would be the length of a very large request.
+const TLS_HANDSHAKE: [u8; 2] = [0x16, 0x03];
+
+/// Longer than any node runs.
+const NEVER: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
+
+/// A client that was refused may take this long to close its end.
+const CLOSE_MAX: Duration = Duration::from_secs(1);
+
+/// What a connection's task needs to know of its peer.
+pub struct Peer {
+    pub address: std::net::SocketAddr,
+    pub end: ClientEnd,
+    /// The login has to be finished by then. `None` on a listener without logins, and once this was checked.
+    pub login_ends: Option<Instant>,
+    pub traffic: Arc<Traffic>,
+}
+
+/// The reply to the request with this sequence, on its way to the connection's task.
+pub type Answer = (u64, Reply);
+
+/// Serves one connection until it ends.
+pub async fn serve(
+    mut stream: TcpStream,
+    tls: Option<Box<Tls>>,
+    peer: Peer,
+    edge: Arc<Edge>,
+    mut answers: UnboundedReceiver<Answer>,
+) {
+    let memory = match edge.broker.view.listener_kind(peer.end.listener) {
+        // Requests of the quorum never wait for memory that clients use.
+        ListenerKind::Controller => RequestMemory::default(),
+        ListenerKind::Broker => edge.request_memory.clone(),
+    };
+    let mut task = Task {
+        logs_in: peer.end.session.has_login(),
+        connection: Connection::new(edge.limits),
+        claim: memory.claim(),
+        transmit: Transmit::default(),
+        tls,
+        outbox: Outbox::default(),
+        times: RequestTimes::default(),
+        was_used: false,
+        peer,
+        edge,
+    };
+    let ended = task.run(&mut stream, &mut answers).await;
+    if let Some(tls) = &mut task.tls {
+        tls.close(&stream);
+    }
+    let peer = task.peer.address;
+    match (ended, task.connection.refused()) {
+        (Err(error), _) => debug!(%peer, %error, "connection lost"),
+        (Ok(()), None) => debug!(%peer, "connection closed"),
+        (Ok(()), Some(why)) => {
+            task.say_refused(why);
+            drop(task);
+            close_gracefully(stream).await;
+        }
+    }
+}
+
+/// Closes a connection so that the client still gets the last answer. A socket that is closed while it has unread bytes resets the
+/// connection, and answers on their way are lost. So this reads until the client closes its end, but no longer than [`CLOSE_MAX`].
+pub async fn close_gracefully(mut stream: TcpStream) {
+    let closing = async {
+        stream.shutdown().await?;
+        let mut unread = [0; 1024];
+        while stream.read(&mut unread).await? > 0 {}
+        Ok::<_, io::Error>(())
+    };
+    let _ = timeout(CLOSE_MAX, closing).await;
+}
+
+/// Why the next answer can't be sent yet.
+enum Wait {
+    /// There is no answer to send.
+    Nothing,
+    Socket,
+    /// Another thread reads bytes into the page cache.
+    Disk(Pin<Box<dyn Future<Output = io::Result<()>> + Send>>),
+}
+
+impl Wait {
+    /// Completes when sending can go on; never where there is nothing to send. Cancel-safe.
+    async fn over(&mut self, writing: &WriteHalf<'_>) -> io::Result<()> {
+        match self {
+            Wait::Nothing => std::future::pending().await,
+            Wait::Socket => writing.writable().await,
+            Wait::Disk(read) => read.await,
+        }
+    }
+}
+
+struct Task {
+    connection: Connection,
+    claim: Claim,
+    transmit: Transmit,
+    /// `None` on a listener without TLS.
+    tls: Option<Box<Tls>>,
+    outbox: Outbox,
+    peer: Peer,
+    edge: Arc<Edge>,
+    times: RequestTimes,
+    /// The client has to log in, and has not done so.
+    logs_in: bool,
+    /// Bytes were received or sent since the connection was last checked for being idle.
+    was_used: bool,
+}
+
+/// This also runs after a panic. Whatever the last request had already caused for others, such as answers to parked requests, is
+/// still delivered.
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.edge.deliver(&mut self.outbox);
+        self.edge.close(&self.peer.end);
+    }
+}
+
+impl Task {
+    async fn run(
+        &mut self,
+        stream: &mut TcpStream,
+        answers: &mut UnboundedReceiver<Answer>,
+    ) -> io::Result<()> {
+        let (mut reading, writing) = stream.split();
+        let mut wait = Wait::Nothing;
+        let idle_after = self.idle_after();
+        let login_takes = self.peer.login_ends.map(|ends| ends - Instant::now());
+        let mut idle = pin!(sleep(login_takes.or(idle_after).unwrap_or(NEVER)));
+        loop {
+            self.execute().await;
+            if !matches!(wait, Wait::Disk(_)) {
+                wait = self.send(&writing)?;
+            }
+            if matches!(wait, Wait::Nothing) {
+                match self.connection.next_step() {
+                    Next::Execute => continue,
+                    Next::Close => return Ok(()),
+                    Next::Wait => {}
+                }
+            }
+            let missing = self.claim.missing(&self.connection.input);
+            let muted = self.muted_for();
+            tokio::select! {
+                biased;
+                answer = answers.recv() => {
+                    let Some(answer) = answer else { return Ok(()) };
+                    self.take_answers(answer, answers);
+                }
+                ready = wait.over(&writing) => {
+                    ready?;
+                    wait = Wait::Nothing;
+                    self.was_used = true;
+                }
+                () = self.claim.take(missing), if missing > 0 && self.connection.wants_input() => {}
+                read = read_some(&mut reading, &mut self.tls, &mut self.connection),
+                    if missing == 0 && self.connection.wants_input() =>
+                {
+                    let count = read?;
+                    self.peer.traffic.bytes_in.add(count as u64);
+                    self.times.has_read();
+                    if count == 0 {
+                        if self.is_of_quorum() {
+                            return Ok(()); // the quorum has to know at once that a node is gone
+                        }
+                        self.connection.end_input();
+                    }
+                    self.was_used = true;
+                }
+                () = pause(muted), if muted.is_some() => {}
+                () = &mut idle => match self.served_for(idle_after) {
+                    Duration::ZERO => return Ok(()),
+                    left => idle.as_mut().reset(Instant::now() + left),
+                }
+            }
+        }
+    }
+
+    /// Logs why the connection is closed. Such a client connects again and again: it is logged once a minute.
+    fn say_refused(&self, why: &Refused) {
+        let (peer, listener) = (self.peer.address, self.peer.end.listener);
+        if self.peer.end.session.is_refused() {
+            // The failed login is logged already.
+            return debug!(%peer, "connection closed: {why}");
+        }
+        let speaks_tls = matches!(why, Refused::FrameLength { announced, .. }
+            if announced.to_be_bytes().starts_with(&TLS_HANDSHAKE));
+        let listener = self.edge.broker.view.listener_name(listener);
+        match self.edge.client_error_is_due(peer.ip()) {
+            None => debug!(%peer, listener, "connection closed: {why}"),
+            Some(count) if speaks_tls && self.tls.is_none() => {
+                warn!(%peer, listener, count, "connection closed: it speaks TLS, and this listener does not");
+            }
+            Some(count) => warn!(%peer, listener, count, "connection closed: {why}"),
+        }
+    }
+
+    /// `connections.max.idle.ms`; none where it is negative.
+    fn idle_after(&self) -> Option<Duration> {
+        let layers = self.edge.broker.view.layers();
+        let millis = layers.current().long("connections.max.idle.ms");
+        u64::try_from(millis).ok().map(Duration::from_millis)
+    }
+
+    /// How long until the connection is to be checked again; zero where it has to be closed now.
+    fn served_for(&mut self, idle_after: Option<Duration>) -> Duration {
+        // Only the first login counts: a client may be in the middle of a later one just now.
+        if self.peer.login_ends.take().is_none() || !self.logs_in {
+            return idle_after.map_or(NEVER, |idle_after| self.until_idle(idle_after));
+        }
+        let (peer, listener) = (self.peer.address, self.peer.end.listener);
+        if let Some(count) = self.edge.client_error_is_due(peer.ip()) {
+            let (listener, seconds) = (
+                self.edge.broker.view.listener_name(listener),
+                LOGIN_MAX.as_secs(),
+            );
+            warn!(%peer, listener, count, "connection closed: it did not log in within {seconds} s");
+        }
+        Duration::ZERO
+    }
+
+    /// How long this connection may still be idle; zero where it was idle for `idle_after`. Only requests are noted with their
+    /// time: other bytes count as if they came now.
+    fn until_idle(&mut self, idle_after: Duration) -> Duration {
+        if std::mem::take(&mut self.was_used) {
+            return idle_after;
+        }
+        let idle = self
+            .edge
+            .clock
+            .now()
+            .mono
+            .since(self.peer.traffic.last_request.get());
+        idle_after.saturating_sub(idle)
+    }
+
+    /// How long the client is throttled by its quotas; zero where that has just ended.
+    fn muted_for(&mut self) -> Option<Duration> {
+        let now = || self.edge.clock.now().mono;
+        let is_muted = self.connection.is_muted();
+        is_muted.then(|| self.connection.muted_for(now()))
+    }
+
+    fn take_answers(&mut self, first: Answer, answers: &mut UnboundedReceiver<Answer>) {
+        self.was_used = true;
+        self.settle(first);
+        while let Ok(answer) = answers.try_recv() {
+            self.settle(answer);
+        }
+    }
+
+    fn settle(&mut self, (sequence, reply): Answer) {
+        self.times.answered(sequence, &self.edge.clock);
+        self.connection.settle(sequence, reply);
+        self.count_login();
+    }
+
+    /// Counts once how the login has ended.
+    fn count_login(&mut self) {
+        let (session, traffic) = (&self.peer.end.session, &self.peer.traffic);
+        if !self.logs_in {
+            return;
+        }
+        let is_in = session.expects() == Expects::Request;
+        if session.is_refused() {
+            traffic.refused_logins.add(1);
+        } else if is_in {
+            traffic.logins.add(1);
+        }
+        self.logs_in = !is_in && !session.is_refused();
+    }
+
+    fn is_of_quorum(&self) -> bool {
+        self.edge.broker.view.listener_kind(self.peer.end.listener) == ListenerKind::Controller
+    }
+
+    /// Executes every request that has arrived and may run.
+    async fn execute(&mut self) {
+        let Some(first) = self.next_request() else {
+            return;
+        };
+        network_threads::execute(move || {
+            self.execute_one(first);
+            while let Some(incoming) = self.next_request() {
+                self.execute_one(incoming);
+            }
+        })
+        .await;
+    }
+
+    fn next_request(&mut self) -> Option<Incoming> {
+        let (edge, end) = (&self.edge, &self.peer.end);
+        let serves = |api, version| {
+            serves(&edge.broker.view, end.listener, api, version)
+                && end.session.takes(api, || edge.clock.now().mono)
+        };
+        self.connection.expect(end.session.expects());
+        self.connection.next_request(serves)
+    }
+
+    fn execute_one(&mut self, incoming: Incoming) {
+        let sequence = incoming.sequence;
+        let now = self.edge.clock.now();
+        self.peer.traffic.last_request.set(now.mono);
+        self.peer.traffic.requests.add(1);
+        let (counts, id) = (&self.edge.broker.view.counts, self.peer.end.connection.0);
+        let times = self.times.begin(&counts.requests, &incoming, id, now.mono);
+        let caller = self.edge.broker.caller(&self.peer.end, &incoming, now);
+        let own = &mut self.connection;
+        if let Some(aside) = self.edge.broker.waiting.aside(&caller, &incoming) {
+            own.settle(sequence, Reply::Held);
+            return self
+                .edge
+                .run_aside(aside, Work::Request(Box::new((caller, incoming))));
+        }
+        let reply = self.edge.handle(&caller, incoming, &mut self.outbox);
+        own.settle(sequence, reply);
+        self.edge
+            .deliver_here(&mut self.outbox, self.peer.end.connection, own);
+        if times {
+            let kind = RequestKind::of(caller.to.api, self.outbox.is_follower_fetch);
+            let is_answered = own.has_answered(sequence);
+            let now = self.edge.clock.now().mono;
+            self.times.decided(sequence, kind, is_answered, now);
+        }
+        self.count_login();
+    }
+
+    /// Counts the next answer that is to be sent.
+    fn next_answer(&mut self) -> Option<Frame> {
+        let frame = self.connection.poll_transmit()?;
+        let (traffic, counts) = (&self.peer.traffic, &self.edge.broker.view.counts);
+        traffic.answers.add(1);
+        traffic.bytes_out.add(frame.wire_length() as u64);
+        if let Some((api, told)) = &frame.answers {
+            let id = self.peer.end.connection.0;
+            counts.requests.answered(*api, told, id);
+        }
+        let before = self.connection.first_unsent();
+        self.times.taken(before, frame.mutes, &self.edge.clock);
+        Some(frame)
+    }
+
+    /// Everything that was taken is out.
+    fn end_times(&mut self) {
+        let before = self.connection.first_unsent();
+        let ended = self.times.sent(before, &self.edge.clock);
+        let counts = &self.edge.broker.view.counts.requests;
+        for (timing, took) in ended {
+            counts.took(timing.kind, &took);
+            if !self.is_of_quorum() {
+                counts.was_busy(took.local, timing.weight);
+            }
+        }
+    }
+
+    /// Sends what can be sent without waiting.
+    fn send(&mut self, writing: &WriteHalf<'_>) -> io::Result<Wait> {
+        loop {
+            if self.transmit.is_empty() {
+                self.end_times();
+                let Some(frame) = self.next_answer() else {
+                    // TLS may still have the end of the last answer, or messages of its own.
+                    let tls = self.tls.as_mut();
+                    let is_out = tls.map_or(Ok(true), |tls| tls.flush(writing.as_ref()))?;
+                    return Ok(if is_out { Wait::Nothing } else { Wait::Socket });
+                };
+                self.transmit.load(frame);
+                while self.transmit.may_take_more() {
+                    let Some(frame) = self.next_answer() else {
+                        break;
+                    };
+                    self.transmit.load(frame);
+                }
+            }
+            let sent = match &mut self.tls {
+                None => self.transmit.write(writing)?,
+                Some(tls) => self.transmit.write_encrypted(tls, writing.as_ref())?,
+            };
+            match sent {
+                Sent::All => {}
+                Sent::Full => return Ok(Wait::Socket),
+                Sent::NotCached(slice) => {
+                    let read = network_threads::read_cold(move || slice.read_into_cache());
+                    return Ok(Wait::Disk(Box::pin(read)));
+                }
+            }
+        }
+    }
+}
+
+/// Sleeps while a client is throttled. As a function of its own it makes no timer for others.
+async fn pause(time: Option<Duration>) {
+    sleep(time.unwrap_or_default()).await;
+}
+
+/// Reads once. An idle connection has no buffer: it is allocated when the socket is readable, and freed when nothing came.
+async fn read_some(
+    reading: &mut ReadHalf<'_>,
+    tls: &mut Option<Box<Tls>>,
+    connection: &mut Connection,
+) -> io::Result<usize> {
+    poll_fn(|context| {
+        let poll = match (&mut *tls, reading.as_ref().poll_read_ready(context)) {
+            // TLS may have received bytes together with the handshake.
+            (Some(tls), _) => tls.poll_read(reading, context, connection.read_buffer()),
+            (None, Poll::Ready(Ok(()))) => {
+                let read = pin!(reading.read_buf(connection.read_buffer()));
+                read.poll(context)
+            }
+            (None, Poll::Ready(Err(error))) => Poll::Ready(Err(error)),
+            (None, Poll::Pending) => Poll::Pending,
+        };
+        if poll.is_pending() {
+            connection.input.release_if_idle();
+        }
+        poll
+    })
+    .await
+}

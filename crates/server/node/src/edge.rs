@@ -1,0 +1,371 @@
+//! The edge carries out what `broker` decides: it sends answers to their connections and posts to their mailboxes.
+
+use std::net::IpAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::mpsc::Sender;
+use std::sync::{Arc, Weak};
+
+use milena_base::{LogLimit, NoRoom};
+use milena_broker::{
+    Aside, Broker, Caller, CatchUpEvent, Chore, CleanerEvent, ClientEnd, ConnectionId,
+    FollowersEvent, Groups, InSyncEvent, Lane, LifecycleEvent, ListenerKind, MetadataEvent,
+    MovesEvent, Outbox, PeerAddress, PeerAnswer, Post, QuorumEvent, Reply, ReplyTo, RequestKind,
+    ShareStates, SurveyEvent, ToControllerEvent, Transactions,
+};
+use milena_connection::{Connection, Incoming, Limits, Login};
+use milena_tls::ClientTls;
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::watch;
+
+use crate::admission::Admission;
+use crate::aside::{AsideThreads, Work};
+use crate::certificates::Certificates;
+use crate::clock::Clock;
+use crate::connection_rates::ConnectionRates;
+use crate::connections::Connections;
+use crate::host_names::HostNames;
+use crate::last_minute::LastMinute;
+use crate::limits::OpenFiles;
+use crate::listener::SocketOptions;
+use crate::memory::RequestMemory;
+use crate::peers::{Calls, Home, LinkEvent};
+use crate::shared_mailbox::SharedMailbox;
+
+/// Where events for each mailbox are sent.
+pub struct Senders {
+    pub quorum: Sender<QuorumEvent>,
+    pub metadata: Sender<MetadataEvent>,
+    pub groups: SharedMailbox<Groups>,
+    pub transactions: SharedMailbox<Transactions>,
+    pub share_states: SharedMailbox<ShareStates>,
+    pub lifecycle: Sender<LifecycleEvent>,
+    pub to_controller: Sender<ToControllerEvent>,
+    pub chores: Sender<Chore>,
+    pub cleaner: Sender<CleanerEvent>,
+    pub moves: Sender<MovesEvent>,
+    pub followers: UnboundedSender<FollowersEvent>,
+    pub catch_up: UnboundedSender<CatchUpEvent>,
+    pub insync: Sender<InSyncEvent>,
+    pub survey: Sender<SurveyEvent>,
+    pub calls: Calls,
+    /// The calls of followers, whose connections are on their mailbox's thread.
+    pub fetches: Calls,
+    /// The calls of replicas that catch up.
+    pub late_fetches: Calls,
+    /// True: a new deadline; false: stop.
+    pub waiters: Sender<bool>,
+    /// Tells `server` that the node is ready, or has to end.
+    pub life: UnboundedSender<Life>,
+}
+
+impl Senders {
+    /// The calls of a lane go here.
+    pub fn calls_in(&self, lane: Lane) -> &Calls {
+        match lane {
+            Lane::Fetch(_) => &self.fetches,
+            Lane::CatchUp(_) => &self.late_fetches,
+            _ => &self.calls,
+        }
+    }
+}
+
+/// What `server` is told of this broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Life {
+    /// The controller has unfenced this broker: clients are served.
+    Ready,
+    /// The controller has moved this broker's leaderships: it may stop.
+    Left,
+    /// A broken storage or quorum invariant: the process must end.
+    Halt,
+}
+
+/// How many appends of coordinators one connection carries out. Further ones are left to another thread: each append may be
+/// followed by one that another client caused.
+const APPENDS_MAX: usize = 100;
+
+/// As many clients are named in the log within a minute.
+const LOGGED_ADDRESSES_MAX: usize = 64;
+
+/// What a process has before its node starts.
+pub struct Process {
+    pub clock: Clock,
+    pub files: OpenFiles,
+    pub certificates: Certificates,
+}
+
+/// Shared by all threads and tasks of the node.
+pub struct Edge {
+    itself: Weak<Edge>,
+    pub broker: Broker,
+    pub clock: Clock,
+    pub limits: Limits,
+    pub admission: Admission,
+    pub connection_rates: ConnectionRates,
+    pub host_names: HostNames,
+    /// Log lines about connections that could not be accepted.
+    pub accept_errors: LogLimit<()>,
+    /// Log lines about clients that were refused, one a minute for each address.
+    pub client_errors: LogLimit<IpAddr>,
+    pub certificates: Certificates,
+    pub request_memory: RequestMemory,
+    pub senders: Senders,
+    pub aside: AsideThreads,
+    pub connections: Connections,
+    /// For the metrics.
+    pub last_minute: LastMinute,
+    /// Whether the controller has unfenced this broker once.
+    served: watch::Sender<bool>,
+}
+
+impl Edge {
+    pub fn new(broker: Broker, process: Process, limits: Limits, senders: Senders) -> Arc<Edge> {
+        let Process {
+            clock,
+            files,
+            certificates,
+        } = process;
+        Arc::new_cyclic(|itself| Edge {
+            itself: itself.clone(),
+            request_memory: RequestMemory::of(broker.view.layers().current()),
+            connection_rates: ConnectionRates::new(broker.view.settings.client_windows),
+            broker,
+            clock,
+            limits,
+            admission: Admission::new(files),
+            host_names: HostNames::default(),
+            accept_errors: LogLimit::new(1, NoRoom::Skip),
+            client_errors: LogLimit::new(LOGGED_ADDRESSES_MAX, NoRoom::Skip),
+            certificates,
+            senders,
+            aside: AsideThreads::default(),
+            connections: Connections::default(),
+            last_minute: LastMinute::default(),
+            served: watch::Sender::new(false),
+        })
+    }
+
+    /// A reference for a thread of its own; `None` while the edge is dropped.
+    pub fn itself(&self) -> Option<Arc<Edge>> {
+        self.itself.upgrade()
+    }
+
+    /// Waits until the controller has unfenced this broker. After an unclean stop a broker still believes that it leads its old
+    /// partitions, until its new registration takes them away. A follower that connected before could copy from a former leader.
+    pub async fn until_served(&self) {
+        // The sender is here, so it can't be gone.
+        let _ = self.served.subscribe().wait_for(|served| *served).await;
+    }
+
+    pub fn serves(&self) -> bool {
+        *self.served.borrow()
+    }
+
+    pub fn close(&self, end: &ClientEnd) {
+        let id = end.connection;
+        self.connections.close(id);
+        self.broker.hung_up(id);
+        if let Some(leave) = self.broker.shares.hung_up(id) {
+            self.post(leave);
+        }
+        if self.broker.view.listener_kind(end.listener) == ListenerKind::Controller {
+            self.post(QuorumEvent::HungUp(id).into());
+        }
+    }
+
+    /// No other node is asked any more.
+    pub fn stop_peers(&self) {
+        send(self.senders.calls.send(None));
+    }
+
+    pub fn stop_waiters(&self) {
+        send(self.senders.waiters.send(false));
+    }
+
+    /// Empties an outbox.
+    pub fn deliver(&self, out: &mut Outbox) {
+        self.answer_all(out);
+        for post in out.posts.drain(..) {
+            self.post(post);
+        }
+    }
+
+    /// As [`Edge::deliver`], for a connection's own task, which may wait for an append. Quick events of coordinators, and what
+    /// follows from them, are carried out here. Answers to `caller`, the connection of this task, go straight into `own`: a
+    /// channel would wake another thread.
+    pub fn deliver_here(&self, out: &mut Outbox, caller: ConnectionId, own: &mut Connection) {
+        let (groups, transactions) = (&self.senders.groups, &self.senders.transactions);
+        let mut answer = |out: &mut Outbox| {
+            let is_own = |(to, _): &mut (ReplyTo, Reply)| to.connection == caller;
+            for (to, reply) in out.replies.extract_if(.., is_own) {
+                own.settle(to.sequence, reply);
+            }
+            self.answer_all(out);
+        };
+        let mut appends = 0;
+        while !out.is_empty() {
+            answer(out);
+            for post in std::mem::take(&mut out.posts) {
+                match post {
+                    Post::Append(append)
+                        if appends < APPENDS_MAX
+                            && !self.broker.partitions.keeps_waiting(&*append) =>
+                    {
+                        appends += 1;
+                        append.carry_out(self.clock.now(), out);
+                    }
+                    Post::Groups(event) => {
+                        groups.step_or_send(event, &self.clock, out, &mut answer);
+                    }
+                    Post::Transactions(event) => {
+                        transactions.step_or_send(event, &self.clock, out, &mut answer);
+                    }
+                    Post::ShareState(event) => {
+                        let states = &self.senders.share_states;
+                        states.step_or_send(event, &self.clock, out, &mut answer);
+                    }
+                    post => self.post(post),
+                }
+            }
+        }
+    }
+
+    /// Executes one request, and times it where its client has a quota for that.
+    pub fn handle(&self, caller: &Caller, incoming: Incoming, out: &mut Outbox) -> Reply {
+        let quotas = &self.broker.view.quotas;
+        let Some(share) = quotas.timed(caller, &incoming) else {
+            return self.execute(caller, incoming, out);
+        };
+        let begun = self.clock.now().mono;
+        let reply = self.execute(caller, incoming, out);
+        let ended = self.clock.now().mono;
+        quotas.took(&share, ended.since(begun), ended);
+        reply
+    }
+
+    /// Executes one request. Where that panics, its connection is closed behind the answers to earlier requests.
+    fn execute(&self, caller: &Caller, incoming: Incoming, out: &mut Outbox) -> Reply {
+        let (api, version) = (caller.to.api, caller.version());
+        let handle = || milena_broker::handle(&self.broker, caller, incoming, out);
+        let reply = catch_unwind(AssertUnwindSafe(handle))
+            .unwrap_or_else(|_| Reply::Close(format!("{api:?} v{version} broke an invariant")));
+        let kind = RequestKind::of(api, out.is_follower_fetch);
+        let counts = &self.broker.view.counts.requests;
+        counts.came(kind, version, caller.to.connection.0);
+        reply
+    }
+
+    fn answer_all(&self, out: &mut Outbox) {
+        if out.replies.is_empty() {
+            return;
+        }
+        self.connections.answer(out.replies.drain(..));
+    }
+
+    /// Where a refused client is to be logged now: how often it was refused since the last line about its address.
+    pub fn client_error_is_due(&self, address: IpAddr) -> Option<u64> {
+        self.client_errors.count(address, self.clock.now().mono)
+    }
+
+    /// Gives a connection the reply to its request.
+    pub fn answer(&self, to: ReplyTo, reply: Reply) {
+        self.connections.answer([(to, reply)].into_iter());
+    }
+
+    /// Sends to a mailbox. One that has ended takes nothing more: the node is stopping.
+    pub fn post(&self, post: Post) {
+        let senders = &self.senders;
+        match post {
+            Post::Quorum(event) => send(senders.quorum.send(event)),
+            Post::Metadata(event) => send(senders.metadata.send(event)),
+            Post::Groups(event) => senders.groups.send(event),
+            Post::Transactions(event) => senders.transactions.send(event),
+            Post::ShareState(event) => senders.share_states.send(event),
+            Post::Lifecycle(event) => send(senders.lifecycle.send(event)),
+            Post::ToController(event) => send(senders.to_controller.send(event)),
+            Post::Chore(chore) => send(senders.chores.send(chore)),
+            Post::Cleaner(event) => send(senders.cleaner.send(event)),
+            Post::Moves(event) => send(senders.moves.send(event)),
+            Post::Followers(event) => send(senders.followers.send(event)),
+            Post::CatchUp(event) => send(senders.catch_up.send(event)),
+            Post::InSync(event) => send(senders.insync.send(event)),
+            Post::Survey(event) => send(senders.survey.send(event)),
+            Post::Append(append) => {
+                // An append to a partition that is not here is refused at once.
+                let aside = Aside::Directory(append.dir().unwrap_or_default());
+                self.run_aside(aside, Work::Append(append));
+            }
+            Post::Large(answer) => self.run_aside(Aside::Large, Work::Large(answer)),
+            Post::Call(call) => send(senders.calls_in(call.lane).send(Some(*call))),
+            Post::WaiterDeadline => send(senders.waiters.send(true)),
+            Post::BrokerEpoch(epoch) => self.broker.view.set_broker_epoch(epoch),
+            Post::Unfenced => {
+                // The first client meets the stores that the metadata names, not those of the properties file.
+                crate::certificates::refresh(self);
+                self.served.send_replace(true);
+                send(senders.life.send(Life::Ready));
+            }
+            Post::Left => send(senders.life.send(Life::Left)),
+            Post::Halt(why) => {
+                tracing::error!("the node stops: {why}");
+                send(senders.life.send(Life::Halt));
+            }
+        }
+    }
+}
+
+impl Home for Edge {
+    fn answer(&self, answer: PeerAnswer) {
+        self.post(answer.into_post());
+    }
+
+    fn resolve(&self, peer: &PeerAddress) -> Option<(String, u16)> {
+        self.broker.view.resolve_peer(peer)
+    }
+
+    fn client_id(&self, lane: Lane) -> String {
+        lane.client_id(self.broker.view.node())
+    }
+
+    fn socket_options(&self, lane: Lane) -> SocketOptions {
+        SocketOptions::to_peer(self.broker.view.layers().current(), lane)
+    }
+
+    fn tls(&self, lane: Lane) -> Option<Arc<ClientTls>> {
+        self.certificates.to_peer(lane)
+    }
+
+    fn login(&self, host: &str, lane: Lane) -> Option<Box<dyn Login>> {
+        self.broker.view.login_to(host, lane, self.clock.now())
+    }
+
+    fn clock(&self) -> Clock {
+        self.clock
+    }
+
+    fn count(&self, lane: Lane, event: LinkEvent) {
+        if lane != Lane::Quorum {
+            return;
+        }
+        let counts = self.broker.view.counts.quorum_channel();
+        match event {
+            LinkEvent::Opened => {
+                counts.connected.one();
+                counts.connections.add(1);
+            }
+            LinkEvent::Closed => {
+                counts.closed.one();
+                counts.connections.add(-1);
+            }
+            LinkEvent::Asked => counts.requests.one(),
+            LinkEvent::Answered => counts.responses.one(),
+            LinkEvent::Received(bytes) => counts.bytes_in.add(bytes as u64),
+            LinkEvent::Sent(bytes) => counts.bytes_out.add(bytes as u64),
+        }
+    }
+}
+
+/// A mailbox that has ended takes nothing more: the node is stopping, and nobody waits for the event.
+fn send<E>(result: Result<(), E>) {
+    let _ = result;
+}

@@ -1,0 +1,326 @@
+//! One connection to a peer in one lane: a socket around a [`Link`], which decides what goes over it.
+
+use std::future::poll_fn;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+
+use bytes::{Buf, Bytes};
+use milena_broker::{AskedBy, PeerCall, Unanswered};
+use milena_connection::{Closed, Do, Link, LoginStep, LoginWork};
+use milena_tls::ClientTls;
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
+use tokio::net::tcp::ReadHalf;
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::sync::oneshot;
+use tokio_rustls::TlsConnector;
+use tracing::{debug, info};
+
+use crate::clock::Clock;
+use crate::handshake::reason;
+use crate::peers::{Calls, Home, LinkEvent, Target, sleep_until};
+use crate::threads::try_spawn;
+use crate::tls::Tls;
+
+/// Serves the calls to a peer until none has come for long. Calls that come while the connection is being closed go back to the
+/// dispatcher, by `returned`.
+pub async fn serve(
+    home: Arc<dyn Home>,
+    returned: Calls,
+    target: Target,
+    mut calls: UnboundedReceiver<PeerCall>,
+) {
+    let options = target.2.link_options(home.client_id(target.2));
+    let task = Task {
+        clock: home.clock(),
+        link: Link::new(options, None),
+        socket: Socket::None,
+        login: None,
+        is_logged: false,
+        is_open: false,
+        home,
+        target,
+    };
+    task.run(&mut calls).await;
+    calls.close();
+    while let Ok(call) = calls.try_recv() {
+        // The dispatcher is gone where the node stops.
+        returned.send(Some(call)).ok();
+    }
+}
+
+struct Task {
+    home: Arc<dyn Home>,
+    clock: Clock,
+    target: Target,
+    link: Link<AskedBy>,
+    socket: Socket,
+    /// What the login waits for, on a thread of its own.
+    login: Option<oneshot::Receiver<Result<LoginStep, String>>>,
+    /// Whether it is logged already that this peer can or can't be reached.
+    is_logged: bool,
+    /// Whether it is counted as open.
+    is_open: bool,
+}
+
+impl Task {
+    async fn run(mut self, calls: &mut UnboundedReceiver<PeerCall>) {
+        self.serve(calls).await;
+        self.disconnect();
+    }
+
+    async fn serve(&mut self, calls: &mut UnboundedReceiver<PeerCall>) {
+        while self.carry_out() {
+            self.count_bytes();
+            let deadline = self.link.deadline();
+            tokio::select! {
+                call = calls.recv() => match call {
+                    Some(call) => {
+                        self.home.count(self.target.2, LinkEvent::Asked);
+                        self.link.call(call.into_call(), self.clock.now().mono);
+                    }
+                    None => return,
+                },
+                transferred = self.socket.transfer(&mut self.link, self.clock) => if let Err(error) = transferred {
+                    self.on_error(&error);
+                },
+                step = told(&mut self.login) => {
+                    self.login = None;
+                    self.link.go_on(step, self.clock.now().mono);
+                }
+                () = sleep_until(self.clock, deadline) => {}
+            }
+        }
+    }
+
+    /// Carries out what the link asks for. False where the connection was unused for long.
+    fn carry_out(&mut self) -> bool {
+        while let Some(next) = self.link.poll(self.clock.now().mono) {
+            match next {
+                Do::Connect => self.connect(),
+                Do::Opened(_) => {
+                    (self.is_logged, self.is_open) = (true, true);
+                    self.home.count(self.target.2, LinkEvent::Opened);
+                }
+                Do::LogIn(work) => self.log_in(work),
+                Do::Answer(by, result) => {
+                    if result.is_ok() {
+                        self.home.count(self.target.2, LinkEvent::Answered);
+                    }
+                    self.home.answer(by.told(result));
+                }
+                Do::Close(Closed::Unused) => return false,
+                Do::Close(why) => {
+                    self.disconnect();
+                    self.log_end(&why);
+                }
+            }
+        }
+        true
+    }
+
+    fn connect(&mut self) {
+        let (host, port, lane) = self.target.clone();
+        let options = self.home.socket_options(lane);
+        let tls = self.home.tls(lane);
+        // Certificates and logins may have changed since the last connection.
+        self.link.log_in_by(self.home.login(&host, lane));
+        self.socket = Socket::Opening(Box::pin(async move {
+            let stream = options.connect(&host, port).await?;
+            let Some(tls) = tls else {
+                return Ok((stream, None));
+            };
+            let name = ClientTls::server_name(&host).map_err(io::Error::other)?;
+            let shaken = TlsConnector::from(tls.config()).connect(name, stream).await;
+            let shaken = shaken.map_err(|error| io::Error::new(error.kind(), reason(&error)))?;
+            let (stream, session) = shaken.into_inner();
+            Ok((stream, Some(Box::new(Tls::new(session.into())))))
+        }));
+    }
+
+    fn log_in(&mut self, work: LoginWork) {
+        let (done, told) = oneshot::channel();
+        self.login = Some(told);
+        // Where no thread can be started the receiver hears of it.
+        let _ = try_spawn("login", move || drop(done.send(work.carry_out())));
+    }
+
+    fn disconnect(&mut self) {
+        self.count_bytes();
+        (self.socket, self.login) = (Socket::None, None);
+        if std::mem::take(&mut self.is_open) {
+            self.home.count(self.target.2, LinkEvent::Closed);
+        }
+    }
+
+    fn count_bytes(&mut self) {
+        if let Socket::Open(open) = &mut self.socket {
+            let moved = std::mem::take(&mut open.moved);
+            for event in [LinkEvent::Received(moved.0), LinkEvent::Sent(moved.1)] {
+                self.home.count(self.target.2, event);
+            }
+        }
+    }
+
+    fn on_error(&mut self, error: &io::Error) {
+        self.disconnect();
+        self.log_end(error);
+        let why = match error.kind() {
+            io::ErrorKind::ConnectionRefused => Unanswered::Refused,
+            _ => Unanswered::Unreachable,
+        };
+        self.link.ended(why, self.clock.now().mono);
+    }
+
+    fn log_end(&mut self, why: &dyn std::fmt::Display) {
+        let (host, port, lane) = &self.target;
+        let peer = format_args!("{host}:{port} ({lane:?})");
+        match std::mem::replace(&mut self.is_logged, true) {
+            true => debug!(peer, "connection ended: {why}"),
+            false => info!(peer, "no connection: {why}"),
+        }
+    }
+}
+
+/// Comes with what a login has waited for. May be dropped and asked again.
+async fn told(
+    login: &mut Option<oneshot::Receiver<Result<LoginStep, String>>>,
+) -> Result<LoginStep, String> {
+    match login {
+        Some(told) => told
+            .await
+            .unwrap_or_else(|_| Err("no thread is left for the login".into())),
+        None => std::future::pending().await,
+    }
+}
+
+type Opened = (TcpStream, Option<Box<Tls>>);
+
+enum Socket {
+    None,
+    Opening(Pin<Box<dyn Future<Output = io::Result<Opened>> + Send>>),
+    Open(Open),
+}
+
+/// A socket, and the bytes of the last frame that it has not taken yet.
+struct Open {
+    stream: TcpStream,
+    /// `None` for a listener without TLS.
+    tls: Option<Box<Tls>>,
+    unsent: Bytes,
+    /// Bytes that were received and sent, and are not counted yet.
+    moved: (usize, usize),
+}
+
+impl Socket {
+    /// Sends and receives, until the link has to be polled again. Cancel-safe.
+    async fn transfer(&mut self, link: &mut Link<AskedBy>, clock: Clock) -> io::Result<()> {
+        match self {
+            Socket::None => std::future::pending().await,
+            Socket::Opening(opening) => {
+                let (stream, tls) = opening.await?;
+                let unsent = Bytes::new();
+                *self = Socket::Open(Open {
+                    stream,
+                    tls,
+                    unsent,
+                    moved: (0, 0),
+                });
+                link.connected(clock.now().mono);
+                Ok(())
+            }
+            Socket::Open(open) => open.transfer(link, clock).await,
+        }
+    }
+}
+
+impl Open {
+    async fn transfer(&mut self, link: &mut Link<AskedBy>, clock: Clock) -> io::Result<()> {
+        let (mut reading, writing) = self.stream.split();
+        let (tls, unsent) = (&mut self.tls, &mut self.unsent);
+        let (received, sent) = (&mut self.moved.0, &mut self.moved.1);
+        loop {
+            let is_full = match tls {
+                None => write_some(writing.as_ref(), unsent, link, sent)?,
+                Some(tls) => encrypt_some(tls, writing.as_ref(), unsent, link, sent)?,
+            };
+            tokio::select! {
+                read = read_some(&mut reading, tls, link) => {
+                    let read = read?;
+                    *received += read;
+                    if read == 0 {
+                        let why = "it closed the connection";
+                        return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
+                    }
+                    link.received(clock.now().mono);
+                    return Ok(());
+                }
+                ready = writing.writable(), if is_full => ready?,
+            }
+        }
+    }
+}
+
+async fn read_some(
+    reading: &mut ReadHalf<'_>,
+    tls: &mut Option<Box<Tls>>,
+    link: &mut Link<AskedBy>,
+) -> io::Result<usize> {
+    match tls {
+        None => reading.read_buf(link.buffer()).await,
+        Some(tls) => poll_fn(|context| tls.poll_read(reading, context, link.buffer())).await,
+    }
+}
+
+/// Writes as much as the socket takes. True where something is left.
+fn write_some(
+    socket: &TcpStream,
+    unsent: &mut Bytes,
+    link: &mut Link<AskedBy>,
+    sent: &mut usize,
+) -> io::Result<bool> {
+    loop {
+        if !take_unsent(unsent, link) {
+            return Ok(false);
+        }
+        match socket.try_write(unsent) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Ok(count) => {
+                unsent.advance(count);
+                *sent += count;
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(true),
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// As [`write_some`], through TLS.
+fn encrypt_some(
+    tls: &mut Tls,
+    socket: &TcpStream,
+    unsent: &mut Bytes,
+    link: &mut Link<AskedBy>,
+    sent: &mut usize,
+) -> io::Result<bool> {
+    loop {
+        if !tls.flush(socket)? {
+            return Ok(true);
+        }
+        if !take_unsent(unsent, link) {
+            return Ok(false);
+        }
+        let count = tls.encrypt(&[IoSlice::new(unsent)])?;
+        unsent.advance(count);
+        *sent += count;
+    }
+}
+
+/// Whether there is something to write.
+fn take_unsent(unsent: &mut Bytes, link: &mut Link<AskedBy>) -> bool {
+    if unsent.is_empty() {
+        *unsent = link.poll_transmit().unwrap_or_default();
+    }
+    !unsent.is_empty()
+}

@@ -1,0 +1,437 @@
+//! Accepts connections on one address.
+
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_broker::{ClientEnd, Lane, ListenerKind, Post};
+use milena_config::NodeConfig;
+use rustix::io::Errno;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::Instant;
+use tracing::{debug, warn};
+
+use crate::admission::{Limits, NotAdmitted, Ticket, named_hosts};
+use crate::connection::{Peer, serve};
+use crate::connection_rates::Rates;
+use crate::connections::Opened;
+use crate::edge::Edge;
+use crate::excess::is_protected;
+use crate::handshake::{self, Accepted, LOGIN_MAX, Refused};
+use crate::network_threads;
+
+/// After a failed accept (no descriptors left), and between two looks for a place, so that neither is tried in a tight loop.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// The length of a listener's queue: the system shortens it to its own.
+const BACKLOG: i32 = i32::MAX;
+
+/// What is asked of the system for sockets, where the configuration differs from Kafka's defaults. Those are not asked for: the
+/// system's own buffers grow with the need, 100 KiB would keep them from it, and its own queue is longer.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SocketOptions {
+    /// `socket.listen.backlog.size`.
+    backlog: Option<i32>,
+    /// `socket.send.buffer.bytes`; −1 is the system's.
+    send_bytes: Option<usize>,
+    /// `socket.receive.buffer.bytes`; −1 is the system's.
+    receive_bytes: Option<usize>,
+}
+
+impl SocketOptions {
+    pub fn of(config: &NodeConfig) -> SocketOptions {
+        let changed = |key| (!config.has_default(key)).then(|| config.int(key));
+        let bytes = |key| changed(key).and_then(|value| usize::try_from(value).ok());
+        SocketOptions {
+            backlog: changed("socket.listen.backlog.size"),
+            send_bytes: bytes("socket.send.buffer.bytes"),
+            receive_bytes: bytes("socket.receive.buffer.bytes"),
+        }
+    }
+
+    /// The options of a connection that this node opens: fetchers have `replica.socket.receive.buffer.bytes`.
+    pub fn to_peer(config: &NodeConfig, lane: Lane) -> SocketOptions {
+        let key = "replica.socket.receive.buffer.bytes";
+        let is_set = matches!(lane, Lane::Fetch(_) | Lane::CatchUp(_)) && !config.has_default(key);
+        let bytes = is_set.then(|| usize::try_from(config.int(key)).ok());
+        SocketOptions {
+            receive_bytes: bytes.flatten(),
+            ..SocketOptions::default()
+        }
+    }
+
+    /// It has no time limit of its own: the link gives the attempt up.
+    pub async fn connect(&self, host: &str, port: u16) -> io::Result<TcpStream> {
+        let stream = milena_http_client::connect_tcp(host, port, Duration::MAX).await?;
+        self.apply(&stream)?;
+        Ok(stream)
+    }
+
+    /// A listener's connections have what it has.
+    fn apply(&self, socket: impl AsFd) -> io::Result<()> {
+        let socket = socket.as_fd();
+        sockopt::set_tcp_nodelay(socket, true)?;
+        if let Some(bytes) = self.send_bytes {
+            sockopt::set_socket_send_buffer_size(socket, bytes)?;
+        }
+        if let Some(bytes) = self.receive_bytes {
+            sockopt::set_socket_recv_buffer_size(socket, bytes)?;
+        }
+        Ok(())
+    }
+}
+
+/// Binds a listener. This comes first at a start, so that a port in use is reported at once.
+pub fn bind(host: &str, port: u16, options: SocketOptions) -> io::Result<std::net::TcpListener> {
+    let listener = match host {
+        "" | "0.0.0.0" | "::" => bind_all(port)?,
+        host => std::net::TcpListener::bind((host, port))?,
+    };
+    listener.set_nonblocking(true)?;
+    options.apply(&listener)?;
+    if let Some(backlog) = options.backlog {
+        // A second call changes the length of the queue.
+        rustix::net::listen(&listener, backlog)?;
+    }
+    Ok(listener)
+}
+
+/// Binds to all addresses of this machine, IPv4 and IPv6, as a JVM does.
+fn bind_all(port: u16) -> io::Result<std::net::TcpListener> {
+    let (family, kind) = (AddressFamily::INET6, SocketType::STREAM);
+    let Ok(socket) = rustix::net::socket_with(family, kind, SocketFlags::CLOEXEC, None) else {
+        return std::net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, port));
+    };
+    sockopt::set_ipv6_v6only(&socket, false)?;
+    sockopt::set_socket_reuseaddr(&socket, true)?;
+    match rustix::net::bind(&socket, &SocketAddr::from((Ipv6Addr::UNSPECIFIED, port))) {
+        Err(Errno::ADDRNOTAVAIL) => std::net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)),
+        bound => {
+            bound?;
+            rustix::net::listen(&socket, BACKLOG)?;
+            Ok(socket.into())
+        }
+    }
+}
+
+/// Accepts connections until the task is ended. As in Kafka, a broker's listener begins once the broker is unfenced.
+pub async fn accept(listener: std::net::TcpListener, index: usize, edge: Arc<Edge>) {
+    let listener = match TcpListener::from_std(listener) {
+        Ok(listener) => listener,
+        Err(error) => return edge.post(Post::Halt(format!("a listener can't be used: {error}"))),
+    };
+    // Host names in max.connections.per.ip.overrides are looked up before the first connection comes.
+    edge.host_names
+        .look_up(named_hosts(edge.broker.view.layers().current()));
+    if edge.broker.view.listener_kind(index) == ListenerKind::Broker {
+        edge.until_served().await;
+    }
+    loop {
+        match listener.accept().await {
+            Ok((stream, address)) => {
+                // An IPv4 address may come in the form of IPv6.
+                let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+                start(stream, address, index, &edge).await;
+            }
+            Err(error) => {
+                log_accept_error(&edge, &error.to_string());
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
+async fn start(stream: TcpStream, address: SocketAddr, listener: usize, edge: &Arc<Edge>) {
+    let ticket = match edge.broker.view.listener_kind(listener) {
+        ListenerKind::Controller => admit_to_quorum(address, listener, edge).await,
+        ListenerKind::Broker => admit(address, listener, edge).await,
+    };
+    let ticket = match ticket {
+        Ok(ticket) => ticket,
+        Err(NotAdmitted::Rate(pause)) => return refuse_after(pause, stream, address, edge),
+        Err(NotAdmitted::Files) => {
+            return log_accept_error(
+                edge,
+                "this process may not have more open files (ulimit -n)",
+            );
+        }
+        Err(_) => {
+            return debug!(peer = %address, "connection closed: its address already has max.connections.per.ip connections");
+        }
+    };
+    let edge = edge.clone();
+    network_threads::spawn(async move {
+        let login_ends = Instant::now() + LOGIN_MAX;
+        if let Some(accepted) = accept_tls(stream, address, listener, &edge).await {
+            serve_accepted(accepted, address, listener, login_ends, edge).await;
+        }
+        drop(ticket);
+    });
+}
+
+/// Makes the TLS handshake, where the listener has TLS. `None` where the client is refused.
+async fn accept_tls(
+    stream: TcpStream,
+    address: SocketAddr,
+    listener: usize,
+    edge: &Edge,
+) -> Option<Accepted> {
+    let Some(tls) = edge.certificates.of_listener(listener) else {
+        return Some(Accepted {
+            stream,
+            tls: None,
+            certificate_name: None,
+        });
+    };
+    let view = &edge.broker.view;
+    let has_sasl = view
+        .layers()
+        .current()
+        .takes_logins(view.listener_name(listener));
+    // Boxed, since it is large and not needed any more when requests are served.
+    let why = match Box::pin(handshake::accept(stream, &tls, has_sasl)).await {
+        Ok(accepted) => return Some(accepted),
+        Err(Refused::Gone) => return None,
+        Err(Refused::Because(why)) => why,
+    };
+    edge.connections.refused(listener);
+    if let Some(count) = edge.client_error_is_due(address.ip()) {
+        let listener = edge.broker.view.listener_name(listener);
+        let why = why.escape_debug();
+        warn!(peer = %address, listener, count, "connection refused: {why}");
+    }
+    None
+}
+
+async fn serve_accepted(
+    accepted: Accepted,
+    address: SocketAddr,
+    listener: usize,
+    login_ends: Instant,
+    edge: Arc<Edge>,
+) {
+    let Opened {
+        id,
+        answers,
+        traffic,
+    } = edge.connections.open(listener);
+    traffic.last_request.set(edge.clock.now().mono);
+    let view = &edge.broker.view;
+    let session = view.begin_session(listener, address.ip(), accepted.certificate_name);
+    let login_ends = session.has_login().then_some(login_ends);
+    if accepted.tls.is_some() && login_ends.is_none() {
+        traffic.logins.add(1); // by the handshake
+    }
+    // A connection that has ended already needs no answer.
+    let own = accepted.stream.local_addr().unwrap_or(address);
+    let end = ClientEnd {
+        connection: id,
+        host: address.ip(),
+        port: address.port(),
+        arrived_at: own.ip().to_canonical(),
+        listener,
+        session,
+    };
+    let peer = Peer {
+        address,
+        end,
+        login_ends,
+        traffic,
+    };
+    serve(accepted.stream, accepted.tls, peer, edge, answers).await;
+}
+
+/// Refuses a connection of an address that opens too many in a second. It is closed after a pause, so that the client does not
+/// connect again at once.
+fn refuse_after(pause: Duration, stream: TcpStream, peer: SocketAddr, edge: &Edge) {
+    debug!(%peer, ?pause, "connection refused: its address opens too many connections in a second");
+    if let Some(ticket) = edge.admission.refuse() {
+        tokio::spawn(async move {
+            tokio::time::sleep(pause).await;
+            drop((stream, ticket));
+        });
+    }
+}
+
+fn log_accept_error(edge: &Edge, why: &str) {
+    if let Some(count) = edge.accept_errors.count((), edge.clock.now().mono) {
+        warn!(count, "connections were refused: {why}");
+    }
+}
+
+/// A controller's listener has only the limits that name it, so that those for clients keep no node out.
+async fn admit_to_quorum(
+    address: SocketAddr,
+    listener: usize,
+    edge: &Edge,
+) -> Result<Ticket, NotAdmitted> {
+    let own = |key: &str| {
+        let name = edge.broker.view.listener_name(listener).to_lowercase();
+        let layers = edge.broker.view.layers();
+        let set = layers.current().originals();
+        let text = set.get(&format!("listener.name.{name}.{key}"))?;
+        text.trim().parse::<u32>().ok()
+    };
+    let rates = Rates {
+        of_listener: own("max.connection.creation.rate").map(f64::from),
+        ..Rates::default()
+    };
+    wait_for_turn(address, listener, &rates, edge).await?;
+    let most = || own("max.connections").map_or(usize::MAX, |most| most as usize);
+    wait_for_room(|| edge.admission.admit_to_quorum(listener, most())).await
+}
+
+/// Waits until the connection is within the limits. As in Kafka, the listener accepts no other connection meanwhile.
+async fn admit(
+    address: SocketAddr,
+    listener: usize,
+    edge: &Arc<Edge>,
+) -> Result<Ticket, NotAdmitted> {
+    let name = edge.broker.view.listener_name(listener);
+    let is_protected = is_protected(edge, listener);
+    let rates = {
+        let (view, layers) = (&edge.broker.view, edge.broker.view.layers());
+        let of_address = view.quotas.connection_rate(address.ip());
+        Rates::of(layers.current(), name, is_protected, of_address)
+    };
+    wait_for_turn(address, listener, &rates, edge).await?;
+    let admit = || {
+        let layers = edge.broker.view.layers();
+        let config = layers.current();
+        edge.host_names.look_up(named_hosts(config));
+        let limits = Limits::of(config, &edge.host_names, address.ip(), name, is_protected);
+        edge.admission.admit(address.ip(), listener, &limits)
+    };
+    wait_for_room(admit).await
+}
+
+async fn wait_for_turn(
+    address: SocketAddr,
+    listener: usize,
+    rates: &Rates,
+    edge: &Edge,
+) -> Result<(), NotAdmitted> {
+    let (counted, now) = (&edge.connection_rates, edge.clock.now().mono);
+    let turn = counted.count(address.ip(), listener, rates, now);
+    match turn.map_err(NotAdmitted::Rate)? {
+        Duration::ZERO => {}
+        pause => tokio::time::sleep(pause).await,
+    }
+    Ok(())
+}
+
+async fn wait_for_room(
+    admit: impl Fn() -> Result<Ticket, NotAdmitted>,
+) -> Result<Ticket, NotAdmitted> {
+    loop {
+        match admit() {
+            Err(NotAdmitted::Total) => tokio::time::sleep(ACCEPT_PAUSE).await,
+            admitted => return admitted,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use milena_config::Properties;
+
+    fn options(extra: &[(&str, &str)]) -> SocketOptions {
+        SocketOptions::of(&config(extra))
+    }
+
+    fn config(extra: &[(&str, &str)]) -> NodeConfig {
+        let mut properties = Properties::from_iter([
+            ("process.roles", "broker,controller"),
+            ("node.id", "1"),
+            ("controller.listener.names", "CONTROLLER"),
+            (
+                "listeners",
+                "PLAINTEXT://localhost:0,CONTROLLER://localhost:0",
+            ),
+            ("controller.quorum.bootstrap.servers", "localhost:9093"),
+        ]);
+        for (key, value) in extra {
+            properties.set(*key, *value);
+        }
+        NodeConfig::from_properties(&properties).expect("good").0
+    }
+
+    fn run<T>(task: impl Future<Output = T>) -> T {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build();
+        runtime.expect("a runtime").block_on(task)
+    }
+
+    #[test]
+    fn buffers_are_the_systems_unless_they_are_set() {
+        let set = options(&[
+            ("socket.send.buffer.bytes", "40000"),
+            ("socket.receive.buffer.bytes", "30000"),
+        ]);
+        assert_eq!(
+            (set.send_bytes, set.receive_bytes),
+            (Some(40_000), Some(30_000))
+        );
+        let unset = options(&[("socket.send.buffer.bytes", "-1")]);
+        assert_eq!((unset.send_bytes, unset.receive_bytes), (None, None));
+        let listener = bind("127.0.0.1", 0, set).expect("a listener");
+        let address = listener.local_addr().expect("bound");
+        let _client = std::net::TcpStream::connect(address).expect("connected");
+        listener.set_nonblocking(false).expect("a socket");
+        let (stream, _) = listener.accept().expect("accepted");
+        // Linux doubles what is asked for.
+        let send = sockopt::socket_send_buffer_size(&stream);
+        assert_eq!(send.expect("told"), 80_000);
+        let receive = sockopt::socket_recv_buffer_size(&stream);
+        assert_eq!(receive.expect("told"), 60_000);
+        assert!(stream.nodelay().expect("told"), "an answer waits for none");
+    }
+
+    #[test]
+    fn fetchers_have_a_receive_buffer_of_their_own() {
+        let config = config(&[("replica.socket.receive.buffer.bytes", "20000")]);
+        let received = |lane| {
+            run(async {
+                let listener = TcpListener::bind("127.0.0.1:0").await.expect("a listener");
+                let port = listener.local_addr().expect("bound").port();
+                let options = SocketOptions::to_peer(&config, lane);
+                let stream = options.connect("127.0.0.1", port).await.expect("connected");
+                sockopt::socket_recv_buffer_size(&stream).expect("told")
+            })
+        };
+        // Linux doubles what is asked for.
+        assert_eq!(received(Lane::Fetch(1)), 40_000);
+        assert!(received(Lane::Quorum) > 40_000);
+    }
+
+    #[test]
+    fn a_listener_without_host_takes_both_kinds_of_addresses() {
+        for host in ["", "0.0.0.0"] {
+            let listener = bind(host, 0, SocketOptions::default()).expect("a listener");
+            let port = listener.local_addr().expect("bound").port();
+            for address in ["127.0.0.1", "::1"] {
+                // A machine may have no IPv6.
+                if std::net::TcpListener::bind((address, 0)).is_ok() {
+                    let client = std::net::TcpStream::connect((address, port));
+                    assert!(client.is_ok(), "{host:?} {address}: {client:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_short_queue_leaves_connections_outside() {
+        let set = options(&[("socket.listen.backlog.size", "1")]);
+        let listener = bind("127.0.0.1", 0, set).expect("a listener");
+        let address = listener.local_addr().expect("bound");
+        let within = Duration::from_millis(300);
+        let tries = (0..8).map(|_| std::net::TcpStream::connect_timeout(&address, within));
+        let connected = tries.filter_map(Result::ok).collect::<Vec<_>>();
+        assert!((1..8).contains(&connected.len()), "{}", connected.len());
+    }
+}

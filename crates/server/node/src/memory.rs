@@ -1,0 +1,69 @@
+//! `queued.max.request.bytes`: how much memory all requests may take together while they are received and executed. Small requests,
+//! which fit into what a connection reads ahead, are not counted: so heartbeats and fetches never wait for large requests.
+
+use std::sync::Arc;
+
+use milena_config::NodeConfig;
+use milena_connection::{Input, READ_AHEAD_BYTES};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// The memory for requests, shared by connections.
+#[derive(Clone, Default)]
+pub struct RequestMemory(Option<Arc<Semaphore>>, usize);
+
+impl RequestMemory {
+    pub fn of(config: &NodeConfig) -> RequestMemory {
+        let bytes = usize::try_from(config.long("queued.max.request.bytes")).unwrap_or(0);
+        let bytes = bytes.min(Semaphore::MAX_PERMITS);
+        RequestMemory((bytes > 0).then(|| Arc::new(Semaphore::new(bytes))), bytes)
+    }
+
+    /// How much there is, and how much of it is free; `None` without a limit.
+    pub fn seen(&self) -> Option<(usize, usize)> {
+        let free = self.0.as_ref()?.available_permits();
+        Some((self.1, free))
+    }
+
+    pub fn claim(&self) -> Claim {
+        Claim {
+            memory: self.clone(),
+            held: None,
+        }
+    }
+}
+
+/// The memory that is reserved for the request of one connection.
+pub struct Claim {
+    memory: RequestMemory,
+    held: Option<OwnedSemaphorePermit>,
+}
+
+impl Claim {
+    /// Frees the memory of an earlier request. Returns how much has to be reserved before more of the current one is read.
+    pub fn missing(&mut self, input: &Input) -> u32 {
+        if self.memory.0.is_none() {
+            return 0;
+        }
+        let bytes = input.frame_bytes().unwrap_or(0) as u32;
+        if self
+            .held
+            .as_ref()
+            .is_some_and(|held| held.num_permits() != bytes as usize)
+        {
+            self.held = None;
+        }
+        let is_small = bytes as usize <= READ_AHEAD_BYTES;
+        match self.held.is_some() || is_small || input.has_frame() {
+            true => 0,
+            false => bytes,
+        }
+    }
+
+    /// Waits until this much is free, and reserves it.
+    pub async fn take(&mut self, bytes: u32) {
+        if let Some(memory) = &self.memory.0 {
+            // The semaphore is never closed.
+            self.held = memory.clone().acquire_many_owned(bytes).await.ok();
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Sends this node's numbers to a collector, by OpenTelemetry's protocol over HTTP. Its own variables say where to; without an
+//! endpoint nothing is sent.
+
+mod settings;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_base::{LogLimit, NoRoom, Timestamp};
+use milena_http_client::{Client, Method, Options, Request};
+use milena_telemetry::Export;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, sleep_until};
+use tracing::{info, warn};
+
+use crate::edge::Edge;
+use settings::Settings;
+
+/// Where the collector is away, it is tried again after this time, until the next push is due.
+const AGAIN_AFTER: Duration = Duration::from_secs(5);
+const CONTENT_TYPE: &str = "application/x-protobuf";
+
+/// Sends from time to time until the node stops.
+pub async fn watch(edge: Arc<Edge>) {
+    let node = edge.broker.view.node().0.to_string();
+    let settings = match Settings::read(&|name| std::env::var(name).ok(), &node) {
+        Ok(Some(settings)) => Arc::new(settings),
+        Ok(None) => return,
+        Err(why) => return warn!("no metrics are sent: {why}"),
+    };
+    info!("metrics are sent to {}", settings.url.authority());
+    let client = Client::new(Options {
+        tls: settings.tls.clone(),
+        ..Options::default()
+    });
+    let started = edge.clock.now().wall;
+    let failures = LogLimit::new(1, NoRoom::Log);
+    let mut due = Instant::now();
+    loop {
+        due = (due + settings.interval).max(Instant::now());
+        sleep_until(due).await;
+        let (from, to) = (edge.clone(), settings.clone());
+        let push = spawn_blocking(move || collect(&from, &to, started)).await;
+        // One that panics is logged already, and the next one may do better.
+        let mut push = push.unwrap_or_default();
+        let next = due + settings.interval;
+        while let Err(why) = send(&client, &mut push, &settings).await {
+            if let Some(count) = failures.count((), edge.clock.now().mono) {
+                let to = settings.url.authority();
+                warn!(count, "metrics can't be sent to {to}: {why}");
+            }
+            // The next push has all that this one has.
+            if push.is_empty() || Instant::now() + AGAIN_AFTER >= next {
+                break;
+            }
+            sleep(AGAIN_AFTER).await;
+        }
+    }
+}
+
+/// What is to be sent: a request after the other.
+type Requests = VecDeque<Bytes>;
+
+fn collect(edge: &Edge, settings: &Settings, started: Timestamp) -> Requests {
+    let now = edge.clock.now();
+    let mut export = Export::new(&settings.resource, started, now.wall);
+    edge.show_metrics(Vec::new(), &mut export);
+    let (requests, left_out) = export.end();
+    if left_out > 0 {
+        warn!(
+            "{left_out} series are not sent to the collector: metrics.exclude can leave out others"
+        );
+    }
+    requests.into_iter().map(Bytes::from).collect()
+}
+
+/// Sends what is left of a push. What the collector has, or will not take at any time, is left no more.
+async fn send(client: &Client, push: &mut Requests, settings: &Settings) -> Result<(), String> {
+    while let Some(body) = push.front() {
+        let mut request = Request::new(Method::POST, settings.url.clone())
+            .header("Content-Type", CONTENT_TYPE)
+            .body(body.clone())
+            .timeout(settings.patience);
+        for (name, value) in &settings.headers {
+            request = request.secret_header(name, value.reveal());
+        }
+        let response = client
+            .send(request)
+            .await
+            .map_err(|error| error.to_string())?;
+        let status = response.status().as_u16();
+        // Only the status matters. Reading the body lets the next request reuse the connection.
+        let _ = response.bytes().await;
+        match status {
+            200..300 => drop(push.pop_front()),
+            429 | 502..=504 => return Err(format!("it answers with status {status}")),
+            _ => {
+                push.clear();
+                return Err(format!("it refuses them with status {status}"));
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,216 @@
+//! OpenTelemetry's variables. They are read once, at the start, and nobody can change them over the wire.
+
+use std::time::Duration;
+
+use milena_auth::Secret;
+use milena_http_client::{Tls, Url};
+use milena_telemetry::Resource;
+
+const INTERVAL_MS: u64 = 60_000;
+const INTERVAL_MS_MIN: u64 = 100;
+const PATIENCE_MS: u64 = 10_000;
+/// Follows an endpoint that is for all kinds of telemetry.
+const PATH: &str = "v1/metrics";
+
+/// Where metrics go, and how.
+pub struct Settings {
+    pub url: Url,
+    pub tls: Tls,
+    pub headers: Vec<(String, Secret)>,
+    pub interval: Duration,
+    /// For a request and its answer.
+    pub patience: Duration,
+    pub resource: Resource,
+}
+
+type Variable<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+impl Settings {
+    /// `None` where there is no endpoint, or it is said that nothing is to be sent. `node` names this node among others.
+    pub fn read(variable: Variable<'_>, node: &str) -> Result<Option<Settings>, String> {
+        let variable = |name: &str| variable(name).filter(|value| !value.trim().is_empty());
+        // What is said of metrics counts before what is said of all telemetry.
+        let of_metrics = |name: &str| {
+            let own = variable(&format!("OTEL_EXPORTER_OTLP_METRICS_{name}"));
+            own.or_else(|| variable(&format!("OTEL_EXPORTER_OTLP_{name}")))
+        };
+        let is = |name: &str, word: &str| {
+            variable(name).is_some_and(|value| value.trim().eq_ignore_ascii_case(word))
+        };
+        if is("OTEL_SDK_DISABLED", "true") || is("OTEL_METRICS_EXPORTER", "none") {
+            return Ok(None);
+        }
+        let own = variable("OTEL_EXPORTER_OTLP_METRICS_ENDPOINT");
+        let of_all = || variable("OTEL_EXPORTER_OTLP_ENDPOINT").map(|base| below(&base));
+        let Some(endpoint) = own.or_else(of_all) else {
+            return Ok(None);
+        };
+        let url = Url::parse(endpoint.trim())
+            .map_err(|why| format!("the endpoint of OTEL_EXPORTER_OTLP_… {why}"))?;
+        if let Some(protocol) = of_metrics("PROTOCOL").filter(|name| name != "http/protobuf") {
+            return Err(format!(
+                "OTEL_EXPORTER_OTLP_PROTOCOL={protocol}: only http/protobuf is spoken"
+            ));
+        }
+        let headers = of_metrics("HEADERS").unwrap_or_default();
+        let millis = |name: &str, value: Option<String>, default: u64| match value {
+            None => Ok(default),
+            Some(text) => { text.trim().parse() }
+                .map_err(|_| format!("{name}={text} is no number of milliseconds")),
+        };
+        let interval = "OTEL_METRIC_EXPORT_INTERVAL";
+        let interval = millis(interval, variable(interval), INTERVAL_MS)?;
+        let patience = millis(
+            "OTEL_EXPORTER_OTLP_TIMEOUT",
+            of_metrics("TIMEOUT"),
+            PATIENCE_MS,
+        )?;
+        Ok(Some(Settings {
+            url,
+            tls: tls(of_metrics("CERTIFICATE")),
+            headers: parse_headers(&headers)?,
+            interval: Duration::from_millis(interval.max(INTERVAL_MS_MIN)),
+            patience: Duration::from_millis(patience.max(1)),
+            resource: resource(&variable, node)?,
+        }))
+    }
+}
+
+fn below(base: &str) -> String {
+    format!("{}/{PATH}", base.trim().trim_end_matches('/'))
+}
+
+fn tls(certificate: Option<String>) -> Tls {
+    let system = milena_http_client::system_properties();
+    Tls::from_keys(move |key| {
+        let configured = |key: &str| {
+            certificate
+                .clone()
+                .filter(|_| key == "ssl.truststore.location")
+        };
+        system.tls_value(&configured, key)
+    })
+}
+
+/// `name=value` with commas between, each value percent-encoded. What is wrong is not repeated: it may be a secret.
+fn pairs(name: &str, text: &str) -> Result<Vec<(String, String)>, String> {
+    let pairs = text.split(',').filter(|pair| !pair.trim().is_empty());
+    let pairs = pairs.map(|pair| {
+        let (key, value) = pair.split_once('=')?;
+        Some((decode(key.trim())?, decode(value.trim())?))
+    });
+    let pairs: Option<_> = pairs.collect();
+    pairs.ok_or_else(|| format!("{name} is not of the form name=value,name=value"))
+}
+
+fn decode(text: &str) -> Option<String> {
+    let mut bytes = Vec::with_capacity(text.len());
+    let mut rest = text.as_bytes();
+    while let Some((byte, after)) = rest.split_first() {
+        rest = after;
+        if *byte != b'%' {
+            bytes.push(*byte);
+            continue;
+        }
+        let (digits, after) = rest.split_at_checked(2)?;
+        let digits = str::from_utf8(digits).ok()?;
+        bytes.push(u8::from_str_radix(digits, 16).ok()?);
+        rest = after;
+    }
+    String::from_utf8(bytes).ok()
+}
+
+fn parse_headers(headers: &str) -> Result<Vec<(String, Secret)>, String> {
+    const NAME: &str = "OTEL_EXPORTER_OTLP_HEADERS";
+    let mut parsed = Vec::new();
+    for (name, value) in pairs(NAME, headers)? {
+        let is_name = !name.is_empty()
+            && name
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+        if !is_name || value.contains(|c: char| c.is_control()) {
+            return Err(format!(
+                "{NAME} has a name or value that no header can have"
+            ));
+        }
+        parsed.push((name, value.into()));
+    }
+    Ok(parsed)
+}
+
+fn resource(variable: Variable<'_>, node: &str) -> Result<Resource, String> {
+    const NAME: &str = "OTEL_RESOURCE_ATTRIBUTES";
+    let mut attributes = pairs(NAME, &variable(NAME).unwrap_or_default())?;
+    if let Some(name) = variable("OTEL_SERVICE_NAME") {
+        attributes.retain(|(key, _)| key != "service.name");
+        attributes.push(("service.name".into(), name));
+    }
+    let defaults = [
+        ("service.name", "milena"),
+        ("service.instance.id", node),
+        ("service.version", env!("CARGO_PKG_VERSION")),
+    ];
+    for (key, value) in defaults {
+        if !attributes.iter().any(|(known, _)| known == key) {
+            attributes.push((key.into(), value.into()));
+        }
+    }
+    let all = attributes.iter();
+    Ok(Resource::new(
+        all.map(|(key, value)| (key.as_str(), value.as_str())),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(variables: &[(&str, &str)]) -> Result<Option<Settings>, String> {
+        let find = |name: &str| {
+            let found = variables.iter().find(|(known, _)| *known == name);
+            found.map(|(_, value)| (*value).to_owned())
+        };
+        Settings::read(&find, "1")
+    }
+
+    #[test]
+    fn nothing_is_sent_unless_an_endpoint_is_set() {
+        assert!(
+            read(&[("OTEL_METRIC_EXPORT_INTERVAL", "1000")])
+                .unwrap()
+                .is_none()
+        );
+        let base = ("OTEL_EXPORTER_OTLP_ENDPOINT", "http://a:4318/x/");
+        let of_all = read(&[base]).unwrap().unwrap();
+        assert_eq!(of_all.url.as_str(), "http://a:4318/x/v1/metrics");
+        let own = ("OTEL_EXPORTER_OTLP_METRICS_ENDPOINT", "https://b/in");
+        assert_eq!(
+            read(&[base, own]).unwrap().unwrap().url.as_str(),
+            "https://b/in"
+        );
+        assert!(
+            read(&[base, ("OTEL_SDK_DISABLED", "TRUE")])
+                .unwrap()
+                .is_none()
+        );
+    }
+
+    #[test]
+    fn headers_are_decoded_and_never_shown() {
+        let base = ("OTEL_EXPORTER_OTLP_ENDPOINT", "http://a");
+        let headers = |text| read(&[base, ("OTEL_EXPORTER_OTLP_HEADERS", text)]);
+        let good = headers("Authorization=Bearer%20x=, api-key = k")
+            .unwrap()
+            .unwrap();
+        let good: Vec<_> = good
+            .headers
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.reveal()))
+            .collect();
+        assert_eq!(good, [("Authorization", "Bearer x="), ("api-key", "k")]);
+        for bad in ["hidden", "a=hidden%0d%0aX: y", "a b=hidden", "a=hidden%"] {
+            let why = headers(bad).err().expect(bad);
+            assert!(!why.contains("hidden"), "{why}");
+        }
+    }
+}

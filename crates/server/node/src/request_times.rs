@@ -1,0 +1,104 @@
+//! Follows some of a connection's requests on their way, so that the metrics can say how long each part of it takes. Which ones, the
+//! counts decide; for the others no clock is read.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use milena_base::Instant;
+use milena_broker::{RequestCounts, RequestKind, Timing, Took};
+use milena_connection::Incoming;
+
+use crate::clock::Clock;
+
+/// The requests of one connection that are timed, in their order.
+#[derive(Default)]
+pub struct RequestTimes {
+    timed: VecDeque<(u64, Timing)>,
+    /// When the first request was begun since bytes came: those behind it had to wait.
+    arrived: Option<Instant>,
+}
+
+impl RequestTimes {
+    /// Bytes have come, and maybe requests.
+    pub fn has_read(&mut self) {
+        self.arrived = None;
+    }
+
+    /// A request is begun. Returns whether it is timed.
+    pub fn begin(
+        &mut self,
+        counts: &RequestCounts,
+        incoming: &Incoming,
+        connection: u64,
+        now: Instant,
+    ) -> bool {
+        let arrived = *self.arrived.get_or_insert(now);
+        let weight = counts.weight_of_next(incoming.api, incoming.version, connection);
+        let Some(weight) = weight else {
+            return false;
+        };
+        let timing = Timing {
+            kind: RequestKind::of(incoming.api, false),
+            weight,
+            body_bytes: incoming.body.len(),
+            arrived,
+            begun: now,
+            decided: None,
+            answered: None,
+            throttled: Duration::ZERO,
+            taken: None,
+        };
+        self.timed.push_back((incoming.sequence, timing));
+        true
+    }
+
+    fn find(&mut self, sequence: u64) -> Option<&mut Timing> {
+        let mut timed = self.timed.iter_mut();
+        timed
+            .find(|(own, _)| *own == sequence)
+            .map(|(_, timing)| timing)
+    }
+
+    /// The last request was executed; where it is not answered it waits for something.
+    pub fn decided(&mut self, sequence: u64, kind: RequestKind, is_answered: bool, now: Instant) {
+        if let Some(timing) = self.find(sequence) {
+            timing.kind = kind;
+            timing.decided = Some(now);
+            timing.answered = is_answered.then_some(now);
+        }
+    }
+
+    /// A request's answer came from another thread.
+    pub fn answered(&mut self, sequence: u64, clock: &Clock) {
+        if let Some(timing) = self.find(sequence) {
+            timing.answered = Some(clock.now().mono);
+        }
+    }
+
+    /// The answers of all requests before this one are being sent. The last of them holds the client back for so long.
+    pub fn taken(&mut self, before: u64, throttled: Duration, clock: &Clock) {
+        let mut now = None;
+        for (sequence, timing) in &mut self.timed {
+            if *sequence < before && timing.taken.is_none() {
+                timing.taken = Some(*now.get_or_insert_with(|| clock.now().mono));
+                if *sequence + 1 == before {
+                    timing.throttled = throttled;
+                }
+            }
+        }
+    }
+
+    /// The answers of all requests before this one are out.
+    pub fn sent(&mut self, before: u64, clock: &Clock) -> Vec<(Timing, Took)> {
+        let is_out = |(sequence, _): &(u64, Timing)| *sequence < before;
+        if !self.timed.front().is_some_and(is_out) {
+            return Vec::new();
+        }
+        let now = clock.now().mono;
+        let mut ended = Vec::new();
+        while let Some((_, timing)) = self.timed.pop_front_if(|timed| is_out(timed)) {
+            ended.push((timing, timing.end(now)));
+        }
+        ended
+    }
+}

@@ -1,0 +1,417 @@
+//! A node from its first bind to its last checkpoint.
+
+use std::fmt;
+use std::net::TcpListener as StdListener;
+use std::sync::Arc;
+use std::sync::mpsc::channel;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use milena_auth::LocalBroker;
+use milena_broker::start::{Bound, Parts, start};
+use milena_broker::{
+    CatchUpEvent, Chore, CleanerEvent, CoordinatorEvent, FollowersEvent, InSyncEvent, Lane,
+    LifecycleEvent, ListenerKind, Loggers, MetadataEvent, MovesEvent, Outbox, PeerCall, Post,
+    QuorumEvent, SurveyEvent, ToControllerEvent,
+};
+use milena_config::{NodeConfig, Properties};
+use milena_connection::Limits;
+use milena_disk::OsDisk;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tracing::{info, warn};
+
+use crate::certificates::{self, Certificates};
+use crate::clock::Clock;
+use crate::edge::{Edge, Life, Process, Senders};
+use crate::limits::OpenFiles;
+use crate::listener::SocketOptions;
+use crate::local_broker::ThisBroker;
+use crate::mailbox_threads::MailboxThreads;
+use crate::network_threads::Network;
+use crate::peers::{self, Calls};
+use crate::stopping::Stopping;
+use crate::{errands, excess, limits, listener, metrics, otlp, threads, zookeeper};
+
+/// The controller may take this long to move the leaderships of a stopping broker.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// On a single core, too, one long request must not keep all connections waiting.
+pub const NETWORK_THREADS_MIN: usize = 2;
+/// Their name.
+pub const NETWORK_THREADS: &str = "network";
+
+/// Why a node did not start, or ended badly.
+#[derive(Debug)]
+pub struct ServerError(pub String);
+
+impl fmt::Display for ServerError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for ServerError {}
+
+/// The addresses of a node that has begun to serve.
+#[derive(Clone, Debug)]
+pub struct Ready {
+    /// Host and port of each listener, in the order of `listeners`.
+    pub addresses: Vec<(String, u16)>,
+    /// Name, host and port of each as it is bound, in the same order.
+    pub bound: Vec<(String, String, u16)>,
+    /// Since the node's start.
+    pub after: Duration,
+    /// For the console.
+    pub broker: Arc<dyn LocalBroker>,
+}
+
+/// Runs a node until it is told to stop: by SIGTERM or SIGINT, or by `stop` being dropped or sent to. `ready` is
+/// called once, when clients are served. `loggers` are the process's log levels.
+pub fn run(
+    config: NodeConfig,
+    ready: impl FnOnce(&Ready) + Send + 'static,
+    stop: Option<tokio::sync::oneshot::Receiver<()>>,
+    loggers: Loggers,
+) -> Result<(), ServerError> {
+    run_with(config, Properties::default(), None, ready, stop, loggers)
+}
+
+/// As [`run`], for a node that has found its cluster through ZooKeeper or that uses config providers. `unresolved`
+/// holds the properties before the providers were applied, so that the TLS settings can follow their files.
+pub fn run_with(
+    config: NodeConfig,
+    unresolved: Properties,
+    standing: Option<zookeeper::Standing>,
+    ready: impl FnOnce(&Ready) + Send + 'static,
+    stop: Option<tokio::sync::oneshot::Receiver<()>>,
+    loggers: Loggers,
+) -> Result<(), ServerError> {
+    let clock = Clock::start();
+    let files = OpenFiles::of(limits::raise_open_files());
+    milena_disk::set_open_files_max(files.logs);
+    let certificates = Certificates::read(&config, unresolved).map_err(ServerError)?;
+    let listeners = bind(&config, standing.as_ref())?;
+    let no_randomness = |error| ServerError(format!("no randomness: {error}"));
+    let bound = Bound {
+        ports: listeners.iter().map(port).collect(),
+        host: crate::host::advertised(&config),
+        random: limits::random().map_err(no_randomness)?,
+        kerberos: milena_kerberos::system(),
+    };
+    let seed = limits::seed().map_err(no_randomness)?;
+    let mut out = Outbox::default();
+    let disk = Arc::new(OsDisk);
+    let parts = start(config.clone(), &bound, disk, seed, clock.now(), &mut out)
+        .map_err(|error| ServerError(error.0))?;
+    for refresher in parts.broker.view.refreshers() {
+        let checked = milena_http_client::refresh::check(&*refresher);
+        checked.map_err(|error| ServerError(error.to_string()))?;
+    }
+    if let Some(standing) = &standing {
+        let controllers = standing.controllers.clone();
+        parts.broker.view.set_controllers(controllers);
+    }
+    parts.broker.view.log_by(loggers);
+    parts
+        .broker
+        .partitions
+        .work_by(Arc::new(threads::LogThreads));
+    let process = Process {
+        clock,
+        files,
+        certificates,
+    };
+    let node = Node::new(&config, process, parts, &mut out)?;
+    certificates::check_changes_of(&node.edge);
+    let keep = |standing| zookeeper::keep(node.edge.clone(), standing);
+    let keeper = standing.map(keep).transpose().map_err(no_thread)?;
+    let metrics = metrics::start(&node.edge);
+    node.serve(listeners, ready, stop)?;
+    drop(metrics);
+    if let Some(keeper) = keeper {
+        keeper.stop();
+    }
+    Ok(())
+}
+
+fn port(listener: &StdListener) -> u16 {
+    listener.local_addr().map_or(0, |address| address.port())
+}
+
+fn bind(
+    config: &NodeConfig,
+    standing: Option<&zookeeper::Standing>,
+) -> Result<Vec<StdListener>, ServerError> {
+    let options = SocketOptions::of(config);
+    let bind = |l: &milena_config::Listener| {
+        let endpoint = &l.endpoint;
+        listener::bind(&endpoint.host, endpoint.port, options).map_err(|error| {
+            let (host, port) = (&endpoint.host, endpoint.port);
+            let is_taken = error.kind() == std::io::ErrorKind::AddrInUse;
+            let remedy = standing.filter(|_| is_taken).map(|it| it.remedy(port));
+            ServerError(format!(
+                "listener {} can't listen on {host}:{port}: {error}{}",
+                endpoint.listener,
+                remedy.unwrap_or_default()
+            ))
+        })
+    };
+    config.listeners().iter().map(bind).collect()
+}
+
+struct Node {
+    edge: Arc<Edge>,
+    life: UnboundedReceiver<Life>,
+    threads: Vec<JoinHandle<()>>,
+    waiters: JoinHandle<()>,
+    quorum: JoinHandle<()>,
+    /// The calls to other nodes, until their thread is started.
+    calls: Option<UnboundedReceiver<Option<PeerCall>>>,
+    /// Takes calls back whose connection was closed meanwhile.
+    returned_calls: Calls,
+    /// `controlled.shutdown.enable`.
+    asks_to_leave: bool,
+}
+
+fn no_thread(error: std::io::Error) -> ServerError {
+    ServerError(format!("threads can't be started: {error}"))
+}
+
+fn limits(config: &NodeConfig) -> Limits {
+    Limits {
+        frame_bytes_max: config.int("socket.request.max.bytes").max(0) as usize,
+        ..Limits::default()
+    }
+}
+
+impl Node {
+    /// Starts the mailboxes' threads.
+    fn new(
+        config: &NodeConfig,
+        process: Process,
+        parts: Parts,
+        out: &mut Outbox,
+    ) -> Result<Node, ServerError> {
+        let (quorum, quorum_events) = channel();
+        let (waiters, waiters_woken) = channel();
+        let (life, life_events) = unbounded_channel();
+        let (calls, made_calls) = unbounded_channel();
+        let mut own = MailboxThreads::default();
+        let (followers, fetches) = own.copier(Lane::Fetch(0), parts.followers);
+        let (catch_up, late_fetches) = own.copier(Lane::CatchUp(0), parts.catch_up);
+        let senders = Senders {
+            quorum,
+            metadata: own.mailbox("metadata", parts.publisher),
+            groups: own.shared("groups", parts.groups, |s| &s.groups),
+            transactions: own.shared("transactions", parts.transactions, |s| &s.transactions),
+            share_states: own.shared("share-state", parts.share_states, |s| &s.share_states),
+            lifecycle: own.mailbox("lifecycle", parts.lifecycle),
+            to_controller: own.mailbox("to-controller", parts.to_controller),
+            chores: own.mailbox("housekeeping", parts.housekeeper),
+            cleaner: own.mailbox("cleaner", parts.cleaner),
+            moves: own.mailbox("moves", parts.moves),
+            insync: own.mailbox("insync", parts.insync),
+            survey: own.mailbox("survey", parts.surveyor),
+            followers,
+            catch_up,
+            calls,
+            fetches,
+            late_fetches,
+            waiters,
+            life,
+        };
+        let edge = Edge::new(parts.broker, process, limits(config), senders);
+        edge.deliver(out);
+        let threads = own.start(&edge).map_err(no_thread)?;
+        Ok(Node {
+            returned_calls: edge.senders.calls.clone(),
+            life: life_events,
+            threads,
+            waiters: threads::waiters(edge.clone(), waiters_woken),
+            quorum: threads::mailbox("quorum", edge.clone(), quorum_events, parts.quorum),
+            calls: Some(made_calls),
+            asks_to_leave: config.boolean("controlled.shutdown.enable"),
+            edge,
+        })
+    }
+
+    fn serve(
+        mut self,
+        listeners: Vec<StdListener>,
+        ready: impl FnOnce(&Ready) + Send + 'static,
+        stop: Option<tokio::sync::oneshot::Receiver<()>>,
+    ) -> Result<(), ServerError> {
+        let at_once = limits::cores().max(NETWORK_THREADS_MIN);
+        let network = Network::start(NETWORK_THREADS, at_once).map_err(no_thread)?;
+        threads::watch(
+            self.edge.clone(),
+            network.threads.clone(),
+            network.runtime.handle().clone(),
+        );
+        network.spawn(certificates::watch(self.edge.clone()));
+        network.spawn(otlp::watch(self.edge.clone()));
+        network.spawn(errands::watch(self.edge.clone()));
+        network.spawn(excess::watch(self.edge.clone()));
+        let peers = self.start_peers(&network, listeners)?;
+        let halted = network.runtime.block_on(self.until_left(ready, stop))?;
+        let stopping = Stopping::begin("connections to end");
+        self.edge.broker.partitions.begin_stop();
+        self.edge.connections.close_all();
+        network.stop(Duration::from_secs(1));
+        if halted {
+            self.edge.stop_peers();
+            // Memory may be wrong: nothing more is written to the disk.
+            return Err(ServerError(
+                "the node stopped because it could not go on".into(),
+            ));
+        }
+        self.close(peers, &stopping);
+        Ok(())
+    }
+
+    /// Starts the listeners, and the requests to other nodes. Clients are accepted once this broker is unfenced, as in Kafka, and
+    /// until then they wait in the listener's queue. The listeners of controllers and the requests to other nodes have a thread
+    /// that never waits for a disk.
+    fn start_peers(
+        &mut self,
+        network: &Network,
+        listeners: Vec<StdListener>,
+    ) -> Result<JoinHandle<()>, ServerError> {
+        let mut controllers = Vec::new();
+        for (index, listener) in listeners.into_iter().enumerate() {
+            let accept = listener::accept(listener, index, self.edge.clone());
+            match self.edge.broker.view.listener_kind(index) {
+                ListenerKind::Broker => network.spawn(accept),
+                ListenerKind::Controller => controllers.push(accept),
+            }
+        }
+        let calls = self.calls.take().expect("a node serves once");
+        let dispatch = peers::dispatch(self.edge.clone(), calls, self.returned_calls.clone());
+        threads::tasks("peers", controllers, dispatch).map_err(no_thread)
+    }
+
+    /// Serves until the node is told to stop and has left the cluster; true where it had to halt.
+    async fn until_left(
+        &mut self,
+        ready: impl FnOnce(&Ready) + Send + 'static,
+        stop: Option<tokio::sync::oneshot::Receiver<()>>,
+    ) -> Result<bool, ServerError> {
+        let mut told = stop_told(stop)?;
+        let mut ready = Some(ready);
+        loop {
+            tokio::select! {
+                why = &mut told => {
+                    info!("stopping: {why}");
+                    return Ok(self.leave().await);
+                }
+                life = self.life.recv() => match life {
+                    Some(Life::Ready) => {
+                        if let Some(ready) = ready.take() {
+                            ready(&self.ready());
+                        }
+                    }
+                    Some(Life::Left) => return Ok(false),
+                    Some(Life::Halt) | None => return Ok(true),
+                }
+            }
+        }
+    }
+
+    fn ready(&self) -> Ready {
+        let listeners = &self.edge.broker.view.settings.listeners;
+        let addresses = listeners.iter();
+        Ready {
+            addresses: addresses
+                .map(|l| match l.tells_arrival {
+                    true => ("localhost".to_owned(), l.bind_port),
+                    false => (l.advertised_host.clone(), l.advertised_port),
+                })
+                .collect(),
+            bound: listeners
+                .iter()
+                .map(|l| (l.name.clone(), l.bind_host.clone(), l.bind_port))
+                .collect(),
+            after: Duration::from_nanos(self.edge.clock.now().mono.0),
+            broker: Arc::new(ThisBroker(self.edge.clone())),
+        }
+    }
+
+    /// Asks the controller to move this broker's leaderships; true where the node had to halt meanwhile.
+    async fn leave(&mut self) -> bool {
+        if !self.asks_to_leave {
+            return false;
+        }
+        let _told = Stopping::begin("the controller to give this broker's partitions to others");
+        self.edge.post(LifecycleEvent::Stop.into());
+        let left = tokio::time::timeout(LEAVE_TIMEOUT, async {
+            loop {
+                match self.life.recv().await {
+                    Some(Life::Left) => return false,
+                    Some(Life::Halt) | None => return true,
+                    Some(Life::Ready) => {}
+                }
+            }
+        });
+        left.await.unwrap_or_else(|_| {
+            warn!("the controller did not answer in time: the node stops while it may still lead partitions");
+            false
+        })
+    }
+
+    /// Stops the mailboxes in order, and writes what marks a clean stop.
+    fn close(self, peers: JoinHandle<()>, stopping: &Stopping) {
+        stopping.wait_for("requests and copies that are under way");
+        for post in [
+            Post::Transactions(CoordinatorEvent::Stop),
+            Post::Groups(CoordinatorEvent::Stop),
+            Post::ShareState(CoordinatorEvent::Stop),
+            MetadataEvent::Stop.into(),
+            LifecycleEvent::Ended.into(),
+            ToControllerEvent::Stop.into(),
+            Chore::Stop.into(),
+            CleanerEvent::Stop.into(),
+            MovesEvent::Stop.into(),
+            FollowersEvent::Stop.into(),
+            CatchUpEvent::Stop.into(),
+            InSyncEvent::Stop.into(),
+            SurveyEvent::Stop.into(),
+        ] {
+            self.edge.post(post);
+        }
+        for thread in self.threads {
+            drop(thread.join());
+        }
+        stopping.wait_for("the log directories' devices: all logs are written");
+        let partitions = &self.edge.broker.partitions;
+        partitions.close(self.edge.clock.now());
+        stopping.wait_for("another controller to take over the quorum");
+        self.edge.post(QuorumEvent::Stop.into());
+        drop(self.quorum.join());
+        self.edge.stop_peers();
+        drop(peers.join());
+        self.edge.stop_waiters();
+        drop(self.waiters.join());
+        info!("stopped");
+    }
+}
+
+type StopSignal = std::pin::Pin<Box<dyn Future<Output = &'static str> + Send>>;
+
+/// Completes when the node is to stop.
+fn stop_told(stop: Option<tokio::sync::oneshot::Receiver<()>>) -> Result<StopSignal, ServerError> {
+    if let Some(stop) = stop {
+        return Ok(Box::pin(async move {
+            let _ = stop.await;
+            "told so"
+        }));
+    }
+    let unheard = |error| ServerError(format!("signals can't be heard: {error}"));
+    let mut term = signal(SignalKind::terminate()).map_err(unheard)?;
+    let mut int = signal(SignalKind::interrupt()).map_err(unheard)?;
+    Ok(Box::pin(async move {
+        tokio::select! {
+            _ = term.recv() => "SIGTERM",
+            _ = int.recv() => "SIGINT",
+        }
+    }))
+}

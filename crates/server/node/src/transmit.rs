@@ -1,0 +1,275 @@
+//! Sends frames over a socket: bytes and small file slices by `writev`, large file slices by `sendfile`. With TLS, file slices are
+//! read and encrypted in pieces.
+
+use std::collections::VecDeque;
+use std::io::{self, IoSlice};
+use std::os::fd::AsFd;
+
+use bytes::{Buf, Bytes};
+use milena_connection::{Frame, Part};
+use milena_disk::FileSlice;
+use rustix::net::SendFlags;
+use tokio::io::Interest;
+use tokio::net::TcpStream;
+use tokio::net::tcp::WriteHalf;
+
+use crate::tls::Tls;
+
+/// One write takes frames up to this size together.
+const GATHER_BYTES_MAX: usize = 64 * 1024;
+const GATHER_PARTS_MAX: usize = 16;
+/// One `sendfile` call moves at most this much, so that one connection does not hold a worker for long.
+const SENDFILE_BYTES_MAX: u32 = 1024 * 1024;
+
+/// A smaller file slice is read, and goes out in one write with the bytes around it. This costs less than a `sendfile` for each
+/// slice, above all in a Fetch response with many partitions.
+const SENDFILE_BYTES_MIN: u32 = 16 * 1024;
+
+/// Bytes that are encrypted at once.
+const PIECE_BYTES_MAX: usize = 64 * 1024;
+
+/// Why a write has ended.
+pub enum Sent {
+    All,
+    /// The socket takes no more now.
+    Full,
+    /// The next bytes are not in the page cache: another thread has to read them before the next write.
+    NotCached(FileSlice),
+}
+
+/// The unsent rest of the frames that were loaded.
+#[derive(Default)]
+pub struct Transmit {
+    parts: VecDeque<Part>,
+    bytes: usize,
+    /// Bytes of the first part that are known to be in the page cache.
+    cached: usize,
+}
+
+impl Transmit {
+    pub fn is_empty(&self) -> bool {
+        self.parts.is_empty()
+    }
+
+    /// Whether a further small frame may share the next write.
+    pub fn may_take_more(&self) -> bool {
+        self.bytes < GATHER_BYTES_MAX && self.parts.len() < GATHER_PARTS_MAX
+    }
+
+    pub fn load(&mut self, frame: Frame) {
+        self.bytes += frame.wire_length();
+        self.parts
+            .extend(frame.parts.into_iter().filter(|part| !part.is_empty()));
+    }
+
+    /// Writes until everything is out, the socket is full, or the disk would have to be waited for.
+    ///
+    /// Fails with `ConnectionAborted` where a file slice was truncated away since it was read: nothing of it
+    /// goes out.
+    pub fn write(&mut self, socket: &WriteHalf<'_>) -> io::Result<Sent> {
+        loop {
+            self.read_small()?;
+            let Some(part) = self.parts.front() else {
+                return Ok(Sent::All);
+            };
+            let result = match part {
+                Part::Bytes(_) => self.write_bytes(socket),
+                Part::Slice(slice) => {
+                    if self.cached == 0 {
+                        let head = slice.head(SENDFILE_BYTES_MAX);
+                        self.cached = head.length as usize;
+                        if !head.is_cached() {
+                            return Ok(Sent::NotCached(head));
+                        }
+                    }
+                    send_slice(socket, slice, self.cached)
+                }
+            };
+            match result {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(count) => self.advance(count),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(Sent::Full),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// As [`Transmit::write`], through TLS.
+    pub fn write_encrypted(&mut self, tls: &mut Tls, socket: &TcpStream) -> io::Result<Sent> {
+        loop {
+            if !tls.flush(socket)? {
+                return Ok(Sent::Full);
+            }
+            if self.parts.is_empty() {
+                return Ok(Sent::All);
+            }
+            if let Some(slice) = self.read_piece()? {
+                return Ok(Sent::NotCached(slice));
+            }
+            let run: Vec<IoSlice<'_>> = self.leading_bytes().map(|b| IoSlice::new(b)).collect();
+            match tls.encrypt(&run)? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                count => self.advance(count),
+            }
+        }
+    }
+
+    /// Reads the file slices of the next piece. Returns a slice that is not in the page cache, where one comes first.
+    fn read_piece(&mut self) -> io::Result<Option<FileSlice>> {
+        let (mut gathered, mut place) = (0, 0);
+        while gathered < PIECE_BYTES_MAX && place < GATHER_PARTS_MAX {
+            match self.parts.get(place) {
+                None => break,
+                Some(Part::Bytes(_)) => {}
+                Some(Part::Slice(slice)) => {
+                    let head = slice.head((PIECE_BYTES_MAX - gathered) as u32);
+                    if head.length >= SENDFILE_BYTES_MIN
+                        && !(place == 0 && self.cached > 0)
+                        && !head.is_cached()
+                    {
+                        if place > 0 {
+                            break;
+                        }
+                        self.cached = head.length as usize;
+                        return Ok(Some(head));
+                    }
+                    match head
+                        .read()
+                        .and_then(|read| check_valid(slice).map(|()| read))
+                    {
+                        Ok(bytes) => self.put_bytes(place, bytes.into()),
+                        Err(error) if place == 0 => return Err(error),
+                        // The bytes before the slice go out first: they may end an earlier answer.
+                        Err(_) => break,
+                    }
+                }
+            }
+            gathered += self.parts[place].len();
+            place += 1;
+        }
+        Ok(None)
+    }
+
+    /// Puts the first bytes of the slice at this place before it.
+    fn put_bytes(&mut self, place: usize, bytes: Bytes) {
+        if let Part::Slice(slice) = &mut self.parts[place] {
+            slice.position += bytes.len() as u64;
+            slice.length -= bytes.len() as u32;
+        }
+        match self.parts[place].is_empty() {
+            true => self.parts[place] = Part::Bytes(bytes),
+            false => self.parts.insert(place, Part::Bytes(bytes)),
+        }
+    }
+
+    /// Reads the small file slices of the next write.
+    fn read_small(&mut self) -> io::Result<()> {
+        let mut gathered = 0;
+        for (place, part) in self.parts.iter_mut().take(GATHER_PARTS_MAX).enumerate() {
+            if let Part::Slice(slice) = part {
+                if slice.length >= SENDFILE_BYTES_MIN {
+                    break;
+                }
+                match slice
+                    .read()
+                    .and_then(|read| check_valid(slice).map(|()| read))
+                {
+                    Ok(bytes) => *part = Part::Bytes(bytes.into()),
+                    Err(error) if place == 0 => return Err(error),
+                    // The bytes before the slice go out first: they may end an earlier answer.
+                    Err(_) => break,
+                }
+            }
+            gathered += part.len();
+            if gathered >= GATHER_BYTES_MAX {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn write_bytes(&self, socket: &WriteHalf<'_>) -> io::Result<usize> {
+        if let (Some(Part::Bytes(only)), 1) = (self.parts.front(), self.parts.len()) {
+            return socket.try_write(only);
+        }
+        let run: Vec<&Bytes> = self.leading_bytes().collect();
+        let more = run.len() < self.parts.len();
+        if more && run.len() == 1 {
+            // A slice follows: let its bytes share the packet.
+            return socket.as_ref().try_io(Interest::WRITABLE, || {
+                Ok(rustix::net::send(
+                    socket.as_ref().as_fd(),
+                    run[0],
+                    SendFlags::MORE,
+                )?)
+            });
+        }
+        let slices: Vec<IoSlice<'_>> = run.iter().map(|bytes| IoSlice::new(bytes)).collect();
+        socket.try_write_vectored(&slices)
+    }
+
+    fn leading_bytes(&self) -> impl Iterator<Item = &Bytes> {
+        self.parts.iter().map_while(|part| match part {
+            Part::Bytes(bytes) => Some(bytes),
+            Part::Slice(_) => None,
+        })
+    }
+
+    fn advance(&mut self, mut count: usize) {
+        self.bytes -= count;
+        while count > 0 {
+            let part = self
+                .parts
+                .front_mut()
+                .expect("no more was sent than there was");
+            let whole = part.len();
+            if count >= whole {
+                count -= whole;
+                self.cached = 0;
+                self.parts.pop_front();
+                continue;
+            }
+            match part {
+                Part::Bytes(bytes) => bytes.advance(count),
+                Part::Slice(slice) => {
+                    slice.position += count as u64;
+                    slice.length -= count as u32;
+                    self.cached = self.cached.saturating_sub(count);
+                }
+            }
+            return;
+        }
+    }
+}
+
+fn check_valid(slice: &FileSlice) -> io::Result<()> {
+    match slice.still_valid() {
+        true => Ok(()),
+        false => Err(io::ErrorKind::ConnectionAborted.into()),
+    }
+}
+
+/// Sends at most `length` bytes of the slice.
+fn send_slice(socket: &WriteHalf<'_>, slice: &FileSlice, length: usize) -> io::Result<usize> {
+    check_valid(slice)?;
+    let Some(fd) = slice.file.fd() else {
+        return copy_slice(socket, slice, length);
+    };
+    let mut position = slice.position;
+    socket.as_ref().try_io(Interest::WRITABLE, || {
+        Ok(rustix::fs::sendfile(
+            socket.as_ref().as_fd(),
+            fd,
+            Some(&mut position),
+            length,
+        )?)
+    })
+}
+
+/// For files without a descriptor (a simulated disk under a real socket).
+fn copy_slice(socket: &WriteHalf<'_>, slice: &FileSlice, length: usize) -> io::Result<usize> {
+    let mut buffer = vec![0; length.min(64 * 1024)];
+    slice.file.read_exact_at(&mut buffer, slice.position)?;
+    socket.try_write(&buffer)
+}

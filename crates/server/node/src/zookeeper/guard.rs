@@ -1,0 +1,176 @@
+//! How a ZooKeeper is spoken to: TLS, and the login by which nodes there belong to this one. The file's keys say so, and the options
+//! in `KAFKA_OPTS`.
+
+use std::io::{Read, Result, Write};
+use std::net::TcpStream;
+
+use bytes::Bytes;
+use milena_auth::ZooKeeperLogins;
+use milena_auth::jaas::JaasFile;
+use milena_base::Instant;
+use milena_config::zookeeper::ZooKeeperStart;
+use milena_config::{SystemProperties, ZooKeeperGuard};
+use milena_connection::{Login, LoginStep};
+use milena_tls::ClientTls;
+use tokio_rustls::rustls::{ClientConnection, StreamOwned};
+
+use crate::handshake::reason;
+use crate::limits;
+
+const OPTIONS: &str = "KAFKA_OPTS";
+/// The section of the JAAS file, unless `zookeeper.sasl.clientconfig` names another.
+const SECTION: &str = "Client";
+/// The first part of ZooKeeper's principal, unless `zookeeper.sasl.client.username` names another.
+const SERVICE: &str = "zookeeper";
+
+#[derive(Default)]
+pub struct Guard {
+    tls: Option<ClientTls>,
+    logins: Option<ZooKeeperLogins>,
+    pub sets_rights: bool,
+    /// Of the connection that is there.
+    login: Option<Box<dyn Login>>,
+}
+
+impl Guard {
+    pub fn read(start: &ZooKeeperStart) -> std::result::Result<Guard, String> {
+        let options = milena_http_client::system_properties();
+        let keys = start.guard.clone().or(&options.zookeeper);
+        let guard = Guard {
+            tls: tls(&keys, &options)?,
+            logins: logins(&keys, &options)?,
+            sets_rights: keys.sets_rights(),
+            login: None,
+        };
+        let is_known = guard.logins.is_some()
+            || guard.tls.is_some() && keys.get("ssl.keystore.location").is_some();
+        match guard.sets_rights && !is_known {
+            true => Err(format!(
+                "zookeeper.set.acl=true needs to know who this is: a section {SECTION} in the JAAS file that \
+                 -Djava.security.auth.login.config in {OPTIONS} names, or zookeeper.ssl.keystore.location"
+            )),
+            false => Ok(guard),
+        }
+    }
+
+    pub fn logs_in(&self) -> bool {
+        self.logins.is_some()
+    }
+
+    /// Shakes hands where there is TLS. The socket has its time limits.
+    pub fn secure(&self, host: &str, socket: TcpStream) -> Result<Socket> {
+        let Some(tls) = &self.tls else {
+            return Ok(Socket::Plain(socket));
+        };
+        let other = std::io::Error::other::<String>;
+        let name = ClientTls::server_name(host).map_err(std::io::Error::other)?;
+        let session = ClientConnection::new(tls.config(), name).map_err(std::io::Error::other)?;
+        let mut stream = StreamOwned::new(session, socket);
+        while stream.conn.is_handshaking() {
+            let shaken = stream.conn.complete_io(&mut stream.sock);
+            shaken.map_err(|error| other(format!("no TLS: {}", reason(&error))))?;
+        }
+        Ok(Socket::Tls(Box::new(stream)))
+    }
+
+    /// What is said next of the login; `None` where the server has let us in. This thread may wait for a ticket.
+    pub fn prove(
+        &mut self,
+        host: &str,
+        challenge: Option<&[u8]>,
+    ) -> std::result::Result<Option<Bytes>, String> {
+        if challenge.is_none() {
+            self.login = self.logins.as_ref().map(|logins| logins.begin(host));
+        }
+        let Some(login) = &mut self.login else {
+            return Ok(None);
+        };
+        // No mechanism of ZooKeeper's asks for the time.
+        let mut step = login.step(challenge, Instant::ZERO)?;
+        loop {
+            step = match step {
+                LoginStep::Send(message) => return Ok(Some(message)),
+                LoginStep::Done => return Ok(None),
+                LoginStep::Wait(work) => work.carry_out()?,
+            };
+        }
+    }
+}
+
+fn tls(
+    keys: &ZooKeeperGuard,
+    options: &SystemProperties,
+) -> std::result::Result<Option<ClientTls>, String> {
+    if !keys.has_tls() {
+        return Ok(None);
+    }
+    let given = |key: &str| options.tls_value(&|key| keys.get(key).map(str::to_owned), key);
+    let tls = ClientTls::new(&given, &|path| std::fs::read(path));
+    tls.map(Some).map_err(|why| format!("zookeeper.{why}"))
+}
+
+fn logins(
+    keys: &ZooKeeperGuard,
+    options: &SystemProperties,
+) -> std::result::Result<Option<ZooKeeperLogins>, String> {
+    let is_off = keys
+        .get("sasl.client")
+        .is_some_and(|value| value.eq_ignore_ascii_case("false"));
+    let Some(path) = options.login_config.as_ref().filter(|_| !is_off) else {
+        return Ok(None);
+    };
+    let within = |why: String| format!("{}: {why}", path.display());
+    let text = std::fs::read_to_string(path).map_err(|error| within(error.to_string()))?;
+    let file = JaasFile::parse(&text).map_err(|error| within(error.to_string()))?;
+    let section = keys.get("sasl.clientconfig").unwrap_or(SECTION);
+    let Some(line) = file.section(section) else {
+        return Ok(None);
+    };
+    let service = keys.get("sasl.client.username").unwrap_or(SERVICE);
+    let random = limits::random().map_err(|error| format!("no randomness: {error}"))?;
+    let logins = ZooKeeperLogins::new(line, service, random, &milena_kerberos::system());
+    logins
+        .map(Some)
+        .map_err(|why| within(format!("section {section}: {why}")))
+}
+
+/// A connection to a ZooKeeper.
+pub enum Socket {
+    Plain(TcpStream),
+    Tls(Box<StreamOwned<ClientConnection, TcpStream>>),
+}
+
+impl Socket {
+    /// For time limits and addresses.
+    pub fn tcp(&self) -> &TcpStream {
+        match self {
+            Socket::Plain(socket) => socket,
+            Socket::Tls(stream) => &stream.sock,
+        }
+    }
+}
+
+impl Read for Socket {
+    fn read(&mut self, bytes: &mut [u8]) -> Result<usize> {
+        match self {
+            Socket::Plain(socket) => socket.read(bytes),
+            Socket::Tls(stream) => stream.read(bytes),
+        }
+    }
+}
+
+impl Write for Socket {
+    fn write(&mut self, bytes: &[u8]) -> Result<usize> {
+        match self {
+            Socket::Plain(socket) => socket.write(bytes),
+            Socket::Tls(stream) => stream.write(bytes),
+        }
+    }
+
+    fn flush(&mut self) -> Result<()> {
+        match self {
+            Socket::Plain(socket) => socket.flush(),
+            Socket::Tls(stream) => stream.flush(),
+        }
+    }
+}

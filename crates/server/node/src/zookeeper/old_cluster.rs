@@ -1,0 +1,136 @@
+//! Old clusters as `kafka-storage` looks at them and takes them over, without a node that runs.
+
+use std::sync::Arc;
+
+use milena_base::Prng;
+use milena_broker::zookeeper::{
+    Trouble, cluster_id, format_by_hand, look, note_returned, running, tell_last,
+};
+use milena_config::NodeConfig;
+use milena_config::zookeeper::ZooKeeperStart;
+use milena_disk::{Disk, OsDisk};
+use milena_metadata::Image;
+use milena_node_dirs::format::{FormatRequest, Formatted};
+use milena_node_dirs::old_cluster::{Look, OldCluster};
+use milena_node_dirs::takeover::{Options, TakenOver};
+
+use super::PAUSE;
+use super::client::Client;
+use super::entrance::{address, controller_port, enter};
+use crate::clock::Clock;
+use crate::limits;
+
+/// A cluster in the ZooKeeper that a properties file names.
+struct InZooKeeper {
+    start: ZooKeeperStart,
+    client: Client,
+    clock: Clock,
+    prng: Prng,
+    disk: Arc<dyn Disk>,
+}
+
+/// # Errors
+/// Why ZooKeeper does not answer.
+pub fn find_old_cluster(start: ZooKeeperStart) -> Result<Box<dyn OldCluster>, String> {
+    let seed = limits::seed().map_err(|error| format!("no randomness: {error}"))?;
+    let (clock, mut prng) = (Clock::start(), Prng::new(seed));
+    let mut client = Client::new(address(&start)?, &start, clock, prng.next_u64());
+    let connected = client.connect(start.connection_timeout, usize::MAX);
+    connected.map_err(|why| format!("no ZooKeeper: {why}"))?;
+    Ok(Box::new(InZooKeeper {
+        start,
+        client,
+        clock,
+        prng,
+        disk: Arc::new(OsDisk),
+    }))
+}
+
+impl InZooKeeper {
+    fn at_zookeeper(&self, why: &dyn std::fmt::Display) -> String {
+        format!("ZooKeeper at {}: {why}", self.client.address())
+    }
+}
+
+impl OldCluster for InZooKeeper {
+    fn options(&self, config: &NodeConfig) -> Options {
+        let secrets = self.start.password_secrets.clone();
+        Options::new(config, secrets, self.clock.now().wall)
+    }
+
+    fn controller_port(&self) -> (u16, u16) {
+        let port = controller_port(&self.start, None);
+        let wanted = self.start.controller_ports();
+        (port, wanted.first().copied().unwrap_or(port))
+    }
+
+    fn count_brokers(mut self: Box<Self>) -> Result<usize, String> {
+        let brokers = running(&mut self.client).map_err(|why| self.at_zookeeper(&why));
+        self.client.close();
+        Ok(brokers?.len())
+    }
+
+    fn look(&mut self, request: &FormatRequest, options: &Options) -> Result<Look, String> {
+        let tree = &mut self.client;
+        let looked = cluster_id(tree, &*self.disk, request)
+            .and_then(|id| look(tree, &id, options))
+            .and_then(|found| {
+                let running = running(tree)?;
+                Ok(Look { found, running })
+            });
+        looked.map_err(|why| self.at_zookeeper(&why))
+    }
+
+    fn format(
+        mut self: Box<Self>,
+        request: FormatRequest,
+        options: &Options,
+    ) -> Result<(Arc<TakenOver>, Formatted), String> {
+        let now = self.clock.now();
+        let (tree, prng) = (&mut self.client, &mut self.prng);
+        let formatted = format_by_hand(tree, &self.disk, request, options, prng, now);
+        let formatted = formatted.map_err(|why| self.at_zookeeper(&why))?;
+        self.client.close();
+        Ok(formatted)
+    }
+
+    fn tell_last(
+        &mut self,
+        request: &FormatRequest,
+        image: Option<&Image>,
+        say: &dyn Fn(&str),
+    ) -> Result<(), String> {
+        let id = cluster_id(&mut self.client, &*self.disk, request);
+        let id = id.map_err(|why| self.at_zookeeper(&why))?;
+        let begun = self.clock.now().mono;
+        let mut is_said = false;
+        loop {
+            let told = tell_last(&mut self.client, &id, image);
+            let is_over = self.clock.now().mono.since(begun) > self.start.session_timeout * 2;
+            match told {
+                Err(Trouble::Waits(why)) if !is_over => {
+                    if !std::mem::replace(&mut is_said, true) {
+                        say(&why);
+                    }
+                    std::thread::sleep(PAUSE);
+                    self.client.look();
+                }
+                told => return told.map_err(|why| self.at_zookeeper(&why)),
+            }
+        }
+    }
+
+    fn note_returned(mut self: Box<Self>, node: i32, is_last: bool) -> Result<Vec<i32>, String> {
+        let left = note_returned(&mut self.client, node, is_last);
+        let left = left.map_err(|why| self.at_zookeeper(&why))?;
+        self.client.close();
+        Ok(left)
+    }
+
+    fn enter(self: Box<Self>) -> Result<(), String> {
+        self.client.close();
+        let (_, standing) = enter(self.start)?;
+        standing.client.close();
+        Ok(())
+    }
+}

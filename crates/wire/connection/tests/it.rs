@@ -1,0 +1,262 @@
+//! Conversations on one connection, as bytes.
+
+use std::time::Duration;
+
+use bytes::{BufMut, Bytes};
+use milena_base::Instant;
+use milena_connection::{Connection, Frame, Incoming, Limits, Next, Part, Refused, Reply, call};
+use milena_protocol::{
+    ApiKey, ApiVersionsRequest, FetchRequest, HeartbeatRequest, HeartbeatResponse, MetadataRequest,
+    MetadataResponse, ProduceRequest, Request,
+};
+
+fn serves(api: ApiKey, version: i16) -> bool {
+    api.has_version(version)
+}
+
+fn send<R: Request>(connection: &mut Connection, request: &R, version: i16, correlation: i32) {
+    let bytes = call::encode(request, version, correlation, Some("me".into())).unwrap();
+    connection.read_buffer().put_slice(&bytes);
+}
+
+fn next(connection: &mut Connection) -> Option<Incoming> {
+    connection.next_request(serves)
+}
+
+fn sent(connection: &mut Connection) -> Option<Bytes> {
+    let frame = connection.poll_transmit()?;
+    let bytes = frame.parts.iter().flat_map(|part| match part {
+        Part::Bytes(bytes) => bytes.to_vec(),
+        Part::Slice(slice) => slice.read().unwrap(),
+    });
+    Some(bytes.collect())
+}
+
+#[test]
+fn a_request_round_trips() {
+    let mut connection = Connection::new(Limits::default());
+    send(&mut connection, &MetadataRequest::default(), 12, 7);
+    let incoming = next(&mut connection).unwrap();
+    assert_eq!((incoming.api, incoming.version), (ApiKey::Metadata, 12));
+    assert_eq!(incoming.client_id.as_deref(), Some("me"));
+    let body = MetadataResponse::default();
+    let frame =
+        Frame::response(incoming.api, 12, incoming.correlation_id, &body, Vec::new()).unwrap();
+    connection.complete(incoming.sequence, Some(frame));
+    let bytes = sent(&mut connection).unwrap();
+    assert_eq!(
+        bytes.len(),
+        4 + i32::from_be_bytes(bytes[..4].try_into().unwrap()) as usize
+    );
+    let answer = bytes.slice(4..);
+    assert_eq!(call::correlation_id(&answer), Some(7));
+    assert_eq!(call::decode::<MetadataRequest>(answer, 12), Ok(body));
+}
+
+#[test]
+fn later_requests_overtake_a_waiting_fetch_and_responses_stay_ordered() {
+    let mut connection = Connection::new(Limits::default());
+    send(&mut connection, &FetchRequest::default(), 12, 1);
+    send(&mut connection, &HeartbeatRequest::default(), 4, 2);
+    send(&mut connection, &HeartbeatRequest::default(), 4, 3);
+    let fetch = next(&mut connection).unwrap();
+    let heartbeat = next(&mut connection).unwrap();
+    assert!(
+        next(&mut connection).is_none(),
+        "a waiting heartbeat is not passed"
+    );
+    let answer = |incoming: &Incoming| {
+        let body = HeartbeatResponse::default();
+        Frame::response(ApiKey::Heartbeat, 4, incoming.correlation_id, &body, vec![]).ok()
+    };
+    connection.complete(heartbeat.sequence, answer(&heartbeat));
+    assert!(sent(&mut connection).is_none(), "the fetch comes first");
+    let last = next(&mut connection).unwrap();
+    connection.complete(last.sequence, None);
+    connection.complete(fetch.sequence, answer(&fetch));
+    for correlation in [1, 2] {
+        let bytes = sent(&mut connection).unwrap();
+        assert_eq!(call::correlation_id(&bytes[4..]), Some(correlation));
+    }
+    assert!(
+        sent(&mut connection).is_none(),
+        "nothing is sent for the last"
+    );
+    assert_eq!(connection.in_flight(), 0);
+}
+
+#[test]
+fn an_unknown_api_closes_the_connection_but_an_unknown_api_versions_version_does_not() {
+    let mut connection = Connection::new(Limits::default());
+    let mut bytes = call::encode(&ApiVersionsRequest::default(), 0, 9, None)
+        .unwrap()
+        .to_vec();
+    bytes[7] = 99; // version 99
+    connection.read_buffer().put_slice(&bytes);
+    let incoming = next(&mut connection).unwrap();
+    assert!(incoming.unsupported_version);
+    assert_eq!(incoming.correlation_id, 9);
+
+    for (key, version) in [(1000i16, 0i16), (3, 99), (-1, 0), (4, 0)] {
+        let mut connection = Connection::new(Limits::default());
+        let mut bytes = vec![0, 0, 0, 10];
+        bytes.extend(key.to_be_bytes());
+        bytes.extend(version.to_be_bytes());
+        bytes.extend([0, 0, 0, 1, 0xff, 0xff]);
+        connection.read_buffer().put_slice(&bytes);
+        assert!(next(&mut connection).is_none());
+        assert_eq!(connection.refused(), Some(&Refused::Api { key, version }));
+    }
+}
+
+#[test]
+fn a_header_cut_short_is_refused() {
+    for length in 0..12usize {
+        let mut connection = Connection::new(Limits::default());
+        let header = [0, 3, 0, 12, 0, 0, 0, 1, 0, 5, b'a', b'b'];
+        connection.read_buffer().put_u32(length as u32);
+        connection.read_buffer().put_slice(&header[..length]);
+        assert!(next(&mut connection).is_none());
+        let refused = connection.refused();
+        assert!(
+            matches!(refused, Some(Refused::Header(_))),
+            "{length}: {refused:?}"
+        );
+    }
+}
+
+#[test]
+fn a_throttled_client_gets_responses_but_is_not_read() {
+    let mut connection = Connection::new(Limits::default());
+    for id in 0..4 {
+        send(&mut connection, &FetchRequest::default(), 12, id);
+    }
+    let [first, second] = [(); 2].map(|()| next(&mut connection).unwrap());
+    let answer = |mutes| Some(heartbeat(1).muting(Duration::from_millis(mutes)));
+    connection.complete(first.sequence, answer(300));
+    assert!(sent(&mut connection).is_some(), "the answer leaves at once");
+    assert!(connection.is_muted() && !connection.wants_input());
+    assert!(next(&mut connection).is_none());
+    let mut left = |at| connection.muted_for(Instant::from_millis(at)).as_millis();
+    assert_eq!([left(1000), left(1200)], [300, 100]);
+    // An in-flight response has a shorter throttle time; the longer one applies.
+    connection.complete(second.sequence, answer(50));
+    let mut left = |at| connection.muted_for(Instant::from_millis(at)).as_millis();
+    assert_eq!([left(1200), left(1300)], [100, 0]);
+    let third = next(&mut connection).unwrap();
+    connection.settle(third.sequence, Reply::Silent(Duration::from_secs(1)));
+    assert!(next(&mut connection).is_none(), "also without an answer");
+}
+
+#[test]
+fn requests_beyond_the_limit_become_available_once_responses_are_sent() {
+    let limits = Limits {
+        requests_in_flight_max: 2,
+        ..Limits::default()
+    };
+    let mut connection = Connection::new(limits);
+    for id in 0..3 {
+        send(&mut connection, &MetadataRequest::default(), 12, id);
+    }
+    for _ in 0..2 {
+        let incoming = next(&mut connection).unwrap();
+        connection.complete(incoming.sequence, Some(heartbeat(0)));
+    }
+    assert_eq!(connection.next_step(), Next::Wait);
+    assert!(next(&mut connection).is_none());
+    while connection.poll_transmit().is_some() {}
+    // No bytes have arrived since, so this is the only indication of another request.
+    assert_eq!(connection.next_step(), Next::Execute);
+    assert!(next(&mut connection).is_some());
+    assert_eq!(connection.next_step(), Next::Wait);
+}
+
+/// Three requests, of which the second waits and the third ends the connection; `end` is how it does so.
+fn answered_before(end: impl FnOnce(&mut Connection)) {
+    let mut connection = Connection::new(Limits::default());
+    send(&mut connection, &MetadataRequest::default(), 12, 1);
+    let first = next(&mut connection).unwrap();
+    connection.settle(first.sequence, Reply::Now(heartbeat(1)));
+    send(&mut connection, &FetchRequest::default(), 12, 2);
+    let waits = next(&mut connection).unwrap();
+    connection.settle(waits.sequence, Reply::Parked);
+    end(&mut connection);
+    send(&mut connection, &MetadataRequest::default(), 12, 4);
+    assert!(
+        next(&mut connection).is_none(),
+        "nothing is begun behind it"
+    );
+    assert!(!connection.wants_input());
+    let answered = |bytes: Option<Bytes>| call::correlation_id(&bytes?[4..]);
+    assert_eq!(answered(sent(&mut connection)), Some(1));
+    assert_eq!(answered(sent(&mut connection)), None);
+    assert_ne!(
+        connection.next_step(),
+        Next::Close,
+        "the second is not answered yet"
+    );
+    connection.complete(waits.sequence, Some(heartbeat(2)));
+    assert_ne!(
+        connection.next_step(),
+        Next::Close,
+        "its answer is not taken yet"
+    );
+    assert_eq!(answered(sent(&mut connection)), Some(2));
+    assert_eq!(answered(sent(&mut connection)), None);
+    assert_eq!(connection.next_step(), Next::Close);
+    assert!(connection.refused().is_some());
+}
+
+fn heartbeat(correlation_id: i32) -> Frame {
+    let body = HeartbeatResponse::default();
+    Frame::response(ApiKey::Heartbeat, 4, correlation_id, &body, vec![]).unwrap()
+}
+
+#[test]
+fn a_request_that_closes_the_connection_does_not_drop_earlier_responses() {
+    answered_before(|connection| {
+        send(connection, &ProduceRequest::default(), 9, 3);
+        let fails = next(connection).unwrap();
+        connection.settle(fails.sequence, Reply::Close("it failed".into()));
+    });
+    answered_before(|connection| {
+        let mut unserved = call::encode(&MetadataRequest::default(), 12, 3, None)
+            .unwrap()
+            .to_vec();
+        unserved[7] = 99; // version 99
+        connection.read_buffer().put_slice(&unserved);
+        assert!(next(connection).is_none());
+    });
+    answered_before(|connection| {
+        connection.read_buffer().put_i32(-1); // the length of a frame
+        assert!(next(connection).is_none());
+    });
+}
+
+#[test]
+fn requests_received_before_a_half_close_get_responses() {
+    let mut connection = Connection::new(Limits::default());
+    send(&mut connection, &HeartbeatRequest::default(), 4, 1);
+    send(&mut connection, &HeartbeatRequest::default(), 4, 2);
+    connection.read_buffer().put_slice(&[0, 0]); // the beginning of a third
+    connection.end_input();
+    for correlation in [1, 2] {
+        assert_ne!(connection.next_step(), Next::Close);
+        assert!(!connection.wants_input());
+        let incoming = next(&mut connection).unwrap();
+        assert_eq!(incoming.correlation_id, correlation);
+        connection.settle(incoming.sequence, Reply::Now(heartbeat(correlation)));
+        assert_ne!(connection.next_step(), Next::Close);
+        assert!(sent(&mut connection).is_some());
+    }
+    assert_eq!(connection.next_step(), Next::Close);
+    assert_eq!(connection.refused(), None);
+}
+
+#[test]
+fn api_versions_closes_a_connection_that_accepts_no_requests() {
+    let mut connection = Connection::new(Limits::default());
+    send(&mut connection, &ApiVersionsRequest::default(), 3, 1);
+    assert!(connection.next_request(|_, _| false).is_none());
+    assert_eq!(connection.next_step(), Next::Close);
+}

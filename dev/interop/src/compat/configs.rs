@@ -1,0 +1,216 @@
+//! The configuration keys: what the table of `config` says about each, and which test sets it.
+
+use milena_config::{Key, Scope, Support, keys};
+
+use super::table;
+use milena_xtask::files::TextFile;
+
+const SCOPES: &[(Scope, &str)] = &[
+    (Scope::Broker, "Broker keys"),
+    (Scope::Topic, "Topic keys"),
+    (Scope::Group, "Group keys"),
+    (Scope::ClientMetrics, "Client metrics keys"),
+];
+/// Where tests set a key without a part that would act upon it.
+const NO_EFFECT_THERE: &[&str] = &[
+    "crates/server/broker/tests/it/memory.rs",
+    "crates/apps/client/",
+    "crates/foundation/config/",
+    "crates/cluster/controller/tests/transcripts/configs.txt",
+    "crates/cluster/controller/tests/transcripts/one_node.txt",
+    "dev/interop/",
+    "crates/milena/tests/it/lost_metadata.rs",
+    "crates/milena/tests/it/refusals.rs",
+    "crates/milena/tests/it/soak/",
+    "crates/apps/tools/",
+];
+
+const LEGEND: &str = "\
+## Configuration keys
+
+- **yes**: acted upon, and the test named sets the key.
+- **partly (untested)**: acted upon, but no test sets the key by its name. What is missing stands behind it.
+- **inert**: any value is accepted and changes nothing. These keys stand in a part of their own, at the end.
+- **no (refused when set)**: the server does not start when it is set to other than its default.
+- **no (taken, without effect)**: a topic, group or subscription keeps the value and shows it, and nothing acts upon it.
+";
+
+const INERT: &str = "
+## Keys that change nothing
+
+They tune a part that this server does not have, or a feature that is off. A properties file may keep them.
+";
+
+/// Why keys change nothing that people may look for, by how their names end.
+const WHY: &[(&str, &str)] = &[
+    (
+        "assignor.offload.enable",
+        "the coordinator's thread computes assignments itself",
+    ),
+    (
+        "coordinator.append.linger.ms",
+        "what a coordinator decides is written at once",
+    ),
+    (
+        "coordinator.threads",
+        "a coordinator has one thread, and network threads help it",
+    ),
+    (
+        "coordinator.cached.buffer.max.bytes",
+        "no buffer is kept between two writes",
+    ),
+    (
+        "warmup.replicas",
+        "no warm-up tasks are dealt out, nor are they by Apache Kafka 4.4.0",
+    ),
+    (
+        "topology.description.plugin.class",
+        "the coordinator keeps the descriptions itself",
+    ),
+];
+
+/// What is missing where no test sets a key.
+const UNTESTED: &[(&str, &str)] = &[
+    (
+        "controller.quorum.auto.join.voters.max",
+        "only the value 3 has tests, which a start with a ZooKeeper sets",
+    ),
+    (
+        "controller.quorum.auto.join.voters.odd",
+        "only a start with a ZooKeeper, which sets it, has tests",
+    ),
+    (
+        "group.share.assignors",
+        "`simple` is the only assignor, and another name refuses the start",
+    ),
+    (
+        "group.share.initialize.retry.interval.ms",
+        "the simulator sets it, and no test looks when the coordinator gives up",
+    ),
+];
+
+fn with_reason(mark: &str, reasons: &[(&str, &str)], key: &str) -> String {
+    match reasons.iter().find(|(end, _)| key.ends_with(end)) {
+        Some((_, why)) => format!("{mark}: {why}"),
+        None => mark.into(),
+    }
+}
+
+pub fn section(files: &[TextFile]) -> String {
+    let tests: Vec<TestText> = files.iter().filter_map(test_text).collect();
+    let mut text = LEGEND.to_owned();
+    for (scope, title) in SCOPES {
+        let all = keys(*scope).iter().count();
+        let (served, rows) = rows(*scope, &tests, |key| key.support != Support::Inert);
+        let rows = table(&["Key", "Here"], &rows);
+        text += &format!("\n### {title}\n\n{served} of {all} acted upon.\n\n{rows}");
+    }
+    text += INERT;
+    for (scope, title) in SCOPES {
+        let (_, rows) = rows(*scope, &tests, |key| key.support == Support::Inert);
+        if !rows.is_empty() {
+            text += &format!(
+                "\n### {title} without effect\n\n{}",
+                table(&["Key", "Here"], &rows)
+            );
+        }
+    }
+    text
+}
+
+/// A line for each key that is wanted, and how many of them are acted upon.
+fn rows(
+    scope: Scope,
+    tests: &[TestText],
+    is_wanted: impl Fn(&Key) -> bool,
+) -> (usize, Vec<Vec<String>>) {
+    let wanted: Vec<&Key> = keys(scope).iter().filter(|key| is_wanted(key)).collect();
+    let served = wanted.iter().filter(|key| key.support == Support::Served);
+    let row = |key: &&Key| vec![format!("`{}`", key.name), status(key, tests)];
+    (served.count(), wanted.iter().map(row).collect())
+}
+
+/// Keys of the properties file that refuse the start.
+pub fn refused() -> Vec<String> {
+    let keys = keys(Scope::Broker).iter();
+    let keys = keys.filter(|key| key.support == Support::NotYet);
+    keys.map(|key| format!("`{}`", key.name)).collect()
+}
+
+fn status(key: &Key, tests: &[TestText]) -> String {
+    match key.support {
+        Support::NotYet if key.scope == Scope::Broker => "no (refused when set)".into(),
+        Support::NotYet => "no (taken, without effect)".into(),
+        Support::Inert => with_reason("inert", WHY, key.name),
+        Support::Served => match tests.iter().find_map(|test| test.sets(key.name)) {
+            Some(name) => format!("yes ({name})"),
+            None => with_reason("partly (untested)", UNTESTED, key.name),
+        },
+    }
+}
+
+/// The part of a file that is test.
+struct TestText<'a> {
+    path: &'a str,
+    text: &'a str,
+}
+
+fn test_text(file: &TextFile) -> Option<TestText<'_>> {
+    let krate = file.krate()?;
+    if NO_EFFECT_THERE
+        .iter()
+        .any(|path| file.path.starts_with(path))
+    {
+        return None;
+    }
+    let whole = file.path.starts_with(&format!("crates/{krate}/tests/"));
+    let from = match whole {
+        true => 0,
+        false if file.is_rust() => file.text.find("#[cfg(test)]")?,
+        false => return None,
+    };
+    Some(TestText {
+        path: &file.path,
+        text: &file.text[from..],
+    })
+}
+
+impl TestText<'_> {
+    /// The name of a test that gives this key a value: the nearest test above the place, or else the file.
+    fn sets(&self, key: &str) -> Option<String> {
+        let mut places = self.text.match_indices(key).map(|(at, _)| at);
+        let at = places.find(|at| is_set(self.text, *at, key))?;
+        let above = &self.text[..at];
+        let name = above.rfind("#[test]").and_then(|test| {
+            let (_, after) = above[test..].split_once("fn ")?;
+            after.split_once('(').map(|(name, _)| name.to_owned())
+        });
+        Some(match name {
+            Some(name) => format!("`{}` {name}", self.path),
+            None => format!("`{}`", self.path),
+        })
+    }
+}
+
+/// Whether the key stands there whole, as a string or before `=`.
+fn is_set(text: &str, at: usize, key: &str) -> bool {
+    let inside = |c: char| c.is_alphanumeric() || "._-`".contains(c);
+    let after = &text[at + key.len()..];
+    let closed = after.starts_with(['=', '"']);
+    closed && !text[..at].ends_with(inside)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_test_that_sets_a_key_is_found() {
+        let text = "#[test]\nfn rolls() {\n  set(\"segment.bytes=100\");\n  let other = \"log.retention.ms\";\n}";
+        let test = TestText { path: "p", text };
+        assert_eq!(test.sets("segment.bytes").as_deref(), Some("`p` rolls"));
+        assert_eq!(test.sets("log.retention.ms").as_deref(), Some("`p` rolls"));
+        assert_eq!(test.sets("retention.ms"), None, "part of a longer key");
+        assert_eq!(test.sets("segment.ms"), None);
+    }
+}

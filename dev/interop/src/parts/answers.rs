@@ -1,0 +1,75 @@
+//! Requests that name things twice, that name what there is not, and that are out of bounds: `dev/interop/answers` has them, and
+//! `dev/interop/java/Answers.java` sends them to an Apache Kafka and a Milena node.
+
+use std::fs::File;
+use std::io::Write;
+use std::path::PathBuf;
+
+use super::java;
+use super::place::Place;
+use super::server::{End, Maker, Server};
+
+/// The files in their order: each finds the topics and groups that those before it left.
+const FILES: &[&str] = &[
+    "topics",
+    "metadata",
+    "versions",
+    "offsets",
+    "records",
+    "groups",
+    "configs",
+    "quotas",
+    "admin",
+    "timeouts",
+    "internal",
+    "controllers",
+];
+
+/// One node is enough for transactions.
+const TRANSACTIONS: &str = "transaction.state.log.replication.factor=1\n\
+    transaction.state.log.min.isr=1\ntransaction.state.log.num.partitions=2\n";
+
+pub fn run() -> Result<(), String> {
+    compare(FILES)
+}
+
+/// Sends the requests of these files to a new node of each kind.
+pub fn compare(files: &[&str]) -> Result<(), String> {
+    let nodes = [Node::start(Maker::Kafka)?, Node::start(Maker::Milena)?];
+    let mut arguments: Vec<String> = nodes.iter().map(Node::ports).collect();
+    arguments.extend(files.iter().map(|name| path(name).display().to_string()));
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    java::compare("Answers", &arguments, |_| Ok(()), "answers differ")?;
+    nodes
+        .into_iter()
+        .try_for_each(|node| node.server.end(End::Clean))
+}
+
+fn path(name: &str) -> PathBuf {
+    java::root().join(format!("dev/interop/answers/{name}.txt"))
+}
+
+struct Node {
+    server: Server,
+    place: Place,
+}
+
+impl Node {
+    fn start(maker: Maker) -> Result<Node, String> {
+        let place = Place::standalone()?;
+        let file = File::options().append(true).open(place.properties());
+        let written = file.and_then(|mut file| file.write_all(TRANSACTIONS.as_bytes()));
+        written.map_err(|e| e.to_string())?;
+        place.format(maker)?;
+        let log = place.root.path().join("broker.log");
+        let server = Server::start(maker, &place.properties(), place.port, &log)?;
+        Ok(Node { server, place })
+    }
+
+    /// As the comparison takes them.
+    fn ports(&self) -> String {
+        let controller = self.place.controller();
+        let port = controller.rsplit(':').next().unwrap_or_default();
+        format!("{}:{port}", self.place.port)
+    }
+}

@@ -1,0 +1,86 @@
+//! The console in a real Chromium: each page as somebody would use it, and 10,000 topics.
+
+use std::fs;
+use std::process::Command;
+use std::time::Instant;
+
+use milena_base::Prng;
+use milena_client::{Client, ClientConfig, Error, Target};
+use milena_protocol::CreateTopicsRequest;
+use milena_protocol::create_topics_request::CreatableTopic;
+
+use super::java;
+use super::place::Place;
+use super::python;
+use super::server::{End, Maker, Server};
+
+const TOPICS: usize = 10_000;
+/// Topics of one request: more do not fit into one batch of metadata.
+const AT_ONCE: usize = 1000;
+
+pub fn run() -> Result<(), String> {
+    let driver = Command::new("chromedriver").arg("--version").output();
+    driver.map_err(|e| {
+        format!("chromedriver is missing ({e}); it is Debian's package chromium-driver")
+    })?;
+    let place = Place::standalone()?;
+    let [port] = milena_testkit::free_ports();
+    let mut properties = fs::read_to_string(place.properties()).map_err(|e| e.to_string())?;
+    properties += &format!("console.listener=localhost:{port}\n");
+    fs::write(place.properties(), properties).map_err(|e| e.to_string())?;
+    place.format(Maker::Milena)?;
+    let log = place.root.path().join("milena.log");
+    let server = Server::start(Maker::Milena, &place.properties(), place.port, &log)?;
+    let pictures = std::env::temp_dir().join("milena-console");
+    fs::create_dir_all(&pictures).map_err(|e| e.to_string())?;
+    let visit = |what: &str| {
+        let script = java::root().join("dev/interop/python/console.py");
+        let mut visit = Command::new("python3");
+        visit
+            .arg(script)
+            .arg(what)
+            .arg(format!("http://localhost:{port}"));
+        python::run(visit.arg(&pictures))
+    };
+    let visited = visit("pages").and_then(|()| {
+        make_topics(&place.bootstrap())?;
+        visit("many")
+    });
+    visited.map_err(|why| format!("{why}\n-- the broker said:\n{}", server.said()))?;
+    server.end(End::Clean)?;
+    println!("  pictures are in {}", pictures.display());
+    Ok(())
+}
+
+fn make_topics(bootstrap: &str) -> Result<(), String> {
+    let begun = Instant::now();
+    let properties = [("bootstrap.servers".to_owned(), bootstrap.to_owned())];
+    let config = ClientConfig::new(&properties.into()).map_err(|error| error.to_string())?;
+    let topic = |number: usize| CreatableTopic {
+        name: format!("many-{number:05}").into(),
+        num_partitions: 1,
+        replication_factor: 1,
+        ..Default::default()
+    };
+    let made = milena_client::run(async {
+        let mut client = Client::new(config, Prng::new(1));
+        for first in (0..TOPICS).step_by(AT_ONCE) {
+            let request = CreateTopicsRequest {
+                topics: (first..first + AT_ONCE).map(topic).collect(),
+                timeout_ms: 30_000,
+                validate_only: false,
+            };
+            let answer = client.call("createTopics", Target::Any, &request).await?;
+            for topic in &answer.topics {
+                Error::check(topic.error_code, topic.error_message.as_deref())?;
+            }
+        }
+        Ok::<(), Error>(())
+    });
+    made.map_err(|error| error.to_string())?;
+    println!(
+        "  {TOPICS} topics were made in {:.1} s",
+        begun.elapsed().as_secs_f32()
+    );
+    Ok(())
+}

@@ -1,0 +1,88 @@
+//! What exporters show of groups and topics is what the nodes show by themselves. The exporters' own programs are in no registry that this part
+//! reaches: `dev/interop/go/lags` asks the same by their libraries. And every series comes from one node, so that a sum over the cluster is right.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::nodes::{Nodes, TOPIC};
+use super::page::{self, Page, Series};
+use crate::parts::{java, python};
+
+const LIMIT: Duration = Duration::from_secs(40);
+const LIBRARIES: [&str; 2] = ["sarama", "franz-go"];
+/// Families whose series are the cluster's, and not a node's.
+const OF_CLUSTER: [&str; 3] = ["kafka_consumergroup_", "kafka_topic_", "kafka_brokers"];
+
+pub fn run() -> Result<(), String> {
+    let program = build()?;
+    let nodes = Nodes::start()?;
+    nodes.work()?;
+    for library in LIBRARIES {
+        let end = Instant::now() + LIMIT;
+        loop {
+            // At rest the numbers stay; a node may show those of some seconds ago.
+            let wrong = compare(&nodes, &program, library)?;
+            if wrong.is_empty() {
+                break;
+            }
+            if Instant::now() > end {
+                return Err(format!("{library} says otherwise:\n{}", wrong.join("\n")));
+            }
+            thread::sleep(Duration::from_secs(2));
+        }
+    }
+    Ok(())
+}
+
+fn build() -> Result<PathBuf, String> {
+    let program = std::path::absolute(java::target_dir().join("interop-lags"));
+    let program = program.map_err(|e| e.to_string())?;
+    let mut go = Command::new("go");
+    go.current_dir(java::root().join("dev/interop/go/lags"));
+    python::run(go.args(["build", "-o"]).arg(&program).arg("."))?;
+    Ok(program)
+}
+
+fn compare(nodes: &Nodes, program: &Path, library: &str) -> Result<Vec<String>, String> {
+    let output = Command::new(program)
+        .args([library, &nodes.bootstrap()])
+        .output();
+    let output = output.map_err(|e| format!("{}: {e}", program.display()))?;
+    if !output.status.success() {
+        return Err(format!(
+            "{library}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        ));
+    }
+    let said = page::parse(&String::from_utf8_lossy(&output.stdout))?;
+    let (ours, mut wrong) = one_page(&nodes.pages()?);
+    for (series, value) in &said {
+        let own = ours.get(series);
+        if own != Some(value) {
+            wrong.push(format!("{series:?}: {value}, and a node {own:?}"));
+        }
+    }
+    let of_topic = |s: &&Series| s.labels.get("topic").is_some_and(|topic| topic == TOPIC);
+    if said.keys().filter(of_topic).count() == 0 {
+        wrong.push("nothing is said of the topic".to_owned());
+    }
+    if wrong.is_empty() {
+        println!("  {library}: {} numbers are the same", said.len());
+    }
+    Ok(wrong)
+}
+
+/// The cluster's series of all nodes together, and those that come from two.
+fn one_page(pages: &[Page]) -> (Page, Vec<String>) {
+    let (mut all, mut twice) = (BTreeMap::new(), Vec::new());
+    for (series, value) in pages.iter().flatten() {
+        let is_clusters = OF_CLUSTER.iter().any(|name| series.name.starts_with(name));
+        if is_clusters && all.insert(series.clone(), *value).is_some() {
+            twice.push(format!("{series:?} comes from two nodes"));
+        }
+    }
+    (all, twice)
+}

@@ -1,0 +1,96 @@
+//! No panel is empty: every metric that Strimzi's dashboards for Kafka, KRaft and kafka_exporter ask for, and kafka_exporter's own, is shown by
+//! one of three nodes with all its labels. `dev/interop/dashboards.tsv` lists them; `dev/interop/python/dashboards.py` makes it of the dashboards.
+
+use std::fs;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::nodes::Nodes;
+use super::page::Page;
+use crate::parts::java;
+
+/// The first look begins what takes a few seconds.
+const LIMIT: Duration = Duration::from_secs(40);
+/// Labels that Prometheus adds where it reads a page.
+const OF_SCRAPER: [&str; 9] = [
+    "container",
+    "instance",
+    "job",
+    "kubernetes_pod_name",
+    "namespace",
+    "persistentvolumeclaim",
+    "pod",
+    "strimzi_io_cluster",
+    "strimzi_io_name",
+];
+/// What no node can show, by the beginnings of the names, and why.
+const NOT_OURS: [(&str, &str); 3] = [
+    ("container_", "the container's runtime shows it"),
+    ("kubelet_", "Kubernetes shows it"),
+    ("jvm_gc_", "nothing collects garbage here"),
+];
+
+/// As in Kafka a topic has these once one of its requests has failed; their panels show others beside them.
+const AFTER_FAILURES: [&str; 2] = [
+    "kafka_server_brokertopicmetrics_failedfetchrequests_total",
+    "kafka_server_brokertopicmetrics_failedproducerequests_total",
+];
+
+pub fn run() -> Result<(), String> {
+    let path = java::root().join("dev/interop/dashboards.tsv");
+    let list = fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))?;
+    let nodes = Nodes::start()?;
+    nodes.work()?;
+    let end = Instant::now() + LIMIT;
+    let missing = loop {
+        let missing = missing(&list, &nodes.pages()?);
+        if missing.is_empty() || Instant::now() > end {
+            break missing;
+        }
+        thread::sleep(Duration::from_secs(2));
+    };
+    match missing.is_empty() {
+        true => {
+            let asked = asked(&list).count();
+            println!("  {asked} metrics of four dashboards are there");
+            for (name, why) in NOT_OURS {
+                println!("  {name}… is left out: {why}");
+            }
+            Ok(())
+        }
+        false => Err(format!(
+            "these panels are empty:\n{}\n-- the nodes said:\n{}",
+            missing.join("\n"),
+            nodes.said()
+        )),
+    }
+}
+
+/// Dashboard, metric and labels of each line that a node can show.
+fn asked(list: &str) -> impl Iterator<Item = (&str, &str, Vec<&str>)> {
+    let lines = list.lines().skip(1);
+    let fields = lines.filter_map(|line| {
+        let mut fields = line.split('\t');
+        let (dashboard, metric, all) = (fields.next()?, fields.next()?, fields.next()?);
+        let own = all
+            .split(',')
+            .filter(|label| !label.is_empty() && !OF_SCRAPER.contains(label));
+        Some((dashboard, metric, own.collect()))
+    });
+    fields.filter(|(_, metric, _)| NOT_OURS.iter().all(|(name, _)| !metric.starts_with(name)))
+}
+
+fn missing(list: &str, pages: &[Page]) -> Vec<String> {
+    let is_missing = |(_, metric, labels): &(&str, &str, Vec<&str>)| {
+        let mut series = pages.iter().flat_map(|page| page.keys());
+        !series.any(|series| {
+            let has = |label: &&str| series.labels.contains_key(*label);
+            let is_whole = labels.iter().all(has) || AFTER_FAILURES.contains(metric);
+            series.name == *metric && is_whole
+        })
+    };
+    let missing = asked(list).filter(is_missing);
+    missing
+        .map(|(dashboard, metric, labels)| format!("{dashboard}: {metric} {labels:?}"))
+        .collect()
+}

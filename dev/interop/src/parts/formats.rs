@@ -1,0 +1,299 @@
+//! Logs that an Apache Kafka 1.0 wrote in message formats 0 and 1: shown, found by time, copied and compacted by Milena and by
+//! Apache Kafka. Each leads the other once.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::java;
+use super::quorum::cluster::{Cluster, Roles, Voters, tool, typed};
+use super::server::{End, Maker, Server, command_of};
+use super::tool_host::ToolHost;
+
+const OLD: &str = "1.0.2";
+const OLD_ZOOKEEPER: &str = "3.4.13";
+/// The last clients that an old broker understands, and that are still alike today's.
+const OLD_CLIENTS: &str = "2.5.0";
+const TOPICS: [&str; 8] = [
+    "0.9.0/uncompressed/CreateTime=v0-plain",
+    "0.9.0/gzip/CreateTime=v0-gzip",
+    "0.9.0/lz4/CreateTime=v0-lz4",
+    "0.10.2/uncompressed/CreateTime=v1-plain",
+    "0.10.2/snappy/LogAppendTime=v1-snappy",
+    "0.10.2/lz4/CreateTime=v1-lz4",
+    "0.9.0,0.10.2,1.0/gzip/CreateTime=all-gzip",
+    "1.0,0.10.2/uncompressed/CreateTime=back-plain",
+];
+/// Times of records, of none, and `latest`, `earliest` and `max-timestamp`.
+const TIMES: [&str; 6] = ["1", "1600000123000", "1600000299999", "-1", "-2", "-3"];
+/// More than the topics' `segment.ms`.
+const SEGMENT_AGE: Duration = Duration::from_millis(1500);
+const PROPERTIES: &str = "log.retention.ms=-1\nlog.cleaner.backoff.ms=500\n";
+
+pub fn run() -> Result<(), String> {
+    let root = milena_testkit::temp_dir();
+    let old = write_old(root.path())?;
+    let mut kafkas = ToolHost::start(java::KAFKA)?;
+    shown_alike(&old, &mut kafkas)?;
+    let nodes = [
+        (1, Maker::Milena, Roles::Both),
+        (2, Maker::Kafka, Roles::Broker),
+    ];
+    let mut cluster = Cluster::new(true, &nodes).with(PROPERTIES);
+    for id in [1, 2] {
+        cluster.format(id, Voters::Static)?;
+        cluster.launch(id)?;
+    }
+    cluster.wait_alive(1, &[1, 2])?;
+    let copied = copies(&mut cluster, &old, &mut kafkas);
+    copied.map_err(|why| cluster.report(&why))?;
+    cluster.end(2, End::Clean)?;
+    cluster.end(1, End::Clean)
+}
+
+fn name(topic: &str) -> &str {
+    topic.split_once('=').map_or(topic, |(_, name)| name)
+}
+
+/// An old broker's log directory with all topics.
+fn write_old(root: &Path) -> Result<PathBuf, String> {
+    let [port, zookeeper] = milena_testkit::free_ports();
+    let mut command = Command::new(java::root().join("dev/interop/zookeeper"));
+    command.args([OLD_ZOOKEEPER, "run", &zookeeper.to_string()]);
+    command.arg(root.join("zookeeper"));
+    fs::create_dir_all(root.join("zookeeper")).map_err(|e| e.to_string())?;
+    let _zookeeper = Server::launch(Maker::Kafka, command, &root.join("zookeeper/log"))?;
+    let (properties, data) = (root.join("server.properties"), root.join("data"));
+    let text = format!(
+        "broker.id=1\nlisteners=PLAINTEXT://127.0.0.1:{port}\nzookeeper.connect=127.0.0.1:{zookeeper}\nlog.dirs={}\n\
+         log.cleaner.enable=false\n",
+        data.display()
+    );
+    fs::write(&properties, text).map_err(|e| e.to_string())?;
+    let command = command_of(OLD, Maker::Kafka, &properties)?;
+    let broker = Server::spawn(Maker::Kafka, command, port, &root.join("log"))?;
+    let at = format!("127.0.0.1:{port}");
+    let words: Vec<&str> = [&at[..]].into_iter().chain(TOPICS).collect();
+    let writer = java::start("OldRecords", OLD_CLIENTS, &words)?.wait();
+    match writer.map_err(|e| e.to_string())?.success() {
+        true => broker.end(End::Clean)?,
+        false => return Err(format!("nothing written: {}", broker.said())),
+    }
+    Ok(data)
+}
+
+/// Both tools show the same of each log.
+fn shown_alike(old: &Path, kafkas: &mut ToolHost) -> Result<(), String> {
+    let files = TOPICS.map(|topic| {
+        let dir = old.join(format!("{}-0", name(topic)));
+        let segment = dir.join("00000000000000000000.log");
+        segment.display().to_string()
+    });
+    let words = ["--print-data-log", "--files", &files.join(",")];
+    let theirs = kafkas.ok("kafka-dump-log", &words, "")?.out;
+    let ours = tool("kafka-dump-log", &words)?;
+    if let Some((ours, theirs)) = ours.lines().zip(theirs.lines()).find(|(a, b)| a != b) {
+        return Err(format!("kafka-dump-log: {ours}\nApache Kafka's: {theirs}"));
+    }
+    println!("  {} lines of kafka-dump-log", theirs.lines().count());
+    Ok(())
+}
+
+fn copies(cluster: &mut Cluster, old: &Path, kafkas: &mut ToolHost) -> Result<(), String> {
+    for topic in TOPICS {
+        let config = ["--config", "segment.ms=1000", "--replica-assignment", "2"];
+        topics(
+            cluster,
+            &[&["--create", "--topic", name(topic)], &config[..]].concat(),
+        )?;
+        cluster.wait_led(1, name(topic), "2", "2")?;
+    }
+    cluster.end(2, End::Clean)?;
+    for topic in TOPICS {
+        let dir = format!("{}-0", name(topic));
+        replace_log(&old.join(&dir), &cluster.data(2).join(&dir))?;
+    }
+    cluster.launch(2)?;
+    let mut answers = Vec::new();
+    // One leads alone, then the other copies it all.
+    for (leader, replicas) in [("2", "2,1"), ("1", "1,2")] {
+        assign(cluster, leader)?;
+        for topic in TOPICS {
+            cluster.wait_led(1, name(topic), leader, leader)?;
+        }
+        answers.push(read_all(cluster, kafkas)?);
+        assign(cluster, replicas)?;
+        for topic in TOPICS {
+            cluster.wait_led(1, name(topic), leader, "1,2")?;
+            let dir = format!("{}-0", name(topic));
+            let bytes = log(&cluster.data(1).join(&dir))?;
+            if bytes.is_empty() || bytes != log(&cluster.data(2).join(&dir))? {
+                return Err(format!("the logs of {dir} differ, led by {leader}"));
+            }
+        }
+        println!("  copied byte for byte, led by {leader}");
+    }
+    let differs = answers[0].iter().zip(&answers[1]).find(|(a, b)| a != b);
+    if let Some((theirs, ours)) = differs {
+        return Err(format!(
+            "Apache Kafka answers {theirs}\nMilena answers {ours}"
+        ));
+    }
+    println!("  {} answers alike, also by time", answers[0].len());
+    compacted_alike(cluster)
+}
+
+fn topics(cluster: &Cluster, words: &[&str]) -> Result<String, String> {
+    let at = cluster.broker(1);
+    tool(
+        "kafka-topics",
+        &[&["--bootstrap-server", &at], words].concat(),
+    )
+}
+
+/// Takes the files of a log, but not those of the topic that stands for it.
+fn replace_log(from: &Path, to: &Path) -> Result<(), String> {
+    let failed = |e: std::io::Error| format!("{}: {e}", to.display());
+    for entry in fs::read_dir(to).map_err(failed)?.flatten() {
+        if entry.file_name() != "partition.metadata" {
+            fs::remove_file(entry.path()).map_err(failed)?;
+        }
+    }
+    for entry in fs::read_dir(from).map_err(failed)?.flatten() {
+        fs::copy(entry.path(), to.join(entry.file_name())).map_err(failed)?;
+    }
+    Ok(())
+}
+
+fn assign(cluster: &Cluster, replicas: &str) -> Result<(), String> {
+    let replicas: Vec<u16> = replicas.split(',').flat_map(str::parse).collect();
+    let of = |topic: &str| json!({"topic": name(topic), "partition": 0, "replicas": replicas});
+    let partitions: Vec<_> = TOPICS.into_iter().map(of).collect();
+    let file = cluster.properties(1).with_file_name("assignment.json");
+    let text = json!({"version": 1, "partitions": partitions}).to_string();
+    fs::write(&file, text).map_err(|e| e.to_string())?;
+    let (at, file) = (cluster.broker(1), file.display().to_string());
+    let words = ["--bootstrap-server", &at, "--reassignment-json-file", &file];
+    let all = [&words[..], &["--execute"]].concat();
+    cluster.until("the replicas are reassigned", || {
+        tool("kafka-reassign-partitions", &all).map(Some)
+    })?;
+    let all = [&words[..], &["--verify"]].concat();
+    cluster.until("the reassignment is over", || {
+        let said = tool("kafka-reassign-partitions", &all)?;
+        let over = !said.contains("in progress") && !said.contains("failed");
+        Ok(over.then_some(()))
+    })
+}
+
+/// What consumers of both programs read, and the offsets at some times.
+fn read_all(cluster: &Cluster, kafkas: &mut ToolHost) -> Result<Vec<String>, String> {
+    let at = cluster.broker(1);
+    let mut answers = Vec::new();
+    for topic in TOPICS {
+        let topic = name(topic);
+        for time in TIMES {
+            let words = ["--bootstrap-server", &at, "--topic", topic, "--time", time];
+            answers.push(format!("{time}: {}", tool("kafka-get-offsets", &words)?));
+        }
+        let count = answers[answers.len() - 3].trim().rsplit(':').next();
+        let count = count.unwrap_or_default().to_owned();
+        let words = [
+            "--bootstrap-server",
+            &at,
+            "--topic",
+            topic,
+            "--from-beginning",
+            "--max-messages",
+            &count,
+            "--timeout-ms",
+            "60000",
+            "--formatter-property",
+            "print.timestamp=true",
+            "--formatter-property",
+            "print.offset=true",
+            "--formatter-property",
+            "print.key=true",
+        ];
+        let ours = tool("kafka-console-consumer", &words)?;
+        if ours != kafkas.ok("kafka-console-consumer", &words, "")?.out {
+            return Err(format!("the consumers read {topic} otherwise: {ours}"));
+        }
+        answers.push(ours);
+    }
+    Ok(answers)
+}
+
+/// A new record closes the old segment where that is older than `segment.ms`. Then both compact it, and the same records stay.
+fn compacted_alike(cluster: &Cluster) -> Result<(), String> {
+    let at = cluster.broker(1);
+    let rules = "cleanup.policy=compact,min.cleanable.dirty.ratio=0.01";
+    for key in ["first", "second"] {
+        for topic in TOPICS.map(name) {
+            let write = ["--bootstrap-server", &at, "--topic", topic];
+            let words = [&write[..], &["--reader-property", "parse.key=true"]].concat();
+            typed("kafka-console-producer", &words, &format!("{key}\tnew\n"))?;
+        }
+        std::thread::sleep(SEGMENT_AGE);
+    }
+    for topic in TOPICS.map(name) {
+        let alter = ["--alter", "--add-config", rules, "--entity-type", "topics"];
+        let of = ["--bootstrap-server", &at, "--entity-name", topic];
+        tool("kafka-configs", &[&of[..], &alter].concat())?;
+    }
+    cluster.until("both replicas are compacted alike", || {
+        let mut differ = Vec::new();
+        for topic in TOPICS {
+            let dir = format!("{}-0", name(topic));
+            let [ours, theirs] = [1, 2].map(|id| records(&cluster.data(id).join(&dir)));
+            let (ours, theirs) = (ours?, theirs?);
+            // 23 old keys, and two new ones.
+            if ours != theirs || ours.len() != 25 {
+                let first = ours.iter().zip(&theirs).find(|(one, other)| one != other);
+                let (ours, theirs) = (ours.len(), theirs.len());
+                differ.push(format!("{dir}: {ours} and {theirs} records, {first:?}"));
+            }
+        }
+        match differ.is_empty() {
+            true => Ok(Some(())),
+            false => Err(differ.join("\n")),
+        }
+    })?;
+    println!("  compacted alike");
+    // What our compaction has rewritten is copied like everything else. Followers of Apache Kafka fail on what its own has.
+    for (leader, replicas) in [("1", "1,2"), ("2", "2,1")] {
+        assign(cluster, leader)?;
+        assign(cluster, replicas)?;
+        for topic in TOPICS {
+            cluster.wait_led(1, name(topic), leader, "1,2")?;
+        }
+    }
+    println!("  compacted logs copied both ways");
+    Ok(())
+}
+
+fn segments(dir: &Path) -> Result<Vec<PathBuf>, String> {
+    let entries = fs::read_dir(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
+    let mut files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
+    files.retain(|path| path.extension().is_some_and(|ending| ending == "log"));
+    files.sort();
+    Ok(files)
+}
+
+fn log(dir: &Path) -> Result<Vec<u8>, String> {
+    let read = |file: PathBuf| fs::read(&file).map_err(|e| format!("{}: {e}", file.display()));
+    let segments: Result<Vec<_>, _> = segments(dir)?.into_iter().map(read).collect();
+    segments.map(|all| all.concat())
+}
+
+/// The records of a log, one a line, without their checksums.
+fn records(dir: &Path) -> Result<Vec<String>, String> {
+    let files = segments(dir)?.into_iter().map(|f| f.display().to_string());
+    let files = files.collect::<Vec<_>>().join(",");
+    let shown = tool("kafka-dump-log", &["--print-data-log", "--files", &files])?;
+    let records = shown.lines().filter(|line| line.starts_with("| offset"));
+    Ok(records.map(str::to_owned).collect())
+}

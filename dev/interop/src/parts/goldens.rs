@@ -1,0 +1,227 @@
+//! The same commands live, in four worlds: Kafka's tools and ours, each on Apache Kafka and on Milena. Every world has
+//! a broker of its own and goes through the files of `dev/interop/goldens` in order, so each command finds the same state.
+//!
+//! What Kafka's tools say of Apache Kafka is the reference. Compared are exit status, standard output and the first
+//! sentence on standard error. What changes from run to run is masked (`masks`); a difference that is meant is named
+//! in its file, with its reason, and has to be there.
+
+mod cases;
+mod masks;
+mod worlds;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cases::{Case, SETUP, Seen};
+use masks::Masks;
+use worlds::{Answer, Tools, World};
+
+use super::java;
+use super::server::Maker;
+use super::tool_host::ToolHost;
+
+/// Prefixes in the order in which they run; each is a file.
+const PREFIXES: &[&str] = &[
+    SETUP,
+    "topics",
+    "console",
+    "groups",
+    "share",
+    "configs",
+    "offsets",
+    "delrecords",
+    "logdirs",
+    "features",
+    "quorum",
+    "dump",
+    "perf",
+    "apiversions",
+    "cluster",
+    "protocol",
+    "clientmetrics",
+    "txn",
+    "election",
+    "acls",
+    "tokens",
+    "reassign",
+    "streams",
+    "streamsreset",
+    "storage",
+    "shell",
+    "unreachable",
+    "server",
+];
+
+/// What Kafka has commands for and these files do not yet, with the reason where it is not that the tools are to come.
+const NOT_YET: &[&str] = &["jmx (there is none here, and the tool says what there is)"];
+
+/// What one world said to one command; none where the tool is not there.
+type Answers = Vec<Option<Answer>>;
+
+pub fn run() -> Result<(), String> {
+    let cases = cases::read(&chosen())?;
+    let [kafka, milena, kafka_ours, milena_ours] = std::thread::scope(|scope| {
+        let start = |tools, broker| scope.spawn(move || World::start(tools, broker));
+        let started = [
+            start(Tools::Kafka, Maker::Kafka),
+            start(Tools::Kafka, Maker::Milena),
+            start(Tools::Milena, Maker::Kafka),
+            start(Tools::Milena, Maker::Milena),
+        ];
+        started.map(|world| world.join().unwrap_or_else(|_| Err("a thread died".into())))
+    });
+    let (theirs, ours) = ([kafka?, milena?], [kafka_ours?, milena_ours?]);
+    let (theirs, ours) = std::thread::scope(|scope| {
+        let theirs = scope.spawn(|| play(theirs, &cases));
+        let ours = scope.spawn(|| play(ours, &cases));
+        let end = || Err("a thread died".to_owned());
+        (
+            theirs.join().unwrap_or_else(|_| end()),
+            ours.join().unwrap_or_else(|_| end()),
+        )
+    });
+    let [reference, milena] = theirs?;
+    let [kafka_ours, milena_ours] = ours?;
+    let others = [
+        (Tools::Kafka, Maker::Milena, milena),
+        (Tools::Milena, Maker::Kafka, kafka_ours),
+        (Tools::Milena, Maker::Milena, milena_ours),
+    ];
+    report(&cases, &reference, &others)
+}
+
+/// The prefixes that `GOLDENS` names, if it does, behind the set-up that all of them need.
+fn chosen() -> Vec<&'static str> {
+    let named = std::env::var("GOLDENS").unwrap_or_default();
+    let wanted = |prefix: &&&str| {
+        named.is_empty() || **prefix == SETUP || named.split(' ').any(|name| name == **prefix)
+    };
+    PREFIXES.iter().filter(wanted).copied().collect()
+}
+
+/// Runs every case in both worlds, one after the other.
+fn play(mut worlds: [World; 2], cases: &[Case]) -> Result<[Answers; 2], String> {
+    let mut host = match worlds[0].tools {
+        Tools::Kafka => Some(ToolHost::start(java::KAFKA)?),
+        Tools::Milena => None,
+    };
+    let mut answers = [Vec::new(), Vec::new()];
+    for case in cases {
+        for (world, answers) in worlds.iter_mut().zip(&mut answers) {
+            let answer = world.play(case, host.as_mut())?;
+            if case.prefix == SETUP && answer.as_ref().is_some_and(|said| said.status != 0) {
+                return Err(format!("{}: {}: {answer:?}", world.name(), case.command));
+            }
+            answers.push(answer);
+        }
+    }
+    for world in worlds {
+        world.end()?;
+    }
+    Ok(answers)
+}
+
+fn report(
+    cases: &[Case],
+    reference: &Answers,
+    others: &[(Tools, Maker, Answers)],
+) -> Result<(), String> {
+    let masks = Masks::new();
+    let mut found = GoldenResults::default();
+    slowest(cases, reference, others);
+    for (at, case) in cases.iter().enumerate() {
+        let wanted = reference[at].as_ref().ok_or("no reference")?;
+        let wanted = case.seen(wanted, &masks)?;
+        for (tools, broker, answers) in others {
+            match &answers[at] {
+                None => found.missing(case.tool()),
+                Some(answer) => {
+                    let seen = case.seen(answer, &masks)?;
+                    found.compare(case, (*tools, *broker), &wanted, &seen);
+                }
+            }
+        }
+    }
+    found.report(cases.len())
+}
+
+/// Names what took longest, for whoever wants the whole to be faster.
+fn slowest(cases: &[Case], reference: &Answers, others: &[(Tools, Maker, Answers)]) {
+    let named = others
+        .iter()
+        .map(|(tools, broker, all)| (*tools, *broker, all));
+    let all = named.chain([(Tools::Kafka, Maker::Kafka, reference)]);
+    let mut times: Vec<(Duration, String)> = Vec::new();
+    for (tools, broker, answers) in all {
+        for (case, answer) in cases.iter().zip(answers) {
+            let took = answer.as_ref().map_or(Duration::ZERO, |answer| answer.took);
+            times.push((took, place(case, (tools, broker))));
+        }
+    }
+    times.sort_unstable_by(|a, b| b.cmp(a));
+    for (took, place) in times.iter().take(5) {
+        println!("  slow: {place}: {:.1} s", took.as_secs_f64());
+    }
+}
+
+/// A command, and by whose tools it was given to whose broker.
+fn place(case: &Case, (tools, broker): (Tools, Maker)) -> String {
+    format!("{}: {tools:?}'s tools on {broker:?}", case.name())
+}
+
+/// What the comparison has found.
+#[derive(Default)]
+struct GoldenResults {
+    equal: usize,
+    wrong: Vec<String>,
+    meant: Vec<String>,
+    not_yet: Vec<String>,
+    missing: BTreeMap<String, usize>,
+}
+
+impl GoldenResults {
+    fn missing(&mut self, tool: &str) {
+        *self.missing.entry(tool.to_owned()).or_default() += 1;
+    }
+
+    fn compare(&mut self, case: &Case, who: (Tools, Maker), wanted: &Seen, seen: &Seen) {
+        let (tools, broker) = who;
+        let name = place(case, who);
+        let meant = case.differs(tools, broker);
+        if seen == wanted {
+            match meant {
+                None => self.equal += 1,
+                Some(_) => self.wrong.push(format!("{name}: no longer differs")),
+            }
+        } else if let Some(reason) = meant {
+            let status = cases::status(wanted, seen);
+            self.meant.push(format!("{name}: {reason}{status}"));
+        } else if let Some(reason) = case.not_yet(tools, broker) {
+            self.not_yet.push(format!("{name}: {reason}"));
+        } else {
+            let difference = cases::difference(wanted, seen);
+            self.wrong
+                .push(format!("{name}\n  {}\n{difference}", case.command));
+        }
+    }
+
+    fn report(self, commands: usize) -> Result<(), String> {
+        for (tool, count) in self.missing {
+            println!("  {tool} is not here yet: {} commands", count / 2);
+        }
+        let print =
+            |mark, lines: &[String]| lines.iter().for_each(|line| println!("  {mark}: {line}"));
+        print("meant", &self.meant);
+        print("not yet", &self.not_yet);
+        println!("  not yet: {}", NOT_YET.join(", "));
+        let (equal, meant, not_yet) = (self.equal, self.meant.len(), self.not_yet.len());
+        println!(
+            "  {commands} commands; {equal} of {} answers are as Apache Kafka's by its own tools, {meant} differ and are meant to, {not_yet} differ still",
+            equal + meant + not_yet + self.wrong.len(),
+        );
+        match self.wrong.len() {
+            0 => Ok(()),
+            count => Err(format!("{count} differences:\n{}", self.wrong.join("\n"))),
+        }
+    }
+}

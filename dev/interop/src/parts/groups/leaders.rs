@@ -1,0 +1,168 @@
+//! What the leader of a classic group decides: random histories of members that join, leave, want other topics or missed a
+//! generation. Kafka's own assignors read our subscriptions and have to assign the same (`dev/interop/java/Assignors.java`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::io::Write;
+
+use milena_base::{Prng, Uuid};
+use milena_client::consumer::{Assignor, Member, TopicPartition, subscription};
+use milena_protocol::Str;
+
+use crate::parts::java;
+
+const HISTORIES: u64 = 400;
+const STEPS: u64 = 12;
+const ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
+
+pub fn run() -> Result<(), String> {
+    java::compare("Assignors", &[], send, "Kafka's leader assigns otherwise")
+}
+
+fn send(mut out: impl Write) -> std::io::Result<()> {
+    for seed in 0..HISTORIES {
+        for name in ASSIGNORS {
+            let assignor = Assignor::from_name(name).expect("Kafka's names are known");
+            let mut history = History::new(seed, assignor);
+            for _ in 0..STEPS {
+                history.change();
+                out.write_all(history.assign(seed).as_bytes())?;
+            }
+        }
+    }
+    out.flush()
+}
+
+struct History {
+    prng: Prng,
+    assignor: Assignor,
+    topics: BTreeMap<Str, i32>,
+    members: Vec<Member>,
+    generation: i32,
+    /// All want the same topics.
+    alike: bool,
+    size: u64,
+}
+
+impl History {
+    fn new(seed: u64, assignor: Assignor) -> History {
+        let mut prng = Prng::new(seed);
+        let topics = (0..1 + prng.below(6)).map(|at| {
+            let partitions = 1 + prng.below(24) as i32;
+            (Str::from(format!("topic{at}")), partitions)
+        });
+        History {
+            topics: topics.collect(),
+            alike: prng.chance(1, 2),
+            size: [3, 8, 30][prng.below(3) as usize],
+            prng,
+            assignor,
+            members: Vec::new(),
+            generation: 0,
+        }
+    }
+
+    fn change(&mut self) {
+        let few = self.members.len() as u64 <= self.size;
+        match self.prng.below(8) {
+            0..=3 if few => {
+                for _ in 0..1 + self.prng.below(self.size / 2 + 1) {
+                    self.join();
+                }
+            }
+            4 if !self.alike && !self.members.is_empty() => {
+                let topics = self.wanted();
+                let at = self.some_member();
+                if self.members[at].generation == self.generation {
+                    self.members[at].topics = topics;
+                }
+            }
+            5 if !self.members.is_empty() => {
+                let at = self.prng.below(self.topics.len() as u64) as usize;
+                let count = self.topics.values_mut().nth(at);
+                *count.expect("it is one of them") += 1 + self.prng.below(5) as i32;
+            }
+            _ if self.members.len() > 1 => {
+                let at = self.some_member();
+                self.members.remove(at);
+            }
+            _ => self.join(),
+        }
+    }
+
+    fn some_member(&mut self) -> usize {
+        self.prng.below(self.members.len() as u64) as usize
+    }
+
+    /// Never nothing: Kafka's sticky assignors give topics to a member that wants none, if they see it first.
+    fn wanted(&mut self) -> BTreeSet<Str> {
+        let mut topics: BTreeSet<Str> = self.topics.keys().cloned().collect();
+        if !self.alike {
+            topics.retain(|_| self.prng.chance(2, 3));
+        }
+        match topics.is_empty() {
+            true => self.topics.keys().take(1).cloned().collect(),
+            false => topics,
+        }
+    }
+
+    fn join(&mut self) {
+        let id = Uuid::random(&mut self.prng).to_string();
+        let instance = format!("i{}", &id[..4]);
+        let topics = self.wanted();
+        self.members.push(Member {
+            instance_id: self.prng.chance(1, 4).then(|| instance.into()),
+            id: id.into(),
+            topics,
+            generation: -1,
+            previous: (BTreeSet::new(), -1),
+            ..Member::default()
+        });
+    }
+
+    /// One generation: what is sent to Java, and what everybody has then. Some did not hear of it, but none that had what it
+    /// does not want any more: Kafka would give that back to it.
+    fn assign(&mut self, seed: u64) -> String {
+        let mut lines = String::new();
+        let mut tell = |line: String| writeln!(lines, "{line}").expect("text takes all");
+        for (topic, count) in &self.topics {
+            tell(format!("topic {topic} {count}"));
+        }
+        for member in &self.members {
+            let had = (member.previous.1 >= 0).then_some(&member.previous);
+            let bytes = subscription(
+                self.assignor,
+                &member.topics,
+                &member.owned,
+                member.generation,
+                had,
+            );
+            let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+            let instance = member.instance_id.as_deref().unwrap_or("-");
+            tell(format!("member {} {instance} {hex}", member.id));
+        }
+        let mut wanted = self.topics.clone();
+        wanted.retain(|topic, _| self.members.iter().any(|m| m.topics.contains(topic)));
+        let assignment = self.assignor.assign(&self.members, &wanted);
+        for (id, partitions) in &assignment {
+            for (topic, partition) in partitions {
+                tell(format!("gets {id} {topic}:{partition}"));
+            }
+        }
+        tell(format!("compare {} {seed}", self.assignor.name()));
+        self.generation += 1;
+        for member in &mut self.members {
+            let wants = |tp: &TopicPartition| member.topics.contains(&tp.0);
+            if self.prng.chance(1, 10) && member.previous.0.iter().all(wants) {
+                continue;
+            }
+            let its = assignment[&member.id].clone();
+            member.generation = self.generation;
+            if self.assignor == Assignor::CooperativeSticky {
+                member.owned = its.clone();
+            }
+            member.previous = (its, self.generation);
+        }
+        lines
+    }
+}

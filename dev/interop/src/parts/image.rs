@@ -1,0 +1,296 @@
+//! The container image, without Docker: its root file system is made, and its entry point started in it under the variables that
+//! compose files for the four known images set. Then what people's health checks and scripts do is done.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use milena_xtask::files;
+use milena_xtask::release::succeed;
+
+use super::server::milena;
+
+/// An image, the command by which its containers start, and variables as in its own examples.
+const SETS: &[(&str, &str, &[&str])] = &[
+    (
+        "wurstmeister/kafka beside wurstmeister/zookeeper",
+        "start-kafka.sh",
+        &[
+            "KAFKA_ADVERTISED_HOST_NAME=127.0.0.1",
+            "KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181",
+        ],
+    ),
+    (
+        "wurstmeister/kafka",
+        "start-kafka.sh",
+        &[
+            "KAFKA_ADVERTISED_HOST_NAME=127.0.0.1",
+            "KAFKA_CREATE_TOPICS=waits:1:3,made:2:1:compact",
+        ],
+    ),
+    (
+        "bitnami/kafka",
+        "/opt/bitnami/scripts/kafka/entrypoint.sh /opt/bitnami/scripts/kafka/run.sh",
+        &[
+            "KAFKA_CFG_NODE_ID=0",
+            "KAFKA_CFG_PROCESS_ROLES=controller,broker",
+            "KAFKA_CFG_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093",
+            "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
+            "KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@kafka:9093",
+            "KAFKA_CFG_CONTROLLER_LISTENER_NAMES=CONTROLLER",
+        ],
+    ),
+    (
+        "confluentinc/cp-kafka",
+        "/etc/confluent/docker/run",
+        &[
+            "CLUSTER_ID=MkU3OEVBNTcwNTJENDM2Qk",
+            "KAFKA_NODE_ID=1",
+            "KAFKA_PROCESS_ROLES=broker,controller",
+            "KAFKA_LISTENERS=PLAINTEXT://kafka:29092,CONTROLLER://kafka:29093,PLAINTEXT_HOST://0.0.0.0:9092",
+            "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka:29092,PLAINTEXT_HOST://localhost:9092",
+            "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT",
+            "KAFKA_CONTROLLER_QUORUM_VOTERS=1@kafka:29093",
+            "KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER",
+            "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1",
+            "KAFKA_HEAP_OPTS=-Xmx1g",
+        ],
+    ),
+    ("apache/kafka", "/etc/kafka/docker/run", &[]),
+    (
+        "apache/kafka with `user: 54321:0`",
+        "chroot --userspec=54321:0 / /etc/kafka/docker/run",
+        &[],
+    ),
+];
+
+/// What is done in a container that serves. The shell ends at the first line that fails.
+const USE: &str = r#"set -e
+timeout 20 cub kafka-ready -b localhost:9092 1 15
+timeout 5 milena container health
+grep -q 'BEGIN CERTIFICATE' /etc/ssl/certs/ca-certificates.crt
+at="--bootstrap-server localhost:9092"
+# Health checks as compose files have them.
+nc -z localhost 9092
+echo > /dev/tcp/localhost/9092
+timeout 10 kafka-broker-api-versions $at > /dev/null
+timeout 10 /opt/kafka/bin/kafka-cluster.sh cluster-id $at
+ps aux | grep -q '[k]afka'
+# An init service runs the image with a shell in place of the server, and asks by the service's name.
+timeout 20 /bin/sh -c 'until kafka-topics --bootstrap-server kafka:9092 --list; do sleep 1; done
+  kafka-topics --bootstrap-server kafka:9092 --create --if-not-exists --topic init --partitions 1 --replication-factor 1'
+timeout 10 kafka-topics.sh --create $at --replication-factor 1 --partitions 1 --topic test
+echo it-works | timeout 10 /opt/kafka/bin/kafka-console-producer.sh $at --topic test
+timeout 20 /opt/bitnami/kafka/bin/kafka-console-consumer.sh $at --topic test --from-beginning --max-messages 1
+sleep 1 && timeout 10 kafka-topics $at --list
+"#;
+
+/// What goes beyond an image's example: commands before the start, variables, and a script that has to end well.
+const CASES: &[(&str, &str, &[&str], &str)] = &[
+    (
+        "a file and a script of the user set keys, and the file stays",
+        "printf 'log.retention.hours=-1\\nlog.dirs=/tmp/never\\n' > opt/kafka/config/server.properties; chmod 666 opt/kafka/config/*",
+        &[
+            "KAFKA_ADVERTISED_HOST_NAME=127.0.0.1",
+            "KAFKA_LOG_DIRS=/kafka/a,/elsewhere/b",
+            "CUSTOM_INIT_SCRIPT=echo num.partitions=7 >> /opt/kafka/config/server.properties",
+        ],
+        "cub kafka-ready -b localhost:9092 1 15
+         all=$(kafka-configs --bootstrap-server localhost:9092 --describe --all --broker 1)
+         grep -q ' log.retention.hours=-1' <<< $all; grep -q ' num.partitions=7' <<< $all
+         grep -q never /opt/kafka/config/server.properties",
+    ),
+    (
+        "bitnami's mounted file applies without any variable",
+        "mkdir bitnami/kafka/config; printf '%s\\n' process.roles=broker,controller node.id=1 log.retention.hours=-1 \
+         controller.quorum.voters=1@kafka:9093 controller.listener.names=CONTROLLER \
+         listeners=PLAINTEXT://:9092,CONTROLLER://:9093 > bitnami/kafka/config/server.properties",
+        &[],
+        "cub kafka-ready -b localhost:9092 1 15; test -f /bitnami/kafka/data/meta.properties
+         grep -q ' log.retention.hours=-1' <<< $(kafka-configs --bootstrap-server localhost:9092 --describe --all --broker 1)",
+    ),
+    (
+        "a file with listeners and a ZooKeeper is wurstmeister's",
+        "rm -r ../root.zookeeper",
+        &[
+            "KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181",
+            "KAFKA_LISTENERS=PLAINTEXT://:9092",
+            "CUSTOM_INIT_SCRIPT=echo num.partitions=7 >> /opt/kafka/config/server.properties",
+        ],
+        "cub kafka-ready -z zookeeper:2181 1 60; test -f /kafka/kafka-logs-kafka/meta.properties
+         grep -q ' num.partitions=7' <<< $(kafka-configs --bootstrap-server localhost:9092 --describe --all --broker 1001)",
+    ),
+    (
+        "bitnami's users log in, and the node is healthy and has its full name",
+        "echo '127.0.0.1 kafka.example.test kafka localhost' > etc/hosts",
+        &[
+            "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:9092",
+            "KAFKA_CFG_INTER_BROKER_LISTENER_NAME=SASL_PLAINTEXT",
+            "KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=PLAIN",
+            "KAFKA_INTER_BROKER_PASSWORD=between",
+            "KAFKA_CLIENT_USERS=alice",
+            "KAFKA_CLIENT_PASSWORDS=sesame",
+        ],
+        BITNAMI_LOGINS,
+    ),
+    (
+        "bitnami's users log in beside a ZooKeeper, and its nodes by SCRAM",
+        "echo '127.0.0.1 kafka.example.test kafka localhost zookeeper' > etc/hosts; rm -r ../root.zookeeper",
+        &[
+            "KAFKA_CFG_ZOOKEEPER_CONNECT=zookeeper:2181",
+            "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:9092",
+            "KAFKA_CFG_INTER_BROKER_LISTENER_NAME=SASL_PLAINTEXT",
+            "KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=SCRAM-SHA-256",
+            "KAFKA_INTER_BROKER_PASSWORD=between",
+            "KAFKA_CLIENT_USERS=alice",
+            "KAFKA_CLIENT_PASSWORDS=sesame",
+        ],
+        BITNAMI_LOGINS,
+    ),
+];
+
+const BITNAMI_LOGINS: &str = r#"for mechanism in PLAIN SCRAM-SHA-512; do
+  printf '%s\n' security.protocol=SASL_PLAINTEXT sasl.mechanism=$mechanism \
+    'sasl.jaas.config=PlainLoginModule required username="alice" password="sesame";' > /tmp/alice
+  cub kafka-ready -b localhost:9092 -c /tmp/alice 1 60
+done
+timeout 5 milena container health
+kafka-cluster list-endpoints --bootstrap-server localhost:9092 --command-config /tmp/alice | grep kafka.example.test"#;
+
+/// A container's own machine: processes, mounts, network and name. Prints what the checks print, then `ended: STATUS`.
+const CONTAINER: &str = r#"
+root=$1 start=$2 use=$3 zookeeper=$4; shift 4
+hostname kafka && ip link set lo up && mount -t proc proc "$root/proc"
+[ -c "$root/dev/null" ] || mount --bind /dev "$root/dev"
+case "$*" in *ZOOKEEPER*) "$zookeeper" 3.4.13 run 2181 "$root.zookeeper" > /dev/null 2>&1 & esac
+path=PATH=/opt/kafka/bin:/usr/sbin:/usr/bin:/sbin:/bin
+env -i "$path" HOSTNAME=kafka "$@" chroot "$root" $start &
+server=$!
+env -i "$path" chroot "$root" bash -c "$use" 2>&1
+echo "used: $?"
+kill $server
+wait $server
+echo "ended: $?"
+"#;
+
+pub fn run() -> Result<(), String> {
+    let is_root = Command::new("id").arg("-u").output();
+    if is_root.is_ok_and(|id| id.stdout != b"0\n") {
+        println!("  not run: only root can make namespaces and give files their owners");
+        return Ok(());
+    }
+    let home = milena_testkit::temp_dir();
+    let root = make_root(home.path())?;
+    for (image, start, variables) in SETS {
+        forget_data(&root)?;
+        let said = contain(&root, start, USE, variables)?;
+        let made =
+            !variables.iter().any(|v| v.contains("CREATE_TOPICS")) || said.contains("\nmade\n");
+        let is_good = ["it-works\n", "used: 0\n", "ended: 0\n"].map(|text| said.contains(text));
+        if is_good != [true; 3] || !made {
+            return Err(format!("{image}: {said}"));
+        }
+        println!("  {image}: its variables start a node, and its names are there");
+    }
+    for (shows, before, variables, script) in CASES {
+        forget_data(&root)?;
+        let prepared = Command::new("sh")
+            .args(["-c", before])
+            .current_dir(&root)
+            .status();
+        prepared.map_err(|error| format!("{shows}: {error}"))?;
+        let said = contain(
+            &root,
+            "milena container",
+            &format!("set -ex\n{script}"),
+            variables,
+        )?;
+        if !said.contains("used: 0\n") {
+            return Err(format!("{shows}: {said}"));
+        }
+        println!("  {shows}");
+    }
+    time_first_record(&root)
+}
+
+/// The classic file's entry point, once its ZooKeeper is up. It notes when it begins.
+const TIMED_START: &str = "until echo srvr | nc -N zookeeper 2181 | grep -q Mode; do sleep .1; done
+date +%s%3N > /tmp/begun; exec start-kafka.sh";
+
+const FIRST_RECORD: &str = r#"set -e
+at="--bootstrap-server localhost:9092"
+timeout 120 sh -c 'until nc -z localhost 9092; do sleep .01; done'
+timeout 60 kafka-topics.sh --create $at --replication-factor 1 --partitions 1 --topic test
+echo first | timeout 60 kafka-console-producer.sh $at --topic test
+timeout 60 kafka-console-consumer.sh $at --topic test --from-beginning --max-messages 1
+echo "took: $(($(date +%s%3N) - $(cat /tmp/begun))) ms"
+"#;
+
+/// Prints a figure, which means something where `MILENA_BIN` is a release build.
+fn time_first_record(root: &Path) -> Result<(), String> {
+    forget_data(root)?;
+    let _ = fs::remove_dir_all(root.with_extension("zookeeper"));
+    fs::write(root.join("timed-start"), TIMED_START).map_err(|error| error.to_string())?;
+    let said = contain(root, "bash /timed-start", FIRST_RECORD, SETS[0].2)?;
+    let took = said.lines().find_map(|line| line.strip_prefix("took: "));
+    let took = took.ok_or_else(|| format!("no first record: {said}"))?;
+    println!("  from the entry point on an empty volume to the first record that is read: {took}");
+    Ok(())
+}
+
+/// The image's root file system, where containers reach themselves and ZooKeeper by their names.
+pub fn make_root(home: &Path) -> Result<PathBuf, String> {
+    let root = home.join("root");
+    let binary = milena()?;
+    let built = Command::new(files::root().join("docker/image"))
+        .args(["--binary".as_ref(), binary.as_os_str(), "--tools".as_ref()])
+        .args([binary.as_os_str(), "--root".as_ref(), root.as_os_str()])
+        .status();
+    if !built.as_ref().is_ok_and(|status| status.success()) {
+        return Err(format!("docker/image: {built:?}"));
+    }
+    // A container has no network to fetch it by.
+    succeed(Command::new(files::root().join("dev/interop/zookeeper")).args(["3.4.13", "fetch"]))?;
+    let hosts = "127.0.0.1 localhost kafka zookeeper\n";
+    let written = fs::write(root.join("etc/hosts"), hosts);
+    written.map_err(|error| format!("etc/hosts: {error}"))?;
+    Ok(root)
+}
+
+/// Volumes and files are new for each container.
+fn forget_data(root: &Path) -> Result<(), String> {
+    for dir in [
+        "kafka",
+        "bitnami/kafka",
+        "var/lib/kafka/data",
+        "opt/kafka/config",
+        "tmp",
+    ] {
+        let entries = fs::read_dir(root.join(dir)).map_err(|error| format!("{dir}: {error}"))?;
+        for path in entries.flatten().map(|entry| entry.path()) {
+            let removed = match path.is_dir() {
+                true => fs::remove_dir_all(&path),
+                false => fs::remove_file(&path),
+            };
+            removed.map_err(|error| format!("{}: {error}", path.display()))?;
+        }
+    }
+    Ok(())
+}
+
+/// What a container says that is used by this script. Where it names a ZooKeeper, that one has its data beside the root.
+pub fn contain(root: &Path, start: &str, used: &str, variables: &[&str]) -> Result<String, String> {
+    let run = Command::new("timeout")
+        .args([
+            "400", "unshare", "--mount", "--pid", "--fork", "--net", "--uts",
+        ])
+        .args(["bash", "-c", CONTAINER, "container"])
+        .arg(root)
+        .args([start, used])
+        .arg(files::root().join("dev/interop/zookeeper"))
+        .args(variables)
+        .output();
+    let output = run.map_err(|error| format!("unshare: {error}"))?;
+    let text = [output.stdout, output.stderr].concat();
+    Ok(String::from_utf8_lossy(&text).into_owned())
+}

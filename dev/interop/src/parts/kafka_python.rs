@@ -1,0 +1,113 @@
+//! kafka-python's own integration tests, from its source archive, against Milena.
+
+use std::fs;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::place::Place;
+use super::server::{End, Maker, Server};
+use super::{java, python};
+
+const VERSION: &str = "3.0.12";
+const TESTS: &[&str] = &["admin", "consumer", "producer"];
+/// Tests of what is not here, and one that wants the broker to be node 0.
+const LEFT_OUT: &[&str] = &["acls", "alter_replica_log_dirs", "create_partitions"];
+/// Short sessions and transactions on one broker, as the tests want them.
+const PROPERTIES: &str = "group.min.session.timeout.ms=100\n\
+    transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n";
+/// Seconds for all tests.
+const LIMIT: &str = "240";
+
+/// A Python, and the folder in which it finds kafka-python.
+pub(super) fn installed() -> Result<(PathBuf, PathBuf), String> {
+    let requirements = java::root().join("dev/interop/python/requirements.txt");
+    let python = python::with("kafka-python-venv", &requirements, "pytest_timeout")?;
+    let source = source(&python)?;
+    Ok((python, source))
+}
+
+pub fn run() -> Result<(), String> {
+    let (python, source) = installed()?;
+    let place = Place::standalone()?;
+    let properties = fs::OpenOptions::new().append(true).open(place.properties());
+    let advertised = format!("advertised.listeners=PLAINTEXT://{}\n", place.bootstrap());
+    let more = PROPERTIES.to_owned() + &advertised;
+    let written = properties.and_then(|mut file| file.write_all(more.as_bytes()));
+    written.map_err(|e| e.to_string())?;
+    place.format(Maker::Milena)?;
+    let log = place.root.path().join("milena.log");
+    let server = Server::start(Maker::Milena, &place.properties(), place.port, &log)?;
+    let left_out = format!("not {}", LEFT_OUT.join(" and not "));
+    let files = TESTS
+        .iter()
+        .map(|name| format!("test/integration/test_{name}_integration.py"));
+    let output = Command::new("timeout")
+        .args(["--kill-after=5", LIMIT])
+        .arg(&python)
+        .args([
+            "-m",
+            "pytest",
+            "-q",
+            "--timeout=60",
+            "--tb=short",
+            "--disable-warnings",
+        ])
+        .args(["-p", "no:cacheprovider", "-o", "addopts=", "-k", &left_out])
+        .args(files)
+        .current_dir(source)
+        .env("KAFKA_URI", format!("kafka://{}", place.bootstrap()))
+        .env("KAFKA_VERSION", "4.3")
+        .env("KAFKA_ROOT", place.root.path())
+        .output()
+        .map_err(|e| e.to_string())?;
+    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    if !output.status.success() {
+        let broker = server.said();
+        return Err(format!("{said}\n-- the broker said:\n{broker}"));
+    }
+    server.end(End::Clean)?;
+    println!(
+        "  kafka-python {VERSION}: {}",
+        said.lines().last().unwrap_or_default()
+    );
+    Ok(())
+}
+
+/// The unpacked source archive, fetched once.
+fn source(python: &Path) -> Result<PathBuf, String> {
+    let place = java::target_dir().join(format!("kafka-python-{VERSION}"));
+    let service = place.join("test/service.py");
+    if !service.exists() {
+        fs::create_dir_all(&place).map_err(|e| e.to_string())?;
+        let package = format!("kafka-python=={VERSION}");
+        let download = [
+            "-m",
+            "pip",
+            "download",
+            "--quiet",
+            "--no-deps",
+            "--no-binary",
+            ":all:",
+        ];
+        python::run(
+            Command::new(python)
+                .args(download)
+                .args([&package, "--dest"])
+                .arg(&place),
+        )?;
+        let archive = place.join(format!("kafka_python-{VERSION}.tar.gz"));
+        python::run(
+            Command::new("tar")
+                .args(["--strip-components=1", "--extract", "--file"])
+                .arg(archive)
+                .arg("--directory")
+                .arg(&place),
+        )?;
+        // Python has a package `test` of its own, which only another package goes before.
+        let ours = fs::write(place.join("test/__init__.py"), "");
+        ours.and_then(|()| fs::copy(java::root().join("dev/interop/python/service.py"), service))
+            .map_err(|e| e.to_string())?;
+    }
+    Ok(place)
+}

@@ -1,0 +1,285 @@
+//! `/metrics` of a Milena node beside the JMX exporter's page of an Apache Kafka node, after the same load: the same names and labels,
+//! and the same numbers where they don't depend on the time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use super::java;
+use super::place::Place;
+use super::server::{End, Maker, Server, command, milena, with_options};
+
+const EXPORTER: &str = "io.prometheus.jmx:jmx_prometheus_javaagent:1.0.1";
+const RECORDS: &str = "500";
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// What this part is about; groups, the quorum and the controller have others.
+const SUBJECTS: &[&str] = &[
+    "kafka_network_",
+    "kafka_cluster_partition_",
+    "kafka_log_",
+    "kafka_server_brokertopicmetrics_",
+    "kafka_server_delayed",
+    "kafka_server_fetchsessioncache_",
+    "kafka_server_kafkarequesthandlerpool_",
+    "kafka_server_kafkaserver_",
+    "kafka_server_replicamanager_",
+    "kafka_server_socket_server_metrics_",
+];
+
+/// Names that Apache Kafka has and Milena has not; a star stands for any end.
+const ABSENT: &[&str] = &[
+    // What Milena never does: it converts no messages, and has no acceptor threads.
+    "kafka_network_acceptor_*",
+    "kafka_network_requestmetrics_messageconversionstimems*",
+    "kafka_network_requestmetrics_temporarymemorybytes*",
+    "kafka_server_brokertopicmetrics_fetchmessageconversions_total",
+    "kafka_server_brokertopicmetrics_producemessageconversions_total",
+    "kafka_server_delayedremote*",
+    "kafka_server_kafkaserver_yammer_metrics_count",
+    // Not counted yet.
+    "kafka_server_kafkaserver_linux_disk_cancelled_write_bytes",
+    "kafka_server_kafkaserver_linux_disk_*char",
+    "kafka_server_kafkaserver_linux_disk_sys*",
+    "kafka_log_logcleaner_deadthreadcount",
+    "kafka_log_logcleaner_max_buffer_utilization_percent",
+    "kafka_log_logcleaner_max_compaction_delay_secs",
+    "kafka_log_logcleanermanager_uncleanable_bytes",
+    "kafka_log_logflushstats_*",
+    "kafka_network_requestchannel_responsequeuesize",
+    "kafka_network_socketserver_expiredconnectionskilledcount",
+    "kafka_server_brokertopicmetrics_failedshare*",
+    "kafka_server_brokertopicmetrics_invalid*",
+    "kafka_server_brokertopicmetrics_nokeycompactedtopicrecords_total",
+    "kafka_server_brokertopicmetrics_reassignment*",
+    "kafka_server_brokertopicmetrics_totalshare*",
+    "kafka_server_delayedsharefetchmetrics_expires_total",
+    "kafka_server_kafkarequesthandlerpool_controllerrequesthandler*",
+    "kafka_server_kafkarequesthandlerpool_*_count",
+    "kafka_server_replicamanager_partitionswithlatetransactionscount",
+    // Averages and rates of what is counted.
+    "kafka_server_socket_server_metrics_*",
+];
+
+/// Names that Apache Kafka has once there is something to count.
+const LATER: &[&str] = &["kafka_server_delayedfetchmetrics_expires_total"];
+
+/// Families whose series about the topic, or about the whole node, have the same value.
+const EQUAL: &[&str] = &[
+    "kafka_cluster_partition_",
+    "kafka_log_log_",
+    "kafka_server_brokertopicmetrics_bytesin_total",
+    "kafka_server_brokertopicmetrics_bytesout_total",
+    "kafka_server_brokertopicmetrics_messagesin_total",
+    "kafka_server_brokertopicmetrics_totalproducerequests_total",
+    "kafka_server_replicamanager_",
+];
+
+pub fn run() -> Result<(), String> {
+    let kafka = page_of(Maker::Kafka)?;
+    let milena = page_of(Maker::Milena)?;
+    let (theirs, ours) = (families(&kafka), families(&milena));
+    let mut wrong = Vec::new();
+    for (name, labels) in &theirs {
+        match ours.get(name) {
+            None if !is_absent(name) => wrong.push(format!("{name} is missing")),
+            Some(own) if own != labels => {
+                wrong.push(format!("{name} has the labels {own:?} and not {labels:?}"));
+            }
+            _ => {}
+        }
+    }
+    let only_ours = ours
+        .keys()
+        .filter(|name| !theirs.contains_key(*name) && !LATER.contains(&name.as_str()));
+    wrong.extend(only_ours.map(|name| format!("{name} is unknown to Apache Kafka")));
+    let is_same = |series: &str| {
+        let of_topic = !series.contains("topic=") || series.contains("topic=\"t\"");
+        of_topic && EQUAL.iter().any(|prefix| series.starts_with(prefix))
+    };
+    let mut same = 0;
+    for (series, value) in kafka.iter().filter(|(series, _)| is_same(series)) {
+        match milena.get(series) {
+            Some(own) if own == value => same += 1,
+            own if !is_absent(name_of(series)) => {
+                wrong.push(format!("{series} is {own:?} and not {value}"));
+            }
+            _ => {}
+        }
+    }
+    if !wrong.is_empty() {
+        return Err(format!(
+            "{} differences:\n{}",
+            wrong.len(),
+            wrong.join("\n")
+        ));
+    }
+    println!("  {} names and {same} numbers are the same", ours.len());
+    Ok(())
+}
+
+fn is_absent(name: &str) -> bool {
+    ABSENT.iter().any(|mask| match mask.split_once('*') {
+        Some((head, tail)) => name.starts_with(head) && name.ends_with(tail),
+        None => *mask == name,
+    })
+}
+
+fn name_of(series: &str) -> &str {
+    series.split('{').next().unwrap_or_default()
+}
+
+type Page = BTreeMap<String, f64>;
+
+/// The labels of each family about our subjects.
+fn families(page: &Page) -> BTreeMap<String, BTreeSet<String>> {
+    let mut all: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for series in page.keys() {
+        let name = name_of(series);
+        if SUBJECTS.iter().any(|prefix| name.starts_with(prefix)) {
+            let labels = labels_of(series).into_iter().map(|(key, _)| key);
+            all.entry(name.to_owned()).or_default().extend(labels);
+        }
+    }
+    all
+}
+
+fn labels_of(series: &str) -> Vec<(String, String)> {
+    let Some((_, labels)) = series.trim_end_matches('}').split_once('{') else {
+        return Vec::new();
+    };
+    let pairs = labels.trim_end_matches(',').split("\",");
+    let pairs = pairs.filter_map(|pair| pair.trim_end_matches('"').split_once("=\""));
+    pairs
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .collect()
+}
+
+/// Starts a node, gives it the load, and reads its page.
+fn page_of(maker: Maker) -> Result<Page, String> {
+    let place = Place::standalone()?;
+    place.format(maker)?;
+    let [port, _] = milena_testkit::free_ports();
+    let log = place.root.path().join("log");
+    let mut started = command(maker, &place.properties())?;
+    match maker {
+        Maker::Kafka => {
+            let (agent, rules) = (exporter(place.root.path())?, rules());
+            let options = format!("-javaagent:{}={port}:{}", agent.display(), rules.display());
+            started = with_options(started, &options);
+        }
+        Maker::Milena => {
+            started.arg("--override");
+            started.arg(format!("metrics.listener=127.0.0.1:{port}"));
+        }
+    }
+    let server = Server::spawn(maker, started, place.port, &log)?;
+    let page = load(&place.bootstrap()).and_then(|()| read(port));
+    let page = page.map_err(|why| format!("{why}\n-- the broker said:\n{}", server.said()))?;
+    server.end(End::Clean)?;
+    Ok(page)
+}
+
+fn rules() -> PathBuf {
+    java::root().join("dev/interop/jmx-exporter.yml")
+}
+
+/// Maven keeps it after the first time.
+fn exporter(to: &Path) -> Result<PathBuf, String> {
+    let copied = Command::new("mvn")
+        .args(["-q", "-B", "dependency:copy"])
+        .arg(format!("-Dartifact={EXPORTER}"))
+        .arg(format!("-DoutputDirectory={}", to.display()))
+        .current_dir(to)
+        .status();
+    if !copied.is_ok_and(|status| status.success()) {
+        return Err(format!("mvn does not get {EXPORTER}"));
+    }
+    let mut parts = EXPORTER.split(':').skip(1);
+    let name = parts.next().unwrap_or_default();
+    Ok(to.join(format!("{name}-{}.jar", parts.next().unwrap_or_default())))
+}
+
+/// A topic of one partition, records in batches of one, and a consumer that reads them all.
+fn load(bootstrap: &str) -> Result<(), String> {
+    let server = format!("bootstrap.servers={bootstrap}");
+    let at = ["--bootstrap-server", bootstrap];
+    tool(
+        "kafka-topics",
+        &[&at[..], &["--create", "--topic", "t", "--partitions", "1"]].concat(),
+    )?;
+    let produce = [
+        "--topic",
+        "t",
+        "--num-records",
+        RECORDS,
+        "--record-size",
+        "100",
+        "--throughput",
+        "-1",
+        "--producer-props",
+        &server,
+        "batch.size=1",
+        "linger.ms=0",
+    ];
+    tool("kafka-producer-perf-test", &produce)?;
+    let consume = [
+        "--topic",
+        "t",
+        "--from-beginning",
+        "--max-messages",
+        RECORDS,
+    ];
+    tool("kafka-console-consumer", &[&at[..], &consume].concat())
+}
+
+fn tool(name: &str, args: &[&str]) -> Result<(), String> {
+    let output = Command::new(milena()?).arg(name).args(args).output();
+    let output = output.map_err(|error| format!("{name}: {error}"))?;
+    match output.status.success() {
+        true => Ok(()),
+        false => Err(format!(
+            "{name}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        )),
+    }
+}
+
+fn read(port: u16) -> Result<Page, String> {
+    let read = || {
+        let mut stream = TcpStream::connect(("127.0.0.1", port))?;
+        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
+        let mut text = String::new();
+        stream.read_to_string(&mut text)?;
+        Ok::<_, std::io::Error>(text)
+    };
+    let text = read().map_err(|error| format!("/metrics: {error}"))?;
+    let (head, body) = text.split_once("\r\n\r\n").unwrap_or_default();
+    if !head.contains(" 200 ") {
+        return Err(format!("/metrics answers {head}"));
+    }
+    let lines = body.lines().filter(|line| !line.starts_with('#'));
+    let numbers = lines.filter_map(|line| {
+        let (series, value) = line.rsplit_once(' ')?;
+        Some((in_order(series), value.parse().ok()?))
+    });
+    Ok(numbers.collect())
+}
+
+/// With its labels in the order of their names.
+fn in_order(series: &str) -> String {
+    let mut labels = labels_of(series);
+    labels.sort();
+    let labels = labels
+        .iter()
+        .map(|(key, value)| format!("{key}=\"{value}\""));
+    let labels = labels.collect::<Vec<_>>().join(",");
+    match labels.is_empty() {
+        true => name_of(series).to_owned(),
+        false => format!("{}{{{labels}}}", name_of(series)),
+    }
+}

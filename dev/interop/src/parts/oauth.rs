@@ -1,0 +1,366 @@
+//! Logins by OAuth: an issuer on loopback signs tokens, right and wrong ones. Java's tools and ours present them to Apache Kafka and
+//! to Milena, and a node of each forms one cluster in which both log in by tokens.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::process::{Child, Command, Stdio};
+
+use super::java;
+use super::place::Place;
+use super::quorum::cluster::{Cluster, Roles, Voters};
+use super::server::{End, Maker, Server, command, milena, with_options};
+use super::tool_host::ToolHost;
+
+const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer";
+/// One that is let in, and those whose tokens are wrong.
+const CLIENTS: [&str; 10] = [
+    "alice",
+    "other-issuer",
+    "other-audience",
+    "no-audience",
+    "expired",
+    "unsigned",
+    "hs256",
+    "unknown-key",
+    "stranger",
+    "nobody",
+];
+
+pub fn run() -> Result<(), String> {
+    let issuer = Issuer::start()?;
+    let mut tools = ToolHost::start_with(java::KAFKA, &issuer.options())?;
+    let mut clients = Clients {
+        issuer: &issuer,
+        tools: &mut tools,
+    };
+    let expected = clients.at(Maker::Kafka)?;
+    let told = clients.at(Maker::Milena)?;
+    if told != expected {
+        return Err(format!(
+            "clients are told\n{told}\nby Milena, and by Apache Kafka\n{expected}"
+        ));
+    }
+    println!("  both programs tell clients the same:");
+    told.lines().for_each(|line| println!("    {line}"));
+    one_cluster(&mut clients)
+}
+
+/// `dev/interop/python/issuer.py`; dropping it ends it.
+struct Issuer {
+    child: Child,
+    /// Without TLS, and with it.
+    plain: String,
+    secure: String,
+    root: tempfile::TempDir,
+}
+
+impl Issuer {
+    fn start() -> Result<Issuer, String> {
+        let root = milena_testkit::temp_dir();
+        let script = java::root().join("dev/interop/python/issuer.py");
+        let mut python = Command::new("python3");
+        python.arg(script);
+        python.arg(root.path()).stdout(Stdio::piped());
+        let mut child = python.spawn().map_err(|e| format!("{python:?}: {e}"))?;
+        let mut line = String::new();
+        let said = child.stdout.take().ok_or("no pipe from python")?;
+        let read = BufReader::new(said).read_line(&mut line);
+        read.map_err(|e| e.to_string())?;
+        let addresses = line.trim().split_once(' ');
+        let (plain, secure) = addresses.ok_or("the issuer does not start")?;
+        Ok(Issuer {
+            child,
+            plain: plain.to_owned(),
+            secure: secure.to_owned(),
+            root,
+        })
+    }
+
+    fn file(&self, name: &str) -> String {
+        self.root.path().join(name).display().to_string()
+    }
+
+    /// What `KAFKA_OPTS` has to allow.
+    fn options(&self) -> String {
+        let Issuer { plain, secure, .. } = self;
+        let files = ["client.key", "token"].map(|name| self.file(name));
+        format!(
+            "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={secure}/keys,{plain}/keys,{plain}/moved,{plain}/token,file://{token} \
+             -Dorg.apache.kafka.sasl.oauthbearer.allowed.files={key}",
+            token = files[1],
+            key = files[0],
+        )
+    }
+
+    /// How a listener checks tokens, with these options of the login module.
+    fn checks(&self, listener: &str, options: &str) -> String {
+        let key = format!("listener.name.{listener}.oauthbearer.sasl");
+        format!(
+            "{key}.jaas.config={PACKAGE}.OAuthBearerLoginModule required {options};\n\
+             {key}.server.callback.handler.class={PACKAGE}.OAuthBearerValidatorCallbackHandler\n"
+        )
+    }
+
+    /// The keys for all listeners, with the issuer's address.
+    fn expects(address: &str) -> String {
+        format!(
+            "sasl.oauthbearer.jwks.endpoint.url={address}/keys\nsasl.oauthbearer.expected.issuer=https://issuer.test\n\
+             sasl.oauthbearer.expected.audience=kafka,more\n"
+        )
+    }
+}
+
+impl Drop for Issuer {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+struct Clients<'a> {
+    issuer: &'a Issuer,
+    tools: &'a mut ToolHost,
+}
+
+impl Clients<'_> {
+    /// What all clients say of their logins at a node of this program.
+    fn at(&mut self, maker: Maker) -> Result<String, String> {
+        let place = Place::standalone()?;
+        let [port, moved] = milena_testkit::free_ports();
+        let path = place.properties();
+        let mut text = fs::read_to_string(&path).map_err(|e| e.to_string())?;
+        let mut listeners = format!(
+            "PLAINTEXT://{},CONTROLLER://{},SASL://127.0.0.1:{port}",
+            place.bootstrap(),
+            place.controller()
+        );
+        text += &Issuer::expects(&self.issuer.plain);
+        text += &self.issuer.checks("sasl", "");
+        if maker == Maker::Milena {
+            // Apache Kafka follows a server to wherever it sends.
+            listeners += &format!(",MOVED://127.0.0.1:{moved}");
+            text += &self.issuer.checks("moved", "");
+            let plain = &self.issuer.plain;
+            text +=
+                &format!("listener.name.moved.sasl.oauthbearer.jwks.endpoint.url={plain}/moved\n");
+        }
+        text += &format!(
+            "listeners={listeners}\nsasl.enabled.mechanisms=OAUTHBEARER\n\
+             listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL:SASL_PLAINTEXT,MOVED:SASL_PLAINTEXT\n"
+        );
+        fs::write(&path, text).map_err(|e| e.to_string())?;
+        place.format(maker)?;
+        let log = place.root.path().join("log");
+        let start = with_options(command(maker, &path)?, &self.issuer.options());
+        let server = Server::spawn(maker, start, place.port, &log)?;
+        let told = self.all_say(&format!("127.0.0.1:{port}"));
+        let told = told.map_err(|why| format!("{why}\n-- {maker:?} said:\n{}", server.said()))?;
+        if maker == Maker::Milena {
+            let alice = self.file(&self.by_secret("alice"))?;
+            let refused = !self.ours(&format!("127.0.0.1:{moved}"), &alice)?.0;
+            if !refused || !server.said().contains("which is not allowed") {
+                return Err(format!(
+                    "keys came from an address that is not allowed:\n{}",
+                    server.said()
+                ));
+            }
+        }
+        server.end(End::Clean)?;
+        Ok(told)
+    }
+
+    fn all_say(&mut self, address: &str) -> Result<String, String> {
+        let mut all = String::new();
+        let ways = CLIENTS.map(|name| (name, self.by_secret(name)));
+        for (name, lines) in ways.into_iter().chain(self.other_ways()?) {
+            let file = self.file(&lines)?;
+            let by_java = match self.java(address, &file)? {
+                None => "let in".to_owned(),
+                Some(why) => why,
+            };
+            let by_ours = match self.ours(address, &file)? {
+                (true, _) => "let in",
+                (false, _) => "refused",
+            };
+            all += &format!("{name}: Java {by_java}, Milena's tools {by_ours}\n");
+        }
+        Ok(all)
+    }
+
+    fn by_secret(&self, name: &str) -> String {
+        let plain = &self.issuer.plain;
+        let secret = match name {
+            "nobody" => "wrong".to_owned(),
+            _ => format!("{name}-secret"),
+        };
+        format!(
+            "sasl.oauthbearer.token.endpoint.url={plain}/token\n\
+             sasl.oauthbearer.client.credentials.client.id={name}\n\
+             sasl.oauthbearer.client.credentials.client.secret={secret}\n"
+        )
+    }
+
+    /// The other ways to a token that Kafka's clients know.
+    fn other_ways(&self) -> Result<Vec<(&'static str, String)>, String> {
+        let (plain, key) = (&self.issuer.plain, self.issuer.file("client.key"));
+        let address = format!("sasl.oauthbearer.token.endpoint.url={plain}/token\n");
+        let assertion = format!(
+            "sasl.oauthbearer.assertion.private.key.file={key}\nsasl.oauthbearer.assertion.claim.iss=carol\n\
+             sasl.oauthbearer.assertion.claim.sub=carol\nsasl.oauthbearer.assertion.claim.aud=tokens\n"
+        );
+        let options = format!(
+            "{address}sasl.jaas.config={PACKAGE}.OAuthBearerLoginModule required clientId=bob clientSecret=\"bob-secret\" scope=kafka;\n"
+        );
+        let class =
+            format!("sasl.oauthbearer.jwt.retriever.class={PACKAGE}.JwtBearerJwtRetriever\n");
+        let request = [
+            "-sS",
+            "--fail",
+            "-u",
+            "dora:dora-secret",
+            "-d",
+            "grant_type=client_credentials",
+        ];
+        let answer = Command::new("curl")
+            .args(request)
+            .arg(format!("{plain}/token"))
+            .output();
+        let answer = answer.map_err(|e| format!("curl: {e}"))?;
+        let answer = String::from_utf8_lossy(&answer.stdout).into_owned();
+        let token = answer
+            .split('"')
+            .nth(3)
+            .ok_or("the issuer gives no token")?;
+        let file = self.issuer.file("token");
+        fs::write(&file, token).map_err(|e| e.to_string())?;
+        Ok(vec![
+            ("options of JAAS", options),
+            (
+                "an assertion beside the request",
+                format!("{address}{assertion}"),
+            ),
+            (
+                "an assertion for a token",
+                format!("{address}{assertion}{class}"),
+            ),
+            (
+                "a token's file",
+                format!("sasl.oauthbearer.token.endpoint.url=file://{file}\n"),
+            ),
+        ])
+    }
+
+    /// Properties by which a tool logs in.
+    fn file(&self, lines: &str) -> Result<String, String> {
+        let path = self.issuer.file("client.properties");
+        let text = format!(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\nsasl.login.retry.backoff.max.ms=1000\n\
+             sasl.jaas.config={PACKAGE}.OAuthBearerLoginModule required;\n\
+             sasl.login.callback.handler.class={PACKAGE}.OAuthBearerLoginCallbackHandler\n{lines}"
+        );
+        fs::write(&path, text).map_err(|e| e.to_string())?;
+        Ok(path)
+    }
+
+    /// What a tool of Java's is told where it is not let in.
+    fn java(&mut self, address: &str, client: &str) -> Result<Option<String>, String> {
+        let words = [
+            "--bootstrap-server",
+            address,
+            "--command-config",
+            client,
+            "--list",
+        ];
+        let said = self.tools.run("kafka-topics", &words, "")?;
+        if said.status == 0 {
+            return Ok(None);
+        }
+        let lines = said.out.lines().chain(said.err.lines());
+        let told = lines.filter(|line| line.contains("SaslAuthenticationException"));
+        let why = told
+            .filter_map(|line| line.rsplit("Exception: ").next())
+            .next_back();
+        Ok(Some(why.unwrap_or("no token").to_owned()))
+    }
+
+    /// Whether a tool of ours is let in, and what it says.
+    fn ours(&self, address: &str, client: &str) -> Result<(bool, String), String> {
+        let tool = Command::new(milena()?);
+        let mut tool = with_options(tool, &self.issuer.options());
+        tool.args(["kafka-topics", "--bootstrap-server", address]);
+        tool.args(["--command-config", client, "--list"]);
+        let output = tool.output().map_err(|e| format!("{tool:?}: {e}"))?;
+        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        Ok((output.status.success(), said))
+    }
+}
+
+/// Two voters, so that neither goes on without the other, and a topic that each copies from the other.
+fn one_cluster(clients: &mut Clients<'_>) -> Result<(), String> {
+    let nodes = [
+        (1, Maker::Milena, Roles::Both),
+        (2, Maker::Kafka, Roles::Both),
+    ];
+    let issuer = clients.issuer;
+    // The keys come over TLS, from an issuer with a certificate of its own.
+    let trust = issuer.file("tls.pem");
+    let options = format!(
+        "clientId=node clientSecret=\"node-secret\" ssl.truststore.type=PEM ssl.truststore.location=\"{trust}\""
+    );
+    let mut more = format!(
+        "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT,PLAINTEXT:SASL_PLAINTEXT\n\
+         sasl.enabled.mechanisms=OAUTHBEARER\nsasl.mechanism.inter.broker.protocol=OAUTHBEARER\n\
+         sasl.mechanism.controller.protocol=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url={}/token\n{}",
+        issuer.plain,
+        Issuer::expects(&issuer.secure)
+    );
+    for listener in ["plaintext", "controller"] {
+        more += &issuer.checks(listener, &options);
+        more += &format!(
+            "listener.name.{listener}.oauthbearer.sasl.login.callback.handler.class={PACKAGE}.OAuthBearerLoginCallbackHandler\n"
+        );
+    }
+    let cluster = Cluster::new(true, &nodes).with(more);
+    let mut cluster = cluster.with_options(&issuer.options());
+    for (id, ..) in nodes {
+        cluster.format(id, Voters::Static)?;
+        cluster.launch(id)?;
+    }
+    let client = clients.file(&clients.by_secret("alice"))?;
+    let addresses = format!("{},{}", cluster.broker(1), cluster.broker(2));
+    let mut topics = |words: &[&str]| {
+        let server = [
+            "--bootstrap-server",
+            &addresses,
+            "--command-config",
+            &client,
+        ];
+        let words = [&server[..], words].concat();
+        clients
+            .tools
+            .ok("kafka-topics", &words, "")
+            .map(|said| said.out)
+    };
+    cluster.until("both brokers take a topic", || {
+        let create = [
+            "--create",
+            "--topic",
+            "both",
+            "--replica-assignment",
+            "1:2,2:1",
+        ];
+        topics(&create).map(Some)
+    })?;
+    cluster.until("each copies from the other", || {
+        let said = topics(&["--describe", "--topic", "both"])?;
+        let in_sync = ["Isr: 1,2", "Isr: 2,1"].map(|isr| said.matches(isr).count());
+        Ok((in_sync.iter().sum::<usize>() == 2).then_some(()))
+    })?;
+    println!(
+        "  a Milena and an Apache Kafka node log in to one another by tokens, and copy both ways"
+    );
+    for (id, ..) in nodes {
+        cluster.end(id, End::Killed)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,146 @@
+//! Which rights each API looks at. An Apache Kafka node with an authorizer is asked by users that have one right alone, or all
+//! but one; what it tells them is kept in `dev/interop/rights.txt`, with which a test of `broker` compares Milena.
+//! `UPDATE=1` writes the file anew.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::fs;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_connection::call;
+use milena_protocol::{Request, SaslAuthenticateRequest, SaslHandshakeRequest, Str};
+
+use super::java;
+use super::place::{Place, Quorum};
+use super::server::{End, Maker, Server};
+
+#[path = "../../../../crates/server/broker/tests/it/rights_table/mod.rs"]
+mod rights_table;
+
+use rights_table::{Node, On};
+
+const FILE: &str = "dev/interop/rights.txt";
+const PASSWORD: &str = "pw";
+const ANSWER_LIMIT: Duration = Duration::from_secs(30);
+
+pub fn run() -> Result<(), String> {
+    java::needed()?;
+    let place = Place::new(Quorum::StaticVoters)?;
+    let [clients] = milena_testkit::free_ports();
+    let properties = fs::read_to_string(place.properties()).map_err(|e| e.to_string())?;
+    let text = properties + &secured(&place, clients);
+    fs::write(place.properties(), text).map_err(|e| e.to_string())?;
+    place.format(Maker::Kafka)?;
+    let log = place.root.path().join("broker.log");
+    let server = Server::start(Maker::Kafka, &place.properties(), place.port, &log)?;
+    let mut node = Logins {
+        addresses: [format!("127.0.0.1:{clients}"), place.controller()],
+        connections: BTreeMap::new(),
+    };
+    let table = rights_table::of(&mut node);
+    server.end(End::Clean)?;
+    keep(&table)
+}
+
+/// Keeps what was told, or says where it differs from what is kept.
+fn keep(table: &str) -> Result<(), String> {
+    let text = format!(
+        "What Apache Kafka {} tells clients by their rights. Written by `UPDATE=1 cargo xtask interop rights`.\n{table}",
+        java::KAFKA
+    );
+    let path = java::root().join(FILE);
+    let kept = fs::read_to_string(&path).unwrap_or_default();
+    if std::env::var_os("UPDATE").is_some() {
+        return fs::write(&path, text).map_err(|e| format!("{FILE}: {e}"));
+    }
+    let differing = text
+        .lines()
+        .zip(kept.lines())
+        .find(|(now, kept)| now != kept);
+    match differing {
+        _ if text == kept => Ok(()),
+        Some((now, kept)) => Err(format!("{FILE} has {kept:?}, Apache Kafka says {now:?}")),
+        None => Err(format!(
+            "{FILE} has not as many lines as Apache Kafka's answers"
+        )),
+    }
+}
+
+/// Both kinds of listeners with logins, an authorizer, and every user that asks.
+fn secured(place: &Place, clients: u16) -> String {
+    const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+    let mut users = format!("{MODULE} username=\"root\" password=\"{PASSWORD}\"");
+    for name in rights_table::user_names() {
+        let _ = write!(users, " user_{name}=\"{PASSWORD}\"");
+    }
+    let (port, controller) = (place.port, place.controller());
+    format!(
+        "listeners=PLAINTEXT://127.0.0.1:{port},CLIENTS://127.0.0.1:{clients},CONTROLLER://{controller}\n\
+         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CLIENTS:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT\n\
+         sasl.enabled.mechanisms=PLAIN\nsasl.mechanism.controller.protocol=PLAIN\n\
+         listener.name.clients.plain.sasl.jaas.config={users};\n\
+         listener.name.controller.plain.sasl.jaas.config={users};\n\
+         authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+         super.users=User:root;User:ANONYMOUS\ndelegation.token.secret.key=sesame\n\
+         offsets.topic.num.partitions=1\ntransaction.state.log.num.partitions=1\n\
+         transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n\
+         share.coordinator.state.topic.num.partitions=1\nshare.coordinator.state.topic.replication.factor=1\n\
+         share.coordinator.state.topic.min.isr=1\ngroup.consumer.assignment.interval.ms=0\n\
+         group.consumer.assignor.offload.enable=false\n"
+    )
+}
+
+/// A connection for each user and kind of listener.
+struct Logins {
+    addresses: [String; 2],
+    connections: BTreeMap<(String, On), Connection>,
+}
+
+impl Node for Logins {
+    fn ask<R: Request>(&mut self, user: &str, on: On, version: i16, request: &R) -> R::Response {
+        let address = &self.addresses[on as usize];
+        let place = self.connections.entry((user.to_owned(), on));
+        let connection = place.or_insert_with(|| Connection::log_in(address, user));
+        connection.ask(version, request)
+    }
+
+    fn wait(&mut self) {
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+struct Connection {
+    stream: TcpStream,
+}
+
+impl Connection {
+    fn log_in(address: &str, user: &str) -> Connection {
+        let address: SocketAddr = address.parse().expect("an address of our own");
+        let stream = TcpStream::connect_timeout(&address, ANSWER_LIMIT).expect("it listens");
+        let limited = stream.set_read_timeout(Some(ANSWER_LIMIT));
+        limited.and(stream.set_nodelay(true)).expect("options");
+        let mut connection = Connection { stream };
+        let mechanism = Str::from_static("PLAIN");
+        let handshake = connection.ask(1, &SaslHandshakeRequest { mechanism });
+        assert_eq!(handshake.error_code, 0, "{user}: {handshake:?}");
+        let auth_bytes = Bytes::from(format!("\0{user}\0{PASSWORD}"));
+        let login = connection.ask(2, &SaslAuthenticateRequest { auth_bytes });
+        assert_eq!(login.error_code, 0, "{user}: {login:?}");
+        connection
+    }
+
+    fn ask<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
+        let bytes = call::encode(request, version, 1, Some("rights".into()));
+        let bytes = bytes.expect("a request that can be sent");
+        self.stream.write_all(&bytes).expect("it can be sent");
+        let mut length = [0; 4];
+        let answered = self.stream.read_exact(&mut length);
+        answered.unwrap_or_else(|e| panic!("{:?} v{version} is not answered: {e}", R::API_KEY));
+        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+        self.stream.read_exact(&mut frame).expect("a whole answer");
+        call::decode::<R>(frame.into(), version).expect("an answer of this kind")
+    }
+}

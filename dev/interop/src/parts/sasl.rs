@@ -1,0 +1,176 @@
+//! Logins by SASL: Java's tools and librdkafka are told the same by Milena and by Apache Kafka, and a node of each forms one
+//! cluster in which both log in.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::place::Place;
+use super::quorum::cluster::{Cluster, Roles, Voters};
+use super::server::{End, Maker, Server};
+use super::tool_host::ToolHost;
+use super::{java, python};
+
+const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
+const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
+const SCRAM: &str = "SCRAM-SHA-512";
+/// Mechanism, user and password: right and wrong ones.
+const LOGINS: [[&str; 3]; 5] = [
+    ["PLAIN", "alice", "alice-pw"],
+    ["PLAIN", "alice", "wrong"],
+    [SCRAM, "bob", "bob-pw"],
+    [SCRAM, "bob", "wrong"],
+    [SCRAM, "nobody", "bob-pw"],
+];
+/// Both listeners of every node, which logs in to the others as `node`.
+const ALL_LOG_IN: &str = "\
+listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT,PLAINTEXT:SASL_PLAINTEXT
+sasl.enabled.mechanisms=PLAIN
+sasl.mechanism.inter.broker.protocol=PLAIN
+sasl.mechanism.controller.protocol=PLAIN
+connections.max.reauth.ms=5000
+listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username=node password=node-pw user_node=node-pw user_alice=alice-pw;
+listener.name.controller.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username=node password=node-pw user_node=node-pw;
+";
+
+pub fn run() -> Result<(), String> {
+    let mut tools = ToolHost::start(java::KAFKA)?;
+    let requirements = java::root().join("dev/interop/usage/requirements.txt");
+    let python = python::with("usage-venv", &requirements, "aiokafka")?;
+    let expected = told_by(Maker::Kafka, &mut tools, &python)?;
+    let told = told_by(Maker::Milena, &mut tools, &python)?;
+    if told != expected {
+        return Err(format!(
+            "clients are told\n{told}\nby Milena, and by Apache Kafka\n{expected}"
+        ));
+    }
+    println!("  both programs tell clients the same:");
+    told.lines().for_each(|line| println!("    {line}"));
+    one_cluster(&mut tools)
+}
+
+/// What all clients say of their logins at a node of this program.
+fn told_by(maker: Maker, tools: &mut ToolHost, python: &Path) -> Result<String, String> {
+    let place = Place::standalone()?;
+    let [port] = milena_testkit::free_ports();
+    let path = place.properties();
+    let mut text = fs::read_to_string(&path).map_err(|e| e.to_string())?;
+    let (plain, controller) = (place.bootstrap(), place.controller());
+    let key = "listener.name.sasl";
+    text += &format!(
+        "listeners=PLAINTEXT://{plain},SASL://127.0.0.1:{port},CONTROLLER://{controller}\n\
+         listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL:SASL_PLAINTEXT\n\
+         sasl.enabled.mechanisms=PLAIN,{SCRAM}\n\
+         {key}.plain.sasl.jaas.config={PLAIN_MODULE} required user_alice=\"alice-pw\";\n\
+         {key}.scram-sha-512.sasl.jaas.config={SCRAM_MODULE} required;\n"
+    );
+    fs::write(&path, text).map_err(|e| e.to_string())?;
+    place.format(maker)?;
+    let log = place.root.path().join("log");
+    let server = Server::start(maker, &path, place.port, &log)?;
+    let told = told(&place, port, tools, python);
+    let told = told.map_err(|why| format!("{why}\n-- {maker:?} said:\n{}", server.said()))?;
+    server.end(End::Clean)?;
+    Ok(told)
+}
+
+fn told(place: &Place, port: u16, tools: &mut ToolHost, python: &Path) -> Result<String, String> {
+    let (plain, address) = (place.bootstrap(), format!("127.0.0.1:{port}"));
+    let credential = format!("{SCRAM}=[password=bob-pw]");
+    let add = [
+        "--bootstrap-server",
+        &plain,
+        "--alter",
+        "--entity-type",
+        "users",
+        "--entity-name",
+        "bob",
+        "--add-config",
+        &credential,
+    ];
+    tools.ok("kafka-configs", &add, "")?;
+    let mut all = String::new();
+    for [mechanism, user, password] in LOGINS {
+        let client = client_file(place.root.path(), mechanism, user, password)?;
+        let client = client.display().to_string();
+        let list = ["--bootstrap-server", &address, "--command-config", &client];
+        let list = [&list[..], &["--list"]].concat();
+        let said = tools.run("kafka-topics", &list, "")?;
+        let failure = said.out.lines().chain(said.err.lines());
+        let failure = failure.filter(|line| line.contains("Authentication"));
+        let why = |line: &'_ str| line.rsplit("Exception: ").next().map(str::to_owned);
+        let failure = failure.filter_map(why).next_back();
+        let failure = failure.as_deref().unwrap_or("let in");
+        all += &format!("Java {mechanism} {user}: {}, {failure}\n", said.status);
+    }
+    let script = java::root().join("dev/interop/python/logins.py");
+    let mut command = Command::new(python);
+    command.arg(script).arg(address).args(LOGINS.as_flattened());
+    let output = command.output().map_err(|e| format!("{command:?}: {e}"))?;
+    match output.status.success() {
+        true => Ok(all + &String::from_utf8_lossy(&output.stdout)),
+        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+    }
+}
+
+/// Properties by which a Java tool logs in.
+fn client_file(dir: &Path, mechanism: &str, user: &str, password: &str) -> Result<PathBuf, String> {
+    let module = match mechanism {
+        SCRAM => SCRAM_MODULE,
+        _ => PLAIN_MODULE,
+    };
+    let path = dir.join("client.properties");
+    let text = format!(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\n\
+         sasl.jaas.config={module} required username=\"{user}\" password=\"{password}\";\n"
+    );
+    fs::write(&path, text).map_err(|e| e.to_string())?;
+    Ok(path)
+}
+
+/// Two voters, so that neither goes on without the other, and a topic that each copies from the other.
+fn one_cluster(tools: &mut ToolHost) -> Result<(), String> {
+    let nodes = [
+        (1, Maker::Milena, Roles::Both),
+        (2, Maker::Kafka, Roles::Both),
+    ];
+    let mut cluster = Cluster::new(true, &nodes).with(ALL_LOG_IN);
+    for (id, ..) in nodes {
+        cluster.format(id, Voters::Static)?;
+        cluster.launch(id)?;
+    }
+    let dir = milena_testkit::temp_dir();
+    let client = client_file(dir.path(), "PLAIN", "alice", "alice-pw")?;
+    let client = client.display().to_string();
+    let addresses = format!("{},{}", cluster.broker(1), cluster.broker(2));
+    let mut topics = |words: &[&str]| {
+        let server = [
+            "--bootstrap-server",
+            &addresses,
+            "--command-config",
+            &client,
+        ];
+        let words = [&server[..], words].concat();
+        tools.ok("kafka-topics", &words, "").map(|said| said.out)
+    };
+    cluster.until("both brokers take a topic", || {
+        let create = [
+            "--create",
+            "--topic",
+            "both",
+            "--replica-assignment",
+            "1:2,2:1",
+        ];
+        topics(&create).map(Some)
+    })?;
+    cluster.until("each copies from the other", || {
+        let said = topics(&["--describe", "--topic", "both"])?;
+        let in_sync = ["Isr: 1,2", "Isr: 2,1"].map(|isr| said.matches(isr).count());
+        Ok((in_sync.iter().sum::<usize>() == 2).then_some(()))
+    })?;
+    println!("  a Milena and an Apache Kafka node log in to one another, and copy both ways");
+    for (id, ..) in nodes {
+        cluster.end(id, End::Killed)?;
+    }
+    Ok(())
+}

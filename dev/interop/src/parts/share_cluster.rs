@@ -1,0 +1,130 @@
+//! Share groups in one cluster of Milena and Apache Kafka: share consumers of Java 4.3.1 and 4.4.0 and of librdkafka work, while leaders and
+//! coordinators are all Apache Kafka's, then all Milena's, and back. Each record is accepted, and none comes again after that.
+
+use std::process::{Child, Command, Stdio};
+
+use super::quorum::cluster::{Cluster, Roles, Voters};
+use super::server::{End, Maker};
+use super::{examples, java};
+
+use Maker::{Kafka, Milena};
+
+/// They go on for so long: a hundred come in half a second.
+const RECORDS: &str = "12000";
+const OLDER_CLIENTS: &str = "4.3.1";
+const CONTROLLER: u16 = 4;
+const BROKERS: [(u16, Maker); 3] = [(1, Milena), (2, Kafka), (3, Milena)];
+const MORE: &str = "\
+offsets.topic.num.partitions=3
+offsets.topic.replication.factor=3
+share.coordinator.state.topic.num.partitions=4
+share.coordinator.state.topic.replication.factor=3
+share.coordinator.state.topic.min.isr=1
+min.insync.replicas=1
+";
+/// What follows the leader of a record: its group, and what became of it.
+const INTERNAL: [&str; 2] = ["__share_group_state", "__consumer_offsets"];
+
+pub fn run() -> Result<(), String> {
+    let mut nodes = vec![(CONTROLLER, Milena, Roles::Controller)];
+    nodes.extend(BROKERS.map(|(id, maker)| (id, maker, Roles::Broker)));
+    let mut cluster = Cluster::new(true, &nodes).with(MORE);
+    for (id, ..) in &nodes {
+        cluster.format(*id, Voters::Static)?;
+        cluster.launch(*id)?;
+    }
+    cluster.wait_alive(1, &[1, 2, 3])?;
+    let mut storms = storms(&cluster)?;
+    let moved = storms
+        .iter()
+        .try_for_each(|storm| cluster.wait_led(1, storm.topic, "", "1,2,3"))
+        .and_then(|()| changes(&mut cluster, &mut storms));
+    let ended = moved.and_then(|()| storms.iter_mut().try_for_each(Storm::end));
+    for storm in &mut storms {
+        // Where something failed it is still at work.
+        let _ended = storm.child.kill();
+    }
+    ended.map_err(|why| cluster.report(&why))?;
+    println!(
+        "  three kinds of share consumers, {RECORDS} records each: none came again after its accept"
+    );
+    for (id, ..) in nodes.iter().rev() {
+        cluster.end(*id, End::Clean)?;
+    }
+    Ok(())
+}
+
+/// Producer and consumers of one kind, with a topic of their own.
+struct Storm {
+    topic: &'static str,
+    child: Child,
+}
+
+fn storms(cluster: &Cluster) -> Result<Vec<Storm>, String> {
+    let bootstrap = BROKERS.map(|(id, _)| cluster.broker(id)).join(",");
+    let java = |topic, release| {
+        let words = [bootstrap.as_str(), "storm", topic, RECORDS];
+        let child = java::start_answering("ShareFacts", release, &words)?;
+        Ok::<_, String>(Storm { topic, child })
+    };
+    let program = java::root().join("dev/interop/python/shares.py");
+    let python = Command::new(examples::python()?)
+        .arg(program)
+        .args([&bootstrap, "librdkafka", RECORDS])
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .spawn();
+    Ok(vec![
+        java("java", java::KAFKA)?,
+        java("older", OLDER_CLIENTS)?,
+        Storm {
+            topic: "librdkafka",
+            child: python.map_err(|e| e.to_string())?,
+        },
+    ])
+}
+
+impl Storm {
+    /// Waits for its end: everything was accepted, and nothing came again.
+    fn end(&mut self) -> Result<(), String> {
+        let mut said = String::new();
+        if let Some(mut pipe) = self.child.stdout.take() {
+            std::io::Read::read_to_string(&mut pipe, &mut said).map_err(|e| e.to_string())?;
+        }
+        let status = self.child.wait().map_err(|e| e.to_string())?;
+        let wanted = format!("storm: {RECORDS} []");
+        match status.success() && said.trim() == wanted {
+            true => Ok(()),
+            false => Err(format!("{}: {status}, {said}, not {wanted}", self.topic)),
+        }
+    }
+}
+
+/// Apache Kafka has everything, then Milena, then Apache Kafka again, and at last both.
+fn changes(cluster: &mut Cluster, storms: &mut [Storm]) -> Result<(), String> {
+    for maker in [Kafka, Milena, Kafka] {
+        let (stays, goes): (Vec<_>, Vec<_>) = BROKERS.iter().partition(|(_, of)| *of == maker);
+        for (id, _) in &goes {
+            cluster.end(*id, End::Clean)?;
+        }
+        let left: Vec<String> = stays.iter().map(|(id, _)| id.to_string()).collect();
+        let topics = storms.iter().map(|storm| storm.topic).chain(INTERNAL);
+        let topics: Vec<&str> = topics.collect();
+        for topic in &topics {
+            cluster.wait_led(stays[0].0, topic, "", &left.join(","))?;
+        }
+        for storm in &mut *storms {
+            if let Ok(Some(status)) = storm.child.try_wait() {
+                return Err(format!("{} ended too early: {status}", storm.topic));
+            }
+        }
+        std::thread::sleep(std::time::Duration::from_secs(3));
+        for (id, _) in &goes {
+            cluster.launch(*id)?;
+        }
+        for topic in &topics {
+            cluster.wait_led(stays[0].0, topic, "", "1,2,3")?;
+        }
+    }
+    Ok(())
+}

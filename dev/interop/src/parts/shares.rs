@@ -1,0 +1,95 @@
+//! Share groups by Java's share consumers (`dev/interop/java/ShareFacts.java`): the same facts on Apache Kafka and on Milena, by clients of two
+//! releases; and what was accepted before the node was killed does not come again.
+
+use std::fs;
+use std::io::Write;
+use std::thread;
+
+use super::java;
+use super::place::Place;
+use super::server::{End, Maker, Server, milena};
+
+const RECORDS: &str = "200";
+const OLDER_CLIENTS: &str = "4.3.1";
+
+pub fn run() -> Result<(), String> {
+    let nodes = [
+        (Maker::Kafka, java::KAFKA),
+        (Maker::Milena, java::KAFKA),
+        (Maker::Milena, OLDER_CLIENTS),
+    ];
+    milena()?;
+    let all = nodes.map(|(maker, release)| thread::spawn(move || facts(maker, release)));
+    let mut said = all.map(|one| one.join().unwrap_or_else(|_| Err("a panic".to_owned())));
+    let kafka = std::mem::replace(&mut said[0], Ok(String::new()))?;
+    for ((_, release), milena) in nodes.iter().zip(said).skip(1) {
+        let milena = milena?;
+        if milena != kafka {
+            return Err(format!(
+                "clients {release}:\nApache Kafka:\n{kafka}\nMilena:\n{milena}"
+            ));
+        }
+    }
+    println!("  {} facts are alike", kafka.lines().count());
+    killed()
+}
+
+fn place() -> Result<Place, String> {
+    let place = Place::standalone()?;
+    let properties = fs::File::options().append(true).open(place.properties());
+    let more = "share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n\
+                share.coordinator.state.topic.num.partitions=4\ntransaction.state.log.replication.factor=1\n\
+                transaction.state.log.min.isr=1\ngroup.share.min.record.lock.duration.ms=1000\n";
+    let written = properties.and_then(|mut file| file.write_all(more.as_bytes()));
+    written.map_err(|e| e.to_string()).map(|()| place)
+}
+
+fn begin(maker: Maker) -> Result<(Place, Server), String> {
+    let place = place()?;
+    place.format(maker)?;
+    let server = start(maker, &place)?;
+    Ok((place, server))
+}
+
+fn start(maker: Maker, place: &Place) -> Result<Server, String> {
+    let log = place.root.path().join("server.log");
+    Server::start(maker, &place.properties(), place.port, &log)
+}
+
+/// What the consumers said.
+fn consumers(place: &Place, release: &str, words: &[&str]) -> Result<String, String> {
+    let bootstrap = place.bootstrap();
+    let words = [&[bootstrap.as_str()], words].concat();
+    let child = java::start_answering("ShareFacts", release, &words)?;
+    let output = child.wait_with_output().map_err(|e| e.to_string())?;
+    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    match output.status.success() {
+        true => Ok(said),
+        false => Err(format!("ShareFacts {}: {said}", words.join(" "))),
+    }
+}
+
+fn facts(maker: Maker, release: &str) -> Result<String, String> {
+    let (place, server) = begin(maker)?;
+    let said = consumers(&place, release, &["all"]);
+    let said = said.map_err(|why| format!("{maker:?}: {why}\n{}", server.said()))?;
+    server.end(End::Clean)?;
+    Ok(said)
+}
+
+fn killed() -> Result<(), String> {
+    let (place, server) = begin(Maker::Milena)?;
+    consumers(&place, java::KAFKA, &["fill", "g", "t", RECORDS])?;
+    server.end(End::Killed)?;
+    let server = start(Maker::Milena, &place)?;
+    let said = consumers(&place, java::KAFKA, &["drain", "g", "t", "100"])?;
+    let wanted = "drained: 100 0";
+    if said.trim() != wanted {
+        return Err(format!(
+            "after a kill: {said}, not {wanted}\n{}",
+            server.said()
+        ));
+    }
+    println!("  after a kill the accepted half of {RECORDS} records stays away");
+    server.end(End::Clean)
+}

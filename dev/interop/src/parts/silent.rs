@@ -1,0 +1,39 @@
+//! Ten thousand connections that never log in, at a listener with TLS and SASL. `dev/interop/python/silent.py` says what has to hold.
+
+use std::fs;
+use std::process::Command;
+
+use super::java;
+use super::place::Place;
+use super::server::{End, Maker, Server};
+use super::tls::{certificates, said, stores};
+
+pub fn run() -> Result<(), String> {
+    let (place, certificates) = (Place::standalone()?, certificates()?);
+    let [clients] = milena_testkit::free_ports();
+    let (port, controller) = (place.port, place.controller());
+    let properties = fs::read_to_string(place.properties()).map_err(|e| e.to_string())?;
+    let properties = format!(
+        "{properties}listeners=PLAINTEXT://127.0.0.1:{port},SASL_SSL://127.0.0.1:{clients},CONTROLLER://{controller}\n\
+         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT\n\
+         sasl.enabled.mechanisms=PLAIN\nconnections.max.reauth.ms=3600000\n\
+         listener.name.sasl_ssl.plain.sasl.jaas.config=PlainLoginModule required user_alice=sesame;\n{}",
+        stores(certificates.path(), "node1")
+    );
+    fs::write(place.properties(), properties).map_err(|e| e.to_string())?;
+    place.format(Maker::Milena)?;
+    let log = place.root.path().join("milena.log");
+    let server = Server::start(Maker::Milena, &place.properties(), port, &log)?;
+    let mut python = Command::new("python3");
+    python.arg(java::root().join("dev/interop/python/silent.py"));
+    python.args([clients.to_string(), server.pid().to_string()]);
+    python.arg(certificates.path().join("ca.pem"));
+    let told = said(python, "").map_err(|why| format!("{why}\n{}", server.said()))?;
+    print!("  {told}");
+    // All of them come from one address, which the log names once a minute.
+    let log = server.said();
+    match log.matches("within 30 s").count() {
+        1..=4 => server.end(End::Clean).map(drop),
+        lines => Err(format!("the log has {lines} lines about them:\n{log}")),
+    }
+}

@@ -1,0 +1,396 @@
+//! Old clusters of Apache Kafka with a ZooKeeper: real brokers fill their directories and stop, and Milena goes on with them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::image::{contain, make_root};
+use super::java;
+use super::server::{End, Maker, Server, command, with_options};
+use super::tool_host::ToolHost;
+use super::zookeeper::{NEW, OLD, ZooKeeper, tool, wait};
+
+pub mod by_hand;
+pub mod killed;
+pub mod secured;
+
+/// What is done in the container that takes the volume over.
+const USE: &str = r#"set -e
+timeout 80 cub kafka-ready -b localhost:9092 1 70
+at="--bootstrap-server localhost:9092"
+all="--topic plain --from-beginning --max-messages 301 --timeout-ms 60000 --isolation-level read_committed"
+echo "records: $(timeout 80 kafka-console-consumer.sh $at $all 2>/dev/null | sort -u | wc -l)"
+timeout 60 kafka-consumer-groups.sh $at --describe --group g | grep plain
+timeout 60 kafka-producer-perf-test.sh --topic plain --num-records 10 --record-size 9 --throughput -1 --transactional-id t \
+  --transaction-duration-ms 5 --command-property bootstrap.servers=localhost:9092
+"#;
+
+/// A broker from before KRaft.
+pub struct OldBroker {
+    pub dir: PathBuf,
+    pub port: u16,
+    /// As `KAFKA_OPTS` has them.
+    pub options: String,
+    running: Option<Server>,
+}
+
+impl OldBroker {
+    pub fn start(
+        version: &str,
+        dir: &Path,
+        id: i32,
+        connect: &str,
+        more: &str,
+    ) -> Result<OldBroker, String> {
+        let mut broker = OldBroker::prepare(dir, id, connect, more)?;
+        broker.start_again(version)?;
+        Ok(broker)
+    }
+
+    /// Its properties file alone.
+    pub fn prepare(dir: &Path, id: i32, connect: &str, more: &str) -> Result<OldBroker, String> {
+        let [port] = milena_testkit::free_ports();
+        fs::create_dir_all(dir).map_err(|e| e.to_string())?;
+        let text = format!(
+            "broker.id={id}\nzookeeper.connect={connect}\nlisteners=PLAINTEXT://127.0.0.1:{port}\n\
+             offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\ntransaction.state.log.min.isr=1\n\
+             group.initial.rebalance.delay.ms=0\n{more}\n"
+        );
+        let file = dir.join("server.properties");
+        fs::write(&file, text).map_err(|e| e.to_string())?;
+        Ok(OldBroker {
+            dir: dir.to_owned(),
+            port,
+            options: String::new(),
+            running: None,
+        })
+    }
+
+    pub fn file(&self) -> PathBuf {
+        self.dir.join("server.properties")
+    }
+
+    /// Adds a listener behind the one for clients.
+    pub fn listen(&self, listener: &str) -> Result<(), String> {
+        let text = fs::read_to_string(self.file()).map_err(|e| e.to_string())?;
+        let own = self.address();
+        let text = text.replacen(&own, &format!("{own},{listener}"), 1);
+        fs::write(self.file(), text).map_err(|e| e.to_string())
+    }
+
+    /// On what is there.
+    pub fn start_again(&mut self, version: &str) -> Result<(), String> {
+        let mut command = Command::new(java::root().join("dev/interop/apache-kafka"));
+        command
+            .args([version, "class", "kafka.Kafka"])
+            .arg(self.file());
+        let command = with_options(command, &self.options);
+        let log = self.dir.join("old.log");
+        self.running = Some(Server::spawn(Maker::Kafka, command, self.port, &log)?);
+        Ok(())
+    }
+
+    pub fn address(&self) -> String {
+        format!("127.0.0.1:{}", self.port)
+    }
+
+    pub fn stop(&mut self) -> Result<(), String> {
+        self.running.take().map_or(Ok(()), |it| it.end(End::Clean))
+    }
+
+    pub fn kill(&mut self) -> Result<(), String> {
+        self.running.take().map_or(Ok(()), |it| it.end(End::Killed))
+    }
+
+    /// The same file and directories.
+    pub fn start_milena(&mut self) -> Result<(), String> {
+        let command = with_options(command(Maker::Milena, &self.file())?, &self.options);
+        let log = self.dir.join("milena.log");
+        self.running = Some(Server::launch(Maker::Milena, command, &log)?);
+        Ok(())
+    }
+
+    pub fn serves(&self) -> Result<(), String> {
+        let said = || self.running.as_ref().map(Server::said).unwrap_or_default();
+        wait("Milena serves", || said().contains("Milena serves on "))
+            .map_err(|why| format!("{why}\n{}", said()))
+    }
+}
+
+/// All at once: a JVM takes its time.
+pub fn start_all(version: &str, nodes: &mut [OldBroker]) -> Result<(), String> {
+    std::thread::scope(|scope| {
+        let nodes = nodes.iter_mut();
+        let started = nodes.map(|node| scope.spawn(move || node.start_again(version)));
+        let started: Vec<_> = started.collect();
+        let mut ended = started.into_iter().map(|one| one.join());
+        ended.try_for_each(|one| one.unwrap_or_else(|_| Err("a thread has panicked".into())))
+    })
+}
+
+pub fn run() -> Result<(), String> {
+    classic()?;
+    three()
+}
+
+pub fn produce(at: &str, topic: &str, numbers: std::ops::Range<u32>) -> Result<(), String> {
+    let file = milena_testkit::temp_dir();
+    let path = file.path().join("records");
+    let lines: Vec<String> = numbers.map(|n| n.to_string()).collect();
+    fs::write(&path, lines.join("\n")).map_err(|e| e.to_string())?;
+    let input = fs::File::open(&path).map_err(|e| e.to_string())?;
+    let run = Command::new(super::server::milena()?)
+        .args(["kafka-console-producer", "--bootstrap-server", at])
+        .args(["--topic", topic])
+        .stdin(input)
+        .output();
+    match run {
+        Ok(output) if output.status.success() => Ok(()),
+        other => Err(format!("kafka-console-producer: {other:?}")),
+    }
+}
+
+/// Records, a group's offset and a transaction.
+fn use_old(at: &str) -> Result<(), String> {
+    let create = [
+        "kafka-topics",
+        "--create",
+        "--topic",
+        "plain",
+        "--partitions",
+        "2",
+    ];
+    tool(&[&create[..], &["--bootstrap-server", at]].concat())?;
+    produce(at, "plain", 0..300)?;
+    let read = ["kafka-console-consumer", "--topic", "plain", "--group", "g"];
+    let some = [
+        "--from-beginning",
+        "--max-messages",
+        "100",
+        "--bootstrap-server",
+        at,
+    ];
+    tool(&[&read[..], &some].concat())?;
+    let bootstrap = format!("bootstrap.servers={at}");
+    let perf = [
+        "kafka-producer-perf-test",
+        "--topic",
+        "plain",
+        "--num-records",
+        "1",
+    ];
+    let sizes = [
+        "--record-size",
+        "9",
+        "--throughput",
+        "-1",
+        "--transactional-id",
+        "t",
+    ];
+    tool(&[&perf[..], &sizes, &["--command-property", &bootstrap]].concat())?;
+    Ok(())
+}
+
+/// 2.5.0 in wurstmeister's volume. Then only the image and the container's name are others.
+fn classic() -> Result<(), String> {
+    let is_root = Command::new("id").arg("-u").output();
+    if is_root.is_ok_and(|id| id.stdout != b"0\n") {
+        println!("  the classic file is left out: only root can make namespaces");
+        return Ok(());
+    }
+    let home = milena_testkit::temp_dir();
+    let root = make_root(home.path())?;
+    let beside = PathBuf::from(format!("{}.zookeeper", root.display()));
+    let mut zookeeper = ZooKeeper::start_in(OLD, beside)?;
+    let data = root.join("kafka/kafka-logs-9a8b7c6d5e4f");
+    let more = format!(
+        "log.dirs={}\noffsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1",
+        data.display()
+    );
+    let connect = format!("127.0.0.1:{}", zookeeper.port);
+    let mut old = OldBroker::start("2.5.0", &home.path().join("old"), -1, &connect, &more)?;
+    let at = old.address();
+    use_old(&at)?;
+    old.stop()?;
+    zookeeper.go()?;
+    let variables = [
+        "KAFKA_ADVERTISED_HOST_NAME=127.0.0.1",
+        "KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181",
+    ];
+    let said = contain(&root, "start-kafka.sh", USE, &variables)?;
+    for expected in [
+        "kafka-logs-9a8b7c6d5e4f",
+        "found an Apache Kafka cluster",
+        "records: 301\n",
+        "10 records sent",
+        "used: 0\n",
+        "ended: 0\n",
+    ] {
+        if !said.contains(expected) {
+            return Err(format!("{expected:?} is missing: {said}"));
+        }
+    }
+    let offset = said
+        .lines()
+        .find(|line| line.starts_with("g ") && line.contains(" 100 "));
+    offset.ok_or_else(|| format!("the group's offset is gone: {said}"))?;
+    println!(
+        "  2.5.0's volume: another image and host name, and every record, offset and transaction is there"
+    );
+    back_in_a_container(&root, &variables)
+}
+
+/// The same service gives the volume back, and can then say what it would take over.
+fn back_in_a_container(root: &Path, variables: &[&str]) -> Result<(), String> {
+    let wait =
+        "timeout 90 bash -c 'sleep 2; while pgrep -x milena > /dev/null; do sleep 0.2; done'";
+    for (task, expected) in [
+        (
+            "back-to-zookeeper",
+            "KAFKA_LOG_DIRS=/kafka/kafka-logs-9a8b7c6d5e4f",
+        ),
+        ("dry-run", "Nothing was changed.\n"),
+    ] {
+        let said = contain(root, &format!("milena container {task}"), wait, variables)?;
+        if !said.contains(expected) || !said.contains("ended: 0\n") {
+            return Err(format!("{task}: {said}"));
+        }
+    }
+    Ok(())
+}
+
+/// 3.9.2 on three nodes. The last one that stopped has the most records, and comes back last.
+fn three() -> Result<(), String> {
+    let home = milena_testkit::temp_dir();
+    let zookeeper = ZooKeeper::start_in(NEW, home.path().join("zookeeper"))?;
+    let connect = format!("127.0.0.1:{}", zookeeper.port);
+    let mut nodes: Vec<OldBroker> = Vec::new();
+    for id in 1..=3 {
+        let dir = home.path().join(id.to_string());
+        let more = format!(
+            "log.dirs={0}/a,{0}/b\nsuper.users=User:ANONYMOUS\nauthorizer.class.name=kafka.security.authorizer.AclAuthorizer",
+            dir.display()
+        );
+        nodes.push(OldBroker::start("3.9.2", &dir, id, &connect, &more)?);
+    }
+    // The first one is the controller.
+    let first = nodes[0].address();
+    let mut tools = ToolHost::start("3.9.2")?;
+    let mut kafka = |words: &[&str]| {
+        let at = ["--bootstrap-server", &*first];
+        tools.ok(words[0], &[&words[1..], &at].concat(), "")
+    };
+    let copies = ["--partitions", "3", "--replication-factor", "3"];
+    let create = ["kafka-topics", "--create", "--topic"];
+    kafka(&[&create[..], &["orders"], &copies].concat())?;
+    kafka(&[&create[..], &["doomed"], &copies].concat())?;
+    let compact = ["--config", "cleanup.policy=compact"];
+    kafka(&[&create[..], &["latest"], &copies, &compact].concat())?;
+    let alice = ["--entity-type", "users", "--entity-name", "alice"];
+    let alter = ["kafka-configs", "--alter", "--add-config"];
+    kafka(&[&alter[..], &["SCRAM-SHA-256=[password=wonder]"], &alice].concat())?;
+    kafka(&[&alter[..], &["producer_byte_rate=1048576"], &alice].concat())?;
+    let right = [
+        "--add",
+        "--allow-principal",
+        "User:alice",
+        "--operation",
+        "Read",
+    ];
+    let there = ["--topic", "orders", "--bootstrap-server", &first];
+    tool(&[&["kafka-acls"], &right[..], &there].concat())?;
+    produce(&first, "orders", 0..300)?;
+    nodes[2].stop()?;
+    produce(&first, "orders", 300..400)?;
+    kafka(&["kafka-topics", "--delete", "--topic", "doomed"])?;
+    nodes[1].stop()?;
+    produce(&first, "orders", 400..500)?;
+    drop(tools);
+    nodes[0].stop()?;
+    for node in [2, 1, 0] {
+        nodes[node].start_milena()?;
+    }
+    nodes.iter().try_for_each(OldBroker::serves)?;
+    check_three(&nodes)?;
+    println!("  three nodes of 3.9.2: the last in-sync replica leads, and all come together");
+    nodes.iter_mut().try_for_each(OldBroker::stop)
+}
+
+fn check_records(read: &str) -> Result<(), String> {
+    let mut records: Vec<u32> = read.lines().filter_map(|line| line.parse().ok()).collect();
+    records.sort_unstable();
+    if records != (0..500).collect::<Vec<u32>>() {
+        return Err(format!("{} of 500 records: {read}", records.len()));
+    }
+    Ok(())
+}
+
+fn check_three(nodes: &[OldBroker]) -> Result<(), String> {
+    let at = nodes[0].address();
+    let ask = |words: &[&str]| {
+        let there = ["--bootstrap-server", &*at];
+        tool(&[&words[..1], &there, &words[1..]].concat())
+    };
+    wait("all replicas are in sync", || {
+        let topics = ask(&[
+            "kafka-topics",
+            "--describe",
+            "--under-replicated-partitions",
+        ]);
+        topics.is_ok_and(|said| said.trim().is_empty())
+    })?;
+    let read = [
+        "kafka-console-consumer",
+        "--topic",
+        "orders",
+        "--from-beginning",
+    ];
+    let read = ask(&[
+        &read[..],
+        &["--max-messages", "500", "--timeout-ms", "60000"],
+    ]
+    .concat())?;
+    check_records(&read)?;
+    wait("eligible leader replicas are on", || {
+        let features = ask(&["kafka-features", "describe"]).unwrap_or_default();
+        let mut lines = features.lines();
+        let line = lines.find(|line| line.contains("eligible.leader.replicas.version"));
+        line.is_some_and(|line| line.contains("FinalizedVersionLevel: 1"))
+    })?;
+    for (words, expected) in [
+        (&["kafka-topics", "--list"][..], "latest"),
+        (&["kafka-acls", "--list"], "User:alice"),
+        (
+            &["kafka-configs", "--describe", "--entity-type", "users"],
+            "SCRAM-SHA-256",
+        ),
+        (
+            &["kafka-configs", "--describe", "--entity-type", "users"],
+            "producer_byte_rate",
+        ),
+        (
+            &["kafka-metadata-quorum", "describe", "--status"],
+            "CurrentVoters",
+        ),
+    ] {
+        let said = ask(words)?;
+        if !said.contains(expected) || said.contains("doomed") {
+            return Err(format!("{words:?}: {said}"));
+        }
+    }
+    let logs = nodes
+        .iter()
+        .map(|node| fs::read_to_string(node.dir.join("milena.log")));
+    let logs: Vec<String> = logs.flatten().collect();
+    match logs
+        .iter()
+        .filter(|log| log.contains("taken over in "))
+        .count()
+    {
+        1 if !logs.concat().contains("unclean election") => Ok(()),
+        _ => Err(format!(
+            "not taken over by one node, or uncleanly: {}",
+            logs.concat()
+        )),
+    }
+}

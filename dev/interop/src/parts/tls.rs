@@ -1,0 +1,270 @@
+//! TLS between Milena, Apache Kafka and their clients: a cluster of one node each, whose listeners ask everybody for a certificate,
+//! used by Java's console clients, by librdkafka and by kafka-python.
+
+use std::fs;
+use std::io::Write;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use super::server::{End, Maker, Server, command, milena};
+use super::{java, kafka_python};
+
+const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAB0Q";
+const PATIENCE: Duration = Duration::from_secs(90);
+const LINES: usize = 1000;
+/// Seconds for one run of kcat.
+const LIMIT: &str = "30";
+
+/// An authority, a certificate for each node, and one for a client: of version 1, as OpenSSL 3.0 makes it without further options.
+const CERTIFICATES: &str = "
+openssl req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -subj /CN=CA -days 2
+printf 'subjectAltName=DNS:localhost,IP:127.0.0.1' > node.ext
+for name in node1 node2 client; do
+    openssl req -newkey rsa:2048 -nodes -keyout $name.key -out $name.request -subj /O=Example/CN=$name
+    case $name in client) more= ;; *) more='-extfile node.ext' ;; esac
+    openssl x509 -req -in $name.request -CA ca.pem -CAkey ca.key -CAcreateserial -days 2 $more -out $name.crt
+    openssl pkcs12 -export -inkey $name.key -in $name.crt -name $name -passout pass:secret -out $name.p12
+done
+keytool -importcert -noprompt -alias ca -file ca.pem -keystore trust.jks -storetype JKS -storepass secret
+";
+
+pub fn run() -> Result<(), String> {
+    let cluster = Cluster::start()?;
+    let used = cluster.use_it();
+    used.map_err(|why| cluster.report(&why))?;
+    cluster.milena.end(End::Clean)?;
+    // Without the other's vote it would wait long for a controller.
+    cluster.kafka.end(End::Killed)?;
+    println!("  {LINES} records by each client through both nodes, and copied between them");
+    Ok(())
+}
+
+struct Cluster {
+    milena: Server,
+    kafka: Server,
+    /// Of the listeners for clients, Milena's first.
+    ports: [u16; 2],
+    /// Removed at the end.
+    root: tempfile::TempDir,
+}
+
+/// A directory with the stores of `node1`, `node2` and `client`.
+pub(super) fn certificates() -> Result<tempfile::TempDir, String> {
+    let root = milena_testkit::temp_dir();
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-eu", "-c", CERTIFICATES])
+        .current_dir(root.path());
+    said(shell, "").map(|_| root)
+}
+
+/// The keys of one end's stores.
+pub(super) fn stores(root: &Path, name: &str) -> String {
+    let root = root.display();
+    format!(
+        "ssl.truststore.location={root}/trust.jks\nssl.truststore.password=secret\n\
+         ssl.keystore.location={root}/{name}.p12\nssl.keystore.password=secret\n"
+    )
+}
+
+impl Cluster {
+    fn start() -> Result<Cluster, String> {
+        let root = certificates()?;
+        let [one, two, first, second] = milena_testkit::free_ports();
+        let voters = format!("1@localhost:{first},2@localhost:{second}");
+        let mut nodes = Vec::new();
+        for (maker, id, port, controller_port) in [
+            (Maker::Milena, 1, one, first),
+            (Maker::Kafka, 2, two, second),
+        ] {
+            let path = root.path().join(format!("node{id}.properties"));
+            let data = root.path().join(format!("data{id}"));
+            let text = format!(
+                "process.roles=broker,controller\nnode.id={id}\ncontroller.quorum.voters={voters}\n\
+                 listeners=SSL://localhost:{port},CONTROLLER://localhost:{controller_port}\n\
+                 listener.security.protocol.map=SSL:SSL,CONTROLLER:SSL\ncontroller.listener.names=CONTROLLER\n\
+                 inter.broker.listener.name=SSL\nssl.client.auth=required\nlog.dirs={}\n\
+                 offsets.topic.num.partitions=1\noffsets.topic.replication.factor=2\n\
+                 group.initial.rebalance.delay.ms=0\n{}",
+                data.display(),
+                stores(root.path(), &format!("node{id}"))
+            );
+            fs::write(&path, text).map_err(|e| e.to_string())?;
+            let mut format = Command::new(milena()?);
+            format.args([
+                "kafka-storage",
+                "format",
+                "--cluster-id",
+                CLUSTER_ID,
+                "--config",
+            ]);
+            format.arg(&path);
+            said(format, "")?;
+            let log = root.path().join(format!("node{id}.log"));
+            nodes.push(Server::launch(maker, command(maker, &path)?, &log)?);
+        }
+        let client = format!("security.protocol=SSL\n{}", stores(root.path(), "client"));
+        fs::write(root.path().join("client.properties"), client).map_err(|e| e.to_string())?;
+        let kafka = nodes.pop().ok_or("there are two nodes")?;
+        let milena = nodes.pop().ok_or("there are two nodes")?;
+        let ports = [one, two];
+        Ok(Cluster {
+            milena,
+            kafka,
+            ports,
+            root,
+        })
+    }
+
+    fn report(&self, why: &str) -> String {
+        let (milena, kafka) = (self.milena.said(), self.kafka.said());
+        format!("{why}\n-- Milena said:\n{milena}\n-- Apache Kafka said:\n{kafka}")
+    }
+
+    fn use_it(&self) -> Result<(), String> {
+        let deadline = Instant::now() + PATIENCE;
+        while !self
+            .kcat(0, &["-L"], "")
+            .is_ok_and(|said| said.contains(" 2 brokers:"))
+        {
+            if Instant::now() > deadline {
+                return Err("the nodes do not find each other".into());
+            }
+            std::thread::sleep(Duration::from_millis(200));
+        }
+        let numbers: Vec<String> = (1..=LINES).map(|n| n.to_string()).collect();
+        let typed = numbers.join("\n") + "\n";
+        for (topic, leaders) in [("java", "1:2"), ("librdkafka", "2:1")] {
+            self.java(
+                "kafka-topics",
+                0,
+                &[
+                    "--create",
+                    "--topic",
+                    topic,
+                    "--replica-assignment",
+                    leaders,
+                ],
+                "",
+            )?;
+        }
+        // Written by way of one node and read by way of the other.
+        self.java("kafka-console-producer", 0, &["--topic", "java"], &typed)?;
+        let count = LINES.to_string();
+        let read = [
+            "--topic",
+            "java",
+            "--from-beginning",
+            "--timeout-ms",
+            "30000",
+            "--max-messages",
+            &count,
+        ];
+        let by_java = self.java("kafka-console-consumer", 1, &read, "")?;
+        self.kcat(1, &["-P", "-t", "librdkafka", "-p", "0"], &typed)?;
+        let read = [
+            "-C",
+            "-t",
+            "librdkafka",
+            "-p",
+            "0",
+            "-o",
+            "beginning",
+            "-e",
+            "-q",
+        ];
+        let by_kcat = self.kcat(0, &read, "")?;
+        if by_java != typed || by_kcat != typed {
+            return Err("other records were read than written".into());
+        }
+        if self.python("java")? != "by python\n" {
+            return Err("kafka-python reads another record than it wrote".into());
+        }
+        self.wait_for_copies(deadline)
+    }
+
+    /// Each node copies through TLS what the other leads.
+    fn wait_for_copies(&self, deadline: Instant) -> Result<(), String> {
+        loop {
+            let told = self.java(
+                "kafka-topics",
+                0,
+                &["--describe", "--topic", "java,librdkafka"],
+                "",
+            )?;
+            if told.contains("Isr: 1,2") && told.contains("Isr: 2,1") {
+                return Ok(());
+            }
+            if Instant::now() > deadline {
+                return Err(format!("a replica does not follow:\n{told}"));
+            }
+        }
+    }
+
+    /// A tool of Apache Kafka's, connected to one of the nodes.
+    fn java(&self, name: &str, node: usize, words: &[&str], typed: &str) -> Result<String, String> {
+        let mut tool = java::tool(name, java::KAFKA)?;
+        tool.args([
+            "--bootstrap-server",
+            &format!("localhost:{}", self.ports[node]),
+        ]);
+        tool.arg("--command-config")
+            .arg(self.root.path().join("client.properties"));
+        tool.args(words);
+        said(tool, typed)
+    }
+
+    /// What kafka-python reads of a topic that it has written to.
+    fn python(&self, topic: &str) -> Result<String, String> {
+        let (python, source) = kafka_python::installed()?;
+        let mut python = Command::new(python);
+        python.env("PYTHONPATH", source);
+        python.arg(java::root().join("dev/interop/python/over_tls.py"));
+        python.arg(format!("localhost:{}", self.ports[0]));
+        python.arg(topic).arg(self.root.path());
+        said(python, "")
+    }
+
+    fn kcat(&self, node: usize, words: &[&str], typed: &str) -> Result<String, String> {
+        let mut kcat = Command::new("timeout");
+        kcat.args([
+            LIMIT,
+            "kcat",
+            "-b",
+            &format!("localhost:{}", self.ports[node]),
+        ]);
+        kcat.args(["-X", "security.protocol=ssl"]);
+        for (key, file) in [
+            ("ssl.ca.location", "ca.pem"),
+            ("ssl.certificate.location", "client.crt"),
+            ("ssl.key.location", "client.key"),
+        ] {
+            let file = self.root.path().join(file);
+            kcat.args(["-X", &format!("{key}={}", file.display())]);
+        }
+        kcat.args(words);
+        said(kcat, typed)
+    }
+}
+
+/// What a program prints that is typed this.
+pub(super) fn said(mut program: Command, typed: &str) -> Result<String, String> {
+    program
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut child = program.spawn().map_err(|e| format!("{program:?}: {e}"))?;
+    if let Some(mut stdin) = child.stdin.take() {
+        // Whoever does not listen says more by its status.
+        let _ = stdin.write_all(typed.as_bytes());
+    }
+    let output = child.wait_with_output().map_err(|e| e.to_string())?;
+    match output.status.success() {
+        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        false => {
+            let why = String::from_utf8_lossy(&output.stderr);
+            Err(format!("{program:?}: {why}"))
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! The programs that copy a topic in transactions until nothing is left of it, and how far they say they are.
+
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::time::Instant;
+
+use crate::parts::{examples, java};
+
+#[derive(Clone, Copy, Debug)]
+pub enum By {
+    /// Apache Kafka's TransactionalMessageCopier.
+    Java,
+    Librdkafka,
+    /// With exactly_once_v2.
+    Streams,
+}
+
+impl By {
+    fn start(self, bootstrap: &str, dir: &Path) -> Result<Child, String> {
+        match self {
+            By::Java => {
+                let mut command = Command::new(java::root().join("dev/interop/apache-kafka"));
+                command.args([java::KAFKA, "tool", "kafka-transactional-message-copier"]);
+                command.args(["--broker-list", bootstrap, "--input-topic", "in"]);
+                command.args(["--input-partition", "0", "--output-topic", "in-copy"]);
+                command.args(["--consumer-group", "copiers", "--group-mode"]);
+                command.args(["--use-group-metadata", "--transactional-id", "copier"]);
+                spawn(command)
+            }
+            By::Librdkafka => {
+                let mut command = Command::new(examples::python()?);
+                command.arg(java::root().join("dev/interop/python/copier.py"));
+                command.args([bootstrap, "in", "copiers", "copier"]);
+                spawn(command)
+            }
+            By::Streams => {
+                let state = dir.join("streams").display().to_string();
+                let words = [bootstrap, "in", "copiers", "copier", &state];
+                java::start_answering("StreamsCopy", java::KAFKA, &words)
+            }
+        }
+    }
+}
+
+fn spawn(mut command: Command) -> Result<Child, String> {
+    let command = command.stdin(Stdio::null()).stdout(Stdio::piped());
+    command.spawn().map_err(|e| format!("{command:?}: {e}"))
+}
+
+/// A copier that runs; dropping it kills it.
+pub struct Copier {
+    child: Child,
+    lines: Receiver<String>,
+    /// What it has told so far.
+    pub copied: u64,
+}
+
+/// What a copier says of itself: records that it copied in transactions which it knows to be committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Said {
+    Copied(u64),
+    Done,
+}
+
+impl Copier {
+    /// Copies the topic `in` to `in-copy`; `dir` is for its own files.
+    pub fn start(by: By, bootstrap: &str, dir: &Path) -> Result<Copier, String> {
+        let mut child = by.start(bootstrap, dir)?;
+        let stdout = child.stdout.take().ok_or("no pipe from the copier")?;
+        let lines = lines_of(stdout);
+        Ok(Copier {
+            child,
+            lines,
+            copied: 0,
+        })
+    }
+
+    pub fn next(&self, deadline: Instant) -> Result<Said, String> {
+        let left = deadline.saturating_duration_since(Instant::now());
+        match self.lines.recv_timeout(left) {
+            Ok(line) => said(&line).ok_or_else(|| format!("the copier says {line:?}")),
+            Err(RecvTimeoutError::Timeout) => Err("the copier is not done in time".into()),
+            Err(RecvTimeoutError::Disconnected) => Err("the copier failed".into()),
+        }
+    }
+}
+
+impl Drop for Copier {
+    fn drop(&mut self) {
+        // It may have ended by itself; then there is nothing to end.
+        let _ended = self.child.kill();
+        let _status = self.child.wait();
+    }
+}
+
+fn lines_of(stdout: ChildStdout) -> Receiver<String> {
+    let (sender, lines) = channel();
+    std::thread::spawn(move || {
+        for line in BufReader::new(stdout).lines().map_while(Result::ok) {
+            if sender.send(line).is_err() {
+                return;
+            }
+        }
+    });
+    lines
+}
+
+/// Our programs say `copied N` and `done`; Kafka's says JSON, the last time with the stage `ShutdownComplete`.
+fn said(line: &str) -> Option<Said> {
+    let number = |key: &str| {
+        let digits = line.split_once(key)?.1;
+        let end = digits.find(|c: char| !c.is_ascii_digit());
+        digits[..end.unwrap_or(digits.len())].parse().ok()
+    };
+    let ended = line.contains("\"ShutdownComplete\"") && number("\"remaining\":") == Some(0);
+    if ended || line == "done" {
+        return Some(Said::Done);
+    }
+    number("copied ")
+        .or_else(|| number("\"totalProcessed\":"))
+        .map(Said::Copied)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copier_that_ends_with_something_left_is_not_done() {
+        let end = |left| {
+            format!(r#"{{"stage":"ShutdownComplete","totalProcessed":7,"remaining":{left}}}"#)
+        };
+        assert_eq!(said(&end(0)), Some(Said::Done));
+        assert_eq!(said(&end(3)), Some(Said::Copied(7)));
+        assert_eq!(said("copied 12"), Some(Said::Copied(12)));
+        assert_eq!(said("Exception in thread"), None);
+    }
+}

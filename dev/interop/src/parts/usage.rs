@@ -1,0 +1,99 @@
+//! What users of confluent-kafka, aiokafka and kafkajs do with groups and transactions (`dev/interop/usage`): each program
+//! says the same of Apache Kafka and of Milena.
+
+use std::fs::File;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use super::place::Place;
+use super::server::{End, Maker, Server};
+use super::{java, python};
+
+const KAFKAJS: &str = "kafkajs@2.2.4";
+/// Transactions on one broker.
+const PROPERTIES: &str =
+    "transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n";
+/// Seconds for one program.
+const LIMIT: &str = "180";
+
+pub fn run() -> Result<(), String> {
+    let requirements = java::root().join("dev/interop/usage/requirements.txt");
+    let python = python::with("usage-venv", &requirements, "aiokafka")?;
+    let modules = node_modules()?;
+    let theirs = Broker::start(Maker::Kafka)?;
+    let ours = Broker::start(Maker::Milena)?;
+    let node = PathBuf::from("node");
+    let programs = [
+        ("confluent.py", &python),
+        ("aio.py", &python),
+        ("kafkajs.js", &node),
+    ];
+    for (program, runtime) in programs {
+        let start = |broker: &Broker| broker.program(runtime, program, &modules);
+        let (wanted, said) = (start(&theirs)?, start(&ours)?);
+        let (wanted, said) = (said_by(wanted)?, said_by(said)?);
+        if said != wanted {
+            return Err(format!(
+                "{program} says of Apache Kafka\n{wanted}\nand of Milena\n{said}\n-- it said:\n{}",
+                ours.server.said()
+            ));
+        }
+        println!("  {program}: {} facts are the same", said.lines().count());
+    }
+    ours.server.end(End::Clean)?;
+    theirs.server.end(End::Clean)
+}
+
+/// Where kafkajs is, fetched once.
+fn node_modules() -> Result<PathBuf, String> {
+    let place = std::path::absolute(java::target_dir().join("usage-js"));
+    let place = place.map_err(|e| e.to_string())?;
+    let modules = place.join("node_modules");
+    if !modules.join("kafkajs").exists() {
+        std::fs::create_dir_all(&place).map_err(|e| e.to_string())?;
+        let mut install = Command::new("npm");
+        install.args(["install", "--silent", "--no-audit", "--no-fund"]);
+        python::run(install.arg("--prefix").arg(&place).arg(KAFKAJS))?;
+    }
+    Ok(modules)
+}
+
+struct Broker {
+    place: Place,
+    server: Server,
+}
+
+impl Broker {
+    fn start(maker: Maker) -> Result<Broker, String> {
+        let place = Place::standalone()?;
+        let file = File::options().append(true).open(place.properties());
+        let written = file.and_then(|mut file| file.write_all(PROPERTIES.as_bytes()));
+        written.map_err(|e| e.to_string())?;
+        place.format(maker)?;
+        let log = place.root.path().join("broker.log");
+        let server = Server::start(maker, &place.properties(), place.port, &log)?;
+        Ok(Broker { place, server })
+    }
+
+    fn program(&self, runtime: &Path, name: &str, modules: &Path) -> Result<Child, String> {
+        let mut command = Command::new("timeout");
+        command.args(["--kill-after=5", LIMIT]).arg(runtime);
+        command.arg(java::root().join("dev/interop/usage").join(name));
+        command
+            .arg(self.place.bootstrap())
+            .env("NODE_PATH", modules);
+        command.env("KAFKAJS_NO_PARTITIONER_WARNING", "1");
+        let command = command.stdin(Stdio::null()).stdout(Stdio::piped());
+        command.spawn().map_err(|e| format!("{command:?}: {e}"))
+    }
+}
+
+fn said_by(program: Child) -> Result<String, String> {
+    let output = program.wait_with_output().map_err(|e| e.to_string())?;
+    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    match output.status.success() {
+        true => Ok(said),
+        false => Err(format!("{} after\n{said}", output.status)),
+    }
+}

@@ -1,0 +1,329 @@
+//! Nodes that are told nothing but a real ZooKeeper's address.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use super::java;
+use super::server::{End, Maker, Server, command, milena};
+use super::tool_host::ToolHost;
+
+/// The one in wurstmeister/zookeeper, and the last one that Apache Kafka came with.
+pub const OLD: &str = "3.4.13";
+pub const NEW: &str = "3.8.4";
+const PATIENCE: Duration = Duration::from_secs(180);
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// A ZooKeeper whose data stays where it is started again.
+pub struct ZooKeeper {
+    version: &'static str,
+    pub port: u16,
+    dir: PathBuf,
+    running: Option<Server>,
+}
+
+impl ZooKeeper {
+    fn start(version: &'static str, dir: &Path) -> Result<ZooKeeper, String> {
+        ZooKeeper::start_in(version, dir.join("zookeeper"))
+    }
+
+    pub fn start_in(version: &'static str, dir: PathBuf) -> Result<ZooKeeper, String> {
+        let [port] = milena_testkit::free_ports();
+        let mut zookeeper = ZooKeeper {
+            version,
+            port,
+            dir,
+            running: None,
+        };
+        zookeeper.come_back()?;
+        Ok(zookeeper)
+    }
+
+    pub fn come_back(&mut self) -> Result<(), String> {
+        fs::create_dir_all(&self.dir).map_err(|e| e.to_string())?;
+        let mut command = Command::new(java::root().join("dev/interop/zookeeper"));
+        command.args([self.version, "run", &self.port.to_string()]);
+        command.arg(&self.dir);
+        let log = self.dir.join("log");
+        self.running = Some(Server::launch(Maker::Kafka, command, &log)?);
+        let port = self.port;
+        let answers = || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
+        wait("ZooKeeper serves", answers)
+    }
+
+    pub fn go(&mut self) -> Result<(), String> {
+        self.running.take().map_or(Ok(()), |it| it.end(End::Killed))
+    }
+}
+
+pub fn wait(what: &str, mut holds: impl FnMut() -> bool) -> Result<(), String> {
+    let until = Instant::now() + PATIENCE;
+    while !holds() {
+        if Instant::now() > until {
+            return Err(format!("waited in vain: {what}"));
+        }
+        std::thread::sleep(PAUSE);
+    }
+    Ok(())
+}
+
+/// A node of a cluster under `path` in a ZooKeeper.
+struct Node {
+    dir: PathBuf,
+    connect: String,
+    /// Of its listener.
+    host: String,
+    port: u16,
+    running: Option<Server>,
+}
+
+impl Node {
+    fn new(dir: &Path, name: &str, zookeeper: &ZooKeeper, path: &str) -> Node {
+        let [port] = milena_testkit::free_ports();
+        Node {
+            dir: dir.join(name),
+            connect: format!("127.0.0.1:{}/{path}", zookeeper.port),
+            host: "127.0.0.1".into(),
+            port,
+            running: None,
+        }
+    }
+
+    fn address(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+
+    fn launch(&mut self) -> Result<(), String> {
+        fs::create_dir_all(&self.dir).map_err(|e| e.to_string())?;
+        let text = format!(
+            "zookeeper.connect={}\nzookeeper.connection.timeout.ms=30000\nlisteners=PLAINTEXT://{}\nlog.dirs={}\n\
+             offsets.topic.replication.factor=1\ninter.broker.protocol.version=2.4\n",
+            self.connect,
+            self.address(),
+            self.dir.join("data").display()
+        );
+        let file = self.dir.join("server.properties");
+        fs::write(&file, text).map_err(|e| e.to_string())?;
+        // The log of this life alone says whether it serves.
+        let log = self.dir.join("log");
+        let _ = fs::remove_file(&log);
+        let command = command(Maker::Milena, &file)?;
+        self.running = Some(Server::launch(Maker::Milena, command, &log)?);
+        Ok(())
+    }
+
+    fn start(&mut self) -> Result<(), String> {
+        self.launch()?;
+        self.serves()
+    }
+
+    fn serves(&self) -> Result<(), String> {
+        let said = || self.running.as_ref().map(Server::said).unwrap_or_default();
+        let serves = wait("the node serves", || said().contains("Milena serves on "));
+        serves.map_err(|why| format!("{why}\n{}", said()))
+    }
+
+    fn end(&mut self, end: End) -> Result<(), String> {
+        self.running.take().map_or(Ok(()), |node| node.end(end))
+    }
+
+    fn cluster_id(&self) -> Result<String, String> {
+        let meta = fs::read_to_string(self.dir.join("data/meta.properties"));
+        let meta = meta.map_err(|e| format!("meta.properties: {e}"))?;
+        let id = meta
+            .lines()
+            .find_map(|line| line.strip_prefix("cluster.id="));
+        id.map(str::to_owned).ok_or("no cluster.id".to_owned())
+    }
+}
+
+/// One of our tools; what it printed.
+pub fn tool(words: &[&str]) -> Result<String, String> {
+    let run = Command::new(milena()?).args(words).output();
+    let output = run.map_err(|e| format!("{words:?}: {e}"))?;
+    match output.status.success() {
+        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        false => Err(format!(
+            "{words:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        )),
+    }
+}
+
+/// One node, a topic by Apache Kafka 2.5.0's tools, and a start without ZooKeeper.
+pub fn run() -> Result<(), String> {
+    let place = milena_testkit::temp_dir();
+    let mut zookeeper = ZooKeeper::start(OLD, place.path())?;
+    let mut node = Node::new(place.path(), "node", &zookeeper, "kafka");
+    node.start()?;
+    println!("  ZooKeeper {OLD}: a node has founded a cluster");
+    let (address, mut tools) = (node.address(), ToolHost::start("2.5.0")?);
+    let at = ["--bootstrap-server", &*address];
+    let create = [
+        &["--create", "--partitions", "2"][..],
+        &["--topic", "old"],
+        &at,
+    ]
+    .concat();
+    tools.ok("kafka-topics", &create, "")?;
+    let told = ["--broker-list", &*address, "--topic", "old"];
+    tools.ok("kafka-console-producer", &told, "one\ntwo\nthree\n")?;
+    // What old tools find in ZooKeeper itself.
+    let shown = wait("the topic is shown in ZooKeeper", || {
+        let words = [
+            "--zookeeper",
+            &*node.connect,
+            "--describe",
+            "--topic",
+            "old",
+        ];
+        let said = tools.run("kafka-topics", &words, "");
+        said.is_ok_and(|said| said.out.contains("PartitionCount: 2"))
+    });
+    shown?;
+    node.end(End::Clean)?;
+    zookeeper.go()?;
+    node.start()?;
+    let more = [
+        "--from-beginning",
+        "--max-messages",
+        "3",
+        "--timeout-ms",
+        "30000",
+    ];
+    let read = [&["--topic", "old"], &at[..], &more[..]].concat();
+    let read = tools.ok("kafka-console-consumer", &read, "")?.out;
+    let lines: BTreeSet<&str> = read.lines().collect();
+    if lines != BTreeSet::from(["one", "two", "three"]) {
+        return Err(format!("read without ZooKeeper: {read}"));
+    }
+    println!("  2.5.0's tools made a topic, and read it after a start without ZooKeeper");
+    node.end(End::Clean)
+}
+
+/// Three nodes, kills while they are founded, and a ZooKeeper that goes and comes back under load.
+pub fn whole() -> Result<(), String> {
+    let place = milena_testkit::temp_dir();
+    let mut zookeeper = ZooKeeper::start(NEW, place.path())?;
+    founders_die(place.path(), &zookeeper)?;
+    let names = ["a", "b", "c"];
+    let mut nodes = names.map(|name| Node::new(place.path(), name, &zookeeper, "three"));
+    for node in &mut nodes {
+        node.launch()?;
+    }
+    nodes.iter().try_for_each(Node::serves)?;
+    let all = nodes.each_ref().map(Node::address).join(",");
+    let copies = [
+        "--replication-factor",
+        "3",
+        "--config",
+        "min.insync.replicas=2",
+    ];
+    let create = [
+        "kafka-topics",
+        "--create",
+        "--topic",
+        "t",
+        "--bootstrap-server",
+        &all,
+    ];
+    wait("three brokers take a topic", || {
+        tool(&[&create[..], &copies].concat()).is_ok()
+    })?;
+    let written = place.path().join("written");
+    let mut producer = write(&all, &written)?;
+    std::thread::sleep(Duration::from_secs(2));
+    zookeeper.go()?;
+    nodes[1].end(End::Killed)?;
+    nodes[1].start()?;
+    tool(&[
+        "kafka-topics",
+        "--create",
+        "--topic",
+        "away",
+        "--bootstrap-server",
+        &all,
+    ])?;
+    zookeeper.come_back()?;
+    println!("  ZooKeeper was away: a topic was made, a killed node came back");
+    let ended = producer.wait().map_err(|e| e.to_string())?;
+    let acknowledged = acknowledged(&written)?;
+    println!("  {} records acknowledged ({ended})", acknowledged.len());
+    for node in &mut nodes {
+        node.end(End::Killed)?;
+    }
+    for (at, node) in nodes.iter_mut().enumerate() {
+        node.host = format!("127.0.1.{}", at + 1);
+        node.launch()?;
+    }
+    nodes.iter().try_for_each(Node::serves)?;
+    check_read(&acknowledged, &nodes[0].address())?;
+    println!("  all nodes came back at other addresses, with all records");
+    nodes.iter_mut().try_for_each(|node| node.end(End::Killed))
+}
+
+/// Writes 200 records a second, and notes in a file what was acknowledged.
+fn write(address: &str, written: &Path) -> Result<Child, String> {
+    let out = fs::File::create(written).map_err(|e| e.to_string())?;
+    let producer = Command::new(milena()?)
+        .args(["kafka-verifiable-producer", "--topic", "t"])
+        .args(["--bootstrap-server", address])
+        .args(["--throughput", "200", "--max-messages", "4000"])
+        .stdout(out)
+        .stderr(Stdio::null())
+        .spawn();
+    producer.map_err(|e| e.to_string())
+}
+
+/// Fails where an acknowledged record is not there.
+fn check_read(acknowledged: &[String], address: &str) -> Result<(), String> {
+    let count = acknowledged.len().to_string();
+    let read = ["kafka-console-consumer", "--topic", "t", "--from-beginning"];
+    let more = ["--timeout-ms", "10000", "--max-messages", &count];
+    let from = ["--bootstrap-server", address];
+    let read = tool(&[&read[..], &more, &from].concat())?;
+    let read: BTreeSet<&str> = read.lines().collect();
+    let is_lost = |value: &&String| !read.contains(value.as_str());
+    match acknowledged.iter().filter(is_lost).count() {
+        0 => Ok(()),
+        lost => Err(format!("{lost} acknowledged records are lost")),
+    }
+}
+
+/// The values that a verifiable producer had acknowledged.
+fn acknowledged(file: &Path) -> Result<Vec<String>, String> {
+    let text = fs::read_to_string(file).map_err(|e| e.to_string())?;
+    let lines = text.lines().filter_map(|line| {
+        let line: serde_json::Value = serde_json::from_str(line).ok()?;
+        let is_sent = line["name"] == "producer_send_success";
+        is_sent.then(|| line["value"].as_str().map(str::to_owned))?
+    });
+    Ok(lines.collect())
+}
+
+/// A founder is killed a little later each time, and another node comes before it is back.
+fn founders_die(dir: &Path, zookeeper: &ZooKeeper) -> Result<(), String> {
+    const ROUNDS: u64 = 12;
+    for round in 0..ROUNDS {
+        let path = format!("round{round}");
+        let node = |name: &str| Node::new(dir, &format!("{path}{name}"), zookeeper, &path);
+        let (mut first, mut second) = (node("a"), node("b"));
+        first.launch()?;
+        std::thread::sleep(Duration::from_millis(10 * round));
+        first.end(End::Killed)?;
+        second.launch()?;
+        first.launch()?;
+        first.serves().and_then(|()| second.serves())?;
+        if first.cluster_id()? != second.cluster_id()? {
+            return Err(format!("two clusters after a kill at {} ms", 10 * round));
+        }
+        first.end(End::Killed)?;
+        second.end(End::Killed)?;
+    }
+    println!(
+        "  ZooKeeper {NEW}: {ROUNDS} founders were killed, and each time there was one cluster"
+    );
+    Ok(())
+}

@@ -1,0 +1,85 @@
+//! The clients' turns: their timers, and what they ask.
+
+use milena_base::{Instant, Now, Timestamp};
+use milena_connection::Call;
+
+use crate::clients::{Actor, Cx, REQUEST_TIMEOUT, SentRequest};
+use crate::link::{Line, Waits};
+use crate::logins;
+use crate::net::Opener;
+use crate::partition_checks::Check;
+use crate::plan::{MICRO, Time};
+use crate::serve::BROKER_PORT;
+use crate::world::{Event, World};
+
+impl World {
+    /// Lets a client act, and carries out what it asks.
+    pub fn turn(&mut self, index: usize, body: impl FnOnce(&mut dyn Actor, &mut Cx<'_>) -> Check) {
+        let nodes = self.nodes.len();
+        let client = &mut self.clients[index];
+        let mut cx = Cx {
+            now: self.now,
+            prng: &mut client.prng,
+            partition_checks: &self.partition_checks,
+            rights: &self.rights,
+            nodes,
+            has_rotted: self.has_rotted,
+            asked: Vec::new(),
+            notes: Vec::new(),
+        };
+        let checked = body(client.actor.as_mut(), &mut cx);
+        let (asked, notes) = (cx.asked, cx.notes);
+        let name = client.name.clone();
+        notes.into_iter().for_each(|note| self.note(&name, note));
+        self.check(checked);
+        for asked in asked {
+            self.client_ask(index, asked);
+        }
+        self.schedule_client(index);
+    }
+
+    pub fn client_due(&mut self, index: usize) {
+        let client = &mut self.clients[index];
+        if client.timer > self.now {
+            return;
+        }
+        client.timer = Time::MAX;
+        if client.actor.wakes_at() <= self.now {
+            self.turn(index, |actor, cx| actor.tick(cx));
+        } else {
+            self.schedule_client(index);
+        }
+    }
+
+    pub fn schedule_client(&mut self, index: usize) {
+        let client = &mut self.clients[index];
+        let at = client.actor.wakes_at().max(self.now + MICRO);
+        if at < client.timer {
+            client.timer = at;
+            self.at(at, Event::Client { index });
+        }
+    }
+
+    fn client_ask(&mut self, index: usize, asked: SentRequest) {
+        let (node, now) = (asked.node, Instant(self.now));
+        let client = &mut self.clients[index];
+        let options = client.link_options();
+        let line = client.lines.entry(node);
+        let line = line.or_insert_with(|| {
+            let at = Now {
+                mono: now,
+                wall: Timestamp(0),
+            };
+            let login = logins::of_client(&client.name, &self.nodes[node].config, at);
+            Line::new(options, login, node, BROKER_PORT)
+        });
+        let call = Call {
+            request: asked.request,
+            version_max: asked.version,
+            deadline: now + REQUEST_TIMEOUT,
+            waits: Some(Waits::Actor(index, asked.tag)),
+        };
+        line.link.call(call, now);
+        self.drive(Opener::Client { index, node });
+    }
+}

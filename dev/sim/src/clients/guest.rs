@@ -1,0 +1,127 @@
+//! A client that may see a topic only while an ACL allows it, and asks for it all the time: also while the ACL comes or goes.
+
+use std::collections::BTreeMap;
+
+use milena_base::ErrorCode;
+use milena_broker::Answered;
+use milena_metadata::Image;
+use milena_protocol::metadata_request::MetadataRequestTopic;
+use milena_protocol::{MetadataRequest, Str};
+
+use super::{AGAIN, Actor, Cx, METADATA_VERSION};
+use crate::partition_checks::{Check, PartitionChecks, broken};
+use crate::plan::Time;
+
+/// What each node's published metadata says about the guest.
+#[derive(Default)]
+pub struct Rights {
+    nodes: BTreeMap<usize, Shown>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Shown {
+    life: u32,
+    may_see: bool,
+    /// How often that has changed in this life.
+    changes: u64,
+}
+
+impl Rights {
+    pub fn published(&mut self, node: usize, life: u32, image: &Image) {
+        let may_see = !image.security.acls.is_empty();
+        let first = Shown {
+            life,
+            may_see,
+            changes: 0,
+        };
+        let shown = self.nodes.entry(node).or_insert(first);
+        if shown.life != life {
+            *shown = first;
+        } else if shown.may_see != may_see {
+            shown.may_see = may_see;
+            shown.changes += 1;
+        }
+    }
+}
+
+/// The client.
+pub struct Guest {
+    brokers: Vec<usize>,
+    topic: String,
+    /// The node that was asked, and what it showed then.
+    asked: Option<(usize, Option<Shown>)>,
+    wake: Time,
+    checked: u64,
+}
+
+impl Guest {
+    pub fn new(brokers: Vec<usize>, topic: String) -> Guest {
+        Guest {
+            brokers,
+            topic,
+            asked: None,
+            wake: 0,
+            checked: 0,
+        }
+    }
+}
+
+impl Actor for Guest {
+    fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
+        self.wake = cx.now + AGAIN;
+        if self.asked.is_none() {
+            let node = cx.any(&self.brokers);
+            self.asked = Some((node, cx.rights.nodes.get(&node).copied()));
+            let topic = MetadataRequestTopic {
+                name: Some(Str::copy(&self.topic)),
+                ..MetadataRequestTopic::default()
+            };
+            let request = MetadataRequest {
+                topics: Some(vec![topic]),
+                ..MetadataRequest::default()
+            };
+            cx.ask(node, request, METADATA_VERSION, 0);
+        }
+        Ok(())
+    }
+
+    /// [51]: where the ACLs were the same all the time, the answer follows from them.
+    fn answered(&mut self, _: u64, answer: Option<Answered>, cx: &mut Cx<'_>) -> Check {
+        let Some((node, before)) = self.asked.take() else {
+            return Ok(());
+        };
+        let said = answer.and_then(|answer| answer.decode::<MetadataRequest>().ok());
+        let said = said.and_then(|said| said.topics.into_iter().next());
+        let (Some(topic), Some(shown)) = (said, before) else {
+            return Ok(());
+        };
+        if cx.rights.nodes.get(&node) != Some(&shown) {
+            return Ok(());
+        }
+        self.checked += 1;
+        let is_refused = topic.error_code == ErrorCode::TopicAuthorizationFailed.code();
+        match is_refused == shown.may_see {
+            false => Ok(()),
+            true => broken(
+                "rights-follow-the-metadata",
+                format!(
+                    "n{} answered {} and has {shown:?}",
+                    node + 1,
+                    topic.error_code
+                ),
+            ),
+        }
+    }
+
+    fn wakes_at(&self) -> Time {
+        self.wake
+    }
+
+    fn unfinished(&self, _: &PartitionChecks) -> Option<String> {
+        (self.checked == 0).then(|| "no answer to the guest was checked".to_owned())
+    }
+
+    fn done(&self) -> u64 {
+        self.checked
+    }
+}

@@ -1,0 +1,202 @@
+//! The workload: clients that speak Kafka's protocol over the simulated network. Each is a state machine of its own; what
+//! they share is one connection a broker, and timeouts.
+
+pub mod admin;
+pub mod classic_member;
+pub mod consumer;
+mod coordinators;
+pub mod guest;
+pub mod jobs;
+pub mod ledger;
+pub mod member;
+mod orders;
+pub mod producer;
+mod reader;
+mod requests;
+pub mod scanner;
+pub mod share_member;
+pub mod stories;
+pub mod transactor;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use milena_base::{Prng, TopicIdPartition, Uuid};
+use milena_broker::{Answered, PeerRequest};
+use milena_connection::LinkOptions;
+use milena_protocol::{MetadataRequest, MetadataResponse, Request};
+use milena_testkit::history::Op;
+
+use crate::link::Line;
+use crate::partition_checks::{Check, PartitionChecks};
+use crate::plan::{MILLI, SECOND, Time};
+
+/// A request without an answer is given up, and its connection with it.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// A request on its way to a node.
+pub struct SentRequest {
+    pub node: usize,
+    pub request: Box<dyn PeerRequest>,
+    pub version: i16,
+    pub tag: u64,
+}
+
+/// What a client sees of the world.
+pub struct Cx<'a> {
+    pub now: Time,
+    pub prng: &'a mut Prng,
+    pub partition_checks: &'a PartitionChecks,
+    pub rights: &'a guest::Rights,
+    pub nodes: usize,
+    /// A disk did: a wrong checksum is no broker's fault.
+    pub has_rotted: bool,
+    pub asked: Vec<SentRequest>,
+    pub notes: Vec<String>,
+}
+
+impl Cx<'_> {
+    pub fn ask(&mut self, node: usize, request: impl Request, version: i16, tag: u64) {
+        self.asked.push(SentRequest {
+            node,
+            request: Box::new(request),
+            version,
+            tag,
+        });
+    }
+
+    pub fn note(&mut self, what: String) {
+        self.notes.push(what);
+    }
+
+    /// Any node: clients know all of them from their `bootstrap.servers`.
+    pub fn any(&mut self, brokers: &[usize]) -> usize {
+        brokers[self.prng.below(brokers.len() as u64) as usize]
+    }
+}
+
+/// A client's logic.
+pub trait Actor {
+    fn tick(&mut self, cx: &mut Cx<'_>) -> Check;
+
+    /// `None`: no answer came, and what was asked may have been done.
+    fn answered(&mut self, tag: u64, answer: Option<Answered>, cx: &mut Cx<'_>) -> Check;
+
+    /// When it wants to be called next.
+    fn wakes_at(&self) -> Time;
+
+    /// What it still has to do; `None` where it is done.
+    fn unfinished(&self, partition_checks: &PartitionChecks) -> Option<String>;
+
+    /// What a fault wants of an administrator.
+    fn wish(&mut self, _: admin::Wish) {}
+
+    /// Operations that were acknowledged.
+    fn done(&self) -> u64;
+
+    /// What it did and saw, for the checker of histories.
+    fn history(&self) -> &[Op] {
+        &[]
+    }
+}
+
+/// One machine with one client.
+pub struct Client {
+    pub name: String,
+    pub actor: Box<dyn Actor>,
+    pub prng: Prng,
+    /// Its connection to each node.
+    pub lines: BTreeMap<usize, Line>,
+    /// The timer that is scheduled.
+    pub timer: Time,
+}
+
+impl Client {
+    pub fn link_options(&self) -> LinkOptions {
+        LinkOptions {
+            client_id: Some(self.name.clone().into()),
+            step_max: REQUEST_TIMEOUT,
+            ..LinkOptions::default()
+        }
+    }
+}
+
+/// The leaders of partitions, as a client last heard.
+#[derive(Default)]
+pub struct View {
+    pub leaders: BTreeMap<TopicIdPartition, (usize, i32)>,
+    pub ids: BTreeMap<String, Uuid>,
+    pub at: Option<Time>,
+    asked: bool,
+}
+
+/// Tags of metadata requests; actors' own are smaller.
+pub const METADATA_TAG: u64 = u64::MAX;
+const METADATA_VERSION: i16 = 12;
+const STALE_AFTER: Time = SECOND;
+
+impl View {
+    /// Asks for metadata where what is known is old, or wrong.
+    pub fn refresh(&mut self, brokers: &[usize], cx: &mut Cx<'_>) {
+        let fresh = self.at.is_some_and(|at| at + STALE_AFTER > cx.now);
+        if fresh || self.asked {
+            return;
+        }
+        self.asked = true;
+        let node = cx.any(brokers);
+        let request = MetadataRequest {
+            topics: None,
+            ..MetadataRequest::default()
+        };
+        cx.ask(node, request, METADATA_VERSION, METADATA_TAG);
+    }
+
+    pub fn doubt(&mut self) {
+        self.at = None;
+    }
+
+    /// The partitions of these topics whose leaders are known.
+    pub fn partitions_of(&self, topics: &[String]) -> Vec<(String, TopicIdPartition)> {
+        let known = self.leaders.keys().filter_map(|id| {
+            let name = self.name_of(id.topic_id)?;
+            Some((name.to_owned(), *id))
+        });
+        known.filter(|(name, _)| topics.contains(name)).collect()
+    }
+
+    pub fn name_of(&self, topic_id: Uuid) -> Option<&str> {
+        let mut ids = self.ids.iter();
+        ids.find(|(_, id)| **id == topic_id)
+            .map(|(name, _)| &**name)
+    }
+
+    pub fn learn(&mut self, answer: Option<Answered>, now: Time) {
+        self.asked = false;
+        let decoded = answer.map(Answered::decode::<MetadataRequest>);
+        let Some(Ok(response)) = decoded else {
+            return;
+        };
+        self.at = Some(now);
+        self.take(response);
+    }
+
+    fn take(&mut self, response: MetadataResponse) {
+        for topic in response.topics {
+            let Some(name) = topic.name.filter(|_| topic.error_code == 0) else {
+                continue;
+            };
+            self.ids.insert(name.to_string(), topic.topic_id);
+            for partition in topic.partitions {
+                let id = TopicIdPartition::new(topic.topic_id, partition.partition_index);
+                let known = self.leaders.get(&id).map_or(-1, |(_, epoch)| *epoch);
+                if partition.leader_id > 0 && partition.leader_epoch >= known {
+                    let node = partition.leader_id as usize - 1;
+                    self.leaders.insert(id, (node, partition.leader_epoch));
+                }
+            }
+        }
+    }
+}
+
+/// A pause before something is tried again.
+pub const AGAIN: Time = 100 * MILLI;

@@ -1,0 +1,440 @@
+//! Faults happen, within what the protocol promises to survive: power is lost by one node at a time, and by nobody while
+//! another has not recovered from an unclean stop, unless acknowledged means durable (KIP-966: min.insync.replicas − 1
+//! unclean losses).
+
+use std::io::ErrorKind;
+use std::path::Path;
+use std::sync::Arc;
+
+use milena_base::TopicIdPartition;
+use milena_disk::{Disk, Op};
+use milena_metadata::{Image, Partition};
+
+use crate::clients::admin::Wish;
+use crate::net::Host;
+use crate::node::{CATCH_UP, Ended, FOLLOWERS, Live, Node, Rot};
+use crate::plan::{Cut, Kind, MILLI, Pick, SECOND, Time, Whom};
+use crate::world::{Event, World};
+
+/// Room that a filled disk still has, in bytes.
+const ROOM: u64 = 3 * 4096;
+
+impl World {
+    pub fn fault(&mut self, at: usize) {
+        match self.plan.faults[at].on {
+            Some((sign, _)) => self.signs.wait_for(sign, at),
+            None => self.strike(at, None),
+        }
+    }
+
+    /// Lets a fault hit, the partition of this place among all where one is given.
+    pub fn strike(&mut self, at: usize, partition: Option<u64>) {
+        if self.signs.is_over {
+            return;
+        }
+        let fault = self.plan.faults[at].clone();
+        let pick = match (fault.pick, partition) {
+            (Pick::Leader(_), Some(number)) => Pick::Leader(number),
+            (Pick::Follower(_), Some(number)) => Pick::Follower(number),
+            (Pick::Seen, Some(node)) => Pick::Node(node as usize),
+            (pick, _) => pick,
+        };
+        let Some(node) = self.picked(pick) else {
+            return;
+        };
+        if let Some(why) = self.refuses(node, &fault.kind) {
+            return self.note_node(node, format!("is spared: {why}"));
+        }
+        self.note_node(node, format!("FAULT {:?}", fault.kind));
+        self.figures.faults += 1;
+        self.hit(node, fault.kind);
+    }
+
+    /// The newest published metadata.
+    pub fn newest(&self) -> Option<Arc<Image>> {
+        let live = self.nodes.iter().filter_map(|n| n.live.as_ref());
+        live.map(|live| live.broker.view.image())
+            .max_by_key(|image| image.provenance.offset)
+    }
+
+    /// Partitions of the workload's topics.
+    pub fn partitions(&self) -> Vec<(TopicIdPartition, String, Arc<Partition>)> {
+        let Some(image) = self.newest() else {
+            return Vec::new();
+        };
+        let mut all = Vec::new();
+        for topic in image.topics.by_name() {
+            for (number, partition) in &topic.partitions {
+                let id = TopicIdPartition::new(topic.id, *number);
+                all.push((id, topic.name.to_string(), partition.clone()));
+            }
+        }
+        all
+    }
+
+    fn picked(&self, pick: Pick) -> Option<usize> {
+        let chosen = |number: u64| {
+            let all = self.partitions();
+            let index = number.checked_rem(all.len() as u64)?;
+            Some(all[index as usize].2.clone())
+        };
+        match pick {
+            Pick::Node(node) => Some(node),
+            Pick::Controller => self.controller(),
+            Pick::Seen => None,
+            Pick::Leader(number) => usize::try_from(chosen(number)?.leader - 1).ok(),
+            Pick::Follower(number) => {
+                let partition = chosen(number)?;
+                let others = partition
+                    .replicas
+                    .iter()
+                    .filter(|r| **r != partition.leader);
+                let others: Vec<i32> = others.copied().collect();
+                let which = number as usize / 7 % others.len().max(1);
+                others.get(which).map(|id| *id as usize - 1)
+            }
+        }
+    }
+
+    /// The node that leads the quorum in the latest epoch.
+    pub fn controller(&self) -> Option<usize> {
+        let leading = self.nodes.iter().filter_map(|node| {
+            let raft = node.live.as_ref()?.quorum().raft();
+            let epoch = raft.leader_and_epoch().epoch;
+            (raft.role_name() == "leader").then_some((epoch, node.index))
+        });
+        leading.max().map(|(_, index)| index)
+    }
+
+    /// Why a fault would be more than what is promised.
+    fn refuses(&self, node: usize, kind: &Kind) -> Option<&'static str> {
+        let at = &self.nodes[node];
+        let others = || self.nodes.iter().filter(|n| n.index != node);
+        let loses = |n: &Node| {
+            let armed = matches!(n.armed, Some((Ended::Powerless, _)));
+            armed || n.loses_logs || n.unrecovered && n.ended == Ended::Powerless
+        };
+        if matches!(kind, Kind::BadDir { .. } | Kind::Move { .. }) && at.config.log_dirs().len() < 2
+        {
+            return Some("it has one log directory");
+        }
+        let needs_life = !matches!(
+            kind,
+            Kind::Jump { .. }
+                | Kind::Slow { .. }
+                | Kind::Isolate { .. }
+                | Kind::Part { .. }
+                | Kind::Voter
+                | Kind::Copy
+                | Kind::Remake { .. }
+                | Kind::Trim { .. }
+                | Kind::Configure { .. }
+                | Kind::Grow
+                | Kind::Permit { .. }
+                | Kind::Elect
+                | Kind::Reorder { .. }
+        );
+        if needs_life && at.live.is_none() {
+            return Some("it is down");
+        }
+        if matches!(kind, Kind::Blackout { .. }) {
+            return (!self.is_held_elsewhere(node)).then_some("it has what nobody else has");
+        }
+        let sound = self.nodes.iter().all(|n| n.rot == Rot::Sound);
+        let durable = self.plan.shape.flushed && sound;
+        let risks_all = matches!(
+            kind,
+            Kind::Replace { .. } | Kind::NoRoom { .. } | Kind::Rot { .. } | Kind::LyingDisk { .. }
+        );
+        if durable && !risks_all {
+            return None;
+        }
+        match kind {
+            Kind::Power { .. }
+            | Kind::Replace { .. }
+            | Kind::Io { sync: true }
+            | Kind::BadDir { .. }
+            | Kind::LyingDisk { .. }
+            | Kind::NoRoom { .. }
+            | Kind::Rot { .. } => {
+                // What rots is chosen so that another replica has it.
+                let rots = matches!(kind, Kind::Rot { .. });
+                let short = |n: &Node| n.lacks_room || n.is_full();
+                let dies = |n: &Node| n.armed.is_some() || short(n) || n.loses_logs && !rots;
+                let risky = others().any(|n| n.unrecovered || dies(n));
+                (risky || at.unrecovered).then_some("another has not recovered")
+            }
+            Kind::Kill { .. }
+            | Kind::Forget { .. }
+            | Kind::Io { sync: false }
+            | Kind::Full { .. } => others().any(loses).then_some("another has lost its power"),
+            _ => None,
+        }
+    }
+
+    fn hit(&mut self, node: usize, kind: Kind) {
+        let now = self.now;
+        match kind {
+            Kind::Kill {
+                down,
+                at_call: None,
+            } => self.kill(node, down),
+            Kind::Power {
+                down,
+                at_call: None,
+            } => self.lose_power(node, down),
+            Kind::Kill {
+                down,
+                at_call: Some(call),
+            } => self.arm(node, Ended::Killed, down, call),
+            Kind::Power {
+                down,
+                at_call: Some(call),
+            } => {
+                self.arm(node, Ended::Powerless, down, call);
+            }
+            Kind::Restart { down } => self.stop(node, down),
+            Kind::Replace { down } => {
+                self.nodes[node].loses_logs = true;
+                self.stop(node, down);
+            }
+            Kind::Pause { time } => {
+                let at = &mut self.nodes[node];
+                at.paused_until = at.paused_until.max(now + time);
+            }
+            Kind::Stall { mailbox, time } => self.stall(node, &[mailbox], time),
+            Kind::Rest { time } => self.stall(node, &[FOLLOWERS, CATCH_UP], time),
+            Kind::Isolate { whom, cut, time } => {
+                let nodes = self.nodes.len();
+                let others = match whom {
+                    Whom::All => 0..nodes + self.clients.len(),
+                    Whom::Nodes => 0..nodes,
+                    Whom::Clients => nodes..nodes + self.clients.len(),
+                };
+                let others = others.filter(|host| *host != node);
+                let ways = others.flat_map(|other| ways(node, other, cut)).collect();
+                self.block(ways, time);
+            }
+            Kind::Part { other, cut, time } => {
+                let other = other % (self.nodes.len() + self.clients.len());
+                self.block(ways(node, other, cut), time);
+            }
+            Kind::Linger { time } => {
+                let ids = self.net.linger(node);
+                self.at(now + time, Event::Come(ids));
+            }
+            Kind::Reset => self.reset(node),
+            Kind::Slow { factor, time } => {
+                self.net.set_slow(node, factor);
+                self.at(now + time, Event::Unslow(node));
+            }
+            Kind::Jump { millis } => self.nodes[node].wall_offset = millis,
+            Kind::Full { time } => self.fill(node, time),
+            Kind::NoRoom { file } => self.take_room(node, file),
+            Kind::Io { sync } => self.fail_io(node, sync),
+            Kind::BadDir { time } => self.break_dir(node, time),
+            Kind::Rot { which, time } => self.rot(node, which, time),
+            Kind::Move { partition } => self.move_replica(node, partition),
+            Kind::Voter => self.change_voters(node),
+            Kind::Elect => self.wish(Wish::Elect),
+            Kind::Permit { may_see } => self.wish(Wish::Permit { may_see }),
+            Kind::Reorder { partition, turn } => self.reorder(partition, turn),
+            kind => self.take_or_change(node, kind),
+        }
+    }
+
+    /// What a disk comes back without, and what administrators do to topics.
+    fn take_or_change(&mut self, node: usize, kind: Kind) {
+        match kind {
+            Kind::Copy => self.copy_disk(node),
+            Kind::LyingDisk { time } => self.lie_about_sync(node, time),
+            Kind::Blackout {
+                loss,
+                order,
+                spread,
+            } => self.blackout(node, loss, order, spread),
+            Kind::Forget {
+                checkpoint,
+                is_older,
+                down,
+            } => self.forget(node, checkpoint, is_older, down),
+            Kind::Remake { topic } => self.remake(topic),
+            Kind::Trim { quarters } => self.trim(quarters),
+            Kind::Configure { topic, key, value } => self.configure(topic, key, value),
+            Kind::Grow => self.grow(),
+            _ => unreachable!("it was dealt with"),
+        }
+    }
+
+    fn stall(&mut self, node: usize, mailboxes: &[usize], time: Time) {
+        for mailbox in mailboxes {
+            let Some(live) = &mut self.nodes[node].live else {
+                return;
+            };
+            let slot = &mut live.slots[*mailbox];
+            slot.free_at = slot.free_at.max(self.now + time);
+            // What was scheduled is put off.
+            slot.next = Time::MAX;
+            self.schedule(node, *mailbox);
+        }
+    }
+
+    /// For the next write to a file whose name ends so, also where a reserve is given up for it.
+    fn take_room(&mut self, node: usize, file: &str) {
+        let at = &mut self.nodes[node];
+        at.disk_failed = true;
+        at.lacks_room = true;
+        at.disk.fail(Op::Write, file, ErrorKind::StorageFull, 2);
+    }
+
+    /// The administrator is the first client.
+    pub fn wish(&mut self, wish: Wish) {
+        self.clients[0].actor.wish(wish);
+    }
+
+    fn arm(&mut self, node: usize, ended: Ended, down: Time, call: u64) {
+        let at = &mut self.nodes[node];
+        at.armed = Some((ended, down));
+        at.disk.crash_at(call);
+    }
+
+    fn block(&mut self, ways: Vec<(Host, Host)>, time: Time) {
+        for (from, to) in &ways {
+            self.net.block(*from, *to);
+        }
+        self.at(self.now + time, Event::Unblock(ways));
+    }
+
+    /// Cuts every connection of a node: what is under way is lost, and both ends learn of it by and by.
+    fn reset(&mut self, node: usize) {
+        for id in self.net.of_host(node) {
+            let Some(conn) = self.net.get(id) else {
+                continue;
+            };
+            let (opener, open) = (conn.opener, conn.open);
+            self.net.forget(id);
+            if open {
+                let at = self.now + self.net.delay(node, node);
+                self.at(at, Event::Lost { opener, conn: id });
+            }
+        }
+    }
+
+    fn fill(&mut self, node: usize, time: Time) {
+        let at = &mut self.nodes[node];
+        let space = at
+            .disk
+            .space(Path::new("/"))
+            .expect("a disk tells its space");
+        at.disk.set_quota(Some(space.total - space.free + ROOM));
+        at.disk_failed = true;
+        self.at(self.now + time, Event::Unfill(node));
+    }
+
+    pub fn unfill(&mut self, node: usize) {
+        self.nodes[node].disk.set_quota(None);
+        self.note_node(node, "has room again");
+    }
+
+    /// The node goes on with its other directory. What the broken one had in memory alone is not to be trusted.
+    fn break_dir(&mut self, node: usize, time: Time) {
+        let until = self.now + time;
+        let at = &mut self.nodes[node];
+        at.bad_dir_until = until;
+        at.unrecovered = true;
+        at.fail_second_dir();
+        self.at(until, Event::Mend(node));
+    }
+
+    fn move_replica(&mut self, node: usize, number: u64) {
+        let Some(live) = &self.nodes[node].live else {
+            return;
+        };
+        let all = live.broker.partitions.all_open();
+        let Some(index) = number.checked_rem(all.len() as u64) else {
+            return;
+        };
+        let hosted = &all[index as usize].1;
+        let path = &self.nodes[node].config.log_dirs()[1 - hosted.dir()];
+        let path = path.display().to_string();
+        let name = hosted.partition.name.clone();
+        self.wish(Wish::Move(node, name, path));
+    }
+
+    fn fail_io(&mut self, node: usize, sync: bool) {
+        let at = &mut self.nodes[node];
+        let op = if sync { Op::Sync } else { Op::Write };
+        at.disk_failed = true;
+        at.disk.fail(op, "/data/t", ErrorKind::Other, 1);
+        // With another directory it lives on, without what it had in this one.
+        at.unrecovered |= at.config.log_dirs().len() > 1;
+        if sync {
+            // What the failed fsync was to store is in the cache alone: the machine starts anew with the process.
+            at.armed = Some((Ended::Powerless, SECOND));
+            let life = at.life;
+            self.at(self.now + 2 * SECOND, Event::Fail { node, life });
+        }
+    }
+
+    fn change_voters(&mut self, node: usize) {
+        let leader = self
+            .controller()
+            .and_then(|leader| self.nodes[leader].live.as_ref());
+        let Some(leader) = leader else {
+            return;
+        };
+        let (id, directory) = (self.nodes[node].id(), self.nodes[node].directory);
+        let voters = leader.quorum().raft().voters();
+        let wish = match voters.iter().any(|voter| voter.key.id.0 == id) {
+            true => Wish::RemoveVoter(id, directory),
+            false => Wish::AddVoter(id, directory),
+        };
+        self.wish(wish);
+    }
+
+    fn reorder(&mut self, number: u64, turn: usize) {
+        let all = self.partitions();
+        let workload: Vec<_> = all
+            .iter()
+            .filter(|(_, name, _)| !name.starts_with("__"))
+            .collect();
+        let Some(index) = number.checked_rem(workload.len() as u64) else {
+            return;
+        };
+        let (id, name, partition) = workload[index as usize];
+        let mut replicas = partition.replicas.clone();
+        replicas.rotate_left(turn);
+        self.wish(Wish::Reassign(name.clone(), id.partition, replicas));
+        self.wish(Wish::Elect);
+    }
+
+    /// The end of all weather.
+    pub fn heal(&mut self) {
+        self.note("---", "everything heals");
+        self.signs.forget();
+        let hosts = self.nodes.len() + self.clients.len();
+        let all = (0..hosts).flat_map(|a| (0..hosts).map(move |b| (a, b)));
+        let all: Vec<(Host, Host)> = all.collect();
+        self.unblock(&all);
+        for node in 0..self.nodes.len() {
+            self.net.set_slow(node, 1);
+            let at = &mut self.nodes[node];
+            at.disk.set_quota(None);
+            at.disk.heal();
+            at.disk.disarm();
+            at.armed = None;
+            if at.live.as_ref().is_some_and(Live::has_lost_dir) {
+                self.stop(node, MILLI);
+            }
+        }
+    }
+}
+
+/// The directions that a cut between two hosts closes.
+fn ways(node: Host, other: Host, cut: Cut) -> Vec<(Host, Host)> {
+    match cut {
+        Cut::Both => vec![(node, other), (other, node)],
+        Cut::Out => vec![(node, other)],
+        Cut::In => vec![(other, node)],
+    }
+}

@@ -1,0 +1,261 @@
+//! The ends of connections that ask, nodes' and clients': each is a [`Link`] as it ships, over the simulated network.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use milena_base::{BrokerId, Instant};
+use milena_broker::{AskedBy, Lane, PeerCall, Unanswered};
+use milena_connection::{Closed, Do, Link, LinkOptions, Login, call};
+use milena_protocol::ProduceRequest;
+use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
+
+use crate::net::{ConnId, Opener, Parcel};
+use crate::plan::{MICRO, Time};
+use crate::world::{Event, World};
+
+/// A client's request is followed by one that ends the connection, once in so many.
+const ENDS_ONE_IN: u64 = 2_000;
+
+/// The mailbox or client that waits for an answer.
+pub enum Waits {
+    /// A mailbox of this node.
+    Mailbox(usize, AskedBy),
+    /// This client, by its tag.
+    Actor(usize, u64),
+}
+
+/// A link, and what it has of the network.
+pub struct Line {
+    pub link: Link<Waits>,
+    /// The node that it leads to, and the port there.
+    server: usize,
+    port: u16,
+    /// The connection that it uses now.
+    conn: Option<ConnId>,
+    /// The timer that is scheduled.
+    timer: Time,
+}
+
+impl Line {
+    pub fn new(
+        options: LinkOptions,
+        login: Option<Box<dyn Login>>,
+        server: usize,
+        port: u16,
+    ) -> Line {
+        Line {
+            link: Link::new(options, login),
+            server,
+            port,
+            conn: None,
+            timer: Time::MAX,
+        }
+    }
+
+    fn take(&mut self, parcel: Parcel, now: Instant) {
+        match parcel {
+            Parcel::Opened => self.link.connected(now),
+            Parcel::Refused => self.link.ended(Unanswered::Refused, now),
+            Parcel::Closed => self.link.ended(Unanswered::Unreachable, now),
+            Parcel::Frame(bytes) => {
+                self.link.buffer().extend_from_slice(&bytes);
+                self.link.received(now);
+            }
+        }
+    }
+}
+
+/// A node's links, in one of its lives.
+#[derive(Default)]
+pub struct Links {
+    all: BTreeMap<u64, Line>,
+    by_target: BTreeMap<(String, u16, Lane), u64>,
+}
+
+impl Links {
+    /// The link to a target, made where there is none.
+    fn to(
+        &mut self,
+        (host, port, lane): (String, u16, Lane),
+        node: BrokerId,
+        login: impl FnOnce() -> Option<Box<dyn Login>>,
+    ) -> u64 {
+        let next = self.by_target.len() as u64;
+        let server = host.strip_prefix('n').and_then(|id| id.parse().ok());
+        let server: usize = server.expect("hosts are n1, n2, …");
+        *self.by_target.entry((host, port, lane)).or_insert_with(|| {
+            let options = lane.link_options(lane.client_id(node));
+            self.all
+                .insert(next, Line::new(options, login(), server - 1, port));
+            next
+        })
+    }
+}
+
+impl World {
+    /// A node asks another one.
+    pub fn call(&mut self, node: usize, call: PeerCall) {
+        let now = self.nodes[node].clock(self.now);
+        let (id, life) = (BrokerId(self.nodes[node].id()), self.nodes[node].life);
+        let live = self.nodes[node].live.as_mut().expect("it called");
+        let Some((host, port)) = live.broker.view.resolve_peer(&call.to) else {
+            let post = call.end(Err(Unanswered::Unknown)).into_post();
+            return self.post(node, post);
+        };
+        let (view, target) = (&live.broker.view, (host.clone(), port, call.lane));
+        let login = || view.login_to(&host, call.lane, now);
+        let link = live.links.to(target, id, login);
+        let opener = Opener::Link { node, life, link };
+        let line = self.line(opener).expect("it was just made");
+        let call = call.into_call();
+        line.link.call(
+            milena_connection::Call {
+                request: call.request,
+                version_max: call.version_max,
+                deadline: call.deadline,
+                waits: call.waits.map(|by| Waits::Mailbox(node, by)),
+            },
+            now.mono,
+        );
+        self.drive(opener);
+    }
+
+    /// `None` where it belongs to an earlier life of its node.
+    fn line(&mut self, opener: Opener) -> Option<&mut Line> {
+        match opener {
+            Opener::Link { node, life, link } => {
+                let node = &mut self.nodes[node];
+                let live = node.live.as_mut().filter(|_| node.life == life)?;
+                live.links.all.get_mut(&link)
+            }
+            Opener::Client { index, node } => self.clients[index].lines.get_mut(&node),
+        }
+    }
+
+    fn clock_of(&self, opener: Opener) -> Instant {
+        match opener {
+            Opener::Link { node, .. } => self.nodes[node].clock(self.now).mono,
+            Opener::Client { .. } => Instant(self.now),
+        }
+    }
+
+    /// Something reached the end of a connection that asks.
+    pub fn tell_opener(&mut self, opener: Opener, id: ConnId, parcel: Parcel) {
+        let now = self.clock_of(opener);
+        let Some(line) = self.line(opener).filter(|line| line.conn == Some(id)) else {
+            return;
+        };
+        let has_ended = matches!(parcel, Parcel::Refused | Parcel::Closed);
+        line.take(parcel, now);
+        if has_ended {
+            self.hang_up(opener);
+        }
+        self.drive(opener);
+    }
+
+    pub fn line_due(&mut self, opener: Opener) {
+        if let Some(line) = self.line(opener) {
+            line.timer = Time::MAX;
+            self.drive(opener);
+        }
+    }
+
+    /// Does what a link says, and sends what it has.
+    pub fn drive(&mut self, opener: Opener) {
+        let now = self.clock_of(opener);
+        while let Some(next) = self.line(opener).and_then(|line| line.link.poll(now)) {
+            match next {
+                Do::Connect => self.open(opener),
+                Do::Opened(_) => {}
+                Do::LogIn(_) => unreachable!("a password is known at once"),
+                Do::Close(why) => {
+                    assert!(
+                        !matches!(why, Closed::Login(_)),
+                        "all have passwords: {why}"
+                    );
+                    self.hang_up(opener);
+                }
+                Do::Answer(Waits::Mailbox(node, by), result) => {
+                    let post = by.told(result).into_post();
+                    self.digest_post(node, &post);
+                    self.post(node, post);
+                }
+                Do::Answer(Waits::Actor(index, tag), result) => {
+                    let is_served = !matches!(result, Err(Unanswered::UnsupportedVersion));
+                    assert!(is_served, "clients know what nodes serve");
+                    self.turn(index, |actor, cx| actor.answered(tag, result.ok(), cx));
+                }
+            }
+        }
+        while let Some((conn, frame)) = self.line(opener).and_then(next_frame) {
+            self.send_up(opener, conn, frame);
+        }
+        self.schedule_line(opener);
+    }
+
+    fn schedule_line(&mut self, opener: Opener) {
+        let now = self.now;
+        let Some(deadline) = self.line(opener).map(|line| line.link.deadline()) else {
+            return;
+        };
+        let at = match opener {
+            Opener::Link { node, .. } => self.nodes[node].time_of(deadline),
+            Opener::Client { .. } => deadline.0,
+        };
+        let at = at.max(now + MICRO);
+        let line = self.line(opener).expect("it was there");
+        if at < line.timer {
+            line.timer = at;
+            self.at(at, Event::Line(opener));
+        }
+    }
+
+    fn open(&mut self, opener: Opener) {
+        let line = self.line(opener).expect("it connects");
+        let (server, port) = (line.server, line.port);
+        let listener = self.nodes[server].listener_of(port);
+        let conn = self.connect(opener, server, listener);
+        let line = self.line(opener).expect("it connects");
+        line.conn = Some(conn);
+    }
+
+    fn hang_up(&mut self, opener: Opener) {
+        let used = self.line(opener).and_then(|line| line.conn.take());
+        let Some((id, conn)) = used.and_then(|id| Some((id, self.net.get(id)?))) else {
+            return;
+        };
+        conn.open = false;
+        let departure = self.net.send(id, true, Parcel::Closed, self.now);
+        self.depart(departure);
+    }
+
+    /// Now and then something follows a client's request that ends the connection: what came before it is carried out and
+    /// answered all the same.
+    fn send_up(&mut self, opener: Opener, id: ConnId, mut frame: Bytes) {
+        if let Opener::Client { .. } = opener
+            && self.prng.chance(1, ENDS_ONE_IN)
+        {
+            frame = Bytes::from([&frame[..], &unserved()].concat());
+        }
+        self.digest.bytes(&frame);
+        let departure = self.net.send(id, true, Parcel::Frame(frame), self.now);
+        self.depart(departure);
+    }
+}
+
+fn next_frame(line: &mut Line) -> Option<(ConnId, Bytes)> {
+    Some((line.conn?, line.link.poll_transmit()?))
+}
+
+/// An acks=0 produce to a topic that nobody makes: Kafka has no other way to refuse it.
+fn unserved() -> Bytes {
+    let request = ProduceRequest {
+        topic_data: vec![TopicProduceData {
+            name: "nowhere".into(),
+            partition_data: vec![PartitionProduceData::default()],
+            ..TopicProduceData::default()
+        }],
+        ..ProduceRequest::default()
+    };
+    call::encode(&request, 9, -1, None).expect("it always has a form")
+}

@@ -1,0 +1,276 @@
+//! What arrives at a node's listeners, and how connections to them begin and end.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use bytes::{Bytes, BytesMut};
+use milena_base::Instant;
+use milena_broker::{ClientEnd, ConnectionId, ListenerKind, QuorumEvent, Reply, ReplyTo};
+use milena_connection::{Connection, Frame, Incoming, Limits, Next, Part};
+use milena_protocol::ApiKey;
+
+use crate::net::{ConnId, Host, Opener, Parcel};
+use crate::plan::{MILLI, SECOND, Time};
+use crate::world::{Event, World};
+
+/// How long until a lost SYN is sent again, and when a client gives up.
+const SYN_AGAIN: Time = SECOND;
+/// How often a listener that does not accept yet is looked at.
+const BACKLOG_AGAIN: Time = 5 * MILLI;
+/// The port of the controllers' listener; the brokers' is another.
+pub const CONTROLLER_PORT: u16 = 9093;
+pub const BROKER_PORT: u16 = 9092;
+
+impl World {
+    /// A connection to a listener of a node, as soon as the network lets it.
+    pub fn connect(&mut self, opener: Opener, server: usize, listener: usize) -> ConnId {
+        let from = self.host_of(opener);
+        let conn = self.net.add(opener, from, server, listener);
+        let at = self.now + self.net.delay(from, server);
+        self.at(at, Event::Syn { conn });
+        conn
+    }
+
+    fn host_of(&self, opener: Opener) -> Host {
+        match opener {
+            Opener::Link { node, .. } => node,
+            Opener::Client { index, .. } => self.nodes.len() + index,
+        }
+    }
+
+    pub fn syn(&mut self, id: ConnId) {
+        let now = self.now;
+        let Some(conn) = self.net.get(id) else {
+            return;
+        };
+        if !conn.open {
+            return self.net.forget(id);
+        }
+        let (server, listener, opener) = (conn.server, conn.listener, conn.opener);
+        let from = self.host_of(opener);
+        if !self.net.meets(from, server) || self.nodes[server].is_dark() {
+            return self.at(now + SYN_AGAIN, Event::Syn { conn: id });
+        }
+        let life = self.nodes[server].life;
+        let live = self.nodes[server].live.as_ref();
+        let host = IpAddr::V4(Ipv4Addr::LOCALHOST);
+        let client = live.map(|live| ClientEnd {
+            connection: ConnectionId(id),
+            host,
+            port: 0,
+            arrived_at: host,
+            listener,
+            session: live.broker.view.begin_session(listener, host, None),
+        });
+        let accepts = live.is_some_and(|live| !live.left);
+        if live.is_some_and(|live| !live.serves(listener)) {
+            // Bound, but nobody takes the connection yet.
+            return self.at(now + BACKLOG_AGAIN, Event::Syn { conn: id });
+        }
+        let conn = self.net.get(id).expect("it was there");
+        let parcel = match accepts {
+            true => {
+                conn.end = Some(Connection::new(Limits::default()));
+                conn.client = client;
+                conn.server_life = life;
+                Parcel::Opened
+            }
+            false => Parcel::Refused,
+        };
+        let departure = self.net.send(id, false, parcel, now);
+        self.depart(departure);
+    }
+
+    pub fn arrive_at_server(&mut self, id: ConnId, parcel: Parcel) {
+        let Some(conn) = self.net.get(id) else {
+            return;
+        };
+        let Some(end) = &mut conn.end else {
+            // A reset answers what comes to a closed end; a machine without power answers nothing.
+            if let Parcel::Frame(_) = parcel {
+                let dark = self.nodes[conn.server].is_dark();
+                if !dark {
+                    let departure = self.net.send(id, false, Parcel::Closed, self.now);
+                    self.depart(departure);
+                }
+            }
+            return self.net.forget_if_closed(id);
+        };
+        match parcel {
+            Parcel::Frame(bytes) => {
+                end.read_buffer().extend_from_slice(&bytes);
+                self.digest.bytes(&bytes);
+                self.note_contact(id, &bytes);
+                self.serve(id);
+            }
+            Parcel::Closed | Parcel::Opened | Parcel::Refused => {
+                conn.end = None;
+                let (server, listener) = (conn.server, conn.listener);
+                self.net.forget_if_closed(id);
+                self.hung_up(server, id);
+                if self.serves_controllers(server, listener) {
+                    let ended = QuorumEvent::HungUp(ConnectionId(id));
+                    self.post(server, ended.into());
+                }
+            }
+        }
+    }
+
+    /// What keeps a quorum's leader: that voters fetch, or tell it how they are.
+    fn note_contact(&mut self, id: ConnId, frame: &[u8]) {
+        let contacts = [ApiKey::Fetch, ApiKey::UpdateRaftVoter].map(|key| key.code().to_be_bytes());
+        let follows = contacts.iter().any(|key| frame.get(4..6) == Some(key));
+        let now = self.now;
+        let Some(conn) = self.net.get(id).filter(|_| follows) else {
+            return;
+        };
+        let (server, listener, opener) = (conn.server, conn.listener, conn.opener);
+        let Opener::Link { node, .. } = opener else {
+            return;
+        };
+        if self.serves_controllers(server, listener) {
+            self.quorum_checks.heard(server, node, now);
+        }
+    }
+
+    fn serves_controllers(&self, server: usize, listener: usize) -> bool {
+        let live = self.nodes[server].live.as_ref();
+        live.is_some_and(|live| {
+            live.broker.view.listener_kind(listener) == ListenerKind::Controller
+        })
+    }
+
+    /// The time of a client that was held back is over, unless it was told another one since.
+    pub fn unmuted(&mut self, id: ConnId) {
+        let now = Instant(self.now);
+        let end = self.net.get(id).and_then(|conn| conn.end.as_mut());
+        if end.is_some_and(|end| end.muted_for(now).is_zero()) {
+            self.serve(id);
+        }
+    }
+
+    /// Executes what has arrived whole and may run, then sends what is finished.
+    fn serve(&mut self, id: ConnId) {
+        while let Some(conn) = self.net.get(id) {
+            let server = conn.server;
+            let live = &self.nodes[server].live;
+            let (Some(live), Some(end), Some(client)) = (live, &mut conn.end, conn.client.clone())
+            else {
+                return;
+            };
+            let now = self.nodes[server].clock(self.now).mono;
+            let serves = |api, version| {
+                milena_broker::serves(&live.broker.view, client.listener, api, version)
+                    && client.session.takes(api, || now)
+            };
+            end.expect(client.session.expects());
+            let Some(incoming) = end.next_request(serves) else {
+                break;
+            };
+            if !self.execute(&client, server, incoming) {
+                return;
+            }
+        }
+        self.transmit(id);
+    }
+
+    /// False where the connection or the node is gone by it.
+    fn execute(&mut self, client: &ClientEnd, server: usize, incoming: Incoming) -> bool {
+        let sequence = incoming.sequence;
+        let reply = self.on_node(server, |live, now, out| {
+            let caller = live.broker.caller(client, &incoming, now);
+            milena_broker::handle(&live.broker, &caller, incoming, out)
+        });
+        let Some(reply) = reply else {
+            return false;
+        };
+        let conn = self.net.get(client.connection.0);
+        let Some(end) = conn.and_then(|conn| conn.end.as_mut()) else {
+            return false;
+        };
+        end.settle(sequence, reply);
+        true
+    }
+
+    fn transmit(&mut self, id: ConnId) {
+        while let Some(end) = self.net.get(id).and_then(|conn| conn.end.as_mut()) {
+            let Some(frame) = end.poll_transmit() else {
+                let why = end.refused().map(ToString::to_string);
+                return match end.next_step() {
+                    Next::Wait if end.is_muted() => {
+                        let pause = end.muted_for(Instant(self.now));
+                        let over = self.now + pause.as_nanos() as Time;
+                        self.at(over, Event::Unmuted { conn: id });
+                    }
+                    Next::Wait => {}
+                    Next::Execute => self.serve(id),
+                    Next::Close => self.close_server_end(id, &why.unwrap_or_default()),
+                };
+            };
+            match bytes_of(&frame) {
+                Ok(bytes) => {
+                    self.digest.bytes(&bytes);
+                    let departure = self.net.send(id, false, Parcel::Frame(bytes), self.now);
+                    self.depart(departure);
+                }
+                Err(why) => return self.close_server_end(id, &why),
+            }
+        }
+    }
+
+    pub fn late_answer(&mut self, to: ReplyTo, reply: Reply) {
+        let id = to.connection.0;
+        if let Some(end) = self.net.get(id).and_then(|conn| conn.end.as_mut()) {
+            end.settle(to.sequence, reply);
+            self.serve(id);
+        }
+    }
+
+    fn hung_up(&mut self, server: usize, id: ConnId) {
+        let Some(live) = &self.nodes[server].live else {
+            return;
+        };
+        live.broker.hung_up(ConnectionId(id));
+        if let Some(leave) = live.broker.shares.hung_up(ConnectionId(id)) {
+            self.post(server, leave);
+        }
+    }
+
+    fn close_server_end(&mut self, id: ConnId, why: &str) {
+        let Some(conn) = self.net.get(id) else {
+            return;
+        };
+        conn.end = None;
+        let server = conn.server;
+        self.hung_up(server, id);
+        self.note_node(server, format!("closes a connection: {why}"));
+        let departure = self.net.send(id, false, Parcel::Closed, self.now);
+        self.depart(departure);
+    }
+
+    pub fn arrive_at_opener(&mut self, id: ConnId, parcel: Parcel) {
+        let Some(conn) = self.net.get(id) else {
+            return;
+        };
+        if !conn.open {
+            return self.net.forget_if_closed(id);
+        }
+        let opener = conn.opener;
+        self.tell_opener(opener, id, parcel);
+    }
+}
+
+/// The bytes that the edge would send. Fails where a slice was truncated away, or can't be read.
+fn bytes_of(frame: &Frame) -> Result<Bytes, String> {
+    let mut bytes = BytesMut::with_capacity(frame.wire_length());
+    for part in &frame.parts {
+        match part {
+            Part::Bytes(part) => bytes.extend_from_slice(part),
+            Part::Slice(slice) if slice.still_valid() => {
+                let read = slice.read().map_err(|error| error.to_string())?;
+                bytes.extend_from_slice(&read);
+            }
+            Part::Slice(_) => return Err("a slice was truncated away".into()),
+        }
+    }
+    Ok(bytes.freeze())
+}

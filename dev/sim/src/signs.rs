@@ -1,0 +1,197 @@
+//! Signs that faults wait for: changes of the metadata, such as a new leader, after which a fault does most harm.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use milena_base::{Offset, TopicIdPartition};
+use milena_broker::Hosted;
+use milena_metadata::Partition;
+
+use crate::node::Rot;
+use crate::plan::Sign;
+use crate::world::{Event, World};
+
+/// The changes of metadata that faults wait for.
+#[derive(Default)]
+pub struct Signs {
+    /// Places in the plan of faults whose time has come.
+    waiting: Vec<(Sign, usize)>,
+    /// As they were when it was last looked.
+    partitions: BTreeMap<TopicIdPartition, Arc<Partition>>,
+    unfenced: BTreeSet<i32>,
+    /// Where each node's logs ended then.
+    ends: BTreeMap<(usize, TopicIdPartition), Offset>,
+    /// Where a sign was seen first: what waits for others waits for them there.
+    chosen: Option<TopicIdPartition>,
+    /// No fault hits any more.
+    pub is_over: bool,
+}
+
+impl Signs {
+    pub fn wait_for(&mut self, sign: Sign, fault: usize) {
+        self.waiting.push((sign, fault));
+    }
+
+    /// Nothing is to go wrong any more.
+    pub fn forget(&mut self) {
+        self.waiting.clear();
+        self.is_over = true;
+    }
+
+    fn waits_for(&self, sign: Sign) -> bool {
+        self.waiting.iter().any(|(waits, _)| *waits == sign)
+    }
+
+    /// A partition's sign lets one fault begin; a broker's lets all begin that wait for it.
+    fn take(&mut self, sign: Sign, at: Option<TopicIdPartition>) -> Vec<usize> {
+        if at.is_some() && self.chosen.is_some_and(|chosen| Some(chosen) != at) {
+            return Vec::new();
+        }
+        let mut taken = Vec::new();
+        self.waiting.retain(|(waits, fault)| {
+            let is_for_all = matches!(sign, Sign::Unfenced | Sign::Cuts | Sign::Starts);
+            let takes = *waits == sign && (taken.is_empty() || is_for_all);
+            if takes {
+                taken.push(*fault);
+            }
+            !takes
+        });
+        if !taken.is_empty() && at.is_some() {
+            self.chosen = at;
+        }
+        taken
+    }
+}
+
+/// Records past the high watermark that a follower has to hold for [`Sign::Ahead`].
+const AHEAD: i64 = 6;
+
+impl World {
+    /// Looks for a follower that has just copied more than it knows to be committed.
+    pub fn look_who_is_ahead(&mut self, node: usize) {
+        if !self.signs.waits_for(Sign::Ahead) {
+            return;
+        }
+        let Some(live) = &self.nodes[node].live else {
+            return;
+        };
+        let ahead = |(id, hosted): (TopicIdPartition, Arc<Hosted>)| {
+            let at = hosted.partition.offsets();
+            let unknown = at.log_end.0 - at.high_watermark.0;
+            (!hosted.partition.role().is_leader && unknown >= AHEAD).then_some(id)
+        };
+        let found = live
+            .broker
+            .partitions
+            .all_open()
+            .into_iter()
+            .find_map(ahead);
+        if found.is_some() {
+            self.seen(Sign::Ahead, found);
+        }
+    }
+
+    /// Looks for a follower that has just cut off the end of a log: every fault that waits for one hits there.
+    pub fn look_who_cuts(&mut self, node: usize) {
+        if !self.signs.waits_for(Sign::Cuts) {
+            return self.signs.ends.clear();
+        }
+        let Some(live) = &self.nodes[node].live else {
+            return;
+        };
+        let mut cuts = false;
+        for (id, hosted) in live.broker.partitions.all_open() {
+            let end = hosted.partition.offsets().log_end;
+            let before = self.signs.ends.insert((node, id), end);
+            cuts |= before.is_some_and(|before| end < before);
+        }
+        let faults = match cuts {
+            true => self.signs.take(Sign::Cuts, None),
+            false => Vec::new(),
+        };
+        for fault in faults {
+            self.strikes_at(fault, node);
+        }
+    }
+
+    /// The node's process has begun: every fault that waits for one hits there.
+    pub fn it_starts(&mut self, node: usize) {
+        for fault in self.signs.take(Sign::Starts, None) {
+            self.strikes_at(fault, node);
+        }
+    }
+
+    /// A fault that waited hits a node.
+    fn strikes_at(&mut self, fault: usize, node: usize) {
+        let (_, after) = self.plan.faults[fault].on.expect("it waited");
+        self.at(self.now + after, Event::Strike(fault, Some(node as u64)));
+    }
+
+    /// The node's cleaner changed something on its disk: one fault that waited for it hits there.
+    pub fn it_cleans(&mut self, node: usize) {
+        let is_readable = self.nodes[node].bad_dir_until == 0 && self.nodes[node].rot == Rot::Sound;
+        if is_readable {
+            let checked = self.partition_checks.look_at_cleaned(&self.nodes[node]);
+            self.check(checked);
+        }
+        if let Some(fault) = self.signs.take(Sign::Cleans, None).pop() {
+            self.strikes_at(fault, node);
+        }
+    }
+
+    fn seen(&mut self, sign: Sign, at: Option<TopicIdPartition>) {
+        let faults = self.signs.take(sign, at);
+        let all = self.partitions();
+        let place = all.iter().position(|(id, ..)| Some(*id) == at);
+        for fault in faults {
+            let (_, after) = self.plan.faults[fault].on.expect("it waited");
+            let strike = Event::Strike(fault, place.map(|place| place as u64));
+            self.at(self.now + after, strike);
+        }
+    }
+
+    /// Where a broker's log of a partition ends; `None`: it has none now.
+    fn log_end(&self, broker: i32, id: TopicIdPartition) -> Option<Offset> {
+        let node = self.nodes.get(usize::try_from(broker - 1).ok()?)?;
+        let hosted = node.live.as_ref()?.broker.partitions.hosted(id)?;
+        Some(hosted.partition.offsets().log_end)
+    }
+
+    /// Looks for signs after metadata was published.
+    pub fn look_for_signs(&mut self) {
+        if self.signs.waiting.is_empty() {
+            self.signs.partitions.clear();
+            return;
+        }
+        let mut seen = Vec::new();
+        let first = self.signs.partitions.is_empty();
+        for (at, _, partition) in self.partitions() {
+            let before = self.signs.partitions.insert(at, partition.clone());
+            let Some(before) = before else { continue };
+            let leader = partition.leader;
+            if leader != before.leader && leader > 0 {
+                seen.push((Sign::Elected, Some(at)));
+            }
+            let end = |id| self.log_end(id, at);
+            let mut joined = partition.isr.iter().filter(|id| !before.isr.contains(id));
+            if joined.any(|id| end(*id) < end(leader)) {
+                seen.push((Sign::Joined, Some(at)));
+            }
+        }
+        let image = self.newest();
+        let brokers = image
+            .iter()
+            .flat_map(|image| image.cluster.brokers.values());
+        let unfenced: BTreeSet<i32> = brokers.filter(|b| !b.fenced).map(|b| b.id).collect();
+        if unfenced.difference(&self.signs.unfenced).next().is_some() {
+            seen.push((Sign::Unfenced, None));
+        }
+        self.signs.unfenced = unfenced;
+        if first {
+            return;
+        }
+        for (sign, at) in seen {
+            self.seen(sign, at);
+        }
+    }
+}

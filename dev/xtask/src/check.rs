@@ -1,0 +1,94 @@
+//! `cargo xtask check`: what should hold before a commit, soonest failure first. `cargo xtask fmt` formats.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use milena_xtask::files;
+
+use crate::{arrows, tidy};
+
+pub fn run(_: &[String]) -> Result<(), String> {
+    format(&["--check".into()])?;
+    tidy::run(&[])?;
+    arrows::run(&[])?;
+    let lints = ["clippy", "--workspace", "--all-targets", "--quiet", "--"];
+    succeeds("cargo", &[&lints[..], &["-D", "warnings"]].concat())?;
+    let packages = changed_packages()?;
+    if packages.is_empty() {
+        return Ok(());
+    }
+    let mut tests = vec!["test", "--quiet", "--lib", "--bins"];
+    tests.extend(packages.iter().flat_map(|package| ["--package", package]));
+    succeeds("cargo", &tests)
+}
+
+/// Formats every Rust file that git tracks: cargo looks only at those that it finds as modules.
+pub fn format(options: &[String]) -> Result<(), String> {
+    let files = lines_of("git", &["ls-files", "*.rs"])?;
+    let mut arguments = vec!["--edition", "2024"];
+    arguments.extend(options.iter().map(String::as_str));
+    arguments.extend(files.iter().map(String::as_str));
+    succeeds("rustfmt", &arguments)
+}
+
+/// The packages that differ from branch `main`, with what is not committed yet.
+fn changed_packages() -> Result<BTreeSet<String>, String> {
+    let base = lines_of("git", &["merge-base", "HEAD", "main"]);
+    let base = base.ok().and_then(|lines| lines.into_iter().next());
+    let base = base.unwrap_or_else(|| "HEAD".into());
+    let mut changed = lines_of("git", &["diff", "--name-only", "--diff-filter=d", &base])?;
+    changed.extend(lines_of(
+        "git",
+        &["ls-files", "--others", "--exclude-standard"],
+    )?);
+    Ok(changed.iter().filter_map(|path| package(path)).collect())
+}
+
+fn package(path: &str) -> Option<String> {
+    let krate = path.strip_prefix("crates/")?.split('/').next()?;
+    Some(match krate {
+        "milena" => krate.into(),
+        _ => format!("milena-{krate}"),
+    })
+}
+
+fn succeeds(program: &str, arguments: &[&str]) -> Result<(), String> {
+    let run = Command::new(program)
+        .args(arguments)
+        .current_dir(files::root())
+        .status();
+    match run {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => {
+            let what = arguments.first().unwrap_or(&"");
+            Err(format!("{program} {what}: {status}"))
+        }
+        Err(error) => Err(format!("{program}: {error}")),
+    }
+}
+
+fn lines_of(program: &str, arguments: &[&str]) -> Result<Vec<String>, String> {
+    let run = Command::new(program)
+        .args(arguments)
+        .current_dir(files::root())
+        .output();
+    let output = run.map_err(|error| format!("{program}: {error}"))?;
+    if !output.status.success() {
+        return Err(String::from_utf8_lossy(&output.stderr).into_owned());
+    }
+    let text = String::from_utf8_lossy(&output.stdout);
+    Ok(text.lines().map(str::to_owned).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_belongs_to_its_package() {
+        let of = |path| package(path).unwrap_or_default();
+        assert_eq!(of("crates/storage/log/src/lib.rs"), "milena-log");
+        assert_eq!(of("crates/milena/src/main.rs"), "milena");
+        assert_eq!(of("bench/limit/src/main.rs"), "");
+    }
+}

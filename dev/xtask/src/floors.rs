@@ -1,0 +1,293 @@
+//! Inside a crate its folders stand on floors, too: each uses only those below it, and a type's methods stand in the type's own
+//! folder. The arrows are read from `crate::` paths and `impl` blocks. What breaks the order stands in a list that may only shrink.
+
+use std::collections::BTreeSet;
+
+use milena_xtask::files::{self, TextFile};
+
+/// For each crate with several folders: these and some top files, from the highest floor down. Blanks part those of one floor.
+const FLOORS: &[(&str, &[&str])] = &[
+    ("auth", &["acl server", "client", "kerberos", "oauth"]),
+    (
+        "broker",
+        &[
+            "metrics",
+            "start",
+            "api",
+            "metadata coordinators replication upkeep",
+            "broker",
+            "shares survey telemetry",
+            "waiting",
+            "partitions",
+            "view",
+            "events",
+            "counts",
+        ],
+    ),
+    ("client", &["producer share", "consumer"]),
+    ("console", &["pages", "parts"]),
+    (
+        "group",
+        &[
+            "api",
+            "shard",
+            "classic consumer share streams",
+            "offsets",
+            "kind joining",
+            "record turn",
+            "topics",
+            "config",
+            "assignor",
+        ],
+    ),
+    ("interop", &["compat parts"]),
+    ("log", &["cleaner", "log", "segment", "producers"]),
+    ("node", &["otlp zookeeper"]),
+    ("records", &["old", "codec"]),
+    ("registry", &["rest", "rules"]),
+    ("replica", &["fetcher role"]),
+    ("schemas", &["schema", "avro json_schema protobuf"]),
+    ("share", &["partition store"]),
+    ("sim", &["clients", "plan"]),
+    ("storage", &["format", "metadata_log takeover"]),
+    ("telemetry", &["clients", "otlp"]),
+    (
+        "tools",
+        &[
+            "acls doctor features jmx metadata_quorum metadata_shell secure",
+            "certs console_consumer dump_log perf reassign share_groups streams_groups",
+            "configs console_producer consumer_groups topics transactions",
+            "reset_offsets",
+        ],
+    ),
+];
+const LIST: &str = "dev/xtask/upward-arrows.txt";
+const HEADER: &str = "# Files that use a folder above their own or beside it, or add methods to a type of another folder: may only shrink \
+                      (cargo xtask arrows --update).\n";
+
+/// A Rust file of a crate's library, and the folder or top file that it belongs to.
+struct Source<'a> {
+    file: &'a TextFile,
+    krate: &'a str,
+    folder: &'a str,
+    is_top_file: bool,
+}
+
+impl Source<'_> {
+    fn of(file: &TextFile) -> Option<Source<'_>> {
+        let krate = file.krate().filter(|_| file.is_rust())?;
+        let inside = file.path.strip_prefix(&format!("crates/{krate}/src/"))?;
+        Some(Source {
+            file,
+            krate,
+            folder: inside.split(['/', '.']).next()?,
+            is_top_file: !inside.contains('/'),
+        })
+    }
+
+    /// The floor of a folder of this crate; 0 is the highest.
+    fn floor_of(&self, folder: &str) -> Option<usize> {
+        let (_, floors) = FLOORS.iter().find(|(krate, _)| *krate == self.krate)?;
+        let has_it = |floor: &&str| floor.split(' ').any(|name| name == folder);
+        floors.iter().position(has_it)
+    }
+
+    fn code(&self) -> impl Iterator<Item = &str> {
+        let lines = self.file.text.lines().map(str::trim);
+        lines.filter(|line| !line.starts_with("//"))
+    }
+
+    /// The first names behind `crate::`, also those within braces.
+    fn used(&self) -> BTreeSet<String> {
+        let code = self.code().collect::<Vec<_>>().join(" ");
+        let paths = code.split("crate::").skip(1);
+        paths.flat_map(first_names).map(str::to_owned).collect()
+    }
+
+    fn defines(&self, name: &str) -> bool {
+        let is_it = |line: &str| {
+            let rest = line.split_once("struct ").or(line.split_once("enum "));
+            rest.is_some_and(|(_, rest)| word(rest) == name)
+        };
+        self.code().any(is_it)
+    }
+
+    /// The types that get methods here, without a trait.
+    fn extended(&self) -> impl Iterator<Item = &str> {
+        let blocks = self.code().filter_map(|line| line.strip_prefix("impl"));
+        let own = blocks.filter(|block| !block.contains(" for ") && block.ends_with('{'));
+        own.filter_map(|block| match block.strip_prefix('<') {
+            Some(generic) => Some(word(generic.split_once("> ")?.1)),
+            None => block.strip_prefix(' ').map(word),
+        })
+    }
+}
+
+/// The name that a text begins with.
+fn word(text: &str) -> &str {
+    let end = text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    &text[..end.unwrap_or(text.len())]
+}
+
+/// `a` of `a::b`, and `a` and `d` of `{a::{b, c}, d}`.
+fn first_names(path: &str) -> Vec<&str> {
+    let (mut names, mut depth) = (vec![word(path)], 0);
+    for (at, letter) in path.char_indices() {
+        depth += i32::from(letter == '{') - i32::from(letter == '}');
+        match (depth, letter) {
+            (0, _) => break,
+            (1, '{' | ',') => names.push(word(path[at + 1..].trim_start())),
+            _ => {}
+        }
+    }
+    names
+}
+
+fn sources(files: &[TextFile]) -> Vec<Source<'_>> {
+    files.iter().filter_map(Source::of).collect()
+}
+
+/// Every arrow that does not run downwards, as `path folder` or `path impl Type`.
+fn upwards(files: &[TextFile]) -> BTreeSet<String> {
+    let all = sources(files);
+    all.iter().flat_map(|one| upwards_of(one, &all)).collect()
+}
+
+fn upwards_of(source: &Source<'_>, all: &[Source<'_>]) -> Vec<String> {
+    let Some(floor) = source.floor_of(source.folder) else {
+        return Vec::new();
+    };
+    let runs_up =
+        |to: &String| to != source.folder && source.floor_of(to).is_some_and(|to| to <= floor);
+    let is_foreign = |name: &&str| {
+        let of_crate = all.iter().filter(|other| other.krate == source.krate);
+        let homes: Vec<_> = of_crate.filter(|other| other.defines(name)).collect();
+        homes.iter().all(|home| home.folder != source.folder)
+            && homes
+                .iter()
+                .any(|home| home.floor_of(home.folder).is_some())
+    };
+    let used = source.used().into_iter().filter(runs_up);
+    let extended = source.extended().filter(is_foreign);
+    let wrong = used.chain(extended.map(|name| format!("impl {name}")));
+    let path = &source.file.path;
+    wrong.map(|what| format!("{path} {what}")).collect()
+}
+
+/// The folders without a floor, in crates that have several.
+fn without_floor(files: &[TextFile]) -> BTreeSet<String> {
+    let mut all = sources(files);
+    all.retain(|source| !source.is_top_file);
+    let has_neighbour = |one: &&Source<'_>| {
+        let mut others = all.iter().filter(|other| other.folder != one.folder);
+        others.any(|other| other.krate == one.krate)
+    };
+    let unplaced = all.iter().filter(|one| one.floor_of(one.folder).is_none());
+    let named = |one: &Source<'_>| {
+        format!(
+            "{}/{} stands on no floor of floors.rs",
+            one.krate, one.folder
+        )
+    };
+    unplaced.filter(has_neighbour).map(named).collect()
+}
+
+fn listed() -> Result<BTreeSet<String>, String> {
+    let text = files::read(LIST)?;
+    let lines = text.lines().filter(|line| !line.starts_with('#'));
+    let arrows = lines.filter(|line| !line.is_empty());
+    Ok(arrows.map(str::to_owned).collect())
+}
+
+/// What runs upwards and is not in the list, and entries of the list that no longer do.
+pub fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
+    let (found, listed) = (upwards(files), listed()?);
+    let new = found.difference(&listed);
+    let new = new.map(|arrow| {
+        format!("{arrow}: a folder uses only those below it, and has its own types' methods")
+    });
+    let gone = listed.difference(&found);
+    let gone = gone.map(|arrow| format!("{arrow}: is no more; run cargo xtask arrows --update"));
+    Ok(new.chain(gone).chain(without_floor(files)).collect())
+}
+
+/// Writes the list anew, for a person to read the diff.
+pub fn update(files: &[TextFile]) -> Result<(), String> {
+    let lines = upwards(files).into_iter().map(|arrow| arrow + "\n");
+    files::write(LIST, &format!("{HEADER}{}", lines.collect::<String>()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn file(path: &str, text: &str) -> TextFile {
+        TextFile {
+            path: path.into(),
+            text: text.into(),
+        }
+    }
+
+    fn arrows(path: &str, text: &str) -> Vec<String> {
+        upwards(&[file(path, text)]).into_iter().collect()
+    }
+
+    #[test]
+    fn names_within_braces_count() {
+        let text = "use crate::{\n    events::{api, start},\n    metrics,\n};";
+        let path = "crates/server/broker/src/view/mod.rs";
+        assert_eq!(arrows(path, text), [format!("{path} metrics")]);
+    }
+
+    #[test]
+    fn a_type_has_its_methods_in_its_own_folder() {
+        let files = [
+            file(
+                "crates/server/broker/src/view/mod.rs",
+                "pub struct View<T> {}",
+            ),
+            file("crates/server/broker/src/view/more.rs", "impl<T> View<T> {"),
+            file(
+                "crates/server/broker/src/api/a.rs",
+                "impl<T: Copy> View<T> {",
+            ),
+            file(
+                "crates/server/broker/src/api/b.rs",
+                "impl Debug for View<u8> {",
+            ),
+        ];
+        let found = Vec::from_iter(upwards(&files));
+        assert_eq!(found, ["crates/server/broker/src/api/a.rs impl View"]);
+    }
+
+    #[test]
+    fn a_second_folder_needs_a_floor() {
+        let files = [
+            "crates/wire/connection/src/a/mod.rs",
+            "crates/wire/connection/src/b/mod.rs",
+        ]
+        .map(|path| file(path, ""));
+        assert!(without_floor(&files[..1]).is_empty());
+        assert_eq!(without_floor(&files).len(), 2);
+    }
+
+    #[test]
+    fn a_folder_uses_only_those_below_it() {
+        let text = "use crate::events::ctx::Ctx;\nuse crate::api::fetch;\n// crate::start\n";
+        assert_eq!(
+            arrows("crates/server/broker/src/waiting/parked.rs", text),
+            ["crates/server/broker/src/waiting/parked.rs api"]
+        );
+        assert!(arrows("crates/server/broker/src/start/mod.rs", text).is_empty());
+    }
+
+    #[test]
+    fn folders_of_one_floor_do_not_use_each_other() {
+        let text = "let x = crate::upkeep::housekeeping::Chore::Flush;";
+        assert_eq!(
+            arrows("crates/server/broker/src/metadata/quorum.rs", text),
+            ["crates/server/broker/src/metadata/quorum.rs upkeep"]
+        );
+        assert!(arrows("crates/server/broker/src/upkeep/cleaner.rs", text).is_empty());
+    }
+}
