@@ -90,17 +90,15 @@ pub fn unreached(reached: &BTreeSet<&str>) -> io::Result<Vec<String>> {
 
 /// Every name at a call in a crate's source.
 pub fn named() -> io::Result<BTreeSet<String>> {
-    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let simulator = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut named = BTreeSet::new();
-    for entry in fs::read_dir(crates)? {
-        let mut todo: Vec<PathBuf> = vec![entry?.path().join("src")];
-        while let Some(path) = todo.pop() {
-            if path.is_dir() {
-                let entries = fs::read_dir(&path)?.map(|entry| entry.map(|entry| entry.path()));
-                todo.extend(entries.collect::<io::Result<Vec<PathBuf>>>()?);
-            } else if path.extension().is_some_and(|ending| ending == "rs") {
-                named.extend(names_in(&fs::read_to_string(&path)?));
-            }
+    let mut todo: Vec<PathBuf> = vec![simulator.join("src"), simulator.join("../../crates")];
+    while let Some(path) = todo.pop() {
+        if path.is_dir() && !path.ends_with("tests") {
+            let entries = fs::read_dir(&path)?.map(|entry| entry.map(|entry| entry.path()));
+            todo.extend(entries.collect::<io::Result<Vec<PathBuf>>>()?);
+        } else if path.extension().is_some_and(|ending| ending == "rs") {
+            named.extend(names_in(&fs::read_to_string(&path)?));
         }
     }
     Ok(named)

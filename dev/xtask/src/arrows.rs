@@ -1,44 +1,79 @@
-//! `cargo xtask arrows`: a crate depends only on crates of lower rows. The rows are the house's floor plan; the
-//! arrows are read from the `Cargo.toml` files.
+//! `cargo xtask arrows`: checks the direction of dependencies. A crate may use only the groups below its own and the
+//! lower levels of its own group. The dependencies are read from the `Cargo.toml` files.
 
-use milena_xtask::files;
+use milena_xtask::files::{self, CratePath, TextFile};
 
 use crate::floors;
 
-/// Rows from the ground up; a crate stands in one of them.
-pub const ROWS: &[&[&str]] = &[
-    &["base", "schema"],
-    &[
-        "protocol", "records", "disk", "config", "metrics", "quota", "schemas",
-    ],
-    &[
-        "log",
-        "raft",
-        "image",
-        "net",
-        "telemetry",
-        "tls",
-        "zookeeper",
-    ],
-    &["auth", "replica", "balancer", "controller", "coordinator"],
-    &["group", "share", "storage", "txn"],
-    &["broker"],
-    &["errands", "kerberos", "web"],
-    &["node", "sim", "client"],
-    &["admin", "registry"],
-    &["tools", "console"],
-    &["milena"],
-];
-/// Crates for developers: they may use any, and none may use them but in its tests.
-const DEVELOPERS: &[&str] = &["fuzz", "interop", "microbench", "testkit", "xtask"];
-/// The first row that may wait, listen and look at a clock.
-pub const EDGE_ROW: usize = 6;
-/// Crates of others that only the edge may use.
-const EDGE_ONLY: &[&str] = &["tokio", "rdkafka"];
+/// A folder of `crates/`.
+struct Group {
+    name: &'static str,
+    /// Groups of the same rank may not use each other.
+    rank: u8,
+    /// From the bottom up. Crates of one level, separated by spaces, may not use each other.
+    levels: &'static [&'static str],
+}
 
-/// The row of a crate, `None` for those of developers.
-pub fn row_of(krate: &str) -> Option<usize> {
-    ROWS.iter().position(|row| row.contains(&krate))
+const fn group(name: &'static str, rank: u8, levels: &'static [&'static str]) -> Group {
+    Group { name, rank, levels }
+}
+
+const GROUPS: &[Group] = &[
+    group("foundation", 0, &["base", "config disk metrics quota"]),
+    group(
+        "wire",
+        1,
+        &["protocol-gen", "protocol records", "connection"],
+    ),
+    group("storage", 2, &["log", "replica"]),
+    group(
+        "cluster",
+        3,
+        &["balancer metadata raft zookeeper", "controller node-dirs"],
+    ),
+    group("coordinators", 4, &["coordinator", "group share txn"]),
+    group("security", 4, &["tls", "auth", "http-client kerberos"]),
+    group("server", 5, &["telemetry web", "broker", "node"]),
+    group(
+        "apps",
+        6,
+        &["client schemas", "admin registry", "console tools"],
+    ),
+    group("milena", 7, &["milena"]),
+];
+/// The crates in `dev/`. They are never shipped and may use any crate.
+pub const DEV_CRATES: &[&str] = &["fuzz", "interop", "microbench", "sim", "testkit", "xtask"];
+/// The shipped crates that may use sockets, threads and clocks. All others are deterministic.
+const EDGE_CRATES: &[&str] = &[
+    "admin",
+    "client",
+    "console",
+    "http-client",
+    "kerberos",
+    "milena",
+    "node",
+    "registry",
+    "tools",
+    "web",
+];
+/// Third-party crates that a deterministic crate may not use.
+const EDGE_DEPENDENCIES: &[&str] = &["tokio", "rdkafka"];
+
+pub fn shipped_crates() -> impl Iterator<Item = &'static str> {
+    let levels = GROUPS.iter().flat_map(|group| group.levels);
+    levels.flat_map(|level| level.split(' '))
+}
+
+/// Whether a crate must run under the simulator, which supplies its time, randomness and messages.
+pub fn is_deterministic(krate: &str) -> bool {
+    position(krate).is_some() && !EDGE_CRATES.contains(&krate)
+}
+
+/// The group and level of a shipped crate.
+fn position(krate: &str) -> Option<(&'static Group, usize)> {
+    let contains = |level: &&str| level.split(' ').any(|name| name == krate);
+    let find = |group: &'static Group| Some((group, group.levels.iter().position(contains)?));
+    GROUPS.iter().find_map(find)
 }
 
 /// A dependency as a `Cargo.toml` names it.
@@ -52,58 +87,76 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
     if arguments.iter().any(|argument| argument == "--update") {
         return floors::update(&files::all()?);
     }
-    let wrong = check()?;
-    match wrong.is_empty() {
-        true => Ok(()),
-        false => Err(format!("arrows that may not be:\n{}", wrong.join("\n"))),
+    let violations = check()?;
+    if violations.is_empty() {
+        Ok(())
+    } else {
+        Err(format!(
+            "forbidden dependencies:\n{}",
+            violations.join("\n")
+        ))
     }
 }
 
-/// Every arrow that may not be, in one line each.
+/// Returns one line for each violation.
 pub fn check() -> Result<Vec<String>, String> {
-    let mut wrong = Vec::new();
     let files = files::all()?;
-    let manifests = files.iter().filter(|file| {
-        file.krate()
-            .is_some_and(|krate| file.path == format!("crates/{krate}/Cargo.toml"))
-    });
-    for manifest in manifests {
-        let krate = manifest.krate().unwrap_or_default();
-        if row_of(krate).is_none() && !DEVELOPERS.contains(&krate) {
-            wrong.push(format!("{krate} stands in no row"));
-        }
-        let package = match krate {
-            "milena" => "name = \"milena\"".to_owned(),
-            _ => format!("name = \"milena-{krate}\""),
-        };
-        if !manifest.text.lines().any(|line| line == package) {
-            wrong.push(format!("{}: it should say {package}", manifest.path));
-        }
-        let arrows = arrows(&manifest.text);
-        wrong.extend(arrows.iter().filter_map(|arrow| refuse(krate, arrow)));
-    }
-    wrong.extend(floors::check(&files)?);
-    Ok(wrong)
+    let mut violations: Vec<String> = manifests(&files).flat_map(check_manifest).collect();
+    violations.extend(floors::check(&files)?);
+    Ok(violations)
 }
 
-/// Why an arrow may not be.
-fn refuse(from: &str, arrow: &Arrow) -> Option<String> {
-    let own_row = row_of(from)?;
-    if EDGE_ONLY.contains(&arrow.to.as_str()) {
-        let below = own_row < EDGE_ROW && !arrow.dev;
-        return below.then(|| format!("{from} may not depend on {}: only the edge may", arrow.to));
+fn manifests(files: &[TextFile]) -> impl Iterator<Item = (CratePath<'_>, &str)> {
+    let paths = files
+        .iter()
+        .filter_map(|file| Some((CratePath::of(&file.path)?, &*file.text)));
+    paths.filter(|(path, _)| path.rest == "Cargo.toml")
+}
+
+fn check_manifest((path, manifest): (CratePath<'_>, &str)) -> Vec<String> {
+    let krate = path.krate;
+    let mut violations = Vec::new();
+    let dev = DEV_CRATES.contains(&krate).then_some("dev");
+    if position(krate).map(|(group, _)| group.name).or(dev) != Some(path.group) {
+        violations.push(format!(
+            "{krate} is not listed in group {} of arrows.rs",
+            path.group
+        ));
     }
-    let to = arrow.to.strip_prefix("milena-")?;
-    // The simulator is a test itself: nothing that is shipped depends on it.
-    if to == "testkit" && (arrow.dev || from == "sim") || arrow.dev && to == from {
-        return None;
+    let package = match krate {
+        "milena" => "name = \"milena\"".to_owned(),
+        _ => format!("name = \"milena-{krate}\""),
+    };
+    if !manifest.lines().any(|line| line == package) {
+        violations.push(format!("the manifest of {krate} must contain {package}"));
     }
-    // So that the two largest crates are built side by side.
-    if from == "tools" && ["broker", "node"].contains(&to) {
-        return Some(format!("tools may not depend on {to}"));
+    let forbidden = arrows(manifest)
+        .into_iter()
+        .filter(|arrow| !is_allowed(krate, arrow));
+    violations.extend(forbidden.map(|arrow| format!("{krate} may not depend on {}", arrow.to)));
+    violations
+}
+
+fn is_allowed(from: &str, arrow: &Arrow) -> bool {
+    let Some((own_group, own_level)) = position(from) else {
+        return true;
+    };
+    let Some(to) = arrow.to.strip_prefix("milena-") else {
+        return arrow.dev || !is_deterministic(from) || !EDGE_DEPENDENCIES.contains(&&*arrow.to);
+    };
+    if arrow.dev && (to == "testkit" || to == from) {
+        return true;
     }
-    let lower = row_of(to).is_some_and(|row| row < own_row);
-    (!lower).then(|| format!("{from} (row {own_row}) may not depend on {to}"))
+    // Apps are clients of a cluster. This also lets cargo build them and the broker in parallel.
+    if own_group.name == "apps" && ["broker", "node"].contains(&to) {
+        return false;
+    }
+    if is_deterministic(from) && !is_deterministic(to) {
+        return false;
+    }
+    position(to).is_some_and(|(group, level)| {
+        group.rank < own_group.rank || group.name == own_group.name && level < own_level
+    })
 }
 
 /// The dependencies of a manifest, in its order.
@@ -130,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_house_stands() {
+    fn all_dependencies_point_down() {
         assert_eq!(check().unwrap(), Vec::<String>::new());
     }
 
@@ -138,16 +191,11 @@ mod tests {
     #[test]
     fn every_crate_that_logs_is_a_logger() {
         let loggers = files::read("crates/server/broker/src/view/loggers.rs").unwrap();
-        for krate in ROWS.concat() {
-            let manifest = files::read(&format!("crates/{krate}/Cargo.toml")).unwrap();
-            let logs = arrows(&manifest)
-                .iter()
-                .any(|a| a.to == "tracing" && !a.dev);
-            let is_listed = loggers.contains(&format!("\"milena_{krate}\","));
-            assert!(
-                !logs || is_listed || ["milena", "sim"].contains(&krate),
-                "{krate}"
-            );
+        for (path, manifest) in manifests(&files::all().unwrap()) {
+            let logs = arrows(manifest).iter().any(|a| a.to == "tracing" && !a.dev);
+            let logger = format!("\"milena_{}\",", path.krate.replace('-', "_"));
+            let is_exempt = ["milena", "dev"].contains(&path.group);
+            assert!(!logs || is_exempt || loggers.contains(&logger), "{logger}");
         }
     }
 
@@ -169,10 +217,17 @@ mod tests {
     fn only_downwards() {
         let refused = |from, to: &str, dev| {
             let to = to.to_owned();
-            refuse(from, &Arrow { to, dev }).is_some()
+            !is_allowed(from, &Arrow { to, dev })
         };
         assert!(!refused("log", "milena-disk", false));
-        assert!(refused("log", "milena-raft", false), "within a row");
+        assert!(!refused("replica", "milena-log", false));
+        assert!(refused("log", "milena-raft", false), "a higher group");
+        assert!(refused("group", "milena-txn", false), "the same level");
+        assert!(
+            refused("group", "milena-tls", false),
+            "a group of the same rank"
+        );
+        assert!(refused("broker", "milena-web", false), "an edge crate");
         assert!(refused("log", "milena-broker", true), "upwards in tests");
         assert!(!refused("log", "milena-log", true), "itself in tests");
         assert!(refused("log", "milena-testkit", false));

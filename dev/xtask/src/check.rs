@@ -45,7 +45,7 @@ fn changed_packages() -> Result<BTreeSet<String>, String> {
 }
 
 fn package(path: &str) -> Option<String> {
-    let krate = path.strip_prefix("crates/")?.split('/').next()?;
+    let krate = files::CratePath::of(path)?.krate;
     Some(match krate {
         "milena" => krate.into(),
         _ => format!("milena-{krate}"),

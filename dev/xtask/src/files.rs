@@ -22,13 +22,41 @@ pub struct TextFile {
 }
 
 impl TextFile {
-    /// The folder below `crates/` that it lies in.
+    /// The name of the crate that contains this file.
     pub fn krate(&self) -> Option<&str> {
-        self.path.strip_prefix("crates/")?.split('/').next()
+        Some(CratePath::of(&self.path)?.krate)
+    }
+
+    /// The file's path within its crate, such as `src/lib.rs`.
+    pub fn path_in_crate(&self) -> Option<&str> {
+        Some(CratePath::of(&self.path)?.rest)
     }
 
     pub fn is_rust(&self) -> bool {
         self.path.ends_with(".rs")
+    }
+}
+
+/// A path split at its crate: `crates/GROUP/CRATE/REST`, `crates/milena/REST` or `dev/CRATE/REST`.
+#[derive(Debug, PartialEq)]
+pub struct CratePath<'a> {
+    /// `milena` and `dev` count as groups.
+    pub group: &'a str,
+    pub krate: &'a str,
+    pub rest: &'a str,
+}
+
+impl CratePath<'_> {
+    /// Returns `None` if the path, given from the project's root, is outside all crates.
+    pub fn of(path: &str) -> Option<CratePath<'_>> {
+        let (group, below) = match path.split_once('/')? {
+            ("dev", below) => ("dev", below),
+            ("crates", below) if below.starts_with("milena/") => ("milena", below),
+            ("crates", below) => below.split_once('/')?,
+            _ => return None,
+        };
+        let (krate, rest) = below.split_once('/')?;
+        Some(CratePath { group, krate, rest })
     }
 }
 

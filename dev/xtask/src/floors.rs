@@ -49,7 +49,7 @@ const FLOORS: &[(&str, &[&str])] = &[
     ("schemas", &["schema", "avro json_schema protobuf"]),
     ("share", &["partition store"]),
     ("sim", &["clients", "plan"]),
-    ("storage", &["format", "metadata_log takeover"]),
+    ("node-dirs", &["format", "metadata_log takeover"]),
     ("telemetry", &["clients", "otlp"]),
     (
         "tools",
@@ -76,7 +76,7 @@ struct Source<'a> {
 impl Source<'_> {
     fn of(file: &TextFile) -> Option<Source<'_>> {
         let krate = file.krate().filter(|_| file.is_rust())?;
-        let inside = file.path.strip_prefix(&format!("crates/{krate}/src/"))?;
+        let inside = file.path_in_crate()?.strip_prefix("src/")?;
         Some(Source {
             file,
             krate,

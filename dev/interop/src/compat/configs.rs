@@ -156,14 +156,14 @@ struct TestText<'a> {
 }
 
 fn test_text(file: &TextFile) -> Option<TestText<'_>> {
-    let krate = file.krate()?;
+    let path_in_crate = file.path_in_crate()?;
     if NO_EFFECT_THERE
         .iter()
         .any(|path| file.path.starts_with(path))
     {
         return None;
     }
-    let whole = file.path.starts_with(&format!("crates/{krate}/tests/"));
+    let whole = path_in_crate.starts_with("tests/");
     let from = match whole {
         true => 0,
         false if file.is_rust() => file.text.find("#[cfg(test)]")?,

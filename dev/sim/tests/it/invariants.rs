@@ -21,7 +21,9 @@ fn defines(source: &str, name: &str) -> bool {
 /// Why this name leads nowhere.
 fn wrong(name: &str) -> Option<String> {
     let (file, item) = name.split_once("::")?;
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../..")
+        .join(file);
     match fs::read_to_string(path) {
         Ok(source) if defines(&source, item) => None,
         Ok(_) => Some(format!("{file} defines no {item}")),

@@ -3,7 +3,7 @@
 mod ratchet;
 mod source;
 
-use crate::arrows::{EDGE_ROW, ROWS, row_of};
+use crate::arrows::{self, is_deterministic};
 use milena_xtask::files::{self, TextFile};
 use source::is_word;
 
@@ -102,8 +102,7 @@ fn machine_paths(file: &TextFile) -> Vec<String> {
 }
 
 fn banned_words(file: &TextFile) -> Vec<String> {
-    let row = file.krate().and_then(row_of);
-    let below_edge = row.is_some_and(|row| row < EDGE_ROW);
+    let below_edge = file.krate().is_some_and(is_deterministic);
     let tests = file.path.contains("/tests/");
     let edge_words = if below_edge { BANNED_BELOW_EDGE } else { &[] };
     let threads = if below_edge && !tests { THREADS } else { &[] };
@@ -149,8 +148,7 @@ fn opening(file: &TextFile) -> Vec<String> {
     let Some(krate) = file.krate() else {
         return Vec::new();
     };
-    let roots = ["lib", "main"].map(|root| format!("crates/{krate}/src/{root}.rs"));
-    if !roots.contains(&file.path) {
+    if !matches!(file.path_in_crate(), Some("src/lib.rs" | "src/main.rs")) {
         return Vec::new();
     }
     let mut wrong = Vec::new();
@@ -171,7 +169,10 @@ fn opening(file: &TextFile) -> Vec<String> {
 fn missing_files(document: &TextFile) -> Vec<String> {
     let root = files::root();
     let named = document.text.split('`').skip(1).step_by(2);
-    let paths = named.filter(|text| text.starts_with("crates/") && !text.contains([' ', '*', '…']));
+    let is_path = |text: &&str| text.starts_with("crates/") || text.starts_with("dev/");
+    let paths = named
+        .filter(is_path)
+        .filter(|text| !text.contains([' ', '*', '…', ':']));
     let missing = paths.filter(|path| !root.join(path).exists());
     missing
         .map(|path| format!("{}: {path} is not there", document.path))
@@ -185,9 +186,7 @@ fn documents() -> Result<Vec<String>, String> {
         wrong.push("README.md: the command that tests is missing".into());
     }
     let map = files::read("ARCHITECTURE.md")?;
-    let root = files::root();
-    let crates = ROWS.iter().copied().flatten().chain(&["testkit", "xtask"]);
-    for krate in crates.filter(|krate| root.join("crates").join(krate).is_dir()) {
+    for krate in arrows::shipped_crates().chain(arrows::DEV_CRATES.iter().copied()) {
         if !map.contains(&format!("`{krate}`")) {
             wrong.push(format!("ARCHITECTURE.md: `{krate}` is not on the map"));
         }

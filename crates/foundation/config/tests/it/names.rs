@@ -5,7 +5,12 @@ use std::path::Path;
 use milena_config::{Scope, Type, keys};
 
 /// The crates that read keys.
-const READERS: [&str; 4] = ["broker", "config", "controller", "node"];
+const READERS: [&str; 4] = [
+    "server/broker",
+    "foundation/config",
+    "cluster/controller",
+    "server/node",
+];
 const SCOPES: [Scope; 3] = [Scope::Broker, Scope::Topic, Scope::Group];
 
 /// How a key is read, and the types that have such a value; none where any has.
@@ -25,7 +30,7 @@ const READS: [(&str, &[Type]); 11] = [
 
 #[test]
 fn every_name_in_the_code_is_a_key_of_its_type() {
-    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let (mut read, mut wrong) = (0, Vec::new());
     for reader in READERS {
         each_source(&crates.join(reader).join("src"), &mut |text| {
