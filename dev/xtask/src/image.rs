@@ -4,7 +4,7 @@ use std::path::absolute;
 use std::process::Command;
 
 use milena_xtask::files;
-use milena_xtask::release::{Platform, own_binary, succeed};
+use milena_xtask::release::{Platform, debug_binary, succeed};
 
 pub fn run(arguments: &[String]) -> Result<(), String> {
     let (platforms, [output]) = Platform::named(arguments)? else {
@@ -23,6 +23,6 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
             .arg(binary)
             .args(["--arch", platform.arch]);
     }
-    let tools = tools.map_or_else(own_binary, Ok)?;
+    let tools = tools.map_or_else(|| debug_binary("milena"), Ok)?;
     succeed(image.arg("--tools").arg(tools).arg(output))
 }

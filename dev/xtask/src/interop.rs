@@ -1,7 +1,9 @@
 //! Tasks that need Milena's own crates. They are programs of crate `interop`, so that the other tasks start without
 //! building Milena.
 
-use crate::program;
+use std::process::Command;
+
+use milena_xtask::release;
 
 pub fn run(arguments: &[String]) -> Result<(), String> {
     start("interop", arguments)
@@ -16,6 +18,6 @@ pub fn replace(arguments: &[String]) -> Result<(), String> {
 }
 
 fn start(task: &str, arguments: &[String]) -> Result<(), String> {
-    let words: Vec<String> = [&[task.to_owned()], arguments].concat();
-    program::run("milena-interop", &[], &words)
+    let program = release::debug_binary("milena-interop")?;
+    release::succeed(Command::new(program).arg(task).args(arguments))
 }

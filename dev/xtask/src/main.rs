@@ -82,7 +82,7 @@ const TASKS: &[(&str, &str, Task)] = &[
     ),
     (
         "interop",
-        "[PART…]  compare with Apache Kafka itself, all parts or the named ones",
+        "[--jobs N] [PART…]  compare with Apache Kafka itself, all parts or the named ones",
         interop::run,
     ),
     (

@@ -98,7 +98,7 @@ impl Platform {
         let binary = self.binary()?;
         let tools = match self.is_own() {
             true => binary.clone(),
-            false => own_binary()?,
+            false => debug_binary("milena")?,
         };
         Ok(Built {
             arch: self.arch,
@@ -130,10 +130,20 @@ impl Platform {
     }
 }
 
-/// A quick build for this machine.
-pub fn own_binary() -> Result<PathBuf, String> {
-    succeed(Command::new("cargo").args(["build", "--package", "milena"]))?;
-    Ok(files::root().join("target/debug/milena"))
+/// Builds a binary of the workspace in the dev profile and returns its path.
+pub fn debug_binary(name: &str) -> Result<PathBuf, String> {
+    // These flags select the dependency features of `cargo test --workspace`, so that its artifacts are reused.
+    let build = [
+        "build",
+        "--quiet",
+        "--workspace",
+        "--examples",
+        "--bin",
+        name,
+    ];
+    succeed(Command::new("cargo").args(build))?;
+    let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
+    Ok(files::root().join(target).join("debug").join(name))
 }
 
 /// Runs a command in the project's folder.

@@ -1,5 +1,6 @@
 //! Java programs of `dev/interop/java`, compiled at run time against Apache Kafka's jars.
 
+use std::fs::File;
 use std::io::{self, BufWriter};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -125,26 +126,62 @@ fn spawn(
     options: &str,
 ) -> Result<Child, String> {
     let jars = classpath(version)?;
-    let classes = target_dir().join("interop/classes").join(version);
-    std::fs::create_dir_all(&classes).map_err(|e| format!("{}: {e}", classes.display()))?;
-    let source = root().join("dev/interop/java").join(format!("{name}.java"));
-    let compiled = Command::new("javac")
-        .args(["-nowarn", "-Xlint:none", "-cp", &jars, "-sourcepath"])
-        .arg(root().join("dev/interop/java"))
-        .arg("-d")
-        .arg(&classes)
-        .arg(&source)
-        .status()
-        .map_err(|e| format!("javac: {e}; a JDK 17 is needed"))?;
-    if !compiled.success() {
-        return Err(format!("{} does not compile", source.display()));
-    }
+    let classes = compile(name, version, &jars)?;
     with_options(jvm(&format!("{}:{jars}", classes.display()), name), options)
         .args(arguments)
         .stdin(Stdio::piped())
         .stdout(stdout)
         .spawn()
         .map_err(|e| format!("java: {e}"))
+}
+
+/// Compiles a class unless it is newer than every source file, and returns the directory of its class files.
+fn compile(name: &str, version: &str, jars: &str) -> Result<PathBuf, String> {
+    let sources = root().join("dev/interop/java");
+    let classes = target_dir()
+        .join("interop/classes")
+        .join(version)
+        .join(name);
+    let _lock = lock(&format!("javac-{version}-{name}"))?;
+    let modified = |path: &Path| path.metadata().and_then(|file| file.modified()).ok();
+    let entries = sources
+        .read_dir()
+        .map_err(|e| format!("{}: {e}", sources.display()))?;
+    let newest = entries
+        .flatten()
+        .filter_map(|entry| modified(&entry.path()))
+        .max();
+    if modified(&classes.join(format!("{name}.class"))) > newest {
+        return Ok(classes);
+    }
+    let source = sources.join(format!("{name}.java"));
+    let compiled = Command::new("javac")
+        .args([
+            "-J-XX:TieredStopAtLevel=1",
+            "-nowarn",
+            "-Xlint:none",
+            "-cp",
+            jars,
+            "-sourcepath",
+        ])
+        .arg(&sources)
+        .arg("-d")
+        .args([&classes, &source])
+        .status()
+        .map_err(|e| format!("javac: {e}; a JDK 17 is required"))?;
+    if compiled.success() {
+        Ok(classes)
+    } else {
+        Err(format!("{} does not compile", source.display()))
+    }
+}
+
+/// Takes a lock that excludes the parts that run in other processes. Dropping the file releases it.
+pub fn lock(name: &str) -> Result<File, String> {
+    let dir = target_dir().join("interop/locks");
+    let file = std::fs::create_dir_all(&dir).and_then(|()| File::create(dir.join(name)));
+    let locked = file.and_then(|file| file.lock().map(|()| file));
+    locked.map_err(|e| format!("cannot lock {name}: {e}"))
 }
 
 /// Build products, ours too, stay under cargo's target directory.

@@ -31,6 +31,7 @@ mod quorum;
 mod quotas;
 pub mod replace;
 mod rights;
+mod runner;
 mod sasl;
 mod secured;
 mod server;
@@ -348,38 +349,45 @@ fn missing_program(part: &str) -> Option<&'static str> {
         .filter(|program| !is_there(program))
 }
 
-pub fn run(names: &[String]) -> Result<(), String> {
-    let every = || PARTS.iter().chain(MORE_PARTS);
-    if let Some(unknown) = names.iter().find(|n| every().all(|p| p.0 != **n)) {
-        let known: Vec<&str> = every().map(|part| part.0).collect();
-        return Err(format!(
-            "no part {unknown:?}; there are {}",
-            known.join(", ")
-        ));
+/// Runs the named parts, or those of CI if none is named. `--jobs N` sets how many run at once.
+pub fn run(arguments: &[String]) -> Result<(), String> {
+    let (jobs, names) = match arguments {
+        [flag, jobs, names @ ..] if flag == "--jobs" => {
+            let jobs = jobs
+                .parse()
+                .map_err(|_| "--jobs requires a positive number")?;
+            (jobs, names)
+        }
+        names => (runner::JOBS_DEFAULT, names),
+    };
+    let named = names.iter().map(|name| Ok(find(name)?.0));
+    let mut parts = named.collect::<Result<Vec<_>, String>>()?;
+    if parts.is_empty() {
+        parts.extend(PARTS.iter().map(|part| part.0).filter(|name| can_run(name)));
     }
     java::needed()?;
-    let named = |part: &&(&str, &str, Part)| names.iter().any(|name| name == part.0);
-    let chosen: Vec<_> = match names.is_empty() {
-        true => PARTS.iter().collect(),
-        false => every().filter(named).collect(),
-    };
-    let mut failed = Vec::new();
-    for (name, shows, part) in chosen {
-        if names.is_empty()
-            && let Some(program) = missing_program(name)
-        {
-            println!("interop {name}: not run, since {program} is not installed");
-            continue;
-        }
-        println!("interop {name}: {shows}");
-        // Several brokers and their clients share this machine: what fails once may have had no time.
-        if let Err(why) = part() {
-            println!("interop {name} failed, and is run once more: {why}");
-            failed.extend(part().err().map(|why| format!("{name}: {why}")));
-        }
+    runner::run_all(&parts, jobs)
+}
+
+/// Runs one part in this process.
+pub fn run_part(name: &str) -> Result<(), String> {
+    let (name, description, part) = find(name)?;
+    println!("interop {name}: {description}");
+    part()
+}
+
+fn find(name: &str) -> Result<&'static (&'static str, &'static str, Part), String> {
+    let all = || PARTS.iter().chain(MORE_PARTS);
+    all().find(|part| part.0 == name).ok_or_else(|| {
+        let names: Vec<&str> = all().map(|part| part.0).collect();
+        format!("unknown part {name:?}; the parts are {}", names.join(", "))
+    })
+}
+
+fn can_run(part: &str) -> bool {
+    let missing = missing_program(part);
+    if let Some(program) = missing {
+        println!("interop {part}: skipped, because {program} is not installed");
     }
-    match failed.is_empty() {
-        true => Ok(()),
-        false => Err(failed.join("\n")),
-    }
+    missing.is_none()
 }

@@ -8,6 +8,7 @@ use super::java;
 /// A Python with what the file says; `module` is one that only it has.
 pub fn with(name: &str, requirements: &Path, module: &str) -> Result<PathBuf, String> {
     let venv = java::target_dir().join(name);
+    let _lock = java::lock(name)?;
     let python = venv.join("bin/python3");
     let has_it = Command::new(&python)
         .args(["-c", &format!("import {module}")])

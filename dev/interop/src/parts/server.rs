@@ -40,18 +40,7 @@ fn build() -> Result<PathBuf, String> {
     if let Some(path) = std::env::var_os("MILENA_BIN") {
         return Ok(path.into());
     }
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let status = Command::new(cargo)
-        .args(["build", "--quiet", "--package", "milena"])
-        .current_dir(java::root())
-        .status()
-        .map_err(|e| format!("cargo build: {e}"))?;
-    match status.success() {
-        true => {
-            std::path::absolute(java::target_dir().join("debug/milena")).map_err(|e| e.to_string())
-        }
-        false => Err("milena does not build".into()),
-    }
+    milena_xtask::release::debug_binary("milena")
 }
 
 /// A running broker; dropping it kills it.

@@ -1,0 +1,172 @@
+//! Runs several parts at once, each in a process of its own, and prints a summary with their durations.
+//!
+//! A part that fails is run again after all others, alone. If it passes then, the summary lists it as FLAKY with the
+//! first failure, because the cause may be a race in Milena and not only a busy machine.
+
+use std::io::{self, Read, Seek};
+use std::num::NonZeroUsize;
+use std::process::{Command, Stdio};
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use super::server;
+
+/// Parts spend much of their time waiting for timeouts, so this is more than the two cores of CI.
+pub const JOBS_DEFAULT: NonZeroUsize = NonZeroUsize::new(3).unwrap();
+/// The parts that take longest start first, so that none of them runs alone at the end.
+const LONGEST: &[&str] = &[
+    "goldens", "way-back", "takeover", "txn", "cluster", "quorum",
+];
+/// How much of a failed part's output the summary repeats.
+const FAILURE_LINES_MAX: usize = 30;
+
+/// One run of one part.
+struct Attempt {
+    part: &'static str,
+    duration: Duration,
+    /// The end of the output, if the part failed.
+    failure: Option<String>,
+}
+
+/// A part's first attempt, and the second if the first failed.
+struct Outcome {
+    first: Attempt,
+    second: Option<Attempt>,
+}
+
+impl Outcome {
+    fn verdict(&self) -> &'static str {
+        match self.second.as_ref().map(|second| &second.failure) {
+            None => "ok",
+            Some(None) => "FLAKY",
+            Some(Some(_)) => "FAILED",
+        }
+    }
+}
+
+pub fn run_all(parts: &[&'static str], jobs: NonZeroUsize) -> Result<(), String> {
+    // Built before the parts start, so that they share one binary.
+    let milena = server::milena()?;
+    let attempt = |part| {
+        let mut command = Command::new(std::env::current_exe()?);
+        attempt(
+            part,
+            command.args(["part", part]).env("MILENA_BIN", &milena),
+        )
+    };
+    let outcomes = run_with_retries(parts, jobs, attempt);
+    let outcomes = outcomes.map_err(|error| format!("cannot run a part: {error}"))?;
+    print!("{}", summary(&outcomes));
+    let failed = outcomes
+        .iter()
+        .filter(|outcome| outcome.verdict() == "FAILED");
+    let failed: Vec<&str> = failed.map(|outcome| outcome.first.part).collect();
+    if failed.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("error: these parts failed: {}", failed.join(", ")))
+    }
+}
+
+fn run_with_retries(
+    parts: &[&'static str],
+    jobs: NonZeroUsize,
+    attempt: impl Fn(&'static str) -> io::Result<Attempt> + Sync,
+) -> io::Result<Vec<Outcome>> {
+    let mut ordered = parts.to_vec();
+    ordered.sort_by_key(|part| !LONGEST.contains(part));
+    let (queue, attempts) = (Mutex::new(ordered.into_iter()), Mutex::new(Vec::new()));
+    let next = || queue.lock().expect("no panic while locked").next();
+    std::thread::scope(|scope| {
+        for _ in 0..jobs.get() {
+            scope.spawn(|| {
+                while let Some(result) = next().map(&attempt) {
+                    attempts.lock().expect("no panic while locked").push(result);
+                }
+            });
+        }
+    });
+    let retry = |first: io::Result<Attempt>| {
+        let first = first?;
+        let second = first
+            .failure
+            .is_some()
+            .then(|| attempt(first.part))
+            .transpose()?;
+        Ok(Outcome { first, second })
+    };
+    let attempts = attempts.into_inner().expect("no panic while locked");
+    attempts.into_iter().map(retry).collect()
+}
+
+/// Prints the part's output in one piece when it ends. The output goes to a file, because a process that a failed part
+/// leaves behind would keep a pipe open.
+fn attempt(part: &'static str, command: &mut Command) -> io::Result<Attempt> {
+    let started = Instant::now();
+    let mut file = tempfile::tempfile()?;
+    command
+        .stdin(Stdio::null())
+        .stdout(file.try_clone()?)
+        .stderr(file.try_clone()?);
+    let status = command.status()?;
+    let duration = started.elapsed();
+    let mut output = Vec::new();
+    file.rewind()?;
+    file.read_to_end(&mut output)?;
+    let output = String::from_utf8_lossy(&output);
+    println!(
+        "{output}interop {part}: {status} after {} s",
+        duration.as_secs()
+    );
+    let lines: Vec<&str> = output.lines().collect();
+    let end = &lines[lines.len().saturating_sub(FAILURE_LINES_MAX)..];
+    let failure = (!status.success()).then(|| end.join("\n"));
+    Ok(Attempt {
+        part,
+        duration,
+        failure,
+    })
+}
+
+fn summary(outcomes: &[Outcome]) -> String {
+    let mut text = String::from("\ninterop summary\n");
+    for outcome in outcomes {
+        let (part, seconds) = (outcome.first.part, outcome.first.duration.as_secs());
+        text += &format!("{part:<20} {seconds:>5} s  {}\n", outcome.verdict());
+    }
+    for outcome in outcomes {
+        if let Some(failure) = &outcome.first.failure {
+            let (verdict, part) = (outcome.verdict(), outcome.first.part);
+            text += &format!("\n{verdict} {part}, first failure:\n{failure}\n");
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_part_that_passes_only_the_second_time_is_flaky() {
+        let dir = milena_testkit::temp_dir();
+        let run = |part| {
+            let script = match part {
+                "good" => "true",
+                "racy" => "test -e seen || { touch seen; echo lost a race; false; }",
+                _ => "false",
+            };
+            attempt(
+                part,
+                Command::new("sh")
+                    .args(["-c", script])
+                    .current_dir(dir.path()),
+            )
+        };
+        let mut outcomes = run_with_retries(&["good", "racy", "bad"], JOBS_DEFAULT, run).unwrap();
+        outcomes.sort_by_key(|outcome| outcome.first.part);
+        let verdicts: Vec<&str> = outcomes.iter().map(Outcome::verdict).collect();
+        assert_eq!(verdicts, ["FAILED", "ok", "FLAKY"]);
+        assert!(summary(&outcomes).contains("FLAKY racy, first failure:\nlost a race\n"));
+    }
+}
