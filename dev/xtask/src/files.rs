@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 const SKIPPED: &[&str] = &["target", ".git", "milena-data", "node_modules"];
 /// Endings of files that are text of ours.
 const TEXT: &[&str] = &[
-    "rs", "toml", "md", "sh", "java", "py", "tsv", "txt", "yml", "",
+    "rs", "toml", "md", "sh", "java", "py", "go", "tsv", "txt", "yml", "",
 ];
 
 /// The workspace's root.

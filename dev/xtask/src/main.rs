@@ -11,6 +11,7 @@ mod fuzz;
 mod history;
 mod image;
 mod interop;
+mod lint;
 mod long_test;
 mod program;
 mod sim;
@@ -44,6 +45,11 @@ const TASKS: &[(&str, &str, Task)] = &[
         "arrows",
         "[--update]  no crate depends on one of its own row or above, no folder of a crate on one above it",
         arrows::run,
+    ),
+    (
+        "lint",
+        "runs ruff, mypy and go vet on new Python and Go code",
+        lint::run,
     ),
     (
         "compat",

@@ -142,8 +142,12 @@ pub fn debug_binary(name: &str) -> Result<PathBuf, String> {
         name,
     ];
     succeed(Command::new("cargo").args(build))?;
-    let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
-    Ok(files::root().join(target).join("debug").join(name))
+    Ok(target_dir().join("debug").join(name))
+}
+
+/// Cargo's target directory, which also holds what the development tools download and build.
+pub fn target_dir() -> PathBuf {
+    files::root().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
 }
 
 /// Runs a command in the project's folder.

@@ -5,6 +5,8 @@ use std::io::{self, BufWriter};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
 
+pub use milena_xtask::release::target_dir;
+
 use super::server::with_options;
 
 /// The level that we claim.
@@ -182,9 +184,4 @@ pub fn lock(name: &str) -> Result<File, String> {
     let file = std::fs::create_dir_all(&dir).and_then(|()| File::create(dir.join(name)));
     let locked = file.and_then(|file| file.lock().map(|()| file));
     locked.map_err(|e| format!("cannot lock {name}: {e}"))
-}
-
-/// Build products, ours too, stay under cargo's target directory.
-pub fn target_dir() -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from)
 }

@@ -1,0 +1,100 @@
+//! `cargo xtask lint`: runs ruff, mypy and go vet on the Python and Go code that is newer than these checks.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use milena_xtask::files;
+use milena_xtask::release::{succeed, target_dir};
+
+const PYTHON_TOOLS: &[&str] = &["ruff==0.17.8", "mypy==2.5.0"];
+/// The files that are older than the checks. The list may only shrink.
+const EXEMPT: &str = "dev/xtask/lint-exceptions.txt";
+
+pub fn run(_: &[String]) -> Result<(), String> {
+    let exempt = files::read(EXEMPT)?;
+    let mut files = files::all()?;
+    files.retain(|file| exempt.lines().all(|line| line != file.path));
+    let python = files
+        .iter()
+        .filter(|file| is_python(&file.path, &file.text));
+    lint_python(&python.map(|file| &*file.path).collect::<Vec<_>>())?;
+    let go = files.iter().filter(|file| file.path.ends_with(".go"));
+    let packages: BTreeSet<&Path> = go
+        .filter_map(|file| Path::new(&file.path).parent())
+        .collect();
+    let vet = |package| succeed(Command::new("go").arg("-C").arg(package).args(["vet", "."]));
+    packages.into_iter().try_for_each(vet)
+}
+
+fn is_python(path: &str, text: &str) -> bool {
+    let first_line = text.lines().next().unwrap_or_default();
+    path.ends_with(".py") || first_line.starts_with("#!") && first_line.contains("python")
+}
+
+/// Tests need no type annotations. Everything in `dev/interop` is a test.
+fn is_test(path: &str) -> bool {
+    path.starts_with("dev/interop/") || path.contains("/tests/")
+}
+
+fn lint_python(paths: &[&str]) -> Result<(), String> {
+    if paths.is_empty() {
+        return Ok(());
+    }
+    let tools = install_python_tools()?;
+    succeed(
+        Command::new(tools.join("ruff"))
+            .args(["check", "--no-cache"])
+            .args(paths),
+    )?;
+    for path in paths.iter().filter(|path| !is_test(path)) {
+        let mut mypy = Command::new(tools.join("mypy"));
+        mypy.args([
+            "--disallow-untyped-defs",
+            "--ignore-missing-imports",
+            "--follow-imports=silent",
+        ]);
+        succeed(
+            mypy.arg("--cache-dir")
+                .arg(target_dir().join("mypy"))
+                .arg(path),
+        )?;
+    }
+    Ok(())
+}
+
+/// Returns the directory of the tools' programs.
+fn install_python_tools() -> Result<PathBuf, String> {
+    let venv = target_dir().join("lint-venv");
+    if !venv.join("bin/pip").exists() {
+        succeed(Command::new("python3").args(["-m", "venv"]).arg(&venv))?;
+    }
+    succeed(
+        Command::new(venv.join("bin/pip"))
+            .args(["install", "--quiet"])
+            .args(PYTHON_TOOLS),
+    )?;
+    Ok(venv.join("bin"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_exempt_file_exists() {
+        let list = files::read(EXEMPT).unwrap();
+        for path in list.lines().filter(|line| !line.starts_with('#')) {
+            assert!(files::root().join(path).exists(), "{path}");
+        }
+    }
+
+    #[test]
+    fn a_script_without_an_extension_is_recognized() {
+        assert!(is_python("bench/compare", "#!/usr/bin/env python3\n"));
+        assert!(!is_python(
+            "bin/kafka-topics.sh",
+            "#!/bin/sh\n# no python\n"
+        ));
+    }
+}
