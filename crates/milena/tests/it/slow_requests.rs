@@ -53,9 +53,9 @@ fn every_connection_is_served_after_slow_requests() {
     let node = home.start();
     let mut writer = Wire::connect(&node.address);
     writer.create_topic("t", 1, &[]);
-    // The node decompresses 60 MB to validate this batch.
+    // The node decompresses 100 MB to validate this batch.
     let zeros = vec![0; 500_000];
-    let slow = batch(&[&zeros[..]; 120], 0, Codec::of(Compression::Gzip));
+    let slow = batch(&[&zeros[..]; 200], 0, Codec::of(Compression::Gzip));
     let responses = [(); CLIENTS].map(|()| AtomicU64::new(0));
     let has_ended = AtomicBool::new(false);
     thread::scope(|scope| {
