@@ -17,8 +17,8 @@ const ELECTS_WITHIN: Time = 38 * SECOND;
 /// new controller starts its wait over.
 pub type PendingElections = BTreeMap<(TopicIdPartition, i32), Time>;
 
-/// Whether the controller has no reason to wait without a limit: no replica is eligible, all brokers are active, and the
-/// last leader's log is online.
+/// Whether the controller has no reason to wait without a limit: no replica is eligible, all brokers are active, and
+/// the last leader's log is online.
 fn is_ready_for_election(image: &Image, partition: &Partition) -> bool {
     let active = |id: i32| image.cluster.broker(id).filter(|b| b.is_active());
     let is_online = |id: i32| {

@@ -48,8 +48,8 @@ impl World {
         at.copied = Some(Copied { files, remade });
     }
 
-    /// The disk ignores fsync from now on, and the power fails after `time`. Any file may be damaged then, even below the
-    /// recovery point, so the disk counts as rotten. The node runs on it for a while, and then it is replaced.
+    /// The disk ignores fsync from now on, and the power fails after `time`. Any file may be damaged then, even below
+    /// the recovery point, so the disk counts as rotten. The node runs on it for a while, and then it is replaced.
     pub fn lie_about_sync(&mut self, node: usize, time: Time) {
         let at = &mut self.nodes[node];
         at.disk.lie_about_sync();

@@ -664,8 +664,8 @@ impl Controller {
         ))
     }
 
-    /// Whether a request should be delayed briefly. An unclean election makes a better choice once the live replicas have
-    /// reported their log ends.
+    /// Whether a request should be delayed briefly. An unclean election makes a better choice once the live replicas
+    /// have reported their log ends.
     pub fn must_wait_for_log_ends(&self, request: &ControllerRequest, now: Now) -> bool {
         let ControllerRequest::ElectLeaders(request) = request else {
             return false;

@@ -95,8 +95,8 @@ impl EpochSearch {
         self
     }
 
-    /// `response` is the last epoch up to the probed one and its end offset, or `None` if the probed epoch is later than
-    /// all epochs of the log.
+    /// `response` is the last epoch up to the probed one and its end offset, or `None` if the probed epoch is later
+    /// than all epochs of the log.
     fn advance(mut self, response: Option<(i32, i64)>) -> ControlFlow<LogEnd, EpochSearch> {
         let is_emptied = self.start_offset >= self.end_offset;
         match response {

@@ -73,7 +73,8 @@ impl Moves {
         }
     }
 
-    /// Keeps the copy of a topic that the metadata does not know. A move may have stopped after it deleted the original.
+    /// Keeps the copy of a topic that the metadata does not know. A move may have stopped after it deleted the
+    /// original.
     fn set_aside(&mut self, name: &TopicPartition, dir: usize, mut log: Log, out: &mut Outbox) {
         let stray = directory_as(name, DirectoryKind::Stray, Uuid::random(&mut self.prng));
         let stray = self.partitions.dirs.get(dir).log_dir.path().join(stray);
