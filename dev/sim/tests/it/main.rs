@@ -56,18 +56,18 @@ fn a_queue_with_delays_and_small_limits_drains_and_keeps_its_dead_letters() {
 }
 
 #[test]
-fn the_election_scenes_reach_their_conditions() {
+fn elections_by_log_comparison_survive_a_failed_directory_and_an_emptied_log() {
     let scenes = [
-        (
-            11,
-            "logs are compared while a replica's log directory is offline",
-        ),
-        (12, "a replica ends below the log start of another"),
+        (11, "log directory /more is offline"),
+        (12, "the leader's log starts after this one ends"),
     ];
-    for (seed, branch) in scenes {
-        let outcome = run_seed(seed);
+    for (seed, condition) in scenes {
+        let outcome = run(&Plan::of_seed(seed), Transcript::kept());
         assert_eq!(outcome.failure, None, "seed {seed}");
-        assert!(outcome.reached.contains(branch), "seed {seed}: {branch}");
+        for text in [condition, "unclean election"] {
+            let is_logged = outcome.lines.iter().any(|line| line.contains(text));
+            assert!(is_logged, "seed {seed}: {text}");
+        }
     }
 }
 
