@@ -4,6 +4,7 @@
 use std::process::Command;
 
 use milena_xtask::files;
+use milena_xtask::release::cargo;
 
 /// Programs that `bench/compare` runs.
 const NEEDED: &[(&str, &str)] = &[
@@ -27,7 +28,7 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
 
 /// A benchmark of `microbench`; the `arguments` of `costs` are criterion's.
 fn benchmark(name: &str, arguments: &[String]) -> Result<(), String> {
-    let status = Command::new("cargo")
+    let status = cargo()
         .args([
             "bench",
             "--package",
@@ -58,7 +59,7 @@ fn compare(arguments: &[String]) -> Result<(), String> {
 /// Runs a script on the binary as users build it.
 fn beside(script: &str, arguments: &[String]) -> Result<(), String> {
     let root = files::root();
-    let built = Command::new("cargo")
+    let built = cargo()
         .args(["build", "--release", "--package", "milena"])
         .current_dir(&root)
         .status();

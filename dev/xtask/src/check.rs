@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use milena_xtask::files;
+use milena_xtask::release::cargo;
 
 use crate::{arrows, tidy};
 
@@ -53,10 +54,12 @@ fn package(path: &str) -> Option<String> {
 }
 
 fn succeeds(program: &str, arguments: &[&str]) -> Result<(), String> {
-    let run = Command::new(program)
-        .args(arguments)
-        .current_dir(files::root())
-        .status();
+    let mut command = if program == "cargo" {
+        cargo()
+    } else {
+        Command::new(program)
+    };
+    let run = command.args(arguments).current_dir(files::root()).status();
     match run {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => {

@@ -1,15 +1,14 @@
 //! `cargo xtask history`: a longer run of the test that checks what random clients of a node with faults did and saw
 //! (`crates/milena/tests/it/history`).
 
-use std::process::Command;
-
 use milena_xtask::files;
+use milena_xtask::release::cargo;
 
 const FAULTS: u64 = 40;
 
 pub fn run(arguments: &[String]) -> Result<(), String> {
     let [seed, faults, nodes] = options(arguments)?;
-    let status = Command::new("cargo")
+    let status = cargo()
         .args([
             "test",
             "--package",

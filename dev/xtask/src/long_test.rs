@@ -1,9 +1,8 @@
 //! Tests of the crate `milena` that are too long to run with the others: each has a command of its own, whose numbers it reads
 //! from its environment.
 
-use std::process::Command;
-
 use milena_xtask::files;
+use milena_xtask::release::cargo;
 
 pub struct LongTest {
     /// Its path in the crate's tests.
@@ -17,8 +16,7 @@ pub struct LongTest {
 impl LongTest {
     pub fn run(&self, arguments: &[String]) -> Result<(), String> {
         let numbers = self.parse(arguments)?;
-        let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-        let status = Command::new(cargo)
+        let status = cargo()
             .args(["test", "--quiet", "--package", "milena", "--test", "it"])
             .args(["--", "--ignored", "--exact", "--nocapture", self.path])
             .envs(numbers)

@@ -1,12 +1,11 @@
 //! Builds one of the project's programs and runs it, so that the other tasks need not be built with it.
 
-use std::process::Command;
-
 use milena_xtask::files;
+use milena_xtask::release::cargo;
 
 /// `options` are cargo's, `arguments` the program's.
 pub fn run(package: &str, options: &[&str], arguments: &[String]) -> Result<(), String> {
-    let status = Command::new("cargo")
+    let status = cargo()
         .args(["run", "--quiet", "--package", package])
         .args(options)
         .arg("--")

@@ -110,7 +110,7 @@ impl Platform {
     /// Builds the binary, and strips it.
     pub fn binary(&self) -> Result<PathBuf, String> {
         let variable = self.target.to_uppercase().replace('-', "_");
-        let mut cargo = Command::new("cargo");
+        let mut cargo = cargo();
         cargo.args(["rustc", "--release", "--package", "milena", "--target"]);
         cargo.arg(self.target).env(
             format!("CARGO_TARGET_{variable}_LINKER"),
@@ -130,6 +130,19 @@ impl Platform {
     }
 }
 
+/// A `cargo` command without the variables that `cargo run` set for this process. Build scripts such as ring's watch
+/// them, so a nested cargo would otherwise rebuild those crates and everything above them.
+pub fn cargo() -> Command {
+    let mut cargo = Command::new("cargo");
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    for name in
+        names.filter(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_"))
+    {
+        cargo.env_remove(name);
+    }
+    cargo
+}
+
 /// Builds a binary of the workspace in the dev profile and returns its path.
 pub fn debug_binary(name: &str) -> Result<PathBuf, String> {
     // These flags select the dependency features of `cargo test --workspace`, so that its artifacts are reused.
@@ -141,7 +154,7 @@ pub fn debug_binary(name: &str) -> Result<PathBuf, String> {
         "--bin",
         name,
     ];
-    succeed(Command::new("cargo").args(build))?;
+    succeed(cargo().args(build))?;
     Ok(target_dir().join("debug").join(name))
 }
 
