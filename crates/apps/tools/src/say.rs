@@ -5,6 +5,7 @@ use std::io::{IsTerminal, Write};
 use std::os::fd::AsFd;
 use std::path::Path;
 
+use milena_base::{Timestamp, UtcTime};
 use milena_client::{Error, Metric, now_millis};
 use tokio::io::Interest;
 use tokio::net::unix::pipe::Sender;
@@ -156,29 +157,8 @@ pub fn metrics(metrics: &[Metric], client_id: &str) {
 
 /// `2026-11-23 13:42:29,123` (UTC).
 pub fn timestamp(millis: i64) -> String {
-    let (days, rest) = (millis.div_euclid(86_400_000), millis.rem_euclid(86_400_000));
-    let (year, month, day) = civil(days);
-    let (hours, minutes) = (rest / 3_600_000, rest / 60_000 % 60);
-    let (seconds, millis) = (rest / 1000 % 60, rest % 1000);
-    format!("{year:04}-{month:02}-{day:02} {hours:02}:{minutes:02}:{seconds:02},{millis:03}")
-}
-
-/// Days since 1970 as a date of the Gregorian calendar (years begin in March inside).
-fn civil(days: i64) -> (i64, i64, i64) {
-    let days = days + 719_468;
-    let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year_of_era =
-        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted + 2) / 5 + 1;
-    let month = if shifted < 10 {
-        shifted + 3
-    } else {
-        shifted - 9
-    };
-    let year = year_of_era + era * 400 + i64::from(month <= 2);
-    (year, month, day)
+    let time = UtcTime::of(Timestamp(millis));
+    format!("{} {},{:03}", time.date(), time.clock(), time.millisecond)
 }
 
 /// The message of a client's error, with the name of Kafka's exception.

@@ -86,7 +86,7 @@ impl ScramMechanism {
 }
 
 fn keyed<M: Mac + KeyInit>(key: &[u8]) -> M {
-    <M as Mac>::new_from_slice(key).expect("HMAC takes keys of every length")
+    M::new_from_slice(key).expect("HMAC takes keys of every length")
 }
 
 fn salted<M: Mac + Clone>(keyed: M, salt: &[u8], iterations: i32) -> Vec<u8> {

@@ -1,8 +1,5 @@
 //! What the process asks of the operating system.
 
-use std::fs::File;
-use std::io::Read;
-
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;
 
@@ -62,7 +59,7 @@ pub fn seed() -> std::io::Result<u64> {
 /// Bytes of the system's randomness.
 pub fn random<const N: usize>() -> std::io::Result<[u8; N]> {
     let mut bytes = [0; N];
-    File::open("/dev/urandom")?.read_exact(&mut bytes)?;
+    getrandom::fill(&mut bytes).map_err(std::io::Error::other)?;
     Ok(bytes)
 }
 

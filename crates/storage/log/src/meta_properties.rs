@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use milena_base::{BrokerId, Timestamp, Uuid};
+use milena_base::{BrokerId, Timestamp, UtcTime, Uuid};
 
 use crate::error::Malformed;
 
@@ -68,73 +68,21 @@ impl MetaProperties {
 
 /// A time as `java.util.Date` prints it, for example `Mon Nov 23 13:20:41 UTC 2026`.
 fn java_date(now: Timestamp) -> String {
-    const DAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
+    const DAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
     const MONTHS: [&str; 12] = [
         "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
     ];
-    let seconds = now.0.max(0) / 1000;
-    let (days, of_day) = (seconds / 86_400, seconds % 86_400);
-    let (year, month, day) = civil_date(days);
-    let (hour, minute, second) = (of_day / 3600, of_day / 60 % 60, of_day % 60);
-    let weekday = DAYS[(days % 7) as usize];
-    let month = MONTHS[(month - 1) as usize];
-    format!("{weekday} {month} {day:02} {hour:02}:{minute:02}:{second:02} UTC {year}")
-}
-
-/// Year, month and day of a day since 1970 (Howard Hinnant, "chrono-compatible low-level date algorithms").
-fn civil_date(days: i64) -> (i64, i64, i64) {
-    let shifted = days + 719_468;
-    let era = shifted / 146_097;
-    let of_era = shifted % 146_097;
-    let year_of_era = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted_month = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * shifted_month + 2) / 5 + 1;
-    let month = if shifted_month < 10 {
-        shifted_month + 3
-    } else {
-        shifted_month - 9
-    };
-    (year_of_era + era * 400 + i64::from(month <= 2), month, day)
-}
-
-fn escape(value: &str) -> String {
-    let mut escaped = String::with_capacity(value.len());
-    for (index, c) in value.chars().enumerate() {
-        if matches!(c, '\\' | '=' | ':' | '#' | '!') || (c == ' ' && index == 0) {
-            escaped.push('\\');
-        }
-        escaped.push(c);
-    }
-    escaped
-}
-
-/// Parses the part of Java's properties format that this file needs: comments, `key=value` and backslashes.
-fn properties(text: &str) -> BTreeMap<String, String> {
-    let mut entries = BTreeMap::new();
-    for line in text.lines() {
-        let line = line.trim_start();
-        if line.is_empty() || line.starts_with(['#', '!']) {
-            continue;
-        }
-        let Some((key, value)) = line.split_once(['=', ':']) else {
-            continue;
-        };
-        entries.insert(key.trim_end().to_string(), unescape(value.trim_start()));
-    }
-    entries
-}
-
-fn unescape(value: &str) -> String {
-    let mut plain = String::with_capacity(value.len());
-    let mut chars = value.chars();
-    while let Some(c) = chars.next() {
-        match c {
-            '\\' => plain.extend(chars.next()),
-            c => plain.push(c),
-        }
-    }
-    plain
+    let time = UtcTime::of(Timestamp(now.0.max(0)));
+    let (weekday, month) = (
+        DAYS[usize::from(time.weekday)],
+        MONTHS[usize::from(time.month - 1)],
+    );
+    format!(
+        "{weekday} {month} {:02} {} UTC {}",
+        time.day,
+        time.clock(),
+        time.year
+    )
 }
 
 #[cfg(test)]

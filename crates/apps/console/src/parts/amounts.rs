@@ -1,6 +1,7 @@
 //! Numbers and times as people read them.
 
 use maud::{Markup, html};
+use milena_base::{Timestamp, UtcTime};
 
 /// `1.5 GiB`.
 pub fn bytes(bytes: i64) -> String {
@@ -72,23 +73,8 @@ pub fn time(millis: i64) -> Markup {
 
 /// `2026-12-20T23:48:28.123Z`.
 pub fn utc(millis: i64) -> String {
-    let (days, rest) = (millis.div_euclid(86_400_000), millis.rem_euclid(86_400_000));
-    let (year, month, day) = civil(days);
-    let (hours, minutes) = (rest / 3_600_000, rest / 60_000 % 60);
-    let (seconds, millis) = (rest / 1000 % 60, rest % 1000);
-    format!("{year:04}-{month:02}-{day:02}T{hours:02}:{minutes:02}:{seconds:02}.{millis:03}Z")
-}
-
-/// Days since 1970 as a date. Inside, years begin in March, so that a leap day is the last one.
-fn civil(days: i64) -> (i64, i64, i64) {
-    let days = days + 719_468;
-    let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let date = day - (153 * month + 2) / 5 + 1;
-    let month = if month < 10 { month + 3 } else { month - 9 };
-    (era * 400 + year + i64::from(month <= 2), month, date)
+    let time = UtcTime::of(Timestamp(millis));
+    format!("{}T{}.{:03}Z", time.date(), time.clock(), time.millisecond)
 }
 
 #[cfg(test)]

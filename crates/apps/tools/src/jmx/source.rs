@@ -6,6 +6,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use milena_auth::Secret;
+use milena_base::percent;
 use milena_http_client::{self as http, Client, Request, Tls, Url};
 use serde_json::Value;
 
@@ -46,7 +47,7 @@ impl Source {
         let mut path = String::new();
         for query in queries {
             let joint = if path.is_empty() { '?' } else { '&' };
-            path += &format!("{joint}mbean[]={}", percent_encode(query));
+            path += &format!("{joint}mbean[]={}", percent::encode(query));
         }
         let url = Url::parse(&format!("{scheme}://{address}/metrics{path}"))
             .map_err(|why| format!("{name} {why}"))?;
@@ -133,14 +134,6 @@ fn tls(file: Option<&str>) -> Result<Tls, String> {
     Ok(Tls::from_keys(move |key| {
         system.tls_value(&|key| properties.get(key).map(str::to_owned), key)
     }))
-}
-
-fn percent_encode(text: &str) -> String {
-    let encode = |byte: u8| match byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encode).collect()
 }
 
 #[cfg(test)]

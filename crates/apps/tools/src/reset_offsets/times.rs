@@ -1,8 +1,7 @@
 //! Times as the reset flags take them: `2020-01-31T12:00:00.000`, and ISO 8601 durations.
 
+use milena_base::UtcTime;
 use regex_lite::Regex;
-
-const DAY_MS: i64 = 86_400_000;
 
 /// Milliseconds since 1970 of `YYYY-MM-DDThh:mm:ss.sss`, in UTC or with a zone (`Z`, `+hh`, `+hh:mm`) behind it.
 /// The error is what Kafka's tool says.
@@ -26,33 +25,14 @@ fn parsed(text: &str) -> Option<i64> {
     let (year, month, day) = (number(1)?, number(2)?, number(3)?);
     let (hours, minutes, seconds, millis) = (number(4)?, number(5)?, number(6)?, number(7)?);
     let in_day = hours < 24 && minutes < 60 && seconds < 60 && millis < 1000;
-    if !in_day || !(1..=9_999_999).contains(&year) || !(1..=days_of(year, month)?).contains(&day) {
+    if !in_day || !(1..=9_999_999).contains(&year) {
         return None;
     }
     let offset = number(9).unwrap_or(0) * 60 + number(10).unwrap_or(0);
     let east = found.get(8).is_none_or(|sign| sign.as_str() == "+");
     let offset_ms = offset * 60_000 * if east { 1 } else { -1 };
     let of_day = ((hours * 60 + minutes) * 60 + seconds) * 1000 + millis;
-    Some(days_since_1970(year, month, day) * DAY_MS + of_day - offset_ms)
-}
-
-fn days_of(year: i64, month: i64) -> Option<i64> {
-    let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    Some(match month {
-        2 if leap => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        1..=12 => 31,
-        _ => return None,
-    })
-}
-
-/// Days of the Gregorian calendar (years begin in March inside).
-fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let (era, year_of_era) = (year.div_euclid(400), year.rem_euclid(400));
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468
+    Some(UtcTime::midnight(year, month, day)?.0 + of_day - offset_ms)
 }
 
 /// Milliseconds of an ISO 8601 duration. The error is what Kafka's tool says.

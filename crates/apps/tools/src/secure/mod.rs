@@ -6,8 +6,7 @@ mod files;
 mod tests;
 
 use std::fmt::Write as _;
-use std::fs::File;
-use std::io::{IsTerminal, Read};
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
 use milena_base::{Prng, Uuid};
@@ -185,8 +184,7 @@ fn user(text: &str) -> Result<String, String> {
 fn password() -> Result<String, String> {
     const LETTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
     let mut bytes = [0; 26];
-    let read = File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut bytes));
-    read.map_err(|error| format!("no randomness: {error}"))?;
+    getrandom::fill(&mut bytes).map_err(|error| format!("no randomness: {error}"))?;
     let letter = |byte: u8| char::from(LETTERS[usize::from(byte % 32)]);
     Ok(bytes.map(letter).iter().collect())
 }

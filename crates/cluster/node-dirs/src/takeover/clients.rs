@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use milena_base::ScramMechanism;
+use milena_base::percent;
 use milena_protocol::client_quota_record::EntityData;
 use milena_protocol::{ClientQuotaRecord, Str, UserScramCredentialRecord};
 use milena_zookeeper::nodes::{ADDRESSES, CLIENTS, DEFAULT, USERS};
@@ -23,20 +24,7 @@ const ADDRESS_QUOTAS: &[&str] = &["connection_creation_rate"];
 
 /// Names stand in the tree as in a URL; Java's decoder also takes a plus for a space.
 pub(super) fn decoded(name: &str) -> Option<String> {
-    let (mut bytes, mut rest) = (Vec::new(), name.as_bytes());
-    while let Some((first, more)) = rest.split_first() {
-        rest = more;
-        bytes.push(match first {
-            b'%' => {
-                let (digits, more) = more.split_at_checked(2)?;
-                rest = more;
-                u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?
-            }
-            b'+' => b' ',
-            byte => *byte,
-        });
-    }
-    String::from_utf8(bytes).ok()
+    percent::decode(&name.replace('+', " "))
 }
 
 /// Whom a quota is for: kinds and names, where none stands for all that have no quota of their own.

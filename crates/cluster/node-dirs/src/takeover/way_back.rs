@@ -2,12 +2,12 @@
 //! Topics and configurations are shown there all the time.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use milena_base::ScramMechanism;
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
+use milena_base::percent;
 use milena_metadata::Image;
 use milena_protocol::{DelegationTokenRecord, Str};
 use milena_zookeeper::nodes::{
@@ -43,7 +43,7 @@ pub fn nodes_of(image: &Image) -> BTreeMap<String, Vec<u8>> {
             STANDARD.encode(&known.server_key),
             known.iterations
         );
-        let path = format!("{USERS}/{}", encoded(name));
+        let path = format!("{USERS}/{}", percent::encode(name));
         let of_user = configs.entry(path).or_default();
         of_user.insert(mechanism.name().to_owned(), text);
     }
@@ -79,10 +79,10 @@ pub fn nodes_of(image: &Image) -> BTreeMap<String, Vec<u8>> {
 
 /// Without the token itself: brokers make it of the id by `delegation.token.master.key`.
 fn token_node(token: &DelegationTokenRecord) -> Value {
-    let renewers = token.renewers.iter().map(|name| encoded(name));
+    let renewers = token.renewers.iter().map(|name| percent::encode(name));
     let mut node = json!({
         "version": 1,
-        "owner": encoded(&token.owner),
+        "owner": percent::encode(&token.owner),
         "renewers": renewers.collect::<Vec<_>>(),
         "issueTimestamp": token.issue_timestamp,
         "maxTimestamp": token.max_timestamp,
@@ -92,28 +92,16 @@ fn token_node(token: &DelegationTokenRecord) -> Value {
     // Since Kafka 3.3 somebody else may have asked for it. Older brokers read no such node.
     if token.requester != token.owner {
         node["version"] = 3.into();
-        node["tokenRequester"] = encoded(&token.requester).into();
+        node["tokenRequester"] = percent::encode(&token.requester).into();
     }
     node
-}
-
-/// As in a URL; so do brokers write the names of users and clients.
-fn encoded(name: &str) -> String {
-    let mut text = String::new();
-    for byte in name.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'.' | b'-' | b'_' => text.push(byte.into()),
-            _ => write!(text, "%{byte:02X}").expect("a String takes every write"),
-        }
-    }
-    text
 }
 
 fn quota_path(entity: &[(Str, Option<Str>)]) -> Option<String> {
     let name = |kind: &str| {
         let part = entity.iter().find(|(own, _)| *own == *kind)?;
         let name = part.1.as_deref();
-        Some(name.map_or_else(|| DEFAULT.to_owned(), encoded))
+        Some(name.map_or_else(|| DEFAULT.to_owned(), percent::encode))
     };
     match (name("user"), name("client-id"), name("ip")) {
         (Some(user), Some(client), _) => Some(format!("{USERS}/{user}/clients/{client}")),

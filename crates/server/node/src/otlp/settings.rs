@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use milena_auth::Secret;
+use milena_base::percent;
 use milena_http_client::{Tls, Url};
 use milena_telemetry::Resource;
 
@@ -97,27 +98,10 @@ fn pairs(name: &str, text: &str) -> Result<Vec<(String, String)>, String> {
     let pairs = text.split(',').filter(|pair| !pair.trim().is_empty());
     let pairs = pairs.map(|pair| {
         let (key, value) = pair.split_once('=')?;
-        Some((decode(key.trim())?, decode(value.trim())?))
+        Some((percent::decode(key.trim())?, percent::decode(value.trim())?))
     });
     let pairs: Option<_> = pairs.collect();
     pairs.ok_or_else(|| format!("{name} is not of the form name=value,name=value"))
-}
-
-fn decode(text: &str) -> Option<String> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((byte, after)) = rest.split_first() {
-        rest = after;
-        if *byte != b'%' {
-            bytes.push(*byte);
-            continue;
-        }
-        let (digits, after) = rest.split_at_checked(2)?;
-        let digits = str::from_utf8(digits).ok()?;
-        bytes.push(u8::from_str_radix(digits, 16).ok()?);
-        rest = after;
-    }
-    String::from_utf8(bytes).ok()
 }
 
 fn parse_headers(headers: &str) -> Result<Vec<(String, Secret)>, String> {

@@ -1,5 +1,6 @@
 //! Which records somebody wants to see.
 
+use milena_base::UtcTime;
 use milena_client::now_millis;
 
 use crate::trouble::Trouble;
@@ -137,21 +138,12 @@ fn read_time(text: &str, now: i64) -> Option<i64> {
     let (hour, minute) = (*clock.first()?, *clock.get(1)?);
     let second = clock.get(2).copied().unwrap_or(0);
     let fits = (1970..=9999).contains(&year)
-        && (1..=12).contains(&month)
-        && (1..=31).contains(&day)
         && (0..24).contains(&hour)
         && (0..60).contains(&minute)
         && (0..=60).contains(&second);
     let seconds = (hour * 60 + minute) * 60 + second;
-    fits.then(|| days(year, month, day) * DAY_MS + seconds * 1000)
-}
-
-/// Days since 1970 of a date. Inside, years begin in March.
-fn days(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let month = (month + 9) % 12;
-    let day_of_year = (153 * month + 2) / 5 + day - 1;
-    year * 365 + year / 4 - year / 100 + year / 400 + day_of_year - 719_468
+    let midnight = UtcTime::midnight(year, month, day)?;
+    fits.then(|| midnight.0 + seconds * 1000)
 }
 
 #[cfg(test)]
