@@ -46,7 +46,7 @@ impl Address {
         match list.is_empty() {
             false => Ok(list),
             true => Err(Error::Config(
-                "No bootstrap urls given in bootstrap.servers: host:port[,host:port…] is needed"
+                "No bootstrap urls given in bootstrap.servers: expected host:port[,host:port…]"
                     .into(),
             )),
         }

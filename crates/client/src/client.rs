@@ -137,12 +137,14 @@ impl Client {
         let known = self.topic(topic);
         let partitions = known.map(|topic| &topic.partitions);
         let Some(partitions) = partitions.filter(|partitions| !partitions.is_empty()) else {
-            return Err(Error::NotKnown(format!("There is no topic {topic} now")));
+            return Err(Error::NotKnown(format!(
+                "The topic {topic} does not currently exist"
+            )));
         };
         match partitions.get(&partition) {
             Some(leader) if leader.node >= 0 => Ok(*leader),
             Some(_) => Err(Error::NotKnown(format!(
-                "{topic}-{partition} has no leader now"
+                "{topic}-{partition} currently has no leader"
             ))),
             None => Err(Error::NotKnown(format!(
                 "The topic {topic} has no partition {partition}, only 0 to {}",
@@ -211,7 +213,7 @@ impl Client {
         let id = key.1;
         let Some(node) = self.nodes.get(&id).cloned() else {
             return Err(Error::NotKnown(format!(
-                "node {id} is not in the cluster's metadata now"
+                "node {id} is not in the current cluster metadata"
             )));
         };
         let named = self.name_of(id);
@@ -260,7 +262,7 @@ impl Client {
         let silent: BTreeSet<i32> = silent.map(|((_, id), _)| *id).collect();
         self.connections.retain(|(_, id), connection| {
             if silent.contains(id) || !silent.is_empty() && *id < 0 {
-                connection.end("its node does not answer on another connection");
+                connection.end("the node did not respond on another connection");
             }
             connection.is_open()
         });

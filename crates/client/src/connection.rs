@@ -51,7 +51,7 @@ struct State {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no task panics with the lock")
+        self.state.lock().expect("the lock is not poisoned")
     }
 
     fn now(&self) -> Instant {
@@ -139,7 +139,7 @@ impl Shared {
     fn malformed(&self, api: ApiKey, why: &str) -> Error {
         Error::Malformed {
             peer: self.peer.clone(),
-            what: format!("an answer to {api} that can't be read: {why}"),
+            what: format!("a malformed {api} response: {why}"),
         }
     }
 
@@ -207,7 +207,7 @@ impl Connection {
             },
             Unsecured::Ended(why) => Error::Disconnected {
                 peer: peer.clone(),
-                why: format!("no TLS handshake: {why}"),
+                why: format!("TLS handshake failed: {why}"),
             },
         })?;
         let (opened, opening) = oneshot::channel();
@@ -325,7 +325,7 @@ impl Connection {
             }
             Err(NotSent::Closed) => return Err(self.shared.ended()),
             Err(NotSent::Unsupported) => format!("the API {}", R::API_KEY),
-            Err(NotSent::Form(error)) => format!("{} as asked for: {error}", R::API_KEY),
+            Err(NotSent::Form(error)) => format!("{} as requested: {error}", R::API_KEY),
         };
         Err(Error::Unsupported {
             peer: self.shared.peer.clone(),
@@ -447,10 +447,10 @@ async fn log_in(work: LoginWork, wake: mpsc::WeakSender<()>, shared: Arc<Shared>
     let started = thread.spawn(move || drop(done.send(work.carry_out())));
     let step = match started {
         Ok(_) => told.await,
-        Err(error) => Ok(Err(format!("no thread can be started: {error}"))),
+        Err(error) => Ok(Err(format!("cannot start a thread: {error}"))),
     };
     let mut state = shared.lock();
-    let step = step.unwrap_or_else(|_| Err("the login broke an invariant".into()));
+    let step = step.unwrap_or_else(|_| Err("authentication violated an invariant".into()));
     state.link.go_on(step, shared.now());
     shared.carry_out(&mut state);
     if let Some(wake) = wake.upgrade() {

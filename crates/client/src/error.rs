@@ -121,7 +121,8 @@ impl fmt::Display for Error {
                 why,
             } => write!(
                 f,
-                "{named} advertises the address {address}, which cannot be reached from here ({why}): the node is down, or its advertised.listeners must name an address that can be reached"
+                "{named} advertises the address {address}, which cannot be reached from here ({why}): either the \
+                 node is down, or its advertised.listeners must be set to a reachable address"
             ),
             Error::Connect {
                 address,
@@ -130,24 +131,28 @@ impl fmt::Display for Error {
                 why,
             } => write!(
                 f,
-                "{named} {address} cannot be reached ({why}): check the address, and whether the server runs"
+                "{named} {address} cannot be reached ({why}): check the address and that the server is running"
             ),
             Error::Disconnected { peer, why } => {
-                write!(f, "{peer} ended the connection: {why}")
+                write!(f, "{peer} closed the connection: {why}")
             }
             Error::Tls { peer, why } => {
-                write!(f, "No TLS with the {peer}: {why}")
+                write!(f, "TLS handshake with the {peer} failed: {why}")
             }
             Error::Login { peer, why } => write!(
                 f,
-                "No login at the {peer}: {why}. Check sasl.mechanism and sasl.jaas.config"
+                "Authentication with the {peer} failed: {why}. Check sasl.mechanism and sasl.jaas.config"
             ),
             Error::NoAnswer { peer, api, after } => {
-                write!(f, "{peer} did not answer {api} in {} ms", after.as_millis())
+                write!(
+                    f,
+                    "{peer} did not respond to {api} in {} ms",
+                    after.as_millis()
+                )
             }
             Error::TimedOut { call, last, .. } => match last {
                 Some(last) if last.code().is_some() => {
-                    write!(f, "{call} failed until its time limit was reached: {last}")
+                    write!(f, "{call} timed out; the last error was: {last}")
                 }
                 _ => write!(f, "Timed out waiting for a node assignment. Call: {call}"),
             },
@@ -176,7 +181,7 @@ fn sentence(code: ErrorCode) -> &'static str {
         }
         E::UnknownTopicOrPartition => "This server does not host this topic-partition.",
         E::UnknownTopicId => "This server does not host this topic ID.",
-        E::LeaderNotAvailable => "There is no leader for this topic-partition now.",
+        E::LeaderNotAvailable => "There is currently no leader for this topic-partition.",
         E::RequestTimedOut => "The request timed out.",
         E::ThrottlingQuotaExceeded => "The throttling quota has been exceeded.",
         E::MessageTooLarge => "The message is larger than the server accepts.",

@@ -232,10 +232,7 @@ fn classic_member(
 ) -> Result<Member, Error> {
     let assigned = assigned(&member.member_assignment).map_err(|error| Error::Malformed {
         peer: "the coordinator".into(),
-        what: format!(
-            "an assignment of {} that can't be read: {error}",
-            member.member_id
-        ),
+        what: format!("a malformed assignment for {}: {error}", member.member_id),
     })?;
     Ok(Member {
         id: member.member_id.to_string(),

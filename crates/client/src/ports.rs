@@ -26,7 +26,7 @@ pub async fn mismatch(address: &Address, config: &ClientConfig) -> Option<Error>
     };
     match (ours.has_tls(), has_tls) {
         (false, true) => port(
-            "speaks TLS",
+            "uses TLS",
             format!(
                 "set it to {}, or connect to a port without TLS",
                 if ours.has_login() {
@@ -37,7 +37,7 @@ pub async fn mismatch(address: &Address, config: &ClientConfig) -> Option<Error>
             ),
         ),
         (true, false) => port(
-            "speaks no TLS",
+            "does not use TLS",
             format!(
                 "connect to a port with TLS, or set it to {}",
                 if ours.has_login() {
@@ -56,7 +56,7 @@ pub async fn mismatch(address: &Address, config: &ClientConfig) -> Option<Error>
                 "SASL_PLAINTEXT"
             };
             port(
-                "wants a login",
+                "requires SASL authentication",
                 format!("set it to {protocol}, and sasl.mechanism to one of {mechanisms}"),
             )
         }

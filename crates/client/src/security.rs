@@ -179,7 +179,7 @@ impl Security {
                 Some(why) => Unsecured::Refused(why),
                 None => Unsecured::Ended(error.to_string()),
             }),
-            Err(_) => Err(Unsecured::Ended("no answer to the TLS handshake".into())),
+            Err(_) => Err(Unsecured::Ended("no response to the TLS handshake".into())),
         }
     }
 }
@@ -226,7 +226,7 @@ fn jaas_of_file(system: &SystemProperties) -> Result<Option<String>, String> {
 fn random() -> Result<[u8; 32], String> {
     let mut bytes = [0; 32];
     let read = File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut bytes));
-    read.map_err(|error| format!("no randomness: {error}"))?;
+    read.map_err(|error| format!("cannot generate random bytes: {error}"))?;
     Ok(bytes)
 }
 
@@ -238,7 +238,7 @@ pub(crate) fn tls_cause(error: &io::Error) -> Option<String> {
         rustls::Error::AlertReceived(alert) => alert_cause(*alert),
         rustls::Error::InvalidMessage(_) => return None,
         rustls::Error::PeerIncompatible(_) => {
-            format!("{error}: see ssl.enabled.protocols and ssl.cipher.suites on both ends")
+            format!("{error}: check ssl.enabled.protocols and ssl.cipher.suites on both sides")
         }
         other => other.to_string(),
     })
@@ -247,7 +247,8 @@ pub(crate) fn tls_cause(error: &io::Error) -> Option<String> {
 fn certificate_cause(why: &CertificateError) -> String {
     match why {
         CertificateError::UnknownIssuer => {
-            "its certificate is signed by a CA that is not trusted here: name the right CA in ssl.truststore.location".into()
+            "its certificate is signed by a CA that is not trusted: add the CA to the truststore in \
+             ssl.truststore.location".into()
         }
         CertificateError::NotValidForNameContext {
             expected,
@@ -255,19 +256,20 @@ fn certificate_cause(why: &CertificateError) -> String {
         } => {
             let names: Vec<&str> = presented.iter().map(|name| bare(name)).collect();
             format!(
-                "its certificate is for {} and not for {}: connect by a name that the certificate has, or give the server one with this name",
+                "its certificate is for {} and not for {}: connect with a host name that is in the certificate, or \
+                 reissue the certificate with this name",
                 names.join(", "),
                 expected.to_str()
             )
         }
         CertificateError::NotValidForName => {
-            "its certificate is for another host: connect by a name that the certificate has".into()
+            "its certificate is for another host: connect with a host name that is in the certificate".into()
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "its certificate has ended: the server needs a new one".into()
+            "its certificate has expired: the server needs a new one".into()
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "its certificate does not count yet: compare the clocks of both machines".into()
+            "its certificate is not valid yet: compare the clocks of both machines".into()
         }
         CertificateError::Other(cause) => format!("its certificate is rejected: {cause}"),
         other => format!("its certificate is not accepted: {other}"),
@@ -285,17 +287,18 @@ fn bare(name: &str) -> &str {
 fn alert_cause(alert: AlertDescription) -> String {
     match alert {
         AlertDescription::CertificateRequired => {
-            "it wants a certificate of the client: set ssl.keystore.location".into()
+            "it requires a client certificate: set ssl.keystore.location".into()
         }
         AlertDescription::UnknownCA
         | AlertDescription::BadCertificate
         | AlertDescription::CertificateUnknown
         | AlertDescription::CertificateExpired
         | AlertDescription::AccessDenied => format!(
-            "it wants a certificate of the client that it trusts ({alert:?}): name one in ssl.keystore.location"
+            "it requires a client certificate that it trusts ({alert:?}): set one in ssl.keystore.location"
         ),
         AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion => format!(
-            "it refused the TLS handshake ({alert:?}): it may want a certificate (ssl.keystore.location) or another of ssl.enabled.protocols"
+            "it refused the TLS handshake ({alert:?}): it may require a client certificate (ssl.keystore.location) \
+             or a different TLS version (ssl.enabled.protocols)"
         ),
         other => format!("it refused the TLS handshake ({other:?})"),
     }

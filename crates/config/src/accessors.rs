@@ -32,7 +32,7 @@ impl NodeConfig {
     pub fn boolean(&self, key: &str) -> bool {
         match self.value(key) {
             Some(Value::Boolean(value)) => *value,
-            other => panic!("{key} is no BOOLEAN: {other:?}"),
+            other => panic!("{key} is not a BOOLEAN: {other:?}"),
         }
     }
 
@@ -41,7 +41,7 @@ impl NodeConfig {
         match self.value(key) {
             Some(Value::Int(value)) => *value,
             Some(Value::Short(value)) => i32::from(*value),
-            other => panic!("{key} is no INT: {other:?}"),
+            other => panic!("{key} is not an INT: {other:?}"),
         }
     }
 
@@ -50,7 +50,7 @@ impl NodeConfig {
         let value = self.value(key);
         value
             .and_then(Value::integer)
-            .unwrap_or_else(|| panic!("{key} is no LONG: {value:?}"))
+            .unwrap_or_else(|| panic!("{key} is not a LONG: {value:?}"))
     }
 
     /// The time that an INT or LONG key sets, at least 1 ms: nothing is done again without a pause.
@@ -68,7 +68,7 @@ impl NodeConfig {
     pub fn double(&self, key: &str) -> f64 {
         match self.value(key) {
             Some(Value::Double(value)) => *value,
-            other => panic!("{key} is no DOUBLE: {other:?}"),
+            other => panic!("{key} is not a DOUBLE: {other:?}"),
         }
     }
 
@@ -95,7 +95,7 @@ impl NodeConfig {
     pub fn text(&self, key: &str) -> Option<&str> {
         match self.value(key)? {
             Value::String(text) | Value::Class(text) => Some(text),
-            other => panic!("{key} is no STRING: {other:?}"),
+            other => panic!("{key} is not a STRING: {other:?}"),
         }
     }
 
@@ -104,7 +104,7 @@ impl NodeConfig {
         match self.value(key) {
             Some(Value::List(items)) => items,
             None => &[],
-            other => panic!("{key} is no LIST: {other:?}"),
+            other => panic!("{key} is not a LIST: {other:?}"),
         }
     }
 }

@@ -48,13 +48,14 @@ pub(crate) fn check(config: &NodeConfig) -> Vec<Problem> {
     let mut problems = Vec::new();
     let class = config.text(CLASS).unwrap_or_default();
     if config.has_authorizer() && class != STANDARD && !EARLIER.contains(&class) {
-        let message = format!("Java classes can't be loaded here; use {STANDARD}");
+        let message = format!("Java classes cannot be loaded; use {STANDARD}");
         problems.push(config.problem(CLASS, message));
     }
     let users = config.super_users();
     if let Some(wrong) = users.iter().find(|name| !name.contains(':')) {
-        let message =
-            format!("{wrong} is no principal; one is User:name, and semicolons part them");
+        let message = format!(
+            "{wrong} is not a valid principal; expected User:name, separated by semicolons"
+        );
         problems.push(config.problem(SUPER_USERS, message));
     }
     problems

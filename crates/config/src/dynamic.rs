@@ -144,7 +144,7 @@ impl Layers {
             let same = self.current.value(base).map(Value::to_text) == Some(value.clone());
             if !built && !same {
                 return Err(Refused::request(format!(
-                    "{name} cannot be changed on this node while it runs: not built yet"
+                    "{name} cannot be changed while this node is running: not supported yet"
                 )));
             }
         }
@@ -216,7 +216,7 @@ fn usable(configs: &ConfigValues, one_broker: bool, warnings: &mut Vec<Warning>)
         let why = if is_read_only(name) {
             Some("it is not a dynamic config".to_owned())
         } else if !one_broker && is_per_broker(name) {
-            Some("it must be set for single brokers".to_owned())
+            Some("it must be set per broker".to_owned())
         } else {
             check_types(&single).err().map(|refused| refused.message)
         };

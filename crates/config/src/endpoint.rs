@@ -113,10 +113,11 @@ pub(crate) enum EndpointError {
     Malformed(String),
     #[error("listener {0} has no security protocol in listener.security.protocol.map")]
     NoProtocol(String),
-    #[error("each listener needs a name of its own, {0} is there twice")]
+    #[error("each listener must have a unique name, but {0} is used twice")]
     DuplicateName(String),
     #[error(
-        "each listener needs a port of its own, {0} is there twice; only one IPv4 and one IPv6 address may share a port"
+        "each listener must have a unique port, but {0} is used twice; only one IPv4 and one IPv6 address may share \
+         a port"
     )]
     DuplicatePort(u16),
     /// The text is Kafka's.

@@ -125,7 +125,7 @@ impl GroupSettings {
         let value = self.value(key);
         value
             .and_then(Value::integer)
-            .unwrap_or_else(|| panic!("{key} is no number: {value:?}"))
+            .unwrap_or_else(|| panic!("{key} is not a number: {value:?}"))
     }
 
     pub(crate) fn into_values(self) -> BTreeMap<&'static str, Option<Value>> {

@@ -226,7 +226,7 @@ impl NodeConfig {
                 let all = SecurityProtocol::ALL.map(SecurityProtocol::name).join(", ");
                 self.problem(
                     KEY,
-                    format!("no security protocol {protocol}; there are {all}"),
+                    format!("unknown security protocol {protocol}; valid values are {all}"),
                 )
             })?;
             if map.insert(name.trim().to_uppercase(), protocol).is_some() {
@@ -504,7 +504,7 @@ fn bad_value(key: &Key, text: &str) -> Problem {
 /// What does the work of a Java class.
 const INSTEAD: &[(&str, &str)] = &[(
     "client.quota.callback.class",
-    "leave it out, and set quotas by kafka-configs for users, client ids and their defaults",
+    "remove it, and use kafka-configs to set quotas for users, client ids and their defaults",
 )];
 
 /// Refuses keys without support, unless they are set to their default.
@@ -525,11 +525,11 @@ fn check_support(
         if key.support == Support::NotYet && !is_default(key, values[at].as_ref()) {
             let message = match key.default_text() {
                 Some(default) => {
-                    format!("not built yet: only the default, {default:?}, is possible")
+                    format!("not supported yet: only the default, {default:?}, is allowed")
                 }
                 None => match INSTEAD.iter().find(|(name, _)| *name == key.name) {
-                    Some((_, instead)) => format!("Java classes do not run here: {instead}"),
-                    None => "not built yet: leave it out".into(),
+                    Some((_, instead)) => format!("Java classes cannot be loaded: {instead}"),
+                    None => "not supported yet: remove it".into(),
                 },
             };
             problems.push(Problem {
@@ -538,7 +538,7 @@ fn check_support(
                 message,
             });
         } else if key.update == Update::DynamicOnly {
-            let message = "only a dynamic config, not one of a properties file".into();
+            let message = "can only be set dynamically, not in a properties file".into();
             problems.push(Problem {
                 key: key.name.into(),
                 value: Some(value),

@@ -43,35 +43,35 @@ static KEYS: [OwnKey; 5] = [
         owner: Owner::Group,
         takes: Takes::Millis,
         default: "0",
-        documentation: "How long a released record is held back before it is delivered again; 0: not at all.",
+        documentation: "The delay before a released record is redelivered; 0 disables the delay.",
     },
     OwnKey {
         name: MULTIPLIER,
         owner: Owner::Group,
         takes: Takes::Factor,
         default: "1",
-        documentation: "By how much each further delivery makes that longer.",
+        documentation: "The factor by which the delay grows with each further delivery.",
     },
     OwnKey {
         name: DELAY_MAX,
         owner: Owner::Group,
         takes: Takes::Millis,
         default: "3600000",
-        documentation: "The longest that a released record is held back.",
+        documentation: "The maximum delay before a released record is redelivered.",
     },
     OwnKey {
         name: NOT_BEFORE_MAX,
         owner: Owner::Group,
         takes: Takes::Millis,
         default: "0",
-        documentation: "How long a record may ask to be held back by its header not-before; 0: the header means nothing.",
+        documentation: "The maximum delay that a record can request with its not-before header; 0 ignores the header.",
     },
     OwnKey {
         name: RETENTION_ON_FULL,
         owner: Owner::Topic,
         takes: Takes::Switch,
         default: "false",
-        documentation: "Whether the oldest segments are dropped where the disk is full; otherwise records are refused then.",
+        documentation: "Whether the oldest segments are deleted when the disk is full. Otherwise, writes are rejected.",
     },
 ];
 
@@ -113,13 +113,13 @@ impl OwnKey {
         let (fits, wanted) = match self.takes {
             Takes::Millis => (
                 millis(value).is_some(),
-                "it is a number of milliseconds, and not negative",
+                "must be a non-negative number of milliseconds",
             ),
             Takes::Factor => (
                 number(value).is_some_and(|factor| (1.0..=1000.0).contains(&factor)),
-                "it is a number from 1 to 1000",
+                "must be a number from 1 to 1000",
             ),
-            Takes::Switch => (switch(value).is_some(), "it is true or false"),
+            Takes::Switch => (switch(value).is_some(), "must be true or false"),
         };
         match fits {
             true => Ok(()),

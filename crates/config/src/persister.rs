@@ -20,10 +20,11 @@ impl NodeConfig {
 pub(crate) fn check(config: &NodeConfig, warnings: &mut Vec<Warning>, problems: &mut Vec<Problem>) {
     if !config.stores_share_state() {
         warnings.push(Warning(format!(
-            "{CLASS} stores nothing: a share group forgets how far it is with each new leader, and when its last member leaves"
+            "{CLASS} stores nothing: a share group loses its progress on each leader change and when its last \
+             member leaves"
         )));
     } else if !config.has_default(CLASS) {
-        let message = "a Java class can't be loaded here; leave it out".into();
+        let message = "Java classes cannot be loaded; remove it".into();
         problems.push(config.problem(CLASS, message));
     }
 }

@@ -28,12 +28,12 @@ pub struct Sources<'a> {
 /// Why the references to config providers cannot be resolved.
 #[derive(Debug, thiserror::Error)]
 pub enum ProviderError {
-    #[error("{PROVIDERS}.{0}.class is missing: {PROVIDERS} names {0}")]
+    #[error("{PROVIDERS}.{0}.class is missing: {PROVIDERS} lists {0}")]
     MissingClass(String),
     #[error(
-        "{key}={class}: Milena runs no Java classes. Let the values be written to files, as Kubernetes, Docker and \
-         Vault's agent do, and use {PACKAGE}DirectoryConfigProvider; there are also FileConfigProvider and \
-         EnvVarConfigProvider"
+        "{key}={class}: Milena cannot load Java classes. Write the values to files, as Kubernetes, Docker and the \
+         Vault agent do, and use {PACKAGE}DirectoryConfigProvider. FileConfigProvider and EnvVarConfigProvider are \
+         also supported"
     )]
     UnsupportedClass { key: String, class: String },
     #[error("{key}={value}: {reason}")]
@@ -53,9 +53,9 @@ pub enum ProviderError {
 /// Why a provider has no value for a reference.
 #[derive(Debug, thiserror::Error)]
 pub enum LookupError {
-    #[error("it names no path: ${{provider:path:key}} is expected")]
+    #[error("the path is missing: expected ${{provider:path:key}}")]
     MissingPath,
-    #[error("the name of a variable has no path before it")]
+    #[error("an environment variable reference must not have a path")]
     UnexpectedPath,
     #[error("{0:?} is not the name of a file in a directory")]
     NotAFileName(String),
@@ -218,8 +218,7 @@ impl Provider {
                 };
                 let path = allowed.check(path)?.join(name);
                 let text = (sources.file)(&path).and_then(|bytes| {
-                    String::from_utf8(bytes)
-                        .map_err(|_| io::Error::other("it is not written in UTF-8"))
+                    String::from_utf8(bytes).map_err(|_| io::Error::other("it is not valid UTF-8"))
                 });
                 text.map_err(|error| LookupError::Unreadable(path, error))
             }

@@ -9,22 +9,21 @@ const KEYS: [&str; 2] = ["metric.reporters", "kafka.metrics.reporters"];
 const INSTEAD: &[(&str, &str)] = &[
     (
         "CruiseControl",
-        "nothing fills Cruise Control's topic yet; metrics.listener has the numbers for Prometheus",
+        "Cruise Control's metrics topic is not supported yet; metrics.listener serves metrics for Prometheus",
     ),
     (
         "ConfluentMetricsReporter",
-        "nothing feeds Confluent's Control Center; metrics.listener has the numbers for Prometheus",
+        "Confluent Control Center is not supported; metrics.listener serves metrics for Prometheus",
     ),
     (
         "OpenTelemetry",
-        "OTEL_EXPORTER_OTLP_ENDPOINT names a collector that gets the numbers",
+        "set OTEL_EXPORTER_OTLP_ENDPOINT to export metrics to a collector",
     ),
-    ("Prometheus", "metrics.listener has the numbers"),
-    ("Strimzi", "metrics.listener has the numbers"),
+    ("Prometheus", "metrics.listener serves the metrics"),
+    ("Strimzi", "metrics.listener serves the metrics"),
 ];
 
-const OTHERWISE: &str = "metrics.listener has the numbers for Prometheus, and \
-                         OTEL_EXPORTER_OTLP_ENDPOINT names a collector that gets them";
+const OTHERWISE: &str = "metrics.listener serves metrics for Prometheus, and OTEL_EXPORTER_OTLP_ENDPOINT exports them to a collector";
 
 /// One for each reporter except Kafka's own, which stands for JMX and is the default.
 pub(crate) fn warnings(config: &NodeConfig) -> Vec<Warning> {
@@ -36,7 +35,9 @@ pub(crate) fn warnings(config: &NodeConfig) -> Vec<Warning> {
     let warning = |(key, class): (&&str, &String)| {
         let known = INSTEAD.iter().find(|(part, _)| class.contains(part));
         let instead = known.map_or(OTHERWISE, |(_, instead)| instead);
-        Warning(format!("{key}={class}: no Java class runs here; {instead}"))
+        Warning(format!(
+            "{key}={class}: Java classes cannot be loaded; {instead}"
+        ))
     };
     others.map(warning).collect()
 }
@@ -57,7 +58,7 @@ mod tests {
         let (_, warnings) = NodeConfig::from_properties(&properties).unwrap();
         let said: Vec<String> = warnings.into_iter().map(|warning| warning.0).collect();
         assert_eq!(said.len(), 2, "{said:?}");
-        assert!(said[0].contains("nothing fills Cruise Control's topic yet"));
+        assert!(said[0].contains("Cruise Control's metrics topic is not supported yet"));
         assert!(said[1].contains("OTEL_EXPORTER_OTLP_ENDPOINT"));
     }
 }

@@ -81,7 +81,7 @@ impl RuleCheck<'_> {
             "log.retention.hours",
         ] {
             if let Some(value) = config.long_option(key) {
-                self.require(value != 0, key, "must be -1 (for ever) or at least 1");
+                self.require(value != 0, key, "must be -1 (unlimited) or at least 1");
                 break;
             }
         }
@@ -154,7 +154,7 @@ impl RuleCheck<'_> {
     fn broker_only(&mut self) {
         let config = self.config;
         let message = format!(
-            "a node that is a broker only must not be among controller.quorum.voters={}",
+            "a broker-only node must not be in controller.quorum.voters={}",
             self.voter_list()
         );
         self.require(!self.is_voter(), "node.id", message);
@@ -179,7 +179,7 @@ impl RuleCheck<'_> {
         if config.controller_listener_names().len() > 1 {
             let names = config.controller_listener_names().join(",");
             self.warn(format!(
-                "controller.listener.names={names}: a node that is a broker only uses the first"
+                "controller.listener.names={names}: a broker-only node uses only the first"
             ));
         }
         self.ignored_by_brokers();
@@ -204,7 +204,7 @@ impl RuleCheck<'_> {
         self.require(
             only,
             "listeners",
-            "a node that is a controller only has no listeners but those in controller.listener.names",
+            "a controller-only node may have only the listeners in controller.listener.names",
         );
         if config.is_set("inter.broker.listener.name") {
             self.require(
@@ -254,7 +254,7 @@ impl RuleCheck<'_> {
             names.is_empty() || names.contains(&config.inter_broker_listener()),
             "inter.broker.listener.name",
             format!(
-                "brokers reach each other by {}, which is not advertised; there is {}",
+                "the inter-broker listener {} is not advertised; the advertised listeners are {}",
                 config.inter_broker_listener(),
                 names.join(", ")
             ),
@@ -293,7 +293,7 @@ impl RuleCheck<'_> {
             self.require(
                 alone,
                 "cordoned.log.dirs",
-                "* stands for all and must stand alone",
+                "* means all directories and cannot be combined with other entries",
             );
             return;
         }
@@ -319,7 +319,7 @@ impl RuleCheck<'_> {
             self.require(
                 is_good,
                 "advertised.listeners",
-                format!("no one can connect to {endpoint}; name an address that others can reach"),
+                format!("clients cannot connect to {endpoint}; use a routable address"),
             );
         }
     }
@@ -418,7 +418,7 @@ impl RuleCheck<'_> {
         self.require(
             is_in(protocols, "classic"),
             "group.coordinator.rebalance.protocols",
-            "must have classic among others",
+            "must include classic",
         );
     }
 

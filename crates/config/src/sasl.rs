@@ -10,17 +10,19 @@ const CONTROLLER: &str = "sasl.mechanism.controller.protocol";
 const CLASSES: [(&str, &str); 5] = [
     (
         "principal.builder.class",
-        "a principal is the name that logged in, or the certificate's by ssl.principal.mapping.rules",
+        "the principal is the authenticated username, or the certificate's subject mapped by \
+         ssl.principal.mapping.rules",
     ),
     (
         "sasl.client.callback.handler.class",
-        "name and password stand in the listener's sasl.jaas.config",
+        "set the username and password in the listener's sasl.jaas.config",
     ),
     (
         "sasl.login.callback.handler.class",
-        "Kafka's OAuthBearerLoginCallbackHandler fetches tokens, as listener.name.NAME.oauthbearer.sasl.login.callback.handler.class",
+        "to fetch tokens, set listener.name.NAME.oauthbearer.sasl.login.callback.handler.class to Kafka's \
+         OAuthBearerLoginCallbackHandler",
     ),
-    ("sasl.login.class", "leave it out"),
+    ("sasl.login.class", "remove it"),
     (
         "sasl.server.callback.handler.class",
         "set it for one mechanism, as listener.name.NAME.oauthbearer.sasl.server.callback.handler.class",
@@ -83,14 +85,14 @@ pub(crate) fn check(config: &NodeConfig, warnings: &mut Vec<Warning>, problems: 
             .into_iter()
             .chain(foreign_at_listeners(config, key))
         {
-            let message = format!("a Java class can't be loaded here; {instead}");
+            let message = format!("Java classes cannot be loaded; {instead}");
             problems.push(config.problem(key, message));
         }
     }
     if config.is_set("sasl.jaas.config") {
         let key = "listener.name.NAME.MECHANISM.sasl.jaas.config";
         warnings.push(Warning(format!(
-            "sasl.jaas.config is ignored by a server, as by Apache Kafka: set {key} for each listener"
+            "servers ignore sasl.jaas.config, as in Apache Kafka: set {key} for each listener"
         )));
     }
     problems.extend(between_nodes(config));
@@ -120,8 +122,8 @@ fn between_nodes(config: &NodeConfig) -> Vec<Problem> {
             problems.push(config.problem(key, message));
         }
         if key == CONTROLLER && mechanism.starts_with("SCRAM-") && config.voters().len() > 1 {
-            let message = "controllers can't log in to one another by SCRAM: its users stand in the log that needs \
-                           their quorum; use PLAIN here";
+            let message = "controllers cannot authenticate to each other with SCRAM, because its credentials are stored in the \
+             metadata log, which needs their quorum; use PLAIN";
             problems.push(config.problem(key, message.into()));
         }
     }

@@ -214,13 +214,13 @@ impl Reader<'_> {
         let value = self.value(key);
         value
             .and_then(Value::integer)
-            .unwrap_or_else(|| panic!("{key} is no number: {value:?}"))
+            .unwrap_or_else(|| panic!("{key} is not a number: {value:?}"))
     }
 
     fn int_option(&self, key: &str) -> Option<i32> {
         match self.value(key)? {
             Value::Int(value) => Some(*value),
-            other => panic!("{key} is no INT: {other:?}"),
+            other => panic!("{key} is not an INT: {other:?}"),
         }
     }
 
@@ -237,28 +237,28 @@ impl Reader<'_> {
     fn double(&self, key: &str) -> f64 {
         match self.value(key) {
             Some(Value::Double(value)) => *value,
-            other => panic!("{key} is no DOUBLE: {other:?}"),
+            other => panic!("{key} is not a DOUBLE: {other:?}"),
         }
     }
 
     fn boolean(&self, key: &str) -> bool {
         match self.value(key) {
             Some(Value::Boolean(value)) => *value,
-            other => panic!("{key} is no BOOLEAN: {other:?}"),
+            other => panic!("{key} is not a BOOLEAN: {other:?}"),
         }
     }
 
     fn text(&self, key: &str) -> &str {
         match self.value(key) {
             Some(Value::String(text)) => text,
-            other => panic!("{key} is no STRING: {other:?}"),
+            other => panic!("{key} is not a STRING: {other:?}"),
         }
     }
 
     fn list(&self, key: &str) -> Vec<String> {
         match self.value(key) {
             Some(Value::List(items)) => items.clone(),
-            other => panic!("{key} is no LIST: {other:?}"),
+            other => panic!("{key} is not a LIST: {other:?}"),
         }
     }
 

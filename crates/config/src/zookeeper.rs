@@ -335,7 +335,7 @@ fn number<T: FromStr + PartialOrd + Display + Copy>(
         return default;
     };
     text.trim().parse().unwrap_or_else(|_| {
-        problems.push(problem(key, text, "is not a number in its bounds"));
+        problems.push(problem(key, text, "is not a number in the allowed range"));
         default
     })
 }
@@ -381,7 +381,7 @@ fn drop_old_keys(keys: &mut BTreeMap<String, String>) -> Vec<Warning> {
     match gone.is_empty() {
         true => Vec::new(),
         false => vec![Warning(format!(
-            "keys without a meaning today are passed over: {}",
+            "obsolete keys are ignored: {}",
             gone.join(", ")
         ))],
     }
@@ -520,7 +520,7 @@ mod tests {
     #[test]
     fn what_is_not_built_or_no_number_is_refused() {
         for (text, word) in [
-            ("zookeeper.ssl.crl.enable=true", "taken back"),
+            ("zookeeper.ssl.crl.enable=true", "checked for revocation"),
             ("zookeeper.session.timeout.ms=soon", "number"),
             ("broker.id=x", "number"),
             ("broker.id.generation.enable=false", "needs an id"),

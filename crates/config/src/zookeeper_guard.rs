@@ -7,13 +7,14 @@ use crate::node::Problem;
 use crate::properties::Properties;
 
 const PREFIX: &str = "zookeeper.";
-const NO_REVOCATION: &str = "nobody asks here whether ZooKeeper's certificate was taken back: take the key out if that will do";
+const NO_REVOCATION: &str =
+    "ZooKeeper's certificate is not checked for revocation: remove the key if that is acceptable";
 /// Said where a properties file or a ZooKeeper shows it.
-pub const OWN_MIGRATION: &str = "the cluster is in the middle of Apache Kafka's own migration to KRaft. Nothing was changed. Finish it with \
-    Apache Kafka 3.9: start each broker again with process.roles=broker and without zookeeper.connect, then each controller without \
-    zookeeper.metadata.migration.enable, and Milena on the result. Or roll it back: stop the KRaft controllers, delete two nodes by \
-    'zookeeper-shell.sh ZOOKEEPER delete /controller' and 'zookeeper-shell.sh ZOOKEEPER delete /migration', and take \
-    zookeeper.metadata.migration.enable out of the brokers' files";
+pub const OWN_MIGRATION: &str = "the cluster is in the middle of Apache Kafka's own migration to KRaft. Nothing was changed. Finish it with Apache \
+ Kafka 3.9: restart each broker with process.roles=broker and without zookeeper.connect, then each controller \
+ without zookeeper.metadata.migration.enable, and then switch to Milena. Or roll it back: stop the KRaft \
+ controllers, delete two znodes with 'zookeeper-shell.sh ZOOKEEPER delete /controller' and 'zookeeper-shell.sh \
+ ZOOKEEPER delete /migration', and remove zookeeper.metadata.migration.enable from the brokers' properties files";
 /// What a file can ask for that nobody would do.
 const REFUSED: [(&str, &str); 3] = [
     ("zookeeper.ssl.crl.enable", NO_REVOCATION),

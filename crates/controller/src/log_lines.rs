@@ -110,7 +110,7 @@ impl ChangeLog {
             }
             R::UnregisterBroker(r) => self
                 .brokers
-                .push(format!("broker {} is registered no more", r.broker_id)),
+                .push(format!("broker {} was unregistered", r.broker_id)),
             R::BrokerRegistrationChange(r) => self.brokers.extend(registration_change(r)),
             _ => {}
         }
@@ -208,7 +208,7 @@ impl ChangeLog {
             format!("{named}: {}", named_of(changes))
         });
         let led = self.led.iter().map(|(leader, partitions)| match *leader {
-            NO_LEADER => format!("nobody leads {}", by_topic(partitions)),
+            NO_LEADER => format!("no leader for {}", by_topic(partitions)),
             leader => format!("broker {leader} leads {}", by_topic(partitions)),
         });
         let mut lines = Vec::new();
@@ -261,10 +261,13 @@ fn token(state: &ControllerState, token: &DelegationTokenRecord) -> String {
     let id = &token.token_id;
     match state.image.security.tokens.contains_key(id) {
         true => format!(
-            "{id} of {:?} ends at {}",
+            "{id} of {:?} expires at {}",
             token.owner, token.expiration_timestamp
         ),
-        false => format!("{id} made for {:?} by {:?}", token.owner, token.requester),
+        false => format!(
+            "{id} created for {:?} by {:?}",
+            token.owner, token.requester
+        ),
     }
 }
 
@@ -280,9 +283,9 @@ fn by_topic(partitions: &Partitions) -> String {
 fn registration_change(record: &BrokerRegistrationChangeRecord) -> Option<String> {
     let id = record.broker_id;
     match (record.fenced, record.in_controlled_shutdown) {
-        (-1, _) => Some(format!("broker {id} is unfenced: it may lead")),
-        (1, _) => Some(format!("broker {id} is fenced: it leads nothing")),
-        (_, 1) => Some(format!("broker {id} is about to stop")),
+        (-1, _) => Some(format!("broker {id} is unfenced")),
+        (1, _) => Some(format!("broker {id} is fenced")),
+        (_, 1) => Some(format!("broker {id} is in controlled shutdown")),
         _ => None,
     }
 }
@@ -436,7 +439,7 @@ mod tests {
         let lines = told(&with_topic(), &changes);
         assert_eq!(
             lines[..2],
-            ["nobody leads orders-0", "broker 2 leads orders-1"]
+            ["no leader for orders-0", "broker 2 leads orders-1"]
         );
         assert!(lines[2].starts_with("! unclean election") && lines[2].ends_with("orders-1"));
         let unchanged = [change(0, NO_LEADER_CHANGE, same), change(0, 1, same)];

@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_say_what_is_usable() {
+    fn rows_show_usable_versions() {
         assert_eq!(row(0, 0, 13), "Produce(0): 0 to 13 [usable: 13]");
         assert_eq!(
             row(0, 14, 15),

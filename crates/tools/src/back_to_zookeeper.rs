@@ -1,4 +1,4 @@
-//! `kafka-storage back-to-zookeeper`: the directories of a stopped node become those of its old broker again.
+//! `kafka-storage back-to-zookeeper`: rolls the log directories of a stopped node back to ZooKeeper mode.
 
 use std::path::Path;
 
@@ -27,7 +27,7 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     let properties = settings::load(Path::new(path))?;
     let named = ZooKeeperStart::named(&properties).map_err(|error| error.to_string())?;
     let Some((start, _)) = named else {
-        return Err(format!("{path} lacks the key zookeeper.connect"));
+        return Err(format!("{path} does not set zookeeper.connect"));
     };
     let config = NodeConfig::from_properties(&start.node_properties(&Place::default()));
     let (config, _) = config.map_err(|error| error.to_string())?;
@@ -38,10 +38,11 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
         locked.map_err(|_| format!("{} is in use: stop the node first", dir.display()))
     });
     let _locks = locks.collect::<Result<Vec<_>, _>>()?;
-    let node = storage::known_node(&request)?.ok_or("the directories belong to no node")?;
+    let node =
+        storage::known_node(&request)?.ok_or("the log directories do not belong to any node")?;
     request.node = node;
     let ensemble = Ensemble::load(&OsDisk, &dirs).map_err(|fault| fault.to_string())?;
-    let image = metadata_to_tell(&ensemble, &request.metadata_dir, &config)?;
+    let image = metadata_to_write(&ensemble, &request.metadata_dir, &config)?;
     refuse_strays(&ensemble)?;
     let mut cluster = find(start)?;
     cluster.tell_last(&request, image.as_ref(), &|why| {
@@ -50,26 +51,28 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     give_back(&OsDisk, &ensemble, &request.metadata_dir).map_err(|fault| fault.to_string())?;
     let left = cluster.note_returned(node.0, parsed.has("last"))?;
     out(format_args!(
-        "The directories are those of the old broker {node} again.\n"
+        "The log directories were restored for ZooKeeper-mode broker {node}.\n"
     ));
     out(match left.is_empty() {
-        true => "ZooKeeper is the old brokers' again: start them all.\n".to_owned(),
+        true => "The rollback is complete: start all ZooKeeper-mode brokers.\n".to_owned(),
         false => {
             let left: Vec<String> = left.iter().map(i32::to_string).collect();
             format!(
-                "Do the same on the nodes {}, before any old broker starts. Nodes that are lost for good are passed over by --last.\n",
+                "Run the same command on nodes {} before you start any ZooKeeper-mode broker. Use --last to skip \
+                 nodes that are permanently lost.\n",
                 left.join(", ")
             )
         }
     });
     if let Some(image) = image.filter(|_| left.is_empty()) {
-        tell_defaults(&image);
+        warn_about_defaults(&image);
     }
     Ok(0)
 }
 
-/// `None` where the node has never had metadata, or an earlier run has told it.
-fn metadata_to_tell(
+/// The metadata to write to ZooKeeper. Returns `None` if the node never had metadata, or an earlier run already wrote
+/// it.
+fn metadata_to_write(
     ensemble: &Ensemble,
     dir: &Path,
     config: &NodeConfig,
@@ -85,7 +88,7 @@ fn metadata_to_tell(
     match (unfinished::is_unfinished(&image), has_served) {
         (true, _) => forget_own_default(&mut image, config).map(|()| Some(image)),
         (false, false) => Ok(None),
-        (false, true) => Err("the cluster was not taken over from ZooKeeper, or that is final: old brokers can't read all of it".into()),
+        (false, true) => Err("cannot roll back: the cluster was not migrated from ZooKeeper, or the migration has been finalized".into()),
     }
 }
 
@@ -99,20 +102,21 @@ fn first_metadata(dir: &Path) -> Result<Image, String> {
     Ok(image)
 }
 
-/// Only the operator may decide that their records are of no use.
+/// Fails if there are stray directories, because only the operator may decide to discard their records.
 fn refuse_strays(ensemble: &Ensemble) -> Result<(), String> {
     let strays = ensemble.partitions(&OsDisk, DirectoryKind::Stray);
     match strays.map_err(|fault| fault.to_string())?.first() {
         None => Ok(()),
         Some(first) => Err(format!(
-            "old brokers do not start beside folders whose names end in -stray, such as {}: they belong to no topic, so remove them or \
-             move them out of the log directories first",
+            "ZooKeeper-mode brokers do not start if a directory name ends in -stray, such as {}. These directories \
+             belong to no topic: delete them or move them out of the log directories first",
             first.path.display()
         )),
     }
 }
 
-/// With eligible leader replicas the controller writes the file's own `min.insync.replicas` down for all brokers. Old brokers read the file.
+/// Removes the cluster-wide `min.insync.replicas` that the controller copies from its properties file when eligible
+/// leader replicas are enabled. ZooKeeper-mode brokers read the value from the file.
 fn forget_own_default(image: &mut Image, config: &NodeConfig) -> Result<(), String> {
     let all = ConfigResource::default_broker();
     let written = image.configs.value(&all, MIN_ISR);
@@ -130,28 +134,28 @@ fn forget_own_default(image: &mut Image, config: &NodeConfig) -> Result<(), Stri
     Ok(())
 }
 
-/// Apache Kafka 1.0 takes the node of all brokers' defaults for a broker's, and ends.
-fn tell_defaults(image: &Image) {
+/// Warns about cluster-wide defaults: Apache Kafka 1.0 mistakes their znode for a broker's and exits.
+fn warn_about_defaults(image: &Image) {
     let values = image.configs.get(&ConfigResource::default_broker());
     let keys = values.keys().map(|key| &**key);
     let keys: Vec<&str> = keys.filter(|key| *key != unfinished::KEY).collect();
     if !keys.is_empty() {
         out(format_args!(
-            "Brokers of Apache Kafka 1.0 do not start while there are dynamic defaults for all brokers ({}): for them, delete \
-             /config/brokers/<default> in ZooKeeper first.\n",
+            "Apache Kafka 1.0 brokers do not start if cluster-wide dynamic defaults are set ({}). For that version, \
+             delete /config/brokers/<default> in ZooKeeper first.\n",
             keys.join(", ")
         ));
     }
 }
 
-/// The metadata as this node had it when it stopped: the newest snapshot, and the log behind it. Of the snapshot with which a cluster
-/// begins, the log has all records, too.
+/// The node's metadata at shutdown: the latest snapshot plus the log after it. The records of the bootstrap snapshot
+/// are also in the log.
 fn last_metadata(dir: &Path) -> Result<Image, String> {
     let entries = std::fs::read_dir(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     let names = entries.flatten().map(|entry| entry.file_name());
     let mut names: Vec<String> = names.flat_map(|name| name.into_string()).collect();
     names.sort();
-    // The name begins with the offset at which the log goes on.
+    // A snapshot's name starts with the offset at which the log continues.
     let ends = names.iter().filter_map(|name| {
         let offset = name.strip_suffix(".checkpoint")?.split('-').next()?;
         Some((offset.parse().ok().filter(|offset| *offset > 0)?, name))

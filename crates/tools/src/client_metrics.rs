@@ -16,7 +16,7 @@ const KIND: i8 = ConfigResource::CLIENT_METRICS;
 const SET_HERE: i8 = 7;
 
 pub const SPEC: Spec = Spec {
-    about: "Shows and changes which metrics clients are asked to push.",
+    about: "Shows and changes client metrics subscriptions.",
     flags: &[
         HELP,
         VERSION,
@@ -41,17 +41,18 @@ pub const SPEC: Spec = Spec {
         value(
             "interval",
             "push interval",
-            "Ask clients to push metrics at this interval in milliseconds; an empty value resets it.",
+            "The interval in milliseconds at which clients push metrics; an empty value resets it.",
         ),
         value(
             "match",
             "k1=v1,k2=v2",
-            "Ask only clients that match these selectors: client_id, client_instance_id, client_software_name, client_software_version, client_source_address, client_source_port.",
+            "Apply only to clients that match these selectors: client_id, client_instance_id, client_software_name, \
+             client_software_version, client_source_address, client_source_port.",
         ),
         value(
             "metrics",
             "m1,m2",
-            "Ask for metrics whose names begin with these prefixes.",
+            "Subscribe to metrics whose names start with these prefixes.",
         ),
     ],
 };

@@ -1,5 +1,5 @@
-//! `kafka-cluster`: shows a cluster's id, its endpoints and the API versions of its nodes, removes the registration of a node, and
-//! ends the migration from ZooKeeper.
+//! `kafka-cluster`: shows a cluster's id, endpoints and API versions, unregisters nodes, and finalizes the migration
+//! from ZooKeeper.
 
 use std::fmt::Write as _;
 
@@ -45,7 +45,7 @@ pub(crate) const TOOL: Tool = Tool {
         },
         Command {
             name: "unregister",
-            help: "Remove the registration of a broker that will not come back.",
+            help: "Unregister a broker that has been permanently removed.",
             args: &[
                 SERVER,
                 CONTROLLER,
@@ -56,7 +56,7 @@ pub(crate) const TOOL: Tool = Tool {
         },
         Command {
             name: "unregister-controller",
-            help: "Remove the registration of a controller that will not come back.",
+            help: "Unregister a controller that has been permanently removed.",
             args: &[
                 SERVER,
                 CONTROLLER,
@@ -85,7 +85,8 @@ pub(crate) const TOOL: Tool = Tool {
         },
         Command {
             name: "finalize-migration",
-            help: "After a migration from ZooKeeper: use what the old brokers can't read. The cluster can't go back to them then.",
+            help: "Finalize a migration from ZooKeeper. This enables features that ZooKeeper-mode brokers do not support, \
+             so the cluster can no longer be rolled back.",
             args: &[SERVER, CONFIG],
         },
     ],

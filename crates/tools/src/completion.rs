@@ -130,7 +130,11 @@ fn words(name: &str) -> Vec<Word> {
         }
         None => {
             words = vec![
-                flag("override", "key=value, which wins over the file.", true),
+                flag(
+                    "override",
+                    "Override a property of the file, key=value.",
+                    true,
+                ),
                 flag("version", "Print the version.", false),
             ];
         }
@@ -264,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn scripts_know_tools_and_flags() {
+    fn scripts_contain_tools_and_flags() {
         for shell in ["bash", "zsh", "fish"] {
             let text = script(shell).unwrap();
             assert!(NAMES.iter().all(|name| text.contains(name)), "{shell}");

@@ -1,4 +1,4 @@
-//! Makes a client from flags: property files, bootstrap addresses and a random seed.
+//! Creates a client from flags: property files, bootstrap addresses and a random seed.
 
 use std::collections::BTreeMap;
 use std::net::ToSocketAddrs;
@@ -52,7 +52,7 @@ pub fn of_subcommand(parsed: &Parsed) -> Result<Properties, String> {
     Ok(properties)
 }
 
-/// `key=value` arguments as Kafka's `parseKeyValueArgs` takes them: a key alone has the empty value.
+/// Parses `key=value` arguments like Kafka's `parseKeyValueArgs`: a key without `=` has an empty value.
 pub fn pairs(args: &[&str]) -> Properties {
     let given = args.iter().filter(|arg| !arg.is_empty());
     let pair = |arg: &&str| {
@@ -84,7 +84,7 @@ pub fn admin(properties: &Properties) -> Result<Client, Error> {
     Ok(Client::new(config, seed()).with_notice(warn))
 }
 
-/// Fails at once if no bootstrap address has a host name that exists, instead of retrying for a minute.
+/// Fails immediately if no bootstrap address resolves, instead of retrying for a minute.
 fn resolvable(config: &ClientConfig) -> Result<(), Error> {
     let found = |address: &Address| {
         (address.host.as_str(), address.port)
@@ -100,7 +100,7 @@ fn resolvable(config: &ClientConfig) -> Result<(), Error> {
         .map(|address| address.host.as_str())
         .collect();
     Err(Error::Config(format!(
-        "No resolvable bootstrap urls given in bootstrap.servers: {} is not known",
+        "No resolvable bootstrap urls given in bootstrap.servers: cannot resolve {}",
         hosts.join(", ")
     )))
 }
@@ -115,7 +115,7 @@ pub fn open(properties: &Properties) -> Result<Client, Stop> {
 pub fn warn(error: &Error) {
     static LAST: std::sync::Mutex<String> = std::sync::Mutex::new(String::new());
     let text = error.to_string();
-    let mut last = LAST.lock().expect("nothing panics with the lock");
+    let mut last = LAST.lock().expect("the lock is not poisoned");
     if *last != text {
         let shown = match error.code() {
             Some(ErrorCode::OffsetOutOfRange) => text.clone(),
@@ -126,7 +126,7 @@ pub fn warn(error: &Error) {
     }
 }
 
-/// A random seed of the operating system, from the hash keys of std.
+/// A random seed from the operating system, obtained through std's hash keys.
 pub fn seed() -> Prng {
     use std::hash::{BuildHasher, Hasher};
     Prng::new(

@@ -1,4 +1,4 @@
-//! `kafka-console-share-consumer`: records of a topic on standard output, read as a member of a share group.
+//! `kafka-console-share-consumer`: reads a topic as a member of a share group and prints its records.
 
 use std::time::Duration;
 
@@ -59,24 +59,24 @@ pub const SPEC: Spec = Spec {
         value(
             "max-messages",
             "num_messages",
-            "End after this number of records.",
+            "Exit after this number of records.",
         ),
         value(
             "timeout-ms",
             "timeout_ms",
-            "End when no record has arrived for this many milliseconds.",
+            "Exit if no record arrives for this many milliseconds.",
         ),
         switch(
             "reject",
-            "Reject each record, so that nobody in the group gets it again.",
+            "Reject each record, so that it is not redelivered to the group.",
         ),
         switch(
             "release",
-            "Release each record, so that the group gets it again.",
+            "Release each record, so that it is redelivered to the group.",
         ),
         switch(
             "reject-message-on-error",
-            "Reject a record that the formatter cannot print, and go on.",
+            "Reject records that the formatter cannot print, instead of exiting.",
         ),
         BOOTSTRAP_SERVER,
         value(
@@ -92,11 +92,12 @@ pub const SPEC: Spec = Spec {
         value(
             "group",
             "share group id",
-            "Read as a member of this share group; console-share-consumer by default. A new group begins at the end of the topic, unless its share.auto.offset.reset is earliest.",
+            "Read as a member of this share group; console-share-consumer by default. A new group starts at the \
+             latest offset unless its share.auto.offset.reset is earliest.",
         ),
         switch(
             "enable-systest-events",
-            "Print an event when the consumer has ended.",
+            "Print an event when the consumer has shut down.",
         ),
     ],
 };
@@ -111,7 +112,7 @@ pub fn main(args: Vec<String>) -> i32 {
     say::finish(&SPEC, run(&args))
 }
 
-/// Kafka's checks and warnings, in its order.
+/// Kafka's checks and warnings, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
     say::help_or_version(options)?;
     let usage = |message: String| Err(Stop::Usage(message));
@@ -177,12 +178,12 @@ fn properties(options: &Options) -> Result<Properties, Stop> {
     Ok(properties)
 }
 
-/// What is done with each record, and when to stop.
+/// How to handle each record, and when to stop.
 struct Plan {
     what: Acknowledge,
     rejects_errors: bool,
     messages: Option<u64>,
-    /// Without a record.
+    /// The maximum time without a record.
     timeout: Option<Duration>,
 }
 
@@ -244,7 +245,7 @@ async fn consume(consumer: &mut ShareConsumer, formatter: &Formatter, plan: &Pla
     let status = match ended {
         Ended::Enough => 0,
         Ended::Signal(number) => 128 + number,
-        Ended::Deaf => {
+        Ended::OutputClosed => {
             say::err("Unable to write to standard out, closing consumer.\n");
             0
         }
@@ -281,7 +282,7 @@ async fn next(
         if let Some(ended) = events.pending().await {
             return Err(ended);
         }
-        // Short turns, so that a signal is seen soon.
+        // Poll briefly, so that a signal is handled promptly.
         let polled = consumer.poll(Duration::from_millis(100)).await;
         let batch = polled.map_err(|error| Ended::Failed(say::with_exception(&error)))?;
         if !batch.is_empty() {
@@ -290,7 +291,7 @@ async fn next(
         if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             let waited = plan.timeout.unwrap_or_default().as_millis();
             return Err(Ended::Failed(format!(
-                "org.apache.kafka.common.errors.TimeoutException: no message came for {waited} ms"
+                "org.apache.kafka.common.errors.TimeoutException: no message was received for {waited} ms"
             )));
         }
     }
@@ -325,7 +326,7 @@ fn print(
             }
         }
     }
-    flush(&mut text).map_err(|_| Ended::Deaf)?;
+    flush(&mut text).map_err(|_| Ended::OutputClosed)?;
     for (delivery, what) in said {
         consumer.acknowledge(delivery, what);
     }

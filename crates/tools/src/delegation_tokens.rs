@@ -26,7 +26,7 @@ const fn given(name: &'static str, called: &'static str, help: &'static str) -> 
 }
 
 pub const SPEC: Spec = Spec {
-    about: "Makes, renews, ends and shows delegation tokens: passwords for a while, in somebody's name.",
+    about: "Creates, renews, expires and describes delegation tokens, which are temporary credentials for a principal.",
     flags: &[
         HELP,
         VERSION,
@@ -34,41 +34,46 @@ pub const SPEC: Spec = Spec {
         value(
             "command-config",
             "String",
-            "REQUIRED: read the client's properties from this file. Only who has logged in may ask for tokens.",
+            "REQUIRED: read the client's properties from this file. Token requests require an authenticated \
+             connection.",
         ),
         switch("create", "Make a token."),
-        switch("renew", "Let a token live on."),
-        switch("expire", "End a token, at once or later."),
-        switch("describe", "Show the tokens that one may see."),
+        switch("renew", "Renew a token."),
+        switch("expire", "Expire a token, immediately or after a period."),
+        switch(
+            "describe",
+            "Describe the tokens that you are authorized to see.",
+        ),
         given(
             "owner-principal",
             "String",
-            "With --create, make the token for this principal, as User:name; with --describe, show the tokens that it has or may renew. Repeatable.",
+            "With --create, the token's owner, as User:name; with --describe, show the tokens that this principal \
+             owns or may renew. Repeatable.",
         ),
         given(
             "renewer-principal",
             "String",
-            "With --create, let this principal renew the token, too. Repeatable.",
+            "With --create, also allow this principal to renew the token. Repeatable.",
         ),
         value(
             "max-life-time-period",
             "Long",
-            "With --create, end the token after so many milliseconds at the latest; -1 for the longest life that the brokers allow.",
+            "With --create, the token's maximum lifetime in milliseconds; -1 uses the brokers' maximum.",
         ),
         value(
             "renew-time-period",
             "Long",
-            "With --renew, let it live on for so many milliseconds; -1 for what the brokers' configuration says.",
+            "With --renew, the renewal period in milliseconds; -1 uses the brokers' default.",
         ),
         value(
             "expiry-time-period",
             "Long",
-            "With --expire, end it after so many milliseconds; -1 for at once.",
+            "With --expire, expire the token after this many milliseconds; -1 expires it immediately.",
         ),
         given(
             "hmac",
             "String",
-            "The token's HMAC, as --create has shown it.",
+            "The token's HMAC, as printed by --create.",
         ),
     ],
 };
@@ -158,7 +163,7 @@ impl Work {
             return Ok(Work::Describe { owners });
         }
         let hmac = BASE64_STANDARD.decode(options.value("hmac")?.unwrap_or_default());
-        let hmac = hmac.map_err(|error| format!("--hmac is no Base64: {error}"))?;
+        let hmac = hmac.map_err(|error| format!("--hmac is not valid Base64: {error}"))?;
         let hmac = Bytes::from(hmac);
         Ok(match options.has("renew") {
             true => Work::Renew {

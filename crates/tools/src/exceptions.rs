@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exceptions_are_named_as_kafkas() {
+    fn exception_names_match_kafka() {
         let name = |code| exception(code).rsplit('.').next().unwrap().to_string();
         assert_eq!(name(ErrorCode::GroupIdNotFound), "GroupIdNotFoundException");
         assert_eq!(name(ErrorCode::NonEmptyGroup), "GroupNotEmptyException");

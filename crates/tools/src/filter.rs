@@ -2,8 +2,8 @@
 
 use regex_lite::Regex;
 
-/// A regular expression that has to match the whole name. A comma separates alternatives, and blanks and quotes around it are dropped, as in Kafka's
-/// `TopicFilter`. Java's syntax beyond what both engines share (look-around, back references) is refused.
+/// A regular expression that must match the whole name. As in Kafka's `TopicFilter`, commas separate alternatives, and
+/// spaces and surrounding quotes are removed. Java-only syntax (look-around, backreferences) is rejected.
 #[derive(Clone, Debug)]
 pub struct NameFilter(Regex);
 
@@ -22,7 +22,7 @@ impl NameFilter {
     }
 }
 
-/// Kafka's own topics.
+/// Whether this is one of Kafka's internal topics.
 pub fn is_internal(topic: &str) -> bool {
     matches!(
         topic,

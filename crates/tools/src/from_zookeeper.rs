@@ -1,7 +1,7 @@
-//! `kafka-storage format --from-zookeeper`: takes over a cluster that kept its metadata in a ZooKeeper.
+//! `kafka-storage format --from-zookeeper`: migrates a cluster whose metadata is in ZooKeeper.
 //!
-//! With the old brokers' own properties file it does what the first start of Milena would do. With a file for KRaft it formats the
-//! directories for any Apache Kafka 4.
+//! With an old broker's properties file, it does what Milena's first start would do. With a KRaft properties file, it
+//! formats the directories for any Apache Kafka 4.
 
 use std::path::Path;
 
@@ -22,7 +22,7 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     let named = ZooKeeperStart::named(&properties).map_err(|error| error.to_string())?;
     let Some((mut start, _)) = named else {
         return Err(format!(
-            "--from-zookeeper needs the key zookeeper.connect, which {path} lacks"
+            "--from-zookeeper requires zookeeper.connect, which is not set in {path}"
         ));
     };
     settings::look_beside(Path::new(path), &mut start);
@@ -53,7 +53,7 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     if is_old_file {
         cluster.enter()?;
         out(format_args!(
-            "Taken over. Start the node: kafka-server-start.sh {path}\n"
+            "Migrated. Start the node: kafka-server-start.sh {path}\n"
         ));
         return Ok(0);
     }
@@ -63,12 +63,13 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
 fn tell_port(cluster: &dyn OldCluster) {
     let (port, wanted) = cluster.controller_port();
     out(format_args!(
-        "Port of this node's controller, which the other nodes have to reach: {port}. Another one: zookeeper.controller.port in the \
-         properties file\n"
+        "This node's controller port, which the other nodes must be able to reach: {port}. To change it, set \
+         zookeeper.controller.port in the properties file\n"
     ));
     if port != wanted {
         out(format_args!(
-            "Port {wanted} would be taken if it were free. If a broker of this machine has it, add zookeeper.controller.port={port}\n"
+            "The default port {wanted} is in use. If a broker on this machine is using it, add \
+             zookeeper.controller.port={port}\n"
         ));
     }
 }
@@ -83,9 +84,9 @@ fn by_hand(
         out(format_args!("{line}\n"));
     }
     out(
-        "Format every node of the cluster in this way, and start them all. When all replicas are in sync, Milena turns eligible leader \
-         replicas on. With Apache Kafka do it by hand:\n  kafka-features.sh --bootstrap-server HOST:PORT upgrade --feature \
-         eligible.leader.replicas.version=1\n"
+        "Format every node of the cluster in this way, then start them all. Once all replicas are in sync, Milena \
+         enables eligible leader replicas. With Apache Kafka, enable them manually:\n  kafka-features.sh \
+         --bootstrap-server HOST:PORT upgrade --feature eligible.leader.replicas.version=1\n"
             .to_owned(),
     );
     Ok(0)
@@ -94,17 +95,17 @@ fn by_hand(
 fn tell(look: &Look, connect: &str) {
     let found: &TakenOver = &look.found;
     out(format_args!(
-        "Apache Kafka cluster {} in {connect}: {}\nTaken over: {}\n",
+        "Apache Kafka cluster {} in {connect}: {}\nMigrated: {}\n",
         found.cluster_id,
         found.size(),
         found.counts()
     ));
     for line in found.left_out.lines() {
-        out(format_args!("Not taken: {line}\n"));
+        out(format_args!("Not migrated: {line}\n"));
     }
     for (id, address) in &look.running {
         out(format_args!(
-            "Broker {id} at {address} still runs: stop it before the cluster is taken over\n"
+            "Broker {id} at {address} is still running: stop it before you migrate the cluster\n"
         ));
     }
 }

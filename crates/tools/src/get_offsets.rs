@@ -24,7 +24,9 @@ pub const SPEC: Spec = Spec {
         value(
             "topic-partitions",
             "topic1:1,topic2:0-3,topic3,topic4:5-,topic5:-3",
-            "Show only the partitions in this list of TOPIC:PARTITIONS. TOPIC is a regular expression; left out, it matches every topic. PARTITIONS is a number, a range without its end (0-3 is 0,1,2), or a range that is open at one side (5- or -3); left out, it means all partitions.",
+            "Show only the partitions in this list of TOPIC:PARTITIONS. TOPIC is a regular expression; if omitted, \
+             it matches every topic. PARTITIONS is a number, a range with an exclusive end (0-3 is 0,1,2), or an \
+             open range (5- or -3); if omitted, it matches all partitions.",
         ),
         value(
             "topic",
@@ -35,11 +37,12 @@ pub const SPEC: Spec = Spec {
         value(
             "time",
             "<timestamp> / -1 or latest / -2 or earliest / -3 or max-timestamp / -4 or earliest-local / -5 or latest-tiered / -6 or earliest-pending-upload",
-            "Show the offset of the first record at or after this time in milliseconds since 1970, or the offset that one of these words names. A partition without such a record has no line.",
+            "Show the offset of the first record at or after this timestamp (milliseconds since the epoch), or the \
+             offset selected by one of these keywords. Partitions without such a record are omitted.",
         )
         .or("latest"),
         value("command-config", "config file", "Read the client's properties from this file."),
-        switch("exclude-internal-topics", "Leave out Kafka's internal topics."),
+        switch("exclude-internal-topics", "Exclude Kafka's internal topics."),
     ],
 };
 
@@ -80,7 +83,7 @@ pub fn time(text: &str) -> Result<i64, String> {
 /// The topics and partitions to show.
 #[derive(Debug)]
 pub enum PartitionSelection {
-    /// The partitions that match one of these rules: a pattern for the topic, and a range of partitions without its end.
+    /// The partitions that match one of these rules: a topic pattern and a half-open partition range.
     Rules(Vec<(NameFilter, i32, i32)>),
     /// Names, and partitions (empty: all).
     Set(NameFilter, BTreeSet<i32>),
@@ -125,7 +128,7 @@ impl PartitionSelection {
     }
 }
 
-/// `5`, `0-3`, `5-`, `-3` or nothing, as a range without its end.
+/// Parses `5`, `0-3`, `5-`, `-3` or an empty string as a half-open range.
 fn range(text: &str) -> Option<(i32, i32)> {
     let number = |text: &str, or: i32| match text {
         "" => Some(or),

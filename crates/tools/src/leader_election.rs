@@ -17,7 +17,7 @@ const LOGGER_TIMEOUT: &str = "Timeout waiting for election results";
 const FAILED: &str = "org.apache.kafka.tools.AdminCommandFailedException";
 
 pub const SPEC: Spec = Spec {
-    about: "Elects leaders of partitions: preferred replicas, or unclean ones where a partition has no leader.",
+    about: "Triggers a preferred or unclean leader election for partitions.",
     flags: &[
         HELP,
         VERSION,
@@ -290,7 +290,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_name_partitions() {
+    fn partitions_are_parsed_from_the_file() {
         let text = r#"{"partitions":[{"topic":"a","partition":1},{"topic":"a","partition":0}]}"#;
         let named: Vec<_> = parse(text).unwrap().into_iter().collect();
         assert_eq!(named, [("a".to_owned(), 0), ("a".to_owned(), 1)]);

@@ -1,8 +1,8 @@
-//! `tools` has Kafka's command-line tools, with the same names, flags, tables, output streams and exit
-//! statuses. The help texts are our own. Each tool has its own file.
+//! Kafka's command-line tools, with the same names, flags, tables, output streams and exit statuses. Only the help
+//! texts differ. Each tool has its own module.
 //!
-//! They use `client` for requests to a cluster, and the crates with the file formats for files. Nothing here
-//! decides what a record or a request means. Start at [`run`].
+//! The tools use `client` for requests to a cluster, and the file format crates to read files. This crate does not
+//! define the meaning of any record or request. Start at [`run`].
 #![forbid(unsafe_code)]
 
 mod acls;
@@ -65,7 +65,7 @@ type Tool = fn(Vec<String>, FindOldCluster) -> i32;
 
 macro_rules! tools {
     ($($name:literal => $main:path $(, with $find:ident)?;)*) => {
-        /// The names that [`run`] knows: those of the scripts in `bin/`, without `.sh`.
+        /// The names that [`run`] accepts: those of the scripts in `bin/`, without `.sh`.
         pub const NAMES: &[&str] = &[$($name),*];
         const MAINS: &[Tool] = &[$(|args, _find| {
             $(let $find = _find;)?
@@ -112,8 +112,8 @@ tools! {
     "kafka-verifiable-share-consumer" => perf::verifiable_share_consumer::main;
 }
 
-/// Runs a tool to its end and returns its exit status. The name is one of [`NAMES`], with or without `.sh`. `find` is
-/// how `kafka-storage` reaches a ZooKeeper.
+/// Runs a tool and returns its exit status. The name is one of [`NAMES`], with or without `.sh`. `kafka-storage` uses
+/// `find` to connect to ZooKeeper.
 pub fn run(name: &str, args: Vec<OsString>, find: FindOldCluster) -> i32 {
     let name = name.strip_suffix(".sh").unwrap_or(name);
     let Some(at) = NAMES.iter().position(|known| *known == name) else {
@@ -127,7 +127,7 @@ pub fn run(name: &str, args: Vec<OsString>, find: FindOldCluster) -> i32 {
         .into_iter()
         .map(|arg| arg.to_string_lossy().into_owned());
     let args: Vec<String> = args.collect();
-    // All tools have this flag here. Half of Kafka's tools lack it.
+    // Every tool supports this flag, although half of Kafka's tools do not.
     if args == ["--version"] {
         say::out(format_args!("{}\n", version()));
         return 0;

@@ -14,7 +14,7 @@ use crate::options::{HELP, Options, Spec, VERSION, switch, value};
 use crate::say::{self, Stop, out};
 
 pub const SPEC: Spec = Spec {
-    about: "Shows the log directories of brokers and what each partition takes there.",
+    about: "Shows the log directories of brokers and the size of each partition in them.",
     flags: &[
         HELP,
         VERSION,

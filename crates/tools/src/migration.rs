@@ -1,4 +1,5 @@
-//! `kafka-cluster finalize-migration`: ends the migration from ZooKeeper. After it, the cluster can't go back.
+//! `kafka-cluster finalize-migration`: finalizes the migration from ZooKeeper. Afterwards, the cluster cannot be rolled
+//! back.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use milena_storage::takeover::unfinished;
 use crate::configs::resources;
 use crate::say::out;
 
-/// Features that stay at level 0 until then, for the old brokers.
+/// Features that stay at level 0 until finalization, because ZooKeeper-mode brokers do not support them.
 const FEATURES: [&str; 5] = [
     GROUP_VERSION,
     TRANSACTION_VERSION,
@@ -24,7 +25,7 @@ const FEATURES: [&str; 5] = [
     ELR_VERSION,
 ];
 const UPGRADE: i8 = 1;
-/// A broker may not know yet that the migration is final.
+/// Retries are needed because a broker may not have applied the finalization yet.
 const TRIES_MAX: usize = 50;
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -32,11 +33,14 @@ pub async fn finalize(mut client: Client) -> Result<(), Error> {
     let (kind, name) = (ConfigResource::BROKER, "");
     let known = resources::describe(&mut client, kind, name).await?;
     if !known.iter().any(|config| *config.name == *unfinished::KEY) {
-        out("There is nothing to finalize: no migration from ZooKeeper is open.\n".to_owned());
+        out(
+            "There is nothing to finalize: no migration from ZooKeeper is in progress.\n"
+                .to_owned(),
+        );
         return Ok(());
     }
     resources::alter(&mut client, kind, name, [], [unfinished::KEY]).await?;
-    out("The migration from ZooKeeper is final.\n".to_owned());
+    out("The migration from ZooKeeper was finalized.\n".to_owned());
     for name in FEATURES {
         raise(&mut client, name).await?;
     }
@@ -79,7 +83,8 @@ async fn raise(client: &mut Client, name: &'static str) -> Result<(), Error> {
             }
             Err(error) => {
                 out(format!(
-                    "{name} stays as it is: {error}. Upgrade it later: kafka-features.sh upgrade --feature {name}={level}\n"
+                    "{name} was not upgraded: {error}. Upgrade it later: kafka-features.sh upgrade --feature \
+                     {name}={level}\n"
                 ));
                 return Ok(());
             }

@@ -30,8 +30,8 @@ fn version_min(time: i64) -> i16 {
     }
 }
 
-/// Fails if the metadata does not have a partition. A request to its leader would be
-/// retried until the client's time limit.
+/// Fails if the partition is not in the metadata. Otherwise, a request to its leader would be retried until the
+/// client's timeout.
 pub fn check_exists(client: &Client, (topic, partition): &TopicPartition) -> Result<(), Error> {
     let known = client.topic(topic).map(|topic| &topic.partitions);
     let why = match known.filter(|partitions| !partitions.is_empty()) {
@@ -46,7 +46,7 @@ pub fn check_exists(client: &Client, (topic, partition): &TopicPartition) -> Res
     Err(Error::refused(code, Some(&why)))
 }
 
-/// Asks the leaders. Errors that may pass are retried until the client's time limit.
+/// Queries the leaders. Retriable errors are retried until the client's timeout.
 pub async fn look_up(
     client: &mut Client,
     asked: &BTreeMap<TopicPartition, i64>,
@@ -64,7 +64,7 @@ pub async fn look_up(
     Ok(found)
 }
 
-/// Asks once. An error means that some partitions have to be asked again. `found` gets the results of the others.
+/// Makes one attempt. An error means that some partitions must be retried. `found` receives the results of the others.
 async fn ask(
     client: &mut Client,
     asked: &BTreeMap<&TopicPartition, i64>,
@@ -114,7 +114,7 @@ fn leader(client: &Client, (topic, partition): &TopicPartition) -> Result<i32, E
     Ok(client.leader(topic, *partition)?.node)
 }
 
-/// Asks one broker. Returns an error that may pass, if there was one.
+/// Queries one broker. Returns a retriable error, if there was one.
 async fn ask_one(
     client: &mut Client,
     leader: i32,

@@ -136,7 +136,8 @@ impl Spec {
         let unknown = format!("{name} is not a recognized option");
         match name == "zookeeper" && self.flag("bootstrap-server").is_some() {
             true => format!(
-                "{unknown}: tools ask a broker. Give its address by --bootstrap-server, as in --bootstrap-server localhost:9092"
+                "{unknown}: the tools connect to a broker. Use --bootstrap-server, for example --bootstrap-server \
+                 localhost:9092"
             ),
             false => unknown,
         }
@@ -216,7 +217,7 @@ impl Options {
     }
 
     pub fn has(&self, name: &str) -> bool {
-        debug_assert!(self.spec.flag(name).is_some(), "{name} is no flag");
+        debug_assert!(self.spec.flag(name).is_some(), "{name} is not an option");
         self.given.contains_key(name)
     }
 

@@ -103,7 +103,7 @@ fn line(what: &str, done: &Done, since: Duration) -> String {
 }
 
 fn show(line: &str) {
-    let mut drawn = DRAWN.lock().expect("nothing panics with the lock");
+    let mut drawn = DRAWN.lock().expect("the lock is not poisoned");
     *drawn = true;
     let mut stderr = std::io::stderr();
     let _ = write!(stderr, "\r\x1b[K{line}").and_then(|()| stderr.flush());
@@ -111,7 +111,7 @@ fn show(line: &str) {
 
 /// Removes the line, before other output.
 pub fn hide() {
-    let mut drawn = DRAWN.lock().expect("nothing panics with the lock");
+    let mut drawn = DRAWN.lock().expect("the lock is not poisoned");
     if std::mem::take(&mut *drawn) {
         let mut stderr = std::io::stderr();
         let _ = write!(stderr, "\r\x1b[K").and_then(|()| stderr.flush());
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_how_much_is_done() {
+    fn the_line_shows_the_progress() {
         let done = Done::default();
         let after = Duration::from_millis(2300);
         assert_eq!(line("Waiting", &done, after), "Waiting for 2 s");

@@ -22,7 +22,7 @@ const DEBUGGING_CONSUMER: i32 = -2;
 const REPLICA_STATE_VERSION: i16 = 15;
 
 pub const SPEC: Spec = Spec {
-    about: "Compares the replicas of partitions, over and over, until the tool is stopped.",
+    about: "Continuously verifies that the replicas of partitions contain the same data.",
     flags: &[
         HELP,
         VERSION,
@@ -52,7 +52,8 @@ pub const SPEC: Spec = Spec {
         value(
             "time",
             "timestamp/-1(latest)/-2(earliest)",
-            "Begin at this time in milliseconds since 1970, at the latest offset (-1) or at the earliest (-2).",
+            "Start at this timestamp (milliseconds since the epoch), at the latest offset (-1) or at the earliest \
+             (-2).",
         )
         .or("-1"),
         value("report-interval-ms", "ms", "Print a line after each interval of this many milliseconds.").or("30000"),
@@ -385,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_agree_up_to_what_all_have() {
+    fn replicas_are_compared_up_to_their_common_offset() {
         let one = answer(10, &[(3, 7), (6, 8), (9, 9)]);
         let behind = answer(7, &[(3, 7), (6, 8), (9, 9)]);
         let both = BTreeMap::from([(1, one.clone()), (2, behind)]);
@@ -395,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_is_told() {
+    fn differences_are_reported() {
         let one = answer(10, &[(3, 7), (6, 8)]);
         let changed = BTreeMap::from([(1, one.clone()), (2, answer(10, &[(3, 1), (6, 8)]))]);
         let (next, complaints) = agree(&changed);

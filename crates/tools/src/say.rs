@@ -13,7 +13,7 @@ use crate::exceptions::exception;
 use crate::options::{Options, Spec};
 use crate::progress;
 
-/// Why a tool ends early.
+/// Why a tool exits early.
 #[derive(Debug)]
 pub enum Stop {
     /// As Kafka's `printUsageAndExit`: a message and the help on stderr, status 1.
@@ -30,7 +30,7 @@ impl From<String> for Stop {
     }
 }
 
-/// Prints why a tool has ended, and returns the exit status.
+/// Prints why a tool has stopped, and returns the exit status.
 pub fn finish(spec: &Spec, ended: Result<i32, Stop>) -> i32 {
     match ended {
         Ok(status) | Err(Stop::Status(status)) => status,
@@ -91,7 +91,7 @@ fn command_of(scripts: Option<String>, program: &str, tool: &str) -> String {
     }
 }
 
-/// Writes to stdout. If its reader has ended, the tool ends silently, as is usual in a pipeline.
+/// Writes to stdout. If the pipe is closed, the tool exits silently, as is usual in a pipeline.
 pub fn out(text: impl Display) {
     let mut stdout = std::io::stdout().lock();
     if stdout.is_terminal() {
@@ -105,7 +105,7 @@ pub fn out(text: impl Display) {
     }
 }
 
-/// Notices that the reader of standard output has ended, even if nothing is written.
+/// Detects that standard output was closed by its reader, even if nothing is written.
 pub struct Reader(Option<Sender>);
 
 impl Reader {
@@ -118,7 +118,7 @@ impl Reader {
         Reader(stdout.ok())
     }
 
-    /// Completes when the reader has ended.
+    /// Completes when the reader has closed the pipe.
     pub async fn gone(&self) {
         match &self.0 {
             Some(stdout) => drop(stdout.ready(Interest::ERROR).await),
@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hint_names_a_command_that_works_here() {
+    fn a_hint_uses_the_command_form_that_started_the_tool() {
         let of = |scripts: Option<&str>, program| {
             command_of(scripts.map(str::to_owned), program, "kafka-topics")
         };
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn dates_are_the_calendars() {
+    fn timestamps_are_formatted_as_calendar_dates() {
         assert_eq!(timestamp(0), "1970-01-01 00:00:00,000");
         assert_eq!(timestamp(951_782_400_123), "2000-02-29 00:00:00,123");
         assert_eq!(timestamp(1_795_402_847_729), "2026-11-23 03:00:47,729");

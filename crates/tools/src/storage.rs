@@ -23,7 +23,7 @@ use crate::subcommands::{Arg, Command, Parsed, Tool, arg};
 const CONFIG: Arg = arg(
     "config",
     'c',
-    "Read the log directories from this properties file of the server.",
+    "Read the log directories from this server properties file.",
 )
 .required();
 
@@ -47,19 +47,23 @@ pub(crate) const TOOL: Tool = Tool {
                 arg("ignore-formatted", 'g', "Skip directories that are already formatted.").switch(),
                 arg("release-version", 'r', "Set the features of the new cluster to the levels of this release (3.9) or metadata.version (3.9-IV0)."),
                 arg("feature", 'f', "Set a feature of the new cluster to this level, name=level; may be repeated."),
-                arg("standalone", 's', "Begin with this controller as the only voter of the quorum.").switch().one_of(1),
-                arg("no-initial-controllers", 'N', "Begin without voters: this controller joins a quorum that exists.").switch().one_of(1),
-                arg("initial-controllers", 'I', "Begin with these controllers as the voters, id@host:port:directory-id, separated by commas. Give the same list on all of them.").one_of(1),
-                arg("from-zookeeper", ' ', "Take over the cluster of Apache Kafka 1.0 to 3.9 whose metadata is in the ZooKeeper that the properties file names, with the logs in the directories.").long_only().switch(),
-                arg("dry-run", ' ', "With --from-zookeeper: show what would be taken over, and change nothing.").long_only().switch(),
+                arg("standalone", 's', "Bootstrap the quorum with this controller as its only voter.").switch().one_of(1),
+                arg("no-initial-controllers", 'N', "Format without initial voters: this controller joins an existing quorum.").switch().one_of(1),
+                arg("initial-controllers", 'I', "Bootstrap the quorum with these voters, id@host:port:directory-id, separated by commas. Use the \
+                 same list on all of them.").one_of(1),
+                arg("from-zookeeper", ' ', "Migrate a ZooKeeper-mode cluster of Apache Kafka 1.0 to 3.9. Reads the metadata from \
+                 zookeeper.connect and keeps the logs in the log directories.").long_only().switch(),
+                arg("dry-run", ' ', "With --from-zookeeper, show what would be migrated without changing anything.").long_only().switch(),
             ],
         },
         Command {
             name: "back-to-zookeeper",
-            help: "Give the directories of a stopped node to its old broker again, before the migration from ZooKeeper is final.",
+            help: "Roll back a stopped node's log directories to ZooKeeper mode. This is possible until the migration is \
+             finalized.",
             args: &[
                 CONFIG,
-                arg("last", ' ', "Let the old brokers lead, although other nodes have not gone back. Those must never start again.").long_only().switch(),
+                arg("last", ' ', "Complete the rollback even though other nodes have not been rolled back. Those nodes must never be \
+                 started again.").long_only().switch(),
             ],
         },
         Command {
@@ -69,7 +73,7 @@ pub(crate) const TOOL: Tool = Tool {
         },
         Command {
             name: "feature-dependencies",
-            help: "Show which levels of other features a feature level needs.",
+            help: "Show the dependencies of a feature level.",
             args: &[arg("feature", 'f', "name=level; may be repeated.").required()],
         },
         Command {
@@ -174,7 +178,7 @@ fn config(parsed: &Parsed) -> Result<NodeConfig, String> {
 
 fn format_command(parsed: &Parsed) -> Result<i32, String> {
     if parsed.has("dry-run") {
-        return Err("--dry-run goes with --from-zookeeper".into());
+        return Err("--dry-run requires --from-zookeeper".into());
     }
     let config = config(parsed)?;
     let request = request(parsed, &config)?;
@@ -197,7 +201,7 @@ fn format_command(parsed: &Parsed) -> Result<i32, String> {
     Ok(0)
 }
 
-/// What the flags and the properties file ask for.
+/// Builds the format request from the flags and the properties file.
 pub(crate) fn request(parsed: &Parsed, config: &NodeConfig) -> Result<FormatRequest, String> {
     let cluster_id = parsed.value("cluster-id").unwrap_or_default();
     let mut request = FormatRequest::new(config, cluster_id);
@@ -224,7 +228,7 @@ pub(crate) fn request(parsed: &Parsed, config: &NodeConfig) -> Result<FormatRequ
     Ok(request)
 }
 
-/// Whose the directories are.
+/// The id of the node that the directories belong to.
 pub(crate) fn known_node(request: &FormatRequest) -> Result<Option<BrokerId>, String> {
     for dir in request.log_dirs.iter().chain([&request.metadata_dir]) {
         if let Some(meta) = read(&dir.join(meta_properties::FILE))? {
@@ -245,7 +249,7 @@ fn info(parsed: &Parsed) -> Result<i32, String> {
     Ok(i32::from(problems))
 }
 
-/// Describes the directories, and says whether they have a problem.
+/// Describes the directories, and returns whether they have a problem.
 fn look(directories: &[PathBuf]) -> (String, bool) {
     let (mut found, mut problems) = (Vec::new(), Vec::new());
     let mut first: Option<MetaProperties> = None;
@@ -344,7 +348,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_are_told_as_kafka_tells_them() {
+    fn feature_levels_are_printed_as_in_kafka() {
         let old = version_mapping(Some("4.0")).unwrap();
         assert!(
             old.starts_with("metadata.version=25 (4.0)\nkraft.version=1\ntransaction.version=2\n")

@@ -34,7 +34,7 @@ pub const SPEC: Spec = Spec {
         value(
             "input-topics",
             "list",
-            "Reset the offsets of these topics, which the application reads, to the earliest or to what another flag says; commas separate them.",
+            "Reset the offsets of these comma-separated input topics, by default to the earliest offset.",
         ),
         value(
             "intermediate-topics",
@@ -55,7 +55,7 @@ pub const SPEC: Spec = Spec {
         value(
             "by-duration",
             "String",
-            "Reset input topics to the offsets of this long ago, PnDTnHnMnS.",
+            "Reset input topics to the offsets at this duration before now, PnDTnHnMnS.",
         ),
         switch("to-earliest", "Reset input topics to the earliest offset."),
         switch("to-latest", "Reset input topics to the latest offset."),
@@ -159,7 +159,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         // This comes before the offsets are set, since that creates the group.
         let groups = collect::list_all(&mut client).await.map_err(refused)?;
         let groups: Vec<String> = groups.into_iter().map(|group| group.id).collect();
-        see_to_members(&mut client, group, options.has("force")).await?;
+        ensure_no_members(&mut client, group, options.has("force")).await?;
         let answer = client.metadata("listTopics", None).await.map_err(refused)?;
         let names = answer.topics.iter().filter_map(|topic| topic.name.as_ref());
         let there: BTreeSet<Str> = names.map(Str::detached).collect();
@@ -175,7 +175,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
 }
 
 /// Fails if the group has members, or removes them (`force`).
-async fn see_to_members(client: &mut Client, group: &str, force: bool) -> Result<(), Stop> {
+async fn ensure_no_members(client: &mut Client, group: &str, force: bool) -> Result<(), Stop> {
     let members = match collect::describe(client, group).await {
         Ok(described) => described.members,
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => return Ok(()),
@@ -348,7 +348,7 @@ async fn plan_of(
     for tp in partitions {
         let (start, end) = (starts[tp], ends[tp]);
         let Some(&offset) = wanted.get(tp) else {
-            let text = format!("the file does not name {}-{}", tp.0, tp.1);
+            let text = format!("the file has no entry for {}-{}", tp.0, tp.1);
             return Err(failed(text));
         };
         let (bound, how) = match offset {
@@ -384,7 +384,7 @@ async fn at(
     Ok(plan)
 }
 
-/// Whether Streams makes topics with such a name for an application.
+/// Whether the name matches those of an application's internal topics.
 pub fn is_internal(name: &str, application: &str) -> bool {
     let ends = [
         "-changelog",
@@ -492,7 +492,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn internal_topics_are_known_by_their_names() {
+    fn internal_topics_are_recognized_by_name() {
         let internal = |name| is_internal(name, "app");
         assert!(internal("app-counts-changelog") && internal("app-by-key-repartition"));
         assert!(internal(
@@ -504,7 +504,7 @@ mod tests {
         assert!(!internal("app-orders") && !internal("application-counts-changelog"));
     }
     #[test]
-    fn a_topic_is_of_the_longest_group_that_it_fits() {
+    fn a_topic_belongs_to_the_longest_matching_group() {
         let topics = ["shop-count-changelog", "shop-v2-count-changelog"].map(Str::copy);
         let groups = ["shop", "shop-v2", "shop-v"].map(String::from);
         let others = of_longer_names(&topics, "shop", &groups);

@@ -13,7 +13,7 @@ pub struct Arg {
     pub short: Option<char>,
     pub takes_value: bool,
     pub required: bool,
-    /// A flag beside which this one is not required.
+    /// If this other flag is given, this one is not required.
     pub unless: Option<&'static str>,
     /// Only one flag with the same number can be given. If they are required, one has to be given.
     pub group: Option<u8>,
@@ -105,7 +105,7 @@ pub struct Command {
     pub args: &'static [Arg],
 }
 
-/// A tool of subcommands.
+/// A tool with subcommands.
 #[derive(Clone, Copy, Debug)]
 pub struct Tool {
     pub name: &'static str,
@@ -152,7 +152,7 @@ pub(crate) fn status(done: Result<i32, String>) -> i32 {
 /// Why a command line is not executed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// `--help` was asked for: the text.
+    /// The text for `--help`.
     Help(String),
     /// The text for standard error.
     Wrong(String),
@@ -209,7 +209,7 @@ impl Tool {
         command.map_or(self.globals, |command| command.args)
     }
 
-    /// Parses flags. Without a subcommand, it stops at the first word that is no flag.
+    /// Parses flags. Without a subcommand, it stops at the first argument that is not a flag.
     fn take(
         &self,
         command: Option<&Command>,
@@ -249,7 +249,7 @@ impl Tool {
         Ok(())
     }
 
-    /// Flags of one number, in the order of the table.
+    /// The groups of mutually exclusive flags, in table order.
     fn groups(&self, command: Option<&Command>) -> BTreeMap<u8, Vec<&'static Arg>> {
         let mut groups: BTreeMap<u8, Vec<&Arg>> = BTreeMap::new();
         for arg in self.known(command) {
@@ -260,7 +260,7 @@ impl Tool {
         groups
     }
 
-    /// At most one of a group.
+    /// Checks that at most one flag of each group is given.
     fn check_groups(&self, command: Option<&Command>, parsed: &Parsed) -> Result<(), Refused> {
         for args in self.groups(command).values() {
             let given: Vec<&&Arg> = args.iter().filter(|arg| parsed.has(arg.name)).collect();

@@ -172,7 +172,7 @@ fn offset_resets() {
     });
 }
 
-/// A line is a plan's file, or `topics …` with one of topics; the answer is what is understood.
+/// Each line is a plan file, or `topics …` with a topics file. The output is the parsed result.
 #[test]
 fn reassignment_plans() {
     check("reassignment_plans.txt", |line| {
@@ -188,7 +188,7 @@ fn reassignment_plans() {
     });
 }
 
-/// `reader key=value …` sets the reader up, everything else is a line that it reads; `\t` stands for a tab.
+/// `reader key=value …` configures the reader; every other line is input for it. `\t` means a tab.
 #[test]
 fn lines_become_records() {
     let mut reader = None;
@@ -218,7 +218,8 @@ fn lines_become_records() {
     });
 }
 
-/// `--add-config` and what is said of the keys of a kind of entity: `clients k=v` or `add k=v`; `scram …` a credential.
+/// Parses `--add-config` and checks the keys for an entity type: `clients k=v` or `add k=v`. `scram …` parses a
+/// credential.
 #[test]
 fn config_pairs() {
     check("config_pairs.txt", |line| {
@@ -339,7 +340,7 @@ fn group_tables() {
     });
 }
 
-/// Partition 0 is well, 1 lacks a replica, 2 has no leader, 3 is led by a broker that is gone, 4 is being moved.
+/// Partition 0 is healthy, 1 is under-replicated, 2 has no leader, 3 has an offline leader, and 4 is being reassigned.
 fn topics() -> Vec<Topic> {
     let partition = |index, leader, replicas: &[i32], isr: &[i32]| Partition {
         index,
@@ -393,7 +394,8 @@ fn topic_reports() {
     });
 }
 
-/// `wanted FLAGS` shows which partitions of two topics are meant, `time WORD` a time, `delete JSON` offsets.
+/// `wanted FLAGS` shows the selected partitions of two topics, `time WORD` parses a time, and `delete JSON` parses
+/// offsets.
 #[test]
 fn partitions_and_offsets() {
     check("partitions.txt", |line| {
@@ -525,7 +527,7 @@ fn api_versions() -> ApiVersionsResponse {
     }
 }
 
-/// What an update asks for, and both lines that may be said of its features.
+/// The levels that an update requests, and the success and failure lines of each feature.
 fn update(words: &[String]) -> String {
     let mut args = vec!["--bootstrap-server".to_string(), "h:1".to_string()];
     args.extend_from_slice(words);

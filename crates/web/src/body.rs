@@ -162,7 +162,7 @@ impl HttpBody for Body {
             Some(Piece::Bytes(bytes)) => Some(Ok(Frame::data(bytes))),
             Some(Piece::End) => None,
             Some(Piece::Failed(error)) => Some(Err(error)),
-            None => Some(Err(io::Error::other("the page broke off"))),
+            None => Some(Err(io::Error::other("the response body was aborted"))),
         })
     }
 

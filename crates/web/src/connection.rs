@@ -130,16 +130,15 @@ fn refuse(request: &hyper::Request<Incoming>, way: Way, options: &Options) -> Op
         (None, Some(header)) => header.to_str().unwrap_or_default(),
         // Browsers always send one.
         (None, None) if way != Way::ToTls => return None,
-        (None, None) => return Some(Response::text(400, "This port wants https://.")),
+        (None, None) => return Some(Response::text(400, "This port requires https://.")),
     };
     if (options.checks_host)(uri.path()) && !hosts::is_known(host, &options.hosts) {
-        let why =
-            "This name is not known here as one of this machine's. Its address or localhost works.";
+        let why = "This host name is not allowed. Use the machine's IP address or localhost.";
         return Some(Response::text(421, why));
     }
     let page = uri.path_and_query().map_or("/", |page| page.as_str());
     (way == Way::ToTls).then(|| {
-        let moved = Response::text(308, "This port wants https://.");
+        let moved = Response::text(308, "This port requires https://.");
         moved.with("location", &format!("https://{host}{page}"))
     })
 }

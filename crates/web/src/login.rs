@@ -52,7 +52,7 @@ impl Login {
             return Ok(());
         }
         let asked = format!("Basic realm=\"{realm}\", charset=\"UTF-8\"");
-        let refused = Response::text(401, "This page wants a password or a token.");
+        let refused = Response::text(401, "This page requires a password or a token.");
         Err(refused.with("www-authenticate", &asked))
     }
 

@@ -21,7 +21,7 @@ pub fn renewed(
             current.1 = Instant::now();
             match make() {
                 Ok(made) => current.0 = Arc::new(made),
-                Err(why) => tracing::warn!("the earlier certificate stays: {why}"),
+                Err(why) => tracing::warn!("keeping the previous certificate: {why}"),
             }
         }
         current.0.clone()

@@ -27,7 +27,7 @@ impl Response {
 
     /// Sends a browser to another page of this listener.
     pub fn see_other(path: &str) -> Response {
-        Response::text(303, "The page is elsewhere.").with("location", path)
+        Response::text(303, "Redirecting.").with("location", path)
     }
 
     /// Sets a header. A value that can't stand in one, such as one with a line break, is left out.

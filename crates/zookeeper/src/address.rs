@@ -27,7 +27,9 @@ impl Address {
             .skip(1)
             .any(|part| matches!(part, "" | "." | ".."))
         {
-            return Err(BadAddress(format!("{chroot} is no path of ZooKeeper")));
+            return Err(BadAddress(format!(
+                "{chroot} is not a valid ZooKeeper path"
+            )));
         }
         let hosts = hosts
             .split(',')
@@ -35,7 +37,9 @@ impl Address {
             .filter(|host| !host.is_empty());
         let servers = hosts.map(server).collect::<Result<Vec<_>, _>>()?;
         if servers.is_empty() {
-            return Err(BadAddress("no server is named; expected host:port".into()));
+            return Err(BadAddress(
+                "no server is specified; expected host:port".into(),
+            ));
         }
         Ok(Address {
             servers,

@@ -22,20 +22,16 @@ pub enum Code {
 
 const CODES: &[(i32, Code, &str)] = &[
     (-4, Code::ConnectionLoss, "the connection was lost"),
-    (-7, Code::TimedOut, "there was no answer in time"),
+    (-7, Code::TimedOut, "the operation timed out"),
     (-101, Code::NoNode, "there is no such node"),
-    (
-        -102,
-        Code::NoAuth,
-        "it takes rights that this node does not have",
-    ),
-    (-103, Code::BadVersion, "somebody else has changed the node"),
+    (-102, Code::NoAuth, "the operation is not authorized"),
+    (-103, Code::BadVersion, "the node was modified concurrently"),
     (
         -108,
         Code::NoChildrenForEphemerals,
-        "an ephemeral node has no children",
+        "an ephemeral node cannot have children",
     ),
-    (-110, Code::NodeExists, "the node is there already"),
+    (-110, Code::NodeExists, "the node already exists"),
     (-111, Code::NotEmpty, "the node has children"),
     (-112, Code::SessionExpired, "the session has expired"),
     (

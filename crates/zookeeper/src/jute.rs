@@ -12,7 +12,7 @@ impl<'a> Reader<'a> {
         let (taken, rest) = self
             .0
             .split_at_checked(count)
-            .ok_or(Malformed("a message ends early"))?;
+            .ok_or(Malformed("a message is truncated"))?;
         self.0 = rest;
         Ok(taken)
     }
@@ -40,7 +40,7 @@ impl<'a> Reader<'a> {
 
     pub fn string(&mut self) -> Result<String, Malformed> {
         let bytes = self.buffer()?.unwrap_or_default();
-        String::from_utf8(bytes).map_err(|_| Malformed("a text is not UTF-8"))
+        String::from_utf8(bytes).map_err(|_| Malformed("a string is not valid UTF-8"))
     }
 
     pub fn strings(&mut self) -> Result<Vec<String>, Malformed> {
@@ -99,7 +99,7 @@ pub fn next_frame(input: &mut Vec<u8>, bytes_max: usize) -> Result<Option<Vec<u8
     };
     let length = usize::try_from(i32::from_be_bytes(*length));
     let length = length.ok().filter(|length| *length <= bytes_max);
-    let length = length.ok_or(Malformed("a message is larger than any of ZooKeeper's"))?;
+    let length = length.ok_or(Malformed("a message exceeds ZooKeeper's maximum size"))?;
     if input.len() < 4 + length {
         return Ok(None);
     }

@@ -187,7 +187,7 @@ impl Request {
                 let mode = match from.int()? {
                     0 => Mode::Persistent,
                     EPHEMERAL => Mode::Ephemeral,
-                    _ => return Err(Malformed("nodes in a sequence are not known")),
+                    _ => return Err(Malformed("sequential nodes are not supported")),
                 };
                 Request::Create { path, data, mode }
             }
@@ -216,7 +216,7 @@ impl Request {
                 path,
                 version: from.int()?,
             },
-            _ => return Err(Malformed("an operation is not known")),
+            _ => return Err(Malformed("unknown operation")),
         })
     }
 }
@@ -277,7 +277,7 @@ impl Answer {
             GET => Answer::Data(from.buffer()?, Stat::read(from)?),
             CHILDREN => Answer::Children(from.strings()?, Stat::read(from)?),
             MULTI => return Answer::read_multi(chroot, from),
-            _ => return Err(Malformed("an answer to what was not asked")),
+            _ => return Err(Malformed("a response does not match its request")),
         }))
     }
 

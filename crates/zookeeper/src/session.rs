@@ -314,7 +314,7 @@ impl Session {
         let mut from = Reader(frame);
         let (_, _, code) = (from.int()?, from.long()?, from.int()?);
         if code != 0 {
-            return Err(Malformed("it has refused the login"));
+            return Err(Malformed("authentication failed"));
         }
         let challenge = from.buffer()?.unwrap_or_default();
         self.out.push_back(self.asks_for_proof(Some(challenge)));
@@ -349,7 +349,7 @@ impl Session {
             _ => {}
         }
         let sent = self.sent.pop_front().filter(|sent| sent.xid == xid);
-        let sent = sent.ok_or(Malformed("an answer to what was not asked"))?;
+        let sent = sent.ok_or(Malformed("a response does not match its request"))?;
         let answer = match code {
             0 => Answer::read(sent.operation, &self.address.chroot, &mut from),
             code => Ok(Err(Code::of(code))),
@@ -379,10 +379,10 @@ impl Session {
                 return Some(Do::Connect(host, port));
             }
             State::Connecting { .. } | State::Greeting { .. } | State::Proving { .. } => {
-                self.give_up("the server did not answer in time", now);
+                self.give_up("the server did not respond in time", now);
             }
             State::Open if now >= self.silent_at() => {
-                self.give_up("the server has fallen silent", now);
+                self.give_up("the server stopped responding", now);
             }
             State::Open => {
                 let mut message = Writer::new();

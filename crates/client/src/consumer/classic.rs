@@ -247,7 +247,7 @@ impl Consumer {
         for one in &joined.members {
             let read = member::member(assignor, one).map_err(|error| Error::Malformed {
                 peer: format!("the member {}", one.member_id),
-                what: format!("a subscription that can't be read: {error}"),
+                what: format!("a malformed subscription: {error}"),
             })?;
             members.push(read);
         }
@@ -289,7 +289,7 @@ impl Consumer {
             Error::check(answer.error_code, None)?;
             member::assigned(&answer.assignment).map_err(|error| Error::Malformed {
                 peer: "the leader of the group".into(),
-                what: format!("an assignment that can't be read: {error}"),
+                what: format!("a malformed assignment: {error}"),
             })
         });
         let assigned = match checked {

@@ -158,7 +158,7 @@ fn assignors(read: &Properties) -> Result<Vec<Assignor>, Error> {
         .map(str::trim)
         .filter(|name| !name.is_empty());
     let known = |name: &str| {
-        let why = "only Kafka's own assignors are known";
+        let why = "only Kafka's built-in assignors are supported";
         Assignor::from_name(name).ok_or_else(|| invalid(key, name, why))
     };
     let assignors = names.map(known).collect::<Result<Vec<_>, _>>()?;

@@ -178,8 +178,9 @@ impl Consumer {
                 position.start = start.ok_or_else(|| refused("and auto.offset.reset is none"))?;
                 position.offset = None;
                 // The user has to know, since records may be skipped.
-                self.client
-                    .report(&refused("so reading goes on where auto.offset.reset says"));
+                self.client.report(&refused(
+                    "so the position is reset according to auto.offset.reset",
+                ));
                 return Ok(());
             }
             code if code.is_retriable() => {

@@ -165,7 +165,7 @@ impl Fetched {
         Error::Malformed {
             peer: format!("the leader of {topic}-{partition}"),
             what: format!(
-                "a batch that can't be read, at or after offset {}: {why}",
+                "a corrupt batch at or after offset {}: {why}",
                 self.next_offset
             ),
         }

@@ -158,9 +158,10 @@ impl Consumer {
                 None
             }
             _ => {
-                let id = config.group_id.clone().ok_or_else(|| {
-                    Error::Config("To use the group management a group.id is needed".into())
-                })?;
+                let id = config
+                    .group_id
+                    .clone()
+                    .ok_or_else(|| Error::Config("Group management requires a group.id".into()))?;
                 Some(Group::new(id, config.protocol))
             }
         };

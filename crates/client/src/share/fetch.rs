@@ -84,7 +84,7 @@ impl ShareConsumer {
         let session = self.sessions.entry(node).or_default();
         if session.epoch == OPENS && !acks.is_empty() {
             // The leader has given up what it had lent us.
-            let why = Error::NotKnown("The session with the leader has ended".into());
+            let why = Error::NotKnown("The share session with the leader was closed".into());
             self.settle(std::mem::take(&mut acks), &|_| Err(why.clone()));
         }
         let request = self.fetch_request(node, parts, &acks);
@@ -259,7 +259,7 @@ impl ShareConsumer {
             .map_or(OPENS, |session| session.epoch);
         let answer = match epoch {
             OPENS => Err(Error::NotKnown(
-                "The session with the leader has ended".into(),
+                "The share session with the leader was closed".into(),
             )),
             _ => self.call_acknowledge(node, epoch, &acks).await,
         };

@@ -61,7 +61,7 @@ fn there_and_back(version: &'static str, brokers: i32) -> Result<(), String> {
         let file = node.dir.join("server.properties").display().to_string();
         said = tool(&["kafka-storage", "back-to-zookeeper", "-c", &file])?;
     }
-    if !said.contains("start them all") {
+    if !said.contains("The rollback is complete") {
         return Err(format!("the old brokers may not start: {said}"));
     }
     start_all(version, &mut nodes)?;

@@ -81,7 +81,7 @@ impl Case {
         )?;
         until_said(&known, "Milena serves on ")?;
         let stranger = node(dir, "stranger", &keys, "")?;
-        until_said(&stranger, "it takes rights that this node does not have")?;
+        until_said(&stranger, "the operation is not authorized")?;
         stranger.end(End::Killed)?;
         known.end(End::Clean)
     }

@@ -40,7 +40,7 @@ fn a_topic_partition_or_offset_that_is_not_there_is_named() {
         ),
         (
             &["--topic", "t", "--partition", "0", "--offset", "3"],
-            "Offset 3 is out of range for t-0, so reading goes on where auto.offset.reset says",
+            "Offset 3 is out of range for t-0, so the position is reset according to auto.offset.reset",
         ),
         (
             &["--topic", "t", "--partition", "7", "--from-beginning"],

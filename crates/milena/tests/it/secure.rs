@@ -69,7 +69,7 @@ fn one_command_makes_a_cluster_that_lets_in_only_its_users() {
 
     let (status, _, said) = tool(&node, "kafka-topics", &["--list"]);
     assert_eq!(status, 1, "nobody is let in without a name");
-    assert!(said.contains("speaks TLS"), "{said}");
+    assert!(said.contains("uses TLS"), "{said}");
     let text = fs::read_to_string(&file).expect("it is there");
     let refuses = |text: &str, why: &str| {
         let file = home.path().join("refused.properties");
@@ -141,9 +141,9 @@ fn a_client_that_expects_tls_or_a_login_where_there_is_none_is_told() {
         "sasl.mechanism=PLAIN\nsasl.jaas.config={module} required username=\"a\" password=\"b\";"
     );
     for (protocol, expected) in [
-        ("SSL", "speaks no TLS"),
-        ("SASL_SSL", "speaks no TLS"),
-        ("SASL_PLAINTEXT", "No login at the bootstrap server"),
+        ("SSL", "does not use TLS"),
+        ("SASL_SSL", "does not use TLS"),
+        ("SASL_PLAINTEXT", "Authentication with the bootstrap server"),
     ] {
         fs::write(&file, format!("security.protocol={protocol}\n{login}")).expect("written");
         let path = file.display().to_string();

@@ -166,7 +166,7 @@ fn an_advertised_address_that_cannot_be_reached_is_named() {
         &["--list", "--timeout", "1500"],
     );
     let told = format!(
-        "broker 1 advertises the address {nowhere}, which cannot be reached from here (Connection refused (os error 111)): the node is down, or its advertised.listeners must name an address that can be reached"
+        "broker 1 advertises the address {nowhere}, which cannot be reached from here (Connection refused (os error 111)): either the node is down, or its advertised.listeners must be set to a reachable address"
     );
     assert_eq!(status, 0, "as Kafka's tool");
     assert!(

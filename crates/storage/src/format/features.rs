@@ -19,7 +19,7 @@ pub struct FeatureLevels {
 pub fn parse_feature(text: &str) -> Result<(String, i16), FormatError> {
     let wrong = || {
         FormatError::Refused(format!(
-            "Can't parse feature=level string {text}: a name, an equals sign and a 16-bit number are wanted."
+            "Can't parse feature=level string {text}: expected a name, an equals sign and a 16-bit number."
         ))
     };
     let (name, level) = text.split_once('=').ok_or_else(wrong)?;

@@ -67,6 +67,6 @@ fn old_meta(disk: &dyn Disk, ensemble: &Ensemble) -> io::Result<Vec<u8>> {
     let node = ensemble.formatted.iter().find_map(|(_, meta)| meta.node_id);
     let ids = node.zip(ensemble.cluster_id());
     let (node, cluster) =
-        ids.ok_or_else(|| io::Error::other("the directories belong to no node"))?;
+        ids.ok_or_else(|| io::Error::other("the log directories do not belong to any node"))?;
     Ok(format!("version=0\nbroker.id={node}\ncluster.id={cluster}\n").into_bytes())
 }

@@ -196,7 +196,7 @@ fn append_fault(error: AppendError) -> Fault {
     match error {
         AppendError::Fault(fault) => log_fault(fault),
         AppendError::Refused(code, message) => Fault::corrupt(format!(
-            "the metadata log refuses a batch: {code}: {message}"
+            "the metadata log rejected a batch: {code}: {message}"
         )),
     }
 }

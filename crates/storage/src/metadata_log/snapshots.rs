@@ -69,7 +69,7 @@ impl MetadataSnapshots {
         }
         if log_start > Offset::ZERO && ids.is_empty() {
             return Err(Fault::corrupt(format!(
-                "{}: the metadata log starts at offset {log_start}, but there is no snapshot of what came before",
+                "{}: the metadata log starts at offset {log_start}, but there is no snapshot of the earlier records",
                 dir.display()
             )));
         }

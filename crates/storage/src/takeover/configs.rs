@@ -89,14 +89,19 @@ pub(super) fn take_topics(
         for (key, value) in today(found.or_stop(values).unwrap_or_default()) {
             if key == "remote.storage.enable" && value == "true" && !options.takes_remote_storage {
                 found.stops.push(format!(
-                    "topic {name} has records in remote storage, which can't be read here: bring them back to the brokers first"
+                    "topic {name} has records in remote storage, which is not supported: move them back to the \
+                     brokers first"
                 ));
             }
             let known = key_of_today(Scope::Topic, &key);
             match known.map(|known| known.parse(&value)) {
                 None => found.leave_out(&key, "topic", name),
                 Some(Err(_)) => {
-                    found.leave_out(&format!("{key}={value}, not allowed today,"), "topic", name);
+                    found.leave_out(
+                        &format!("{key}={value}, which is no longer valid,"),
+                        "topic",
+                        name,
+                    );
                 }
                 Some(Ok(_)) => {
                     let record = record(ConfigResource::TOPIC, name, key, value);
@@ -142,7 +147,7 @@ fn broker_value(
     if known.parse(&value).is_err() {
         let name = path.rsplit('/').next().unwrap_or_default();
         found.leave_out(
-            &format!("{key}={value}, not allowed today,"),
+            &format!("{key}={value}, which is no longer valid,"),
             "broker",
             name,
         );

@@ -101,7 +101,7 @@ pub fn metadata(tree: &OldTree, options: &Options) -> Result<TakenOver, Vec<Stri
     let id = tree.0.get(CLUSTER_ID);
     let id = id.and_then(|node| nodes::read_cluster_id(&node.data));
     let Some(cluster_id) = id else {
-        return Err(vec![format!("there is no cluster's id in {CLUSTER_ID}")]);
+        return Err(vec![format!("there is no cluster id in {CLUSTER_ID}")]);
     };
     let topics = topics::take(tree, &cluster_id, options, &mut found);
     configs::take_topics(tree, &topics, options, &mut found);

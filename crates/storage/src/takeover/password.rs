@@ -25,14 +25,13 @@ pub(super) fn decode(text: &str, secrets: &[Secret]) -> Result<String, String> {
     }
     if secrets.is_empty() {
         return Err(
-            "the password is encrypted: the properties file has to name its password.encoder.secret"
-                .into(),
+            "the password is encrypted: set password.encoder.secret in the properties file".into(),
         );
     }
     let encrypted = Encrypted::read(&fields)?;
     let mut tries = secrets.iter().filter_map(|secret| encrypted.decode(secret));
     tries.next().ok_or_else(|| {
-        "the password can't be decrypted: password.encoder.secret is not the one that it was encrypted with".into()
+        "the password can't be decrypted: it was encrypted with a different password.encoder.secret".into()
     })
 }
 
@@ -53,11 +52,15 @@ impl Encrypted {
         let mechanism = match field("keyFactoryAlgorithm") {
             "PBKDF2WithHmacSHA256" => ScramMechanism::Sha256,
             "PBKDF2WithHmacSHA512" => ScramMechanism::Sha512,
-            other => return Err(format!("a password's key by {other} can't be made here")),
+            other => {
+                return Err(format!(
+                    "the key derivation algorithm {other} is not supported"
+                ));
+            }
         };
         let cipher = field("cipherAlgorithm");
         if cipher != CIPHER {
-            return Err(format!("a password by {cipher} can't be decrypted here"));
+            return Err(format!("the password cipher {cipher} is not supported"));
         }
         let bytes = |name: &str| STANDARD.decode(field(name)).ok();
         let number = |name: &str| field(name).parse::<i32>().ok().filter(|n| *n > 0);

@@ -79,7 +79,8 @@ pub(super) fn take_tokens(tree: &OldTree, options: &Options, found: &mut Finding
         }
         if !options.has_token_key {
             found.stops.push(format!(
-                "delegation tokens are in use ({id}): the properties file has to name the old brokers' delegation.token.master.key"
+                "delegation tokens are in use ({id}): set the old brokers' delegation.token.master.key in the \
+                 properties file"
             ));
             return;
         }

@@ -110,8 +110,8 @@ fn an_old_cluster_becomes_metadata() {
         "listeners of broker <default>",
         "message.format.version of topic plain",
         "offsets of clients before Kafka 0.9 of group old",
-        "segment.bytes=14, not allowed today, of topic plain",
-        "the rest, after its deletion had begun, of topic doomed",
+        "segment.bytes=14, which is no longer valid, of topic plain",
+        "the remains of an unfinished deletion of topic doomed",
     ];
     assert_eq!(left_out, expected);
     assert!(features().iter().all(|(_, level)| *level == 0));

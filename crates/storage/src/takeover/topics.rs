@@ -30,7 +30,7 @@ pub(super) fn take(
     for (name, node) in tree.below(BROKER_TOPICS) {
         let is_doomed = tree.0.contains_key(&format!("{DELETIONS}/{name}"));
         if is_doomed && options.deletes_topics {
-            found.leave_out("the rest, after its deletion had begun,", "topic", name);
+            found.leave_out("the remains of an unfinished deletion", "topic", name);
             continue;
         }
         let read = topic(tree, cluster_id, name, node, &wishes);

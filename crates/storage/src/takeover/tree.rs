@@ -34,7 +34,7 @@ impl fmt::Display for Unread {
         match self.code {
             Code::NoAuth => write!(
                 f,
-                "this node may not read {}: log in there as the old brokers did",
+                "this node is not authorized to read {}: use the same ZooKeeper credentials as the old brokers",
                 self.path
             ),
             code => write!(f, "{}: {code}", self.path),
@@ -124,7 +124,7 @@ pub(super) fn parse(path: &str, node: &OldNode) -> Result<Value, String> {
 }
 
 pub(super) fn not_understood(path: &str) -> String {
-    format!("{path} in ZooKeeper does not say what Apache Kafka's brokers write there")
+    format!("{path} in ZooKeeper is not in the format that Apache Kafka brokers write")
 }
 
 pub(super) fn state_path(topic: &str, partition: &str) -> String {

@@ -147,7 +147,7 @@ fn confirms(pattern: &Pattern, entries: &BTreeSet<Entry>) -> Result<bool, Stop> 
     match std::io::stdin().read_line(&mut answer) {
         Ok(1..) => Ok(answer.trim().eq_ignore_ascii_case("y")),
         _ => Err(Stop::Message(
-            "nobody has answered, and nothing was removed; --force removes without a question"
+            "no confirmation was given, so nothing was removed; use --force to skip the prompt"
                 .into(),
         )),
     }

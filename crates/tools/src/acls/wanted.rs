@@ -120,7 +120,7 @@ pub fn principals(options: &Options, flag: &str) -> Result<Vec<String>, String> 
     Ok(found)
 }
 
-/// The ACLs that the flags describe. A resource without entries stands for all its ACLs.
+/// The ACLs that the flags describe. A resource without entries selects all of its ACLs.
 pub fn acls(options: &Options) -> Result<Acls, Stop> {
     use AclOperation::{Create, Describe, IdempotentWrite, Read, Write};
     let patterns = patterns(options)?;

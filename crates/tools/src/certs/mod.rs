@@ -14,13 +14,13 @@ use crate::say::{self, Stop, err, out};
 use crate::{connect, pretty, settings};
 
 const DAY_SECONDS: i64 = 86_400;
-/// A listener has to send its certificates within this time.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The timeout for receiving a listener's certificates.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub const SPEC: Spec = Spec {
-    about: "Shows every certificate that nodes use, and how long each counts: `milena certs server.properties` reads the files of one node, \
-            `milena certs --bootstrap-server host:port` asks each listener of each broker. The exit status is 1 where a certificate has ended or can't \
-            be read.",
+    about: "Shows the certificates that nodes use and when they expire. `milena certs server.properties` reads the files \
+     of one node; `milena certs --bootstrap-server host:port` connects to each listener of each broker. The exit \
+     status is 1 if a certificate has expired or cannot be read.",
     flags: &[HELP, BOOTSTRAP_SERVER, COMMAND_CONFIG],
 };
 
@@ -31,7 +31,7 @@ struct ListenerCertificates {
     certificates: Result<Vec<Certificate>, String>,
 }
 
-/// Runs the command to its end and returns its exit status.
+/// Runs the command and returns its exit status.
 pub fn main(args: &[String]) -> i32 {
     say::finish(&SPEC, run(args))
 }
@@ -69,7 +69,7 @@ fn of_file(path: &str) -> Result<Vec<ListenerCertificates>, String> {
     Ok(found.chain(beside_listeners(&config)).collect())
 }
 
-/// The certificate that a broker shows to controllers, and the authorities in trust stores that have not expired.
+/// The certificate that a broker presents to controllers, and the unexpired CAs in its trust stores.
 fn beside_listeners(config: &NodeConfig) -> Vec<ListenerCertificates> {
     let own = config.listeners().iter().map(|l| &l.endpoint.listener);
     let controllers = config.controller_listener_names().first();
@@ -137,7 +137,7 @@ async fn of_cluster(mut client: Client) -> Result<Vec<ListenerCertificates>, Str
     let mut all = Vec::new();
     for (id, listeners) in brokers.map_err(|error| error.to_string())? {
         for listener in listeners.into_iter().filter(|listener| listener.has_tls) {
-            let certificates = certificates(&listener.address, PATIENCE).await;
+            let certificates = certificates(&listener.address, HANDSHAKE_TIMEOUT).await;
             all.push(ListenerCertificates {
                 listener: format!("{id} {} {}", listener.name, listener.address),
                 certificates,
@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_ended_certificate_shows_in_the_exit_status() {
+    fn an_expired_certificate_sets_the_exit_status() {
         let certificate = Certificate {
             subject: "CN=kafka".into(),
             issuer: "CN=ca".into(),
@@ -223,7 +223,7 @@ mod tests {
         let good = found(Ok(vec![certificate.clone()]));
         assert_eq!(report(&good, 0), 0);
         assert_eq!(report(&good, 11 * DAY_SECONDS), 1);
-        assert_eq!(report(&found(Err("it is gone".into())), 0), 1);
+        assert_eq!(report(&found(Err("it no longer exists".into())), 0), 1);
         assert_eq!(row("l", &certificate, DAY_SECONDS)[1], "9");
         assert_eq!(row("l", &certificate, 11 * DAY_SECONDS)[1], "ended");
     }

@@ -1,4 +1,4 @@
-//! What `--alter` changes.
+//! `kafka-configs --alter`.
 
 use milena_base::ScramMechanism;
 use milena_client::{Client, users};
@@ -90,7 +90,7 @@ fn check_ip_keys(added: &Added, deleted: &[String]) -> Result<(), String> {
     }
 }
 
-/// Keys of one kind of change, by what they are.
+/// The keys to add or delete, grouped by kind.
 struct Keys<'a> {
     quotas: bool,
     scram: Vec<&'a str>,

@@ -1,4 +1,4 @@
-//! What `--describe` prints.
+//! `kafka-configs --describe`.
 
 use std::fmt::Write as _;
 
@@ -42,7 +42,7 @@ pub async fn run(
     }
 }
 
-/// `topics` without its last letter.
+/// The singular of an entity type: `topic` for `topics`.
 pub fn singular(kind: &str) -> &str {
     &kind[..kind.len() - 1]
 }

@@ -239,8 +239,8 @@ fn check_names(options: &Options, entities: &Entities) -> Result<(), String> {
                 "The entity name for {listed} must be a valid integer broker id, but it is: {name}"
             ));
         }
-        // Connections are counted by address, so a host name would have to be looked up again and again. A quota that was stored for a host name
-        // can still be shown and deleted.
+        // Connections are counted by IP address, so a host name would have to be resolved repeatedly. A quota that was
+        // stored for a host name can still be described and deleted.
         let sets = options.count_of(&["add-config", "add-config-file"]) > 0;
         if entities.has(&["ips"]) && sets && name.parse::<IpAddr>().is_err() {
             return Err(format!(

@@ -26,7 +26,7 @@ pub fn main(args: Vec<String>) -> i32 {
 pub(crate) enum Failure {
     /// The command line is wrong. The message does not repeat the arguments.
     Wrong(String),
-    /// The cluster can't be reached, or answered with an error.
+    /// The cluster is unreachable or returned an error.
     Failed(Error),
 }
 

@@ -79,7 +79,7 @@ fn split(text: &str, separator: char) -> Vec<&str> {
 pub fn credential(mechanism: &str, text: &str) -> Result<(i32, String), String> {
     let wrong = || {
         format!(
-            "Invalid credential property {mechanism}: it takes [iterations=NUMBER,password=TEXT]"
+            "Invalid credential property {mechanism}: expected [iterations=NUMBER,password=TEXT]"
         )
     };
     let (iterations, rest) = match text.strip_prefix("iterations=") {

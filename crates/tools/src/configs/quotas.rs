@@ -1,4 +1,4 @@
-//! Quotas of users, clients and addresses, as the command names them.
+//! Describes and alters the quotas of users, clients and IP addresses.
 
 use milena_client::{Client, Error, Target, users};
 use milena_protocol::describe_client_quotas_request::ComponentData;

@@ -13,7 +13,7 @@ use milena_protocol::{
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// The number of a resource type; `None` for entities that are no resources (users, clients, ips).
+/// The code of a resource type; `None` for entities that are not config resources (users, clients, ips).
 pub fn kind_of(entity_type: &str) -> Option<i8> {
     Some(match entity_type {
         "topics" => ConfigResource::TOPIC,

@@ -1,4 +1,4 @@
-//! The flags of `kafka-console-consumer`, and the properties that they make.
+//! The flags of `kafka-console-consumer`, and the properties derived from them.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +17,8 @@ pub const SPEC: Spec = Spec {
         VERSION,
         value("topic", "topic", "Read this topic."),
         value("include", "Java regex (String)", "Read the topics whose names match this regular expression; commas separate alternatives."),
-        value("partition", "partition", "Read only this partition, without a consumer group. Reading begins at the end, unless --offset says otherwise."),
-        value("offset", "consume offset", "Begin at this offset of --partition: a number, earliest or latest.").or("latest"),
+        value("partition", "partition", "Read only this partition, without a consumer group. Starts at the latest offset unless --offset is given."),
+        value("offset", "consume offset", "Start at this offset of --partition: a number, earliest or latest.").or("latest"),
         value("consumer-property", "consumer_prop", "Deprecated: use --command-property."),
         value("command-property", "consumer_prop", "Set a property of the consumer, key=value; may be repeated."),
         value("consumer.config", "config file", "Deprecated: use --command-config."),
@@ -27,16 +27,18 @@ pub const SPEC: Spec = Spec {
         value("property", "prop", "Deprecated: use --formatter-property."),
         value("formatter-property", "prop", FORMATTER_HELP),
         value("formatter-config", "config file", "Read the formatter's properties from this file; --formatter-property overrides them."),
-        switch("from-beginning", "Where the group has no committed offset, begin with the earliest record instead of the next new one."),
-        value("max-messages", "num_messages", "End after this number of records."),
-        value("timeout-ms", "timeout_ms", "End when no record has arrived for this many milliseconds."),
-        switch("skip-message-on-error", "Go on after a record that the formatter cannot print."),
+        switch("from-beginning", "If the group has no committed offset, start at the earliest offset instead of the latest."),
+        value("max-messages", "num_messages", "Exit after this number of records."),
+        value("timeout-ms", "timeout_ms", "Exit if no record arrives for this many milliseconds."),
+        switch("skip-message-on-error", "Skip records that the formatter cannot print, instead of exiting."),
         BOOTSTRAP_SERVER,
         value("key-deserializer", "deserializer for keys", "Set the formatter's property key.deserializer."),
         value("value-deserializer", "deserializer for values", "Set the formatter's property value.deserializer."),
-        switch("enable-systest-events", "Print an event when the consumer has ended."),
-        value("isolation-level", "level", "Read records at this isolation level. With read_committed, records of aborted and open transactions are left out.").or("read_uncommitted"),
-        value("group", "consumer group id", "Read as a member of this consumer group. Without it, the consumer has a group of its own and commits no offsets."),
+        switch("enable-systest-events", "Print an event when the consumer has shut down."),
+        value("isolation-level", "level", "Read records at this isolation level. With read_committed, records of aborted and open transactions are \
+         excluded.").or("read_uncommitted"),
+        value("group", "consumer group id", "Read as a member of this consumer group. By default, the consumer uses a generated group and commits no \
+         offsets."),
     ],
 };
 

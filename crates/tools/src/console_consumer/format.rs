@@ -254,7 +254,8 @@ impl Form {
             let wrong = |_| {
                 let found = bytes.len();
                 format!(
-                    "org.apache.kafka.common.errors.SerializationException: {found} bytes are no value of {N} bytes"
+                    "org.apache.kafka.common.errors.SerializationException: expected a value of {N} bytes, but \
+                     found {found}"
                 )
             };
             <[u8; N]>::try_from(&bytes[..]).map_err(wrong)

@@ -22,17 +22,17 @@ use crate::options::Options;
 use crate::say::{self, Stop};
 
 const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
-/// Output is written once it has this size, or when no more records are here.
+/// Output is flushed at this size, or when no more records are available.
 const OUTPUT_BYTES: usize = 64 * 1024;
 
 pub fn main(args: Vec<String>) -> i32 {
     say::finish(&flags::SPEC, run(&args))
 }
 
-/// When the tool ends by itself.
+/// The conditions under which the tool exits.
 struct Limits {
     messages: Option<u64>,
-    /// After this time without a record.
+    /// The maximum time without a record.
     timeout: Option<Duration>,
     skip_errors: bool,
 }
@@ -103,8 +103,8 @@ pub(crate) enum Ended {
     Failed(String),
     /// The formatter can't print a record.
     Unreadable(String),
-    /// The reader of standard output has ended.
-    Deaf,
+    /// Standard output was closed by its reader.
+    OutputClosed,
 }
 
 async fn consume(mut consumer: Consumer, formatter: &Formatter, limits: &Limits) -> i32 {
@@ -116,7 +116,7 @@ async fn consume(mut consumer: Consumer, formatter: &Formatter, limits: &Limits)
             break Ended::Enough;
         }
         if !consumer.has_buffered() && flush(&mut out).is_err() {
-            break Ended::Deaf;
+            break Ended::OutputClosed;
         }
         match one(&mut consumer, formatter, limits, &mut events, &mut out).await {
             Ok(()) => count += 1,
@@ -126,11 +126,11 @@ async fn consume(mut consumer: Consumer, formatter: &Formatter, limits: &Limits)
             }
         }
         if out.len() >= OUTPUT_BYTES && flush(&mut out).is_err() {
-            break Ended::Deaf;
+            break Ended::OutputClosed;
         }
     };
     let ended = if flush(&mut out).is_err() {
-        Ended::Deaf
+        Ended::OutputClosed
     } else {
         ended
     };
@@ -138,7 +138,7 @@ async fn consume(mut consumer: Consumer, formatter: &Formatter, limits: &Limits)
     let status = match ended {
         Ended::Enough => 0,
         Ended::Signal(number) => 128 + number,
-        Ended::Deaf => {
+        Ended::OutputClosed => {
             say::err(format_args!(
                 "Unable to write to standard out, closing consumer.\n"
             ));
@@ -201,7 +201,7 @@ async fn one(
         if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             let waited = limits.timeout.unwrap_or_default().as_millis();
             return Err(Ended::Failed(format!(
-                "org.apache.kafka.common.errors.TimeoutException: no message came for {waited} ms"
+                "org.apache.kafka.common.errors.TimeoutException: no message was received for {waited} ms"
             )));
         }
     }
@@ -217,8 +217,8 @@ pub(crate) fn flush(out: &mut Vec<u8>) -> std::io::Result<()> {
     written
 }
 
-/// What ends the tool in good order, also while no record comes: Ctrl-C, SIGTERM, and a reader of its output that has
-/// gone, as `head` does.
+/// The events that shut the tool down cleanly, even while no records arrive: Ctrl-C, SIGTERM, and a closed standard
+/// output (as with `head`).
 pub(crate) struct Events {
     signals: Vec<(i32, Signal)>,
     reader: say::Reader,
@@ -234,7 +234,7 @@ impl Events {
         }
     }
 
-    /// What has happened, without waiting.
+    /// Returns a pending event without waiting.
     pub async fn pending(&mut self) -> Option<Ended> {
         let mut gone = pin!(self.reader.gone());
         std::future::poll_fn(|context| {
@@ -245,7 +245,7 @@ impl Events {
             };
             let come = signals.filter_map(come).last();
             let mut deaf = || gone.as_mut().poll(context).is_ready();
-            Poll::Ready(come.or_else(|| deaf().then_some(Ended::Deaf)))
+            Poll::Ready(come.or_else(|| deaf().then_some(Ended::OutputClosed)))
         })
         .await
     }

@@ -1,4 +1,4 @@
-//! Flags of `kafka-console-producer`, and the properties that they make.
+//! The flags of `kafka-console-producer`, and the properties derived from them.
 
 use crate::connect::{self, Properties};
 use crate::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
@@ -27,7 +27,7 @@ pub const SPEC: Spec = Spec {
         value(
             "message-send-max-retries",
             "retries",
-            "Send a failed batch again at most this many times (retries).",
+            "Retry a failed batch at most this many times (retries).",
         )
         .or("3"),
         value(
@@ -39,13 +39,13 @@ pub const SPEC: Spec = Spec {
         value(
             "timeout",
             "timeout_ms",
-            "Let a record wait this many milliseconds for others to join its batch (linger.ms).",
+            "Wait up to this many milliseconds for more records before sending a batch (linger.ms).",
         )
         .or("1000"),
         value(
             "request-required-acks",
             "request required acks",
-            "Wait until no replica (0), the leader (1) or all in-sync replicas (-1 or all) have the record (acks).",
+            "The required acknowledgements: none (0), the leader (1) or all in-sync replicas (-1 or all) (acks).",
         )
         .or("-1"),
         value(
@@ -57,13 +57,13 @@ pub const SPEC: Spec = Spec {
         value(
             "metadata-expiry-ms",
             "metadata expiration interval",
-            "Ask for metadata again after this many milliseconds (metadata.max.age.ms).",
+            "Refresh metadata after this many milliseconds (metadata.max.age.ms).",
         )
         .or("300000"),
         value(
             "max-block-ms",
             "max block on send",
-            "Wait at most this many milliseconds for metadata or for room in the buffer (max.block.ms).",
+            "Wait at most this many milliseconds for metadata or for buffer space (max.block.ms).",
         )
         .or("60000"),
         value(

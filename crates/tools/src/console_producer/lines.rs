@@ -1,5 +1,5 @@
-//! Makes a record from a line, as Kafka's `LineMessageReader` does. Keys and values keep their bytes, even if these are not
-//! UTF-8.
+//! Converts a line to a record, like Kafka's `LineMessageReader`. Keys and values keep their bytes, even if they are
+//! not UTF-8.
 
 use bytes::Bytes;
 use milena_client::producer::Record;
@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_has_the_very_bytes_of_its_line() {
+    fn a_record_preserves_the_bytes_of_its_line() {
         let properties = [("parse.key".to_owned(), "true".to_owned())].into();
         let mut reader = LineReader::new("t", &properties).expect("good");
         let mut cutter = LineCutter::default();

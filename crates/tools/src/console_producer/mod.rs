@@ -52,7 +52,7 @@ fn known_reader(options: &Options) -> Result<(), String> {
     match options.value("line-reader")?.unwrap_or_default() {
         flags::LINE_READER => Ok(()),
         other => Err(format!(
-            "java.lang.ClassNotFoundException: {other} (only {} is known here)",
+            "java.lang.ClassNotFoundException: {other} (only {} is supported)",
             flags::LINE_READER
         )),
     }
@@ -217,7 +217,7 @@ impl Sending {
         say::err(format_args!("{}\n", say::with_exception(&error)));
         if error.code() == Some(ErrorCode::UnknownTopicOrPartition) {
             say::err(format_args!(
-                "Create the topic first, or let the brokers do it (auto.create.topics.enable).\n"
+                "Create the topic first, or enable auto.create.topics.enable on the brokers.\n"
             ));
         }
     }

@@ -115,7 +115,7 @@ pub async fn named(
     Ok(partitions)
 }
 
-/// Partitions that are named, and topics that are meant as a whole.
+/// Splits the arguments into explicit partitions and whole topics.
 fn listed(arguments: &[&str]) -> Result<(Vec<TopicPartition>, Vec<Str>), String> {
     let (mut topic_partitions, mut whole) = (Vec::new(), Vec::new());
     for argument in arguments {
@@ -127,7 +127,7 @@ fn listed(arguments: &[&str]) -> Result<(Vec<TopicPartition>, Vec<Str>), String>
     Ok((topic_partitions, whole))
 }
 
-/// Deletes offsets of topics or their partitions, and says what became of each. Whether none of them is there any more.
+/// Deletes the offsets of topics or partitions and prints each result. Returns true if none of the offsets remain.
 pub async fn delete_offsets(
     client: &mut Client,
     group: &str,
@@ -145,7 +145,7 @@ pub async fn delete_offsets(
     Ok(delete_partitions(client, group, partitions, missing).await)
 }
 
-/// The same of partitions. `results` is what is known by now.
+/// Deletes the offsets of partitions. `results` contains the results so far.
 pub async fn delete_partitions(
     client: &mut Client,
     group: &str,

@@ -36,7 +36,7 @@ pub const SPEC: Spec = Spec {
         value("to-offset", "offset", "Reset to this offset."),
         value("from-file", "path to CSV file", "Reset to the offsets in this CSV file."),
         value("to-datetime", "datetime", "Reset to the offsets at this time, YYYY-MM-DDThh:mm:ss.sss."),
-        value("by-duration", "duration", "Reset to the offsets of this long ago, PnDTnHnMnS."),
+        value("by-duration", "duration", "Reset to the offsets at this duration before now, PnDTnHnMnS."),
         switch("to-earliest", "Reset to the earliest offset."),
         switch("to-latest", "Reset to the latest offset."),
         switch("to-current", "Reset to the group's committed offset."),
@@ -46,7 +46,7 @@ pub const SPEC: Spec = Spec {
         switch("offsets", "With --describe, show the committed offset and the lag of each partition. This is the default.").with(&["describe"]),
         value("state", "state", "With --describe, show the state of the group. With --list, show states too, or list only groups in the given states (stable,empty).").optional().with(&["describe", "list"]),
         value("type", "type", "With --list, show types too, or list only groups of the given types (classic,consumer).").optional().with(&["list"]),
-        value("validate-regex", "regex", "Say whether this regular expression is valid."),
+        value("validate-regex", "regex", "Check whether this regular expression is valid."),
     ],
 };
 

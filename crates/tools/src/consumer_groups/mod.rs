@@ -135,7 +135,7 @@ fn validate(pattern: &str) {
     }
 }
 
-/// Carries out the command. False if the exit status has to show a failure.
+/// Executes the command. Returns false if the exit status must indicate a failure.
 async fn execute(
     mut client: Client,
     options: &Options,
@@ -207,7 +207,8 @@ fn print(table: Table) {
     }
 }
 
-/// Whether what was to be deleted is not there: an error for Kafka's tool, but none that a script has to know of.
+/// Whether the error means that the target of a deletion does not exist. Kafka's tool prints this as an error, but it
+/// does not affect the exit status.
 pub fn is_gone(error: &Error) -> bool {
     use ErrorCode::{GroupIdNotFound, UnknownTopicOrPartition};
     matches!(

@@ -39,7 +39,7 @@ impl Batches {
         })
     }
 
-    /// The number of bytes at the end that are no batches.
+    /// The number of trailing bytes that are not valid batches.
     pub fn rest(&self) -> u64 {
         self.end.saturating_sub(self.position)
     }
@@ -205,7 +205,7 @@ fn head(path: &Path) -> Result<String, String> {
     });
     match parts {
         Some((offset, epoch)) => Ok(format!("Snapshot end offset: {offset}, epoch: {epoch}")),
-        None => Err(with_path(path, "the name is not that of a snapshot")),
+        None => Err(with_path(path, "not a valid snapshot file name")),
     }
 }
 

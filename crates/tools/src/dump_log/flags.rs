@@ -5,7 +5,7 @@ use crate::options::{HELP, Spec, VERSION, switch, value};
 const STRING_DECODER: &str = "org.apache.kafka.tools.api.StringDecoder";
 
 pub const SPEC: Spec = Spec {
-    about: "Shows what is in the files of a log: segments, snapshots and indexes.",
+    about: "Prints the contents of log segments, snapshots and indexes.",
     flags: &[
         HELP,
         VERSION,
@@ -26,7 +26,7 @@ pub const SPEC: Spec = Spec {
         value(
             "max-message-size",
             "size",
-            "Ignored: batches are read whole.",
+            "Ignored: batches are always read in full.",
         )
         .or("5242880"),
         value("max-bytes", "size", "Read at most this many bytes of each segment.").or("2147483647"),
@@ -64,7 +64,7 @@ pub const SPEC: Spec = Spec {
         ),
         switch(
             "skip-record-metadata",
-            "Leave out the offsets, sizes and other metadata of records.",
+            "Omit the offsets, sizes and other metadata of records.",
         ),
     ],
 };

@@ -70,7 +70,7 @@ fn decoder(options: &Options) -> Result<Decoder, String> {
         return Ok(Decoder::ShareState);
     }
     if options.has("remote-log-metadata-decoder") {
-        return Err("--remote-log-metadata-decoder is not built yet in Milena's tools.".into());
+        return Err("--remote-log-metadata-decoder is not supported yet.".into());
     }
     let key = options.value("key-decoder-class")?.unwrap_or_default();
     let value = options.value("value-decoder-class")?.unwrap_or_default();

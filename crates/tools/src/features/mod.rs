@@ -35,13 +35,9 @@ const FEATURE: Arg = arg(
 const UNSAFE: Arg = arg("unsafe", 'u', "Allow the change even if metadata is lost.")
     .long_only()
     .switch();
-const DRY_RUN: Arg = arg(
-    "dry-run",
-    'n',
-    "Say whether the change is possible, without making it.",
-)
-.long_only()
-.switch();
+const DRY_RUN: Arg = arg("dry-run", 'n', "Validate the change without applying it.")
+    .long_only()
+    .switch();
 
 pub(crate) const TOOL: Tool = Tool {
     name: "kafka-features",
@@ -69,21 +65,21 @@ pub(crate) const TOOL: Tool = Tool {
         Command {
             name: "describe",
             help: "Show the supported and the finalized levels of features.",
-            args: &[arg("node-id", 'n', "Ask this node instead of any other.").long_only()],
+            args: &[arg("node-id", 'n', "Send the request to this node.").long_only()],
         },
         Command {
             name: "upgrade",
-            help: "Raise the levels of features.",
+            help: "Upgrade feature levels.",
             args: &[METADATA, RELEASE, FEATURE, DRY_RUN],
         },
         Command {
             name: "downgrade",
-            help: "Lower the levels of features.",
+            help: "Downgrade feature levels.",
             args: &[METADATA, RELEASE, FEATURE, UNSAFE, DRY_RUN],
         },
         Command {
             name: "disable",
-            help: "Lower features to level 0.",
+            help: "Disable features (set them to level 0).",
             args: &[
                 arg(
                     "feature",
@@ -107,7 +103,7 @@ pub(crate) const TOOL: Tool = Tool {
         },
         Command {
             name: "feature-dependencies",
-            help: "Show which levels of other features a feature level needs.",
+            help: "Show the dependencies of a feature level.",
             args: &[FEATURE.required()],
         },
     ],

@@ -1,4 +1,5 @@
-//! `kafka-jmx`: prints a node's numbers by the names of Kafka's MBeans. There is no JMX: they come from the node's `metrics.listener`.
+//! `kafka-jmx`: prints a node's metrics under Kafka's MBean names. It does not use JMX: the values come from the node's
+//! `metrics.listener`.
 
 mod source;
 
@@ -14,31 +15,31 @@ use crate::perf::consumer::date;
 use crate::say::{self, Stop, err, out};
 use source::Source;
 
-/// For as long it is tried to reach the node, and with `--wait` to see all that is asked for.
+/// The timeout for reaching the node and, with `--wait`, for all requested MBeans to appear.
 const WITHIN: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
 
 const SSL: Flag = value(
     "jmx-ssl-enable",
     "ssl-enable",
-    "With true, connect by TLS. A file of --command-config can have the ssl keys.",
+    "If true, connect with TLS. Put the ssl.* properties in the --command-config file.",
 );
 
 pub const SPEC: Spec = Spec {
-    about: "Prints the metrics of a node by the names of Kafka's MBeans.",
+    about: "Prints a node's metrics under Kafka's MBean names.",
     flags: &[
         HELP,
         VERSION,
         value(
             "object-name",
             "name",
-            "An MBean, or a pattern with * and ?. May be given several times; without it all are printed.",
+            "An MBean name, or a pattern with * and ?; may be repeated. By default, all MBeans are printed.",
         ),
         value("attributes", "name", "Only these attributes, separated by commas."),
         value(
             "reporting-interval",
             "ms",
-            "Print again after this time in milliseconds; -1 prints once.",
+            "The reporting interval in milliseconds; -1 prints once.",
         )
         .or("2000"),
         value("one-time", "one-time", "Print once.").optional().or("false"),
@@ -50,7 +51,8 @@ pub const SPEC: Spec = Spec {
         value(
             "jmx-url",
             "service-url",
-            "The node's metrics.listener: host:port, http://host:port, or a JMX URL, of which host and port are taken.",
+            "The node's metrics.listener: host:port, http://host:port, or a JMX URL (only its host and port are \
+             used).",
         )
         .or(source::DEFAULT),
         value(
@@ -62,11 +64,11 @@ pub const SPEC: Spec = Spec {
         value(
             "jmx-auth-prop",
             "jmx-auth-prop",
-            "The login as username=password, where metrics.password is set.",
+            "The credentials as username=password, if metrics.password is set.",
         ),
         SSL.or("false"),
         COMMAND_CONFIG,
-        switch("wait", "Wait until all MBeans are there that --object-name names."),
+        switch("wait", "Wait until all MBeans given by --object-name exist."),
     ],
 };
 
@@ -77,7 +79,7 @@ pub fn main(args: Vec<String>) -> i32 {
 /// Values by MBean and attribute, as `name:attribute`.
 type Look = BTreeMap<String, String>;
 
-/// What is wanted, and how it is printed.
+/// The requested MBeans and the output format.
 struct JmxQuery {
     names: Vec<String>,
     queries: Vec<BeanQuery>,
@@ -106,7 +108,7 @@ async fn run(args: &[String]) -> Result<i32, Stop> {
     }
     loop {
         let begun = Instant::now();
-        // As in Kafka, nothing is printed while something of the first time is missing.
+        // As in Kafka, nothing is printed while an attribute from the first sample is missing.
         if look.len() == keys.len() {
             wanted.print(&look)?;
         }
@@ -170,7 +172,8 @@ impl JmxQuery {
             false => names.into_iter().map(str::to_owned).collect(),
         };
         let parse = |name: &String| {
-            let wrong = || format!("{name} is no name of an MBean: domain:key=value,key=value is");
+            let wrong =
+                || format!("{name} is not a valid MBean name: expected domain:key=value,key=value");
             BeanQuery::parse(name).ok_or_else(wrong)
         };
         let queries = names.iter().map(parse).collect::<Result<_, String>>()?;
@@ -192,7 +195,7 @@ impl JmxQuery {
         })
     }
 
-    /// MBeans that are asked for by their whole names and are not there.
+    /// The MBeans that were requested by exact name but do not exist.
     fn missing(&self, look: &Look) -> Vec<String> {
         let is_there = |query: &BeanQuery| {
             let mut beans = look.keys().filter_map(|key| key.rsplit_once(':'));

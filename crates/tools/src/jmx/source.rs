@@ -1,4 +1,4 @@
-//! Where the numbers come from: the page `/metrics` of a node, in the form that names MBeans.
+//! Reads metrics from a node's `/metrics` page, in the format that uses MBean names.
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use crate::options::Options;
 use crate::settings;
 
 pub const DEFAULT: &str = "localhost:9404";
-/// A node with 40,000 partitions answers with this much, if all is asked for.
+/// Large enough for all metrics of a node with 40,000 partitions.
 const PAGE_BYTES_MAX: u64 = 512 << 20;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Source {
-    /// As the command line has it.
+    /// The address as given on the command line.
     pub name: String,
     url: Url,
     client: Client,
@@ -27,10 +27,10 @@ pub struct Source {
     login: Option<Secret>,
 }
 
-/// Why there are no numbers.
+/// Why the metrics could not be read.
 pub struct Failure {
     pub why: String,
-    /// It is of no use to ask again.
+    /// Whether a retry is pointless.
     pub is_final: bool,
 }
 
@@ -38,7 +38,8 @@ impl Source {
     pub fn of(options: &Options, queries: &[String]) -> Result<Source, String> {
         let name = options.value("jmx-url")?.unwrap_or(DEFAULT);
         let by_tls = options.value("jmx-ssl-enable")? == Some("true");
-        let address = address(name).ok_or_else(|| format!("{name} names no host and port"))?;
+        let address =
+            address(name).ok_or_else(|| format!("{name} does not contain a host and port"))?;
         let scheme = match by_tls || name.starts_with("https://") {
             true => "https",
             false => "http",
@@ -85,7 +86,11 @@ impl Source {
         };
         match response.status().as_u16() {
             200 => {}
-            401 | 403 => return Err(failed("wants a login: --jmx-auth-prop username=password")),
+            401 | 403 => {
+                return Err(failed(
+                    "requires authentication: use --jmx-auth-prop username=password",
+                ));
+            }
             503 => {
                 let why = "is busy".into();
                 return Err(Failure {
@@ -93,13 +98,13 @@ impl Source {
                     is_final: false,
                 });
             }
-            status => return Err(failed(&format!("answers with status {status}"))),
+            status => return Err(failed(&format!("responded with status {status}"))),
         }
         let body = response.bytes().await.map_err(retriable)?;
         let page = String::from_utf8_lossy(&body);
         let look: Option<Look> = page.lines().map(read).collect();
         look.ok_or_else(|| {
-            failed("is no metrics.listener of a Milena node. Kafka's own tool reads the JMX port of Apache Kafka")
+            failed("is not the metrics.listener of a Milena node. To read Apache Kafka's JMX port, use Kafka's own tool")
         })
     }
 }
@@ -114,7 +119,7 @@ fn read(line: &str) -> Option<(String, String)> {
     Some((format!("{bean}:{attribute}"), value))
 }
 
-/// Host and port, also of `service:jmx:rmi:///jndi/rmi://host:port/jmxrmi`. No host is this machine.
+/// Extracts host and port, also from `service:jmx:rmi:///jndi/rmi://host:port/jmxrmi`. An empty host means localhost.
 fn address(name: &str) -> Option<String> {
     let rest = name.rsplit_once("://").map_or(name, |(_, rest)| rest);
     let address = rest.split('/').next()?;
@@ -148,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn host_and_port_are_taken_from_every_kind_of_address() {
+    fn host_and_port_are_parsed_from_every_address_form() {
         for (name, expected) in [
             (
                 "service:jmx:rmi:///jndi/rmi://10.0.0.1:9999/jmxrmi",

@@ -1,4 +1,4 @@
-//! A controller that becomes a voter, from its properties file.
+//! Reads the identity and endpoints of a new voter from its properties file.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_controller_is_known_by_its_file() {
+    fn a_controller_is_read_from_its_properties_file() {
         let mut properties = Properties::new();
         let mut set = |key: &str, value: &str| {
             let before = NewController::of(&properties).unwrap_err();

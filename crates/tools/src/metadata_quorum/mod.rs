@@ -44,7 +44,7 @@ pub(crate) const TOOL: Tool = Tool {
                 arg("replication", 'r', "Show the log end offset and the lag of each replica.")
                     .long_only()
                     .switch(),
-                arg("human-readable", 'h', "With --replication, show times as how long ago they were.")
+                arg("human-readable", 'h', "With --replication, show timestamps relative to now.")
                     .long_only()
                     .switch(),
             ],

@@ -10,13 +10,13 @@ use crate::pretty;
 fn partition(quorum: &DescribeQuorumResponse) -> Result<&PartitionData, String> {
     let topic = quorum.topics.first();
     let partition = topic.and_then(|topic| topic.partitions.first());
-    partition.ok_or_else(|| "The answer does not describe the quorum.".into())
+    partition.ok_or_else(|| "The response does not describe the quorum.".into())
 }
 
 fn leader(quorum: &PartitionData) -> Result<&ReplicaState, String> {
     let mut voters = quorum.current_voters.iter();
     let leader = voters.find(|voter| voter.replica_id == quorum.leader_id);
-    leader.ok_or_else(|| "The quorum has no leader among its voters now; try again.".into())
+    leader.ok_or_else(|| "The quorum currently has no leader; try again.".into())
 }
 
 /// `--status`.

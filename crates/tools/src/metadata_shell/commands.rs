@@ -34,31 +34,31 @@ const fn shell_only(name: &'static str, follows: &'static str, does: &'static st
 }
 
 const COMMANDS: [Command; 10] = [
-    command("cat", "targets [targets ...]", "Show what is in files."),
+    command(
+        "cat",
+        "targets [targets ...]",
+        "Print the contents of files.",
+    ),
     shell_only(
         "cd",
         "[target]",
-        "Go to a directory; without one to the root.",
+        "Change to a directory, by default the root.",
     ),
-    shell_only("exit", "", "Leave the shell."),
-    command(
-        "find",
-        "[paths [paths ...]]",
-        "List everything below paths.",
-    ),
+    shell_only("exit", "", "Exit the shell."),
+    command("find", "[paths [paths ...]]", "List paths recursively."),
     shell_only("help", "", "Show this."),
-    shell_only("history", "[numEntriesToShow]", "List what was typed."),
+    shell_only("history", "[numEntriesToShow]", "Show the command history."),
     command(
         "ls",
         "[targets [targets ...]]",
-        "List what is in directories.",
+        "List the contents of directories.",
     ),
     shell_only("man", "cmd", "Show what a command does."),
-    shell_only("pwd", "", "Show the directory that we are in."),
+    shell_only("pwd", "", "Print the current directory."),
     command(
         "tree",
         "targets [targets ...]",
-        "Show what is in files, with the directories above them.",
+        "Print the contents of files as a tree.",
     ),
 ];
 
@@ -371,7 +371,7 @@ fn wildcard(part: &str) -> Option<Regex> {
         plain = false;
         pattern += word;
     }
-    // What is no pattern as a whole means itself too.
+    // An invalid pattern is also treated as a literal name.
     if plain {
         None
     } else {
@@ -427,7 +427,7 @@ mod tests {
     use super::*;
     use milena_testkit::check;
 
-    /// The metadata of a small cluster, by records as a log has them.
+    /// A shell on the metadata of a small cluster, built from log records.
     fn shell() -> Shell {
         use milena_protocol::{ConfigRecord, FeatureLevelRecord, MetadataRecord, TopicRecord};
         let mut image = milena_image::Image::default();
@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn names_stand_in_columns_where_there_is_a_terminal() {
+    fn names_are_printed_in_columns_on_a_terminal() {
         let mut shell = shell();
         let mut ls = |columns| {
             shell.columns = Some(columns);

@@ -1,4 +1,4 @@
-//! Edits a command line: keys, history and completion. It has no terminal itself.
+//! A line editor with history and completion. It does no terminal I/O.
 
 /// A key on the keyboard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,7 +100,7 @@ fn escaped(mut next: impl FnMut() -> Option<u8>) -> Option<Key> {
     }
 }
 
-/// A letter of several bytes.
+/// Reads a multi-byte character.
 fn letter(first: u8, mut next: impl FnMut() -> Option<u8>) -> Option<Key> {
     let mut bytes = vec![first];
     for _ in 1..first.leading_ones().min(4) {
@@ -220,7 +220,7 @@ mod tests {
         words.map(ToString::to_string).collect()
     }
 
-    /// Types the bytes; what the last of them came to, and the line with `|` where the next letter goes.
+    /// Types the bytes. Returns the result of the last key, and the line with `|` at the cursor.
     fn typed(before: &[&str], bytes: &str) -> (Pressed, String) {
         let before: Vec<String> = before.iter().map(ToString::to_string).collect();
         let mut editor = Editor::new(&before);
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn older_lines_come_back_and_the_new_one_waits() {
+    fn browsing_history_preserves_the_new_line() {
         let before = ["ls", "pwd"];
         assert_eq!(typed(&before, "ca\x1b[A").1, "pwd|");
         assert_eq!(typed(&before, "ca\x1b[A\x1b[A\x1b[A").1, "ls|");
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_is_completed_as_far_as_it_is_clear() {
+    fn a_word_is_completed_to_the_common_prefix() {
         assert_eq!(typed(&[], "ls t\t").1, "ls topics/|");
         let choices = vec!["configs/".into(), "cluster/".into()];
         assert_eq!(typed(&[], "ls c\t").0, Pressed::Choices(choices));
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_line_is_seen_where_it_is_edited() {
+    fn a_long_line_scrolls_to_the_cursor() {
         let mut editor = Editor::new(&[]);
         for letter in "abcdefgh".chars() {
             editor.press(Key::Letter(letter), complete);

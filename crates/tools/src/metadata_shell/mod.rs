@@ -22,11 +22,13 @@ use crate::subcommands::{Command, Tool, arg};
 
 pub const TOOL: Tool = Tool {
     name: "kafka-metadata-shell",
-    about: "Shows a cluster's metadata as a tree of files: with a command (ls, cat, find, tree) once, without one as a shell.",
+    about: "Shows a cluster's metadata as a file tree. Runs the given command (ls, cat, find, tree), or starts an \
+     interactive shell.",
     globals: &[],
     commands: &[Command {
         name: "run",
-        help: "Shows a cluster's metadata as a tree of files: with a command (ls, cat, find, tree) once, without one as a shell.",
+        help: "Shows a cluster's metadata as a file tree. Runs the given command (ls, cat, find, tree), or starts an \
+         interactive shell.",
         args: &[arg(
             "snapshot",
             's',

@@ -15,7 +15,7 @@ use crate::say::{self, Stop, out};
 pub const DATE_FORMAT: &str = "yyyy-MM-dd HH:mm:ss:SSS";
 
 pub const SPEC: Spec = Spec {
-    about: "Reads records and shows how fast they arrived.",
+    about: "Measures consumer throughput.",
     flags: &[
         HELP,
         VERSION,
@@ -26,7 +26,7 @@ pub const SPEC: Spec = Spec {
             "Java regex (String)",
             "Read the topics whose names match this regular expression.",
         ),
-        value("group", "gid", "Read as a member of this consumer group. Without it, a new group is made up."),
+        value("group", "gid", "Read as a member of this consumer group. By default, a group id is generated."),
         value(
             "fetch-size",
             "size",
@@ -40,7 +40,7 @@ pub const SPEC: Spec = Spec {
         ),
         switch(
             "from-latest",
-            "Where the group has no committed offset, begin at the latest offset instead of the earliest.",
+            "If the group has no committed offset, start at the latest offset instead of the earliest.",
         ),
         value(
             "socket-buffer-size",
@@ -60,7 +60,7 @@ pub const SPEC: Spec = Spec {
         ),
         switch("print-metrics", "Print the consumer's metrics at the end."),
         switch("show-detailed-stats", "Print a line for each reporting interval."),
-        value("timeout", "milliseconds", "End when no record has arrived for this many milliseconds.")
+        value("timeout", "milliseconds", "Exit if no record arrives for this many milliseconds.")
             .optional()
             .or("10000"),
         value("messages", "count", "Deprecated: use --num-records."),
@@ -81,7 +81,7 @@ pub const SPEC: Spec = Spec {
             "Print times in this format, with the letters y, M, d, H, m, s and S of Java's SimpleDateFormat.",
         )
         .or(DATE_FORMAT),
-        switch("hide-header", "Leave out the line with the names of the columns."),
+        switch("hide-header", "Omit the header line."),
     ],
 };
 
@@ -333,7 +333,7 @@ pub fn date(format: &str, millis: i64) -> Result<String, String> {
             'S' => &stamp[20..23],
             c if c.is_ascii_alphabetic() || c == '\'' => {
                 return Err(format!(
-                    "The date format {format} has {c}, which is not known here; y, M, d, H, m, s and S are."
+                    "The date format {format} contains the unsupported letter {c}; use y, M, d, H, m, s and S."
                 ));
             }
             c => {
@@ -356,7 +356,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_have_kafkas_form() {
+    fn lines_match_kafkas_format() {
         let sum = Sum {
             records: 250,
             bytes: 35_022,

@@ -19,7 +19,7 @@ use crate::{offsets, topics};
 const POLL_MAX: Duration = Duration::from_secs(60);
 
 pub const SPEC: Spec = Spec {
-    about: "Sends records one by one, reads each, and shows the latency from end to end.",
+    about: "Measures end-to-end latency by producing and consuming one record at a time.",
     flags: &[
         HELP,
         VERSION,
@@ -31,7 +31,7 @@ pub const SPEC: Spec = Spec {
         value(
             "topic",
             "topic-name",
-            "REQUIRED: write to and read from this topic. Where it does not exist, it is created with one partition.",
+            "REQUIRED: write to and read from this topic. If it does not exist, it is created with one partition.",
         ),
         value(
             "num-records",

@@ -35,7 +35,7 @@ impl Sum {
         self.latency_ms_max = self.latency_ms_max.max(latency_ms);
     }
 
-    /// Records and MB a second, and the average latency.
+    /// Records per second, MB per second, and the average latency.
     fn rates(&self, elapsed: Duration) -> (f64, f64, f64) {
         let elapsed_ms = elapsed.as_millis().max(1) as f64;
         let a_second = 1000.0 * self.count as f64 / elapsed_ms;
@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn windows_and_the_summary_have_kafkas_form() {
+    fn windows_and_the_summary_match_kafkas_format() {
         let start = Instant::now();
         let ms = Duration::from_millis;
         let mut stats = Stats::new(3, ms(1000), false, start);

@@ -22,7 +22,7 @@ pub fn parse(tool: &Tool, args: &[String], many: &[&str]) -> Result<Parsed, Stop
             line.push(arg.clone());
         }
     }
-    // As in Kafka, an empty command line prints the usage, and is no error.
+    // As in Kafka, an empty command line prints the usage and is not an error.
     if args.is_empty() || asks {
         let help = tool.parse(&[tool.commands[0].name.to_owned(), "--help".to_owned()]);
         if let Err(Refused::Help(text)) = help {
@@ -33,7 +33,7 @@ pub fn parse(tool: &Tool, args: &[String], many: &[&str]) -> Result<Parsed, Stop
     tool.parse(&line).map_err(|refused| refusal(tool, refused))
 }
 
-/// What is wrong with a command line, behind the usage.
+/// A command-line error, printed after the usage.
 pub fn wrong(tool: &Tool, what: &str) -> Stop {
     refusal(tool, tool.wrong(tool.commands.first(), what))
 }

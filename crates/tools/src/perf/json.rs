@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-/// Text in quotes.
+/// Quotes and escapes a JSON string.
 pub fn text(value: &str) -> String {
     let mut out = String::from("\"");
     for c in value.chars() {

@@ -20,11 +20,11 @@ const fn flag(name: &'static str, help: &'static str) -> Arg {
 
 pub const TOOL: Tool = Tool {
     name: "kafka-producer-perf-test",
-    about: "Sends records and shows how fast they were acknowledged.",
+    about: "Measures producer throughput and latency.",
     globals: &[],
     commands: &[Command {
         name: "run",
-        help: "Sends records and shows how fast they were acknowledged.",
+        help: "Measures producer throughput and latency.",
         args: &[
             flag(
                 "bootstrap-server",
@@ -38,7 +38,7 @@ pub const TOOL: Tool = Tool {
             ),
             flag(
                 "throughput",
-                "Send at most this many records a second; -1 sets no limit.",
+                "Send at most this many records per second; -1 sets no limit.",
             )
             .required(),
             flag("producer-props", "Deprecated: use --command-property."),
@@ -58,11 +58,12 @@ pub const TOOL: Tool = Tool {
             ),
             flag(
                 "transaction-duration-ms",
-                "Send the records in transactions, and commit each after this many milliseconds; 3000 by default. Without a transactional id, one is made up.",
+                "Send the records in transactions, and commit each after this many milliseconds; 3000 by default. \
+                 If no transactional id is set, one is generated.",
             ),
             flag(
                 "warmup-records",
-                "Print a second summary that leaves out this number of first records.",
+                "Print a second summary that excludes this number of warmup records.",
             ),
             flag(
                 "reporting-interval",
@@ -70,22 +71,22 @@ pub const TOOL: Tool = Tool {
             ),
             flag(
                 "record-key-range",
-                "Use the numbers from 0 to below this one as keys, with --key-distribution range or random.",
+                "With --key-distribution range or random, use keys from 0 up to this number (exclusive).",
             ),
             flag(
                 "key-distribution",
-                "Choose the keys of records in this way: none (the default), range for one after the other, or random.",
+                "The distribution of record keys: none (the default), range (sequential) or random.",
             ),
             flag(
                 "random-seed",
-                "Draw random keys and payloads from this seed; 0 by default. The same seed gives the same records.",
+                "The seed for random keys and payloads; 0 by default. The same seed produces the same records.",
             ),
             flag("record-size", "Send records of this many random letters.")
                 .required()
                 .one_of(1),
             flag(
                 "payload-file",
-                "Send payloads that are drawn from this text file.",
+                "Send payloads chosen at random from this text file.",
             )
             .required()
             .one_of(1),
@@ -116,7 +117,7 @@ struct Plan {
     topic: Str,
     records: u64,
     warmup: u64,
-    /// Records a second.
+    /// Records per second.
     throughput: Option<f64>,
     interval: Duration,
     /// The duration of each transaction.

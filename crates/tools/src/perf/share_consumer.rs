@@ -1,4 +1,5 @@
-//! `kafka-share-consumer-perf-test`: reads records as one or more members of a share group and says how fast they came.
+//! `kafka-share-consumer-perf-test`: reads records with one or more members of a share group and measures the
+//! throughput.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -13,17 +14,18 @@ use crate::connect::{self, Properties};
 use crate::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
 use crate::say::{self, Stop, out};
 
-/// How long a member that closes waits for its group.
+/// The timeout for a member to leave its group on close.
 const CLOSE_LIMIT: Duration = Duration::from_millis(500);
 
 pub const SPEC: Spec = Spec {
-    about: "Reads records in a share group and shows how fast they arrived.",
+    about: "Measures share consumer throughput.",
     flags: &[
         HELP,
         VERSION,
         BOOTSTRAP_SERVER,
         value("topic", "topic", "REQUIRED: read this topic."),
-        value("group", "gid", "Read as members of this share group. A new one begins at the end of the topic, unless its share.auto.offset.reset is earliest.").or("perf-share-consumer"),
+        value("group", "gid", "Read as members of this share group. A new group starts at the latest offset unless its \
+         share.auto.offset.reset is earliest.").or("perf-share-consumer"),
         value("fetch-size", "size", "Fetch at most this many bytes in one response.").or("1048576"),
         value("command-property", "prop1=val1", "Set a property of the consumers, key=value; may be repeated. It overrides the file."),
         value("socket-buffer-size", "size", "Ignored: the operating system chooses the size of the socket's buffer.").or("2097152"),
@@ -31,12 +33,12 @@ pub const SPEC: Spec = Spec {
         value("command-config", "config file", "Read the consumers' properties from this file."),
         switch("print-metrics", "Print the consumers' metrics at the end."),
         switch("show-detailed-stats", "Print a line for each reporting interval."),
-        value("timeout", "milliseconds", "End when no record has arrived for this many milliseconds.").optional().or("10000"),
+        value("timeout", "milliseconds", "Exit if no record arrives for this many milliseconds.").optional().or("10000"),
         value("messages", "count", "Deprecated: use --num-records."),
         value("num-records", "count", "REQUIRED: read this number of records."),
         value("reporting-interval", "interval_ms", "Print a line after each interval of this many milliseconds.").or("5000"),
         value("date-format", "date format", "Print times in this format, with the letters y, M, d, H, m, s and S of Java's SimpleDateFormat.").or(DATE_FORMAT),
-        switch("hide-header", "Leave out the line with the names of the columns."),
+        switch("hide-header", "Omit the header line."),
         value("threads", "count", "Read with this number of members.").or("1"),
         switch("show-consumer-stats", "Print a line for each member at the end."),
     ],
@@ -46,7 +48,7 @@ pub fn main(args: Vec<String>) -> i32 {
     say::finish(&SPEC, run(&args))
 }
 
-/// Kafka's checks, in its order.
+/// Kafka's checks, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
     say::help_or_version(options)?;
     options
@@ -95,7 +97,7 @@ fn properties(options: &Options) -> Result<Properties, Stop> {
     Ok(properties)
 }
 
-/// What all members have to do together.
+/// The options and progress shared by all members.
 struct Plan {
     records: u64,
     timeout: Duration,
@@ -103,11 +105,11 @@ struct Plan {
     detailed: bool,
     date_format: String,
     topic: Str,
-    /// Read by all.
+    /// The number of records read by all members.
     read: AtomicU64,
 }
 
-/// What one member has read.
+/// The totals of one member.
 #[derive(Clone, Debug, Default)]
 struct Read {
     records: u64,
@@ -186,7 +188,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     Ok(0)
 }
 
-/// One member.
+/// Runs one member.
 async fn measure(properties: &Properties, plan: &Plan, at: usize) -> Result<Read, Stop> {
     let config = ShareConfig::new(properties).map_err(stop)?;
     let client = ClientConfig::new(properties).map_err(stop)?;
@@ -232,7 +234,7 @@ fn bytes(delivery: &Delivery) -> u64 {
     sizes.iter().sum()
 }
 
-/// Totals, and rates of what came in between two times.
+/// A line with the totals and the rates of one interval.
 fn line(format: &str, (from, to): (i64, i64), all: &Read, window: &Read) -> Result<String, String> {
     let mb = |bytes: u64| bytes as f64 / (1024.0 * 1024.0);
     let ms = to - from;
@@ -253,7 +255,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_has_kafkas_form() {
+    fn a_line_matches_kafkas_format() {
         let read = Read {
             records: 273,
             bytes: 35_442,

@@ -43,7 +43,7 @@ pub const TOOL: Tool = Tool {
             ),
             flag(
                 "group-remote-assignor",
-                "With --group-protocol consumer, ask for this assignor of the coordinator.",
+                "With --group-protocol consumer, use this server-side assignor.",
             ),
             flag("group-id", "Read as a member of this consumer group.").required(),
             flag(
@@ -56,7 +56,7 @@ pub const TOOL: Tool = Tool {
             ),
             flag(
                 "session-timeout",
-                "Let the group remove this member after this many milliseconds without a heartbeat.",
+                "The session timeout: the member is removed after this many milliseconds without a heartbeat.",
             ),
             flag("verbose", "Print a line for each record too.").switch(),
             flag(
@@ -70,7 +70,7 @@ pub const TOOL: Tool = Tool {
             ),
             flag(
                 "reset-policy",
-                "Where the group has no committed offset, begin at earliest (the default) or latest, or fail (none).",
+                "If the group has no committed offset, start at earliest (the default) or latest, or fail (none).",
             ),
             flag(
                 "assignment-strategy",
@@ -96,7 +96,7 @@ pub fn main(args: Vec<String>) -> i32 {
     }
 }
 
-/// What is printed.
+/// The output options.
 struct Plan {
     count: u64,
     verbose: bool,
@@ -129,7 +129,7 @@ fn properties(parsed: &Parsed) -> Result<connect::Properties, Stop> {
     let mut properties = flat::properties(parsed, &["command-config", "consumer.config"], &[])?;
     let commit = parsed.has("enable-autocommit").to_string();
     let protocol = parsed.value("group-protocol").unwrap_or("classic");
-    // Each group protocol refuses the keys of the other one.
+    // Each group protocol rejects the other protocol's keys.
     let assignor = match protocol.eq_ignore_ascii_case("consumer") {
         true => parsed
             .value("group-remote-assignor")
@@ -162,7 +162,8 @@ fn properties(parsed: &Parsed) -> Result<connect::Properties, Stop> {
 
 async fn consume(mut consumer: Consumer, plan: &Plan) -> Result<(), Stop> {
     let signals = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
-    let [mut interrupt, mut terminate] = signals.map(|s| s.expect("signals can be listened to"));
+    let [mut interrupt, mut terminate] =
+        signals.map(|s| s.expect("signal handlers can be installed"));
     let reader = say::Reader::new();
     say_line("startup_complete", &[]);
     let mut assigned = BTreeSet::new();
@@ -186,12 +187,12 @@ async fn consume(mut consumer: Consumer, plan: &Plan) -> Result<(), Stop> {
             }
         };
         let batch = batch.map_err(stop)?;
-        tell_assignment(&mut assigned, consumer.assignment());
+        print_assignment(&mut assigned, consumer.assignment());
         if batch.is_empty() {
             continue;
         }
         left -= batch.len() as u64;
-        let next = tell_batch(&batch, plan.verbose);
+        let next = print_batch(&batch, plan.verbose);
         if plan.commits {
             let result = consumer.commit().await;
             tell_commit(&next, &result);
@@ -218,7 +219,7 @@ fn say_line(name: &str, members: &[(&str, String)]) {
 }
 
 /// Prints a change of the assignment: first revoked partitions, then assigned ones.
-fn tell_assignment(known: &mut BTreeSet<TopicPartition>, now: BTreeSet<TopicPartition>) {
+fn print_assignment(known: &mut BTreeSet<TopicPartition>, now: BTreeSet<TopicPartition>) {
     let gone: BTreeSet<TopicPartition> = known.difference(&now).cloned().collect();
     let came: BTreeSet<TopicPartition> = now.difference(known).cloned().collect();
     for (name, changed) in [("partitions_revoked", gone), ("partitions_assigned", came)] {
@@ -242,7 +243,7 @@ fn partitions(partitions: &BTreeSet<TopicPartition>) -> String {
 }
 
 /// Prints the records that were read. Returns the next offset of each partition.
-fn tell_batch(batch: &[ConsumerRecord], verbose: bool) -> BTreeMap<TopicPartition, i64> {
+fn print_batch(batch: &[ConsumerRecord], verbose: bool) -> BTreeMap<TopicPartition, i64> {
     let mut ranges: BTreeMap<TopicPartition, (u64, i64, i64)> = BTreeMap::new();
     for record in batch {
         let at = (record.topic.clone(), record.partition);

@@ -37,11 +37,11 @@ pub const TOOL: Tool = Tool {
             ),
             flag(
                 "throughput",
-                "Send at most this many records a second; -1 (the default) sets no limit.",
+                "Send at most this many records per second; -1 (the default) sets no limit.",
             ),
             flag(
                 "acks",
-                "Wait until no replica (0), the leader (1) or all in-sync replicas (-1, the default) have the record.",
+                "The required acknowledgements: none (0), the leader (1) or all in-sync replicas (-1, the default).",
             ),
             flag("producer.config", "Deprecated: use --command-config."),
             flag(
@@ -50,7 +50,8 @@ pub const TOOL: Tool = Tool {
             ),
             flag(
                 "message-create-time",
-                "Give the first record this timestamp in milliseconds since 1970, and each further one a millisecond more.",
+                "The timestamp of the first record, in milliseconds since the epoch. Each following record adds one \
+                 millisecond.",
             ),
             flag(
                 "value-prefix",
@@ -58,7 +59,7 @@ pub const TOOL: Tool = Tool {
             ),
             flag(
                 "repeating-keys",
-                "Send keys from 0 to below this number, again and again.",
+                "Cycle through keys from 0 up to this number (exclusive).",
             ),
         ],
     }],
@@ -187,7 +188,8 @@ fn tell(producer: &mut Producer, plan: &Plan) -> u64 {
 
 async fn produce(mut producer: Producer, plan: &Plan) -> Result<(), Stop> {
     let signals = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
-    let [mut interrupt, mut terminate] = signals.map(|s| s.expect("signals can be listened to"));
+    let [mut interrupt, mut terminate] =
+        signals.map(|s| s.expect("signal handlers can be installed"));
     let start = Instant::now();
     out(json::line(
         milena_client::now_millis(),
@@ -209,7 +211,7 @@ async fn produce(mut producer: Producer, plan: &Plan) -> Result<(), Stop> {
                 }
             }
             let appended = producer.append(plan.record(at)).await;
-            // Counted at once: a signal may end this before the record's request is written.
+            // Count the record immediately: a signal may interrupt this before its request is written.
             sent = at + 1;
             appended?;
             match at % 64 == 63 {

@@ -1,4 +1,4 @@
-//! `kafka-verifiable-share-consumer`: reads in a share group and says, in JSON, what was read and acknowledged.
+//! `kafka-verifiable-share-consumer`: reads in a share group, and prints records and acknowledgements as JSON.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -20,7 +20,7 @@ use crate::subcommands::{Arg, Command, Parsed, Tool, arg};
 /// How long a poll may still take after a signal.
 const LAST_POLL: Duration = Duration::from_secs(1);
 const CLOSE_LIMIT: Duration = Duration::from_secs(30);
-/// Type of a group among the resources with a configuration.
+/// The config resource type of groups.
 const GROUP: i8 = 32;
 
 const fn flag(name: &'static str, help: &'static str) -> Arg {
@@ -44,16 +44,18 @@ pub const TOOL: Tool = Tool {
             flag("group-id", "Read as a member of this share group.").required(),
             flag(
                 "max-messages",
-                "End when this number of records is acknowledged; -1 (the default) reads until the tool is stopped.",
+                "Exit after this number of records is acknowledged; -1 (the default) reads until the tool is stopped.",
             ),
             flag("verbose", "Print a line for each record too.").switch(),
             flag(
                 "acknowledgement-mode",
-                "Acknowledge records with the next fetch (auto, the default), or send it after each batch and wait (sync) or not (async).",
+                "Send acknowledgements with the next fetch (auto, the default), or commit them after each batch \
+                 (sync or async).",
             ),
             flag(
                 "ack-pattern",
-                "Acknowledge records in turn by these words, separated by commas: accept, release, reject, renew. The offset says which is first. Needs --acknowledgement-mode sync or async.",
+                "Cycle through these comma-separated acknowledgement types: accept, release, reject, renew. A \
+                 record's offset selects its first type. Requires --acknowledgement-mode sync or async.",
             ),
             flag(
                 "offset-reset-strategy",
@@ -78,12 +80,12 @@ pub fn main(args: Vec<String>) -> i32 {
     }
 }
 
-/// What is done with records, and what is told of.
+/// The acknowledgement and output options.
 struct Plan {
     count: u64,
     verbose: bool,
     commits: bool,
-    /// Empty: what was given counts as done.
+    /// If empty, records are acknowledged implicitly.
     pattern: Vec<Acknowledge>,
     reset: Option<&'static str>,
 }
@@ -125,7 +127,7 @@ fn plan(parsed: &Parsed) -> Result<Plan, Stop> {
     let mode = parsed.value("acknowledgement-mode").unwrap_or("auto");
     let mode = mode.to_ascii_lowercase();
     if !["auto", "sync", "async"].contains(&&mode[..]) {
-        return wrong("--acknowledgement-mode is one of auto, sync and async");
+        return wrong("--acknowledgement-mode must be auto, sync or async");
     }
     let words = parsed.value("ack-pattern").unwrap_or_default();
     let word = |text: &str| {
@@ -134,21 +136,23 @@ fn plan(parsed: &Parsed) -> Result<Plan, Stop> {
     };
     let words = words.split(',').filter(|word| !word.is_empty()).map(word);
     let Some(pattern) = words.map(|word| Some(word?.1)).collect::<Option<Vec<_>>>() else {
-        return wrong("--ack-pattern takes the words accept, release, reject and renew");
+        return wrong("--ack-pattern accepts only accept, release, reject and renew");
     };
     if !pattern.is_empty() {
         if mode == "auto" {
             return wrong("--ack-pattern needs --acknowledgement-mode sync or async, not auto");
         }
         if pattern.iter().all(|what| *what == Acknowledge::Renew) {
-            return wrong("--ack-pattern needs another word than renew: no record would ever end");
+            return wrong(
+                "--ack-pattern must contain a type other than renew, or no record would ever complete",
+            );
         }
     }
     let reset = parsed.value("offset-reset-strategy").unwrap_or_default();
     let known = ["earliest", "latest"].into_iter();
     let found = known.clone().find(|name| name.eq_ignore_ascii_case(reset));
     if found.is_none() && !reset.is_empty() {
-        return wrong("--offset-reset-strategy is earliest or latest");
+        return wrong("--offset-reset-strategy must be earliest or latest");
     }
     Ok(Plan {
         count: u64::try_from(count).unwrap_or(u64::MAX),
@@ -182,12 +186,13 @@ async fn set_reset(client: &mut Client, group: &Str, reset: &str) -> Result<(), 
     checked.map_err(stop)
 }
 
-/// Which word of the pattern is each record's, where that is not its offset's.
+/// Each record's index in the pattern, if it differs from the index given by its offset.
 type Turns = BTreeMap<(TopicPartition, i64), usize>;
 
 async fn consume(mut consumer: ShareConsumer, plan: &Plan) -> Result<(), Stop> {
     let signals = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
-    let [mut interrupt, mut terminate] = signals.map(|s| s.expect("signals can be listened to"));
+    let [mut interrupt, mut terminate] =
+        signals.map(|s| s.expect("signal handlers can be installed"));
     let reader = say::Reader::new();
     let mut turns = Turns::new();
     let mut acknowledged = 0;
@@ -209,19 +214,19 @@ async fn consume(mut consumer: ShareConsumer, plan: &Plan) -> Result<(), Stop> {
         };
         let batch = batch.map_err(stop)?;
         if !batch.is_empty() {
-            tell_batch(&batch, plan.verbose);
+            print_batch(&batch, plan.verbose);
             acknowledge(&mut consumer, &batch, &plan.pattern, &mut turns);
             if plan.commits {
                 consumer.commit().await.map_err(stop)?;
             }
         }
-        acknowledged += tell_settled(&consumer.settled(), plan);
+        acknowledged += print_settled(&consumer.settled(), plan);
     }
     if stopped {
         say_line("shutdown_requested", &[]);
     }
     let closed = consumer.close(CLOSE_LIMIT).await;
-    tell_settled(&consumer.settled(), plan);
+    print_settled(&consumer.settled(), plan);
     closed.map_err(stop)?;
     say_line("shutdown_complete", &[]);
     if !stopped {
@@ -230,7 +235,7 @@ async fn consume(mut consumer: ShareConsumer, plan: &Plan) -> Result<(), Stop> {
     Ok(())
 }
 
-/// By the pattern's words in turn; a record that was kept for longer goes on with the next word.
+/// Acknowledges records by cycling through the pattern. A renewed record continues with the next entry.
 fn acknowledge(
     consumer: &mut ShareConsumer,
     batch: &[Delivery],
@@ -267,7 +272,7 @@ fn partitions<'a>(parts: impl Iterator<Item = (&'a TopicPartition, BTreeSet<i64>
     format!("[{}]", parts.map(part).collect::<Vec<_>>().join(","))
 }
 
-fn tell_batch(batch: &[Delivery], verbose: bool) {
+fn print_batch(batch: &[Delivery], verbose: bool) {
     let mut offsets: BTreeMap<TopicPartition, BTreeSet<i64>> = BTreeMap::new();
     for record in batch.iter().map(|delivery| &delivery.record) {
         let place = (record.topic.clone(), record.partition);
@@ -300,8 +305,8 @@ fn tell_batch(batch: &[Delivery], verbose: bool) {
     say_line("records_consumed", &members);
 }
 
-/// Says what came of acknowledgements; how many were taken.
-fn tell_settled(settled: &[Settled], plan: &Plan) -> u64 {
+/// Prints the results of acknowledgements. Returns how many succeeded.
+fn print_settled(settled: &[Settled], plan: &Plan) -> u64 {
     let mut taken = 0;
     for one in settled {
         let count = one.offsets.len() as u64;

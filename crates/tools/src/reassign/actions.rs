@@ -29,7 +29,7 @@ const VERIFY_LATER: &str = "Warning: You must run --verify periodically, until t
 /// Pause before a move between directories is tried again.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The options of `--execute`. Throttles are in bytes a second; a negative number means none.
+/// The options of `--execute`. Throttles are in bytes per second; a negative number means none.
 pub struct Execution {
     pub additional: bool,
     pub throttle: i64,
@@ -38,7 +38,7 @@ pub struct Execution {
     pub allow_factor_change: bool,
 }
 
-/// An action in a cluster.
+/// Runs actions against a cluster.
 pub struct At {
     pub client: Client,
 }

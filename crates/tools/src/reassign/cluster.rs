@@ -230,7 +230,7 @@ pub async fn move_dirs(
                     partition.partition_index,
                 );
                 if partition.error_code == ErrorCode::ReplicaNotAvailable.code() {
-                    continue; // not there yet: it is tried again
+                    continue; // The replica does not exist yet, so the move is retried.
                 }
                 if let Err(error) = Error::check(partition.error_code, None) {
                     let name = named_replica(&replica);

@@ -29,7 +29,9 @@ const CONTROLLERS: Flag = value(
 const PLAN: Flag = value(
     "reassignment-json-file",
     "manual assignment json file path",
-    "Read from this file where the replicas are to be: {\"version\":1,\"partitions\":[{\"topic\":\"foo\",\"partition\":1,\"replicas\":[1,2,3],\"log_dirs\":[\"any\",\"any\",\"/data\"]}]}; log_dirs may be left out.",
+    "Read the target assignment from this file: \
+     {\"version\":1,\"partitions\":[{\"topic\":\"foo\",\"partition\":1,\"replicas\":[1,2,3],\"log_dirs\":[\"any\",\"any\",\"/data\"]}]}; \
+     log_dirs is optional.",
 );
 const TOPICS: Flag = value(
     "topics-to-move-json-file",
@@ -39,35 +41,40 @@ const TOPICS: Flag = value(
 const THROTTLE: Flag = value(
     "throttle",
     "throttle",
-    "Limit moves between brokers to this many bytes a second. With --additional, this changes the limit of moves under way too.",
+    "Throttle replication between brokers to this many bytes per second. With --additional, this also changes the \
+     throttle of ongoing reassignments.",
 )
 .or("-1");
 const DIR_THROTTLE: Flag = value(
     "replica-alter-log-dirs-throttle",
     "replicaAlterLogDirsThrottle",
-    "Limit moves between log directories of one broker to this many bytes a second.",
+    "Throttle moves between the log directories of a broker to this many bytes per second.",
 )
 .or("-1");
 
 pub const SPEC: Spec = Spec {
-    about: "Moves replicas of partitions between brokers and log directories.",
+    about: "Reassigns partition replicas between brokers and log directories.",
     flags: &[
         HELP,
         VERSION,
         switch(
             "verify",
-            "Show whether the moves of --reassignment-json-file are complete, and remove the throttles once all of them are.",
+            "Check whether the reassignments in --reassignment-json-file are complete, and remove the throttles \
+             once all of them are.",
         ),
         switch(
             "generate",
             "Propose a plan for the topics of --topics-to-move-json-file on the brokers of --broker-list, without starting it.",
         ),
-        switch("execute", "Start the moves of --reassignment-json-file."),
+        switch(
+            "execute",
+            "Start the reassignments in --reassignment-json-file.",
+        ),
         switch(
             "cancel",
-            "Cancel the moves of --reassignment-json-file that are under way.",
+            "Cancel the ongoing reassignments in --reassignment-json-file.",
         ),
-        switch("list", "List the moves that are under way."),
+        switch("list", "List the ongoing reassignments."),
         SERVERS,
         value(
             "command-config",
@@ -96,7 +103,7 @@ pub const SPEC: Spec = Spec {
         .or("10000"),
         switch(
             "additional",
-            "With --execute, start these moves while others are under way.",
+            "With --execute, start these reassignments even if others are in progress.",
         ),
         switch(
             "preserve-throttles",
@@ -104,7 +111,7 @@ pub const SPEC: Spec = Spec {
         ),
         switch(
             "disallow-replication-factor-change",
-            "Refuse a plan that changes the replication factor of a partition.",
+            "Reject a plan that changes the replication factor of a partition.",
         ),
     ],
 };

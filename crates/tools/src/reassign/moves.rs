@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::plan::{Assignment, TopicPartition};
 
-/// A reassignment that is under way.
+/// An ongoing reassignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ongoing {
     pub replicas: Vec<i32>,
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_copied_is_throttled_at_both_ends() {
+    fn sources_and_targets_are_both_throttled() {
         let tp = |p| ("t".to_owned(), p);
         let ongoing = Ongoing {
             replicas: vec![1, 2, 3],

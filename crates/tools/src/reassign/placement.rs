@@ -78,7 +78,7 @@ fn pick(order: &[Candidate], partition: usize, replicas: usize, start: Start) ->
     let first = (partition + start.first) % count;
     let mut picked = vec![first];
     let mut used = BTreeSet::from([&order[first].1]);
-    // This ends, since every other broker is considered within two rounds.
+    // This terminates, since every other broker is considered within two rounds.
     for k in 0.. {
         if picked.len() >= replicas {
             break;
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn leaders_go_round_and_racks_alternate() {
+    fn leaders_rotate_and_racks_alternate() {
         let plain: Vec<Candidate> = (1..=3).map(|id| (id, None)).collect();
         let proposed = propose(&three_partitions(), &plain, || START).ok().unwrap();
         let all: Vec<_> = proposed.into_values().collect();
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn too_few_brokers_are_refused() {
+    fn too_few_brokers_is_an_error() {
         let refused = propose(&three_partitions(), &[(1, None)], || START);
         let Err(Failure::Brokers(text)) = refused else {
             panic!("{refused:?}")

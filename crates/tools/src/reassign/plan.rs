@@ -28,7 +28,7 @@ pub fn named_replica((broker, topic, partition): &Replica) -> String {
     format!("{topic}-{partition}-{broker}")
 }
 
-/// A number of things in Kafka's words: its plural ends in s.
+/// The plural suffix for a count.
 pub fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
 }
@@ -41,7 +41,7 @@ pub fn joined<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
 /// A reassignment plan.
 #[derive(Debug, Default)]
 pub struct Plan {
-    /// In the file's order. A partition can be there twice.
+    /// In the file's order. A partition may occur twice.
     pub targets: Vec<(TopicPartition, Vec<i32>)>,
     pub dirs: BTreeMap<Replica, String>,
 }
@@ -56,7 +56,7 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Parses a plan, and checks that it can be executed: it is not empty and has nothing twice.
+    /// Parses a plan, and checks that it is not empty and has no duplicates.
     pub fn parse_to_execute(text: &str) -> Result<Plan, Failure> {
         let plan = Plan::parse(text)?;
         let wrong = |text: String| Err(Failure::Command(text));
@@ -213,7 +213,9 @@ fn field<'a, T>(
 }
 
 fn malformed(row: &Value, key: &str) -> Failure {
-    Failure::Operation(format!("\"{key}\" is missing or of another type in {row}"))
+    Failure::Operation(format!(
+        "\"{key}\" is missing or has the wrong type in {row}"
+    ))
 }
 
 /// The JSON of an assignment, as Kafka prints it. Replicas without a known log directory have `any`.

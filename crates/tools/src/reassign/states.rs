@@ -1,4 +1,4 @@
-//! The status of moves, in Kafka's words.
+//! Formats the status of reassignments as Kafka does.
 
 use std::collections::BTreeMap;
 
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn states_have_kafkas_words() {
+    fn status_lines_match_kafka() {
         let tp = |p| ("t".to_owned(), p);
         let one = Ongoing {
             replicas: vec![1, 2, 3],

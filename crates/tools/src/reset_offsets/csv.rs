@@ -1,4 +1,4 @@
-//! Plans as comma-separated values: `topic,partition,offset` of a single group, `group,topic,partition,offset` of more.
+//! Reset plans as CSV: `topic,partition,offset` for a single group, `group,topic,partition,offset` for several.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,11 +1,11 @@
-//! Times as the reset flags take them: `2020-01-31T12:00:00.000`, and ISO 8601 durations.
+//! Parses the times of the reset flags: `2020-01-31T12:00:00.000`, and ISO 8601 durations.
 
 use regex_lite::Regex;
 
 const DAY_MS: i64 = 86_400_000;
 
-/// Milliseconds since 1970 of `YYYY-MM-DDThh:mm:ss.sss`, in UTC or with a zone (`Z`, `+hh`, `+hh:mm`) behind it.
-/// The error is what Kafka's tool says.
+/// Parses `YYYY-MM-DDThh:mm:ss.sss`, in UTC or with a zone suffix (`Z`, `+hh`, `+hh:mm`), to milliseconds since the
+/// epoch. Error messages match Kafka's.
 pub fn datetime(text: &str) -> Result<i64, String> {
     let Some((_, time)) = text.split_once('T') else {
         return Err(
@@ -55,7 +55,7 @@ fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
     era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468
 }
 
-/// Milliseconds of an ISO 8601 duration. The error is what Kafka's tool says.
+/// Parses an ISO 8601 duration to milliseconds. Error messages match Kafka's.
 pub fn duration(text: &str) -> Result<i64, String> {
     milena_client::duration_ms(text).ok_or_else(|| "Text cannot be parsed to a Duration".into())
 }

@@ -8,8 +8,8 @@ use rcgen::{
     KeyUsagePurpose, date_time_ymd,
 };
 
-/// The common name of every node's certificate. Their hosts are told apart by the other names, so that a new node is a
-/// super user without a change on the others.
+/// The common name of every node's certificate. Hosts appear only in the subject alternative names, so a new node is a
+/// super user without a config change on the others.
 pub const NODE: &str = "kafka-node";
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -23,7 +23,7 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// Makes a new authority. Returns its certificate and key as PEM.
+    /// Creates a CA. Returns it with its certificate and key as PEM.
     pub fn new(cluster: &str) -> Result<(Authority, String, String), String> {
         let mut params = params(Vec::new(), &format!("Kafka CA {cluster}"), AUTHORITY_DAYS)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -42,7 +42,8 @@ impl Authority {
         Ok(Authority { issuer })
     }
 
-    /// Makes a key and a certificate for these hosts, as one PEM text. Nodes use it for clients and for each other.
+    /// Generates a key and a certificate for these hosts, as one PEM text. Nodes present it to clients and to each
+    /// other.
     pub fn sign(&self, hosts: &[String]) -> Result<String, String> {
         let mut params = params(hosts.to_vec(), NODE, NODE_DAYS)?;
         params.use_authority_key_identifier_extension = true;
@@ -69,5 +70,5 @@ fn params(hosts: Vec<String>, name: &str, days: u32) -> Result<CertificateParams
 }
 
 fn told(error: rcgen::Error) -> String {
-    format!("no certificate can be made: {error}")
+    format!("cannot create a certificate: {error}")
 }

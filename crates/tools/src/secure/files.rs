@@ -14,11 +14,12 @@ use super::certificates::NODE;
 const SECRET: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
 
-/// A node, by the host that others reach it by. Controllers listen on the next port, and other brokers use the one after it.
+/// A node. Its controller listener uses the port after the client port, and its inter-broker listener the one after
+/// that.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
     pub id: usize,
-    /// Where clients log in.
+    /// The address of the client listener.
     pub clients: Address,
 }
 
@@ -31,7 +32,7 @@ impl Node {
         Address::new(self.clients.host.clone(), self.clients.port + 2)
     }
 
-    /// Its folder's name.
+    /// The name of the node's directory.
     pub fn folder(&self) -> String {
         format!("node-{}", self.id)
     }
@@ -75,7 +76,7 @@ impl NewFile {
 pub fn write(files: &[NewFile]) -> Result<(), String> {
     if let Some(old) = files.iter().find(|file| file.path.exists()) {
         return Err(format!(
-            "{} is there already, and nothing was written: choose another folder or file",
+            "{} already exists, so nothing was written: choose another directory or file",
             old.path.display()
         ));
     }
@@ -116,7 +117,7 @@ process.roles=broker,controller
 node.id={id}
 controller.quorum.bootstrap.servers={quorum}
 
-# Clients log in on CLIENTS. Nodes know each other by their certificates on the other two.
+# Clients authenticate with SASL on CLIENTS. Nodes authenticate with certificates on the other two listeners.
 listeners=CLIENTS://{},CONTROLLER://{},BROKERS://{}
 advertised.listeners=CLIENTS://{clients},CONTROLLER://{controllers},BROKERS://{brokers}
 listener.security.protocol.map=CLIENTS:SASL_SSL,CONTROLLER:SSL,BROKERS:SSL
@@ -130,12 +131,12 @@ ssl.truststore.location={}
 listener.name.controller.ssl.client.auth=required
 listener.name.brokers.ssl.client.auth=required
 
-# The admin is a user of this file, since a new cluster has no others. kafka-configs makes users with SCRAM.
+# The admin is defined here because a new cluster has no users. Create SCRAM users with kafka-configs.
 sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512
 listener.name.clients.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_{name}=\"{password}\";
 listener.name.clients.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;
 
-# Whoever is no super user may do only what kafka-acls allows.
+# All users except super users need ACLs (kafka-acls).
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:{name};User:CN={NODE}
 
@@ -163,7 +164,7 @@ log.dirs={}
     text
 }
 
-/// The file of `--command-config`. The authority's certificate stands in it, so that it can be copied alone.
+/// The file for `--command-config`. It embeds the CA certificate, so that it is self-contained.
 pub fn client(nodes: &[Node], admin: &Admin, authority: &str) -> String {
     let servers: Vec<String> = nodes.iter().map(|node| node.clients.to_string()).collect();
     format!(
@@ -181,7 +182,7 @@ pub fn is_loopback(host: &str) -> bool {
     host == "localhost" || address.is_some_and(|address| address.is_loopback())
 }
 
-/// A value as a properties file has it.
+/// Escapes a value for a properties file.
 fn escape(value: &str) -> String {
     let mut text = String::new();
     for c in value.chars() {

@@ -1,4 +1,4 @@
-//! `milena secure`: makes all files for a cluster with TLS, logins and ACLs.
+//! `milena secure`: generates all files for a cluster with TLS, SASL authentication and ACLs.
 
 mod certificates;
 mod files;
@@ -24,39 +24,43 @@ const PORT: u16 = 9092;
 const PORTS: u16 = 3;
 
 pub const SPEC: Spec = Spec {
-    about: "Makes what a new cluster needs to be secure: a certificate authority (CA), a certificate and a server.properties for each node, an admin \
-            with a password, and the admin's client file. All traffic is encrypted. Clients log in with a name and a password, nodes with their \
-            certificates. The admin may do everything, other users what kafka-acls allows them. It writes new files only.",
+    about: "Generates the files for a new secure cluster: a certificate authority (CA), a certificate and a \
+     server.properties for each node, an admin user with a password, and the admin's client properties. All traffic \
+     is encrypted. Clients authenticate with a username and password, nodes with their certificates. The admin is \
+     a super user; other users need ACLs (kafka-acls). Existing files are never overwritten.",
     flags: &[
         HELP,
         value(
             "nodes",
             "host[:port],…",
-            "The host name of each node, by which clients and the other nodes reach it. It is asked for where it is not given. A node listens for clients \
-             on the port (9092, or the next free one where a host is named again), for controllers on the next, and for brokers on the one after it.",
+            "The host name by which clients and other nodes reach each node. If omitted, the tool prompts for it. A \
+             node uses three consecutive ports, for clients, controllers and brokers. The first is the given port, \
+             or 9092, or the next free one if a host is repeated.",
         ),
         value(
             "names",
             "name,…",
-            "Further host names and addresses for the certificates, for example that of a load balancer. localhost is always in them.",
+            "Additional host names and addresses for the certificates, for example that of a load balancer. \
+             localhost is always included.",
         ),
         value(
             "directory",
             "folder",
-            "Where the files go. Each node's folder must lie at the same place on its own machine.",
+            "The output directory. Each node's subdirectory must be copied to the same path on that node's machine.",
         )
         .or("kafka-secure"),
         value("admin", "name", "The admin's name.").or("admin"),
         value(
             "certificate",
             "new file",
-            "Make one more certificate instead, by the CA in the directory and for the hosts of --names: for another node, or in place of one that ends.",
+            "Issue one additional certificate for the hosts in --names, signed by the CA in the directory. Use this \
+             for a new node or to replace an expiring certificate.",
         )
         .with(&["names"]),
     ],
 };
 
-/// Runs the command to its end and returns its exit status.
+/// Runs the command and returns its exit status.
 pub fn main(args: &[String]) -> i32 {
     say::finish(&SPEC, run(args))
 }
@@ -67,7 +71,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         return Err(Stop::Usage(SPEC.about.into()));
     }
     if let Some(word) = args.first().filter(|word| !word.starts_with('-')) {
-        let text = format!("{word} is no flag: give the hosts by --nodes");
+        let text = format!("{word} is not an option: specify the hosts with --nodes");
         return Err(Stop::Message(text));
     }
     let directory = options.value("directory")?.unwrap_or_default();
@@ -90,7 +94,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     Ok(0)
 }
 
-/// The hosts of `--nodes`, or what somebody at a terminal answers.
+/// The hosts from `--nodes`, or from a prompt on the terminal.
 fn asked(options: &Options) -> Result<String, Stop> {
     if let Some(nodes) = options.value("nodes")? {
         return Ok(nodes.into());
@@ -109,7 +113,7 @@ fn asked(options: &Options) -> Result<String, Stop> {
     }
 }
 
-/// Nodes by number. One whose host is named without a port has the first ports that no earlier one took there.
+/// Parses and numbers the nodes. A host without a port gets the first ports that no earlier node on that host uses.
 fn nodes(text: &str) -> Result<Vec<Node>, String> {
     let mut nodes: Vec<Node> = Vec::new();
     let items = text.split(',').map(str::trim);
@@ -120,7 +124,7 @@ fn nodes(text: &str) -> Result<Vec<Node>, String> {
                 let there = nodes.iter().filter(|node| node.clients.host == item);
                 let last = there.map(|node| node.clients.port).max();
                 let port = last.map_or(Some(PORT), |last| last.checked_add(PORTS));
-                Address::new(item, port.ok_or("there are no more ports")?)
+                Address::new(item, port.ok_or("the port number is too high")?)
             }
         };
         host(&clients.host)?;
@@ -132,7 +136,7 @@ fn nodes(text: &str) -> Result<Vec<Node>, String> {
         };
         if let Some(other) = nodes.iter().find(near) {
             return Err(format!(
-                "{clients} and {} are too near: a node listens on {PORTS} ports, one after the other",
+                "{clients} and {} overlap: each node uses {PORTS} consecutive ports",
                 other.clients
             ));
         }
@@ -144,7 +148,7 @@ fn nodes(text: &str) -> Result<Vec<Node>, String> {
     match nodes.is_empty() {
         true => Err("--nodes is empty: the host name of at least one node is needed".into()),
         false if local > 0 && local < nodes.len() => Err(
-            "localhost is another machine for each node: name all of them as the others reach them"
+            "localhost refers to a different machine on each node: use host names that the other nodes can reach"
                 .into(),
         ),
         false => Ok(nodes),
@@ -157,7 +161,7 @@ fn hosts(text: &str) -> Result<Vec<String>, String> {
     items.map(|item| host(item).map(str::to_owned)).collect()
 }
 
-/// A name or an address that can stand in a certificate.
+/// Checks that a host name or address is valid in a certificate.
 fn host(text: &str) -> Result<&str, String> {
     let is_address = text.parse::<std::net::IpAddr>().is_ok();
     let is_label = |label: &str| {
@@ -170,7 +174,7 @@ fn host(text: &str) -> Result<&str, String> {
     }
 }
 
-/// The name is a part of an option's name in a JAAS line, and of `super.users`.
+/// Checks a username, which becomes part of a JAAS option name and of `super.users`.
 fn user(text: &str) -> Result<String, String> {
     let known = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     match !text.is_empty() && text.chars().all(known) {
@@ -181,17 +185,17 @@ fn user(text: &str) -> Result<String, String> {
     }
 }
 
-/// 130 bits of the system's randomness, in letters and digits that look like no other.
+/// A password with 130 random bits, made of letters and digits that are hard to confuse.
 fn password() -> Result<String, String> {
     const LETTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
     let mut bytes = [0; 26];
     let read = File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut bytes));
-    read.map_err(|error| format!("no randomness: {error}"))?;
+    read.map_err(|error| format!("cannot generate random bytes: {error}"))?;
     let letter = |byte: u8| char::from(LETTERS[usize::from(byte % 32)]);
     Ok(bytes.map(letter).iter().collect())
 }
 
-/// The files in the directory. The CA's key is not in a node's folder.
+/// Paths in the output directory. The CA's key is outside the nodes' directories.
 const CA_KEY: &str = "ca/ca.key";
 const CA: &str = "ca/ca.pem";
 
@@ -228,7 +232,7 @@ fn client_file(directory: &Path, admin: &Admin) -> PathBuf {
     directory.join(format!("{}.properties", admin.name))
 }
 
-/// People who work on the machine itself connect to localhost.
+/// Adds localhost, which local users connect to.
 fn with_localhost<'a>(hosts: impl IntoIterator<Item = &'a String>) -> Vec<String> {
     let mut all: Vec<String> = Vec::new();
     let local = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
@@ -240,7 +244,7 @@ fn with_localhost<'a>(hosts: impl IntoIterator<Item = &'a String>) -> Vec<String
     all
 }
 
-/// Makes a certificate for another node, or for one whose certificate ends.
+/// Issues a certificate for a new node, or to replace an expiring one.
 fn one_more(directory: &Path, file: &Path, names: &[String]) -> Result<(), String> {
     let read = |name: &str| {
         let path = directory.join(name);
@@ -251,8 +255,8 @@ fn one_more(directory: &Path, file: &Path, names: &[String]) -> Result<(), Strin
     let pem = authority.sign(&with_localhost(names))?;
     files::write(&[NewFile::secret(file.clone(), pem)])?;
     out(format_args!(
-        "{} has a key and a certificate for {NODE_DAYS} days. Name it in ssl.keystore.location, or move it to where that points, and start \
-         the node anew.\n",
+        "{} contains a key and a certificate that is valid for {NODE_DAYS} days. Set ssl.keystore.location to it, \
+         or move it to that location, and restart the node.\n",
         file.display()
     ));
     Ok(())
@@ -280,9 +284,8 @@ fn told(
     let client = quoted(&client_file(directory, admin));
     let Admin { name, password } = admin;
     let mut text = format!(
-        "Written to {shown}:\n  \
-         ca/                 the CA. Whoever has ca.key can join the cluster: move it to a safe place, no node needs it\n  \
-         {name}.properties{:pad$}the admin's client file\n",
+        "Written to {shown}:\n  ca/                 the CA. Anyone with ca.key can join the cluster: move it to a \
+         safe place, no node needs it\n  {name}.properties{:pad$}the admin's client file\n",
         "",
         pad = 9usize.saturating_sub(name.len()).max(1),
     );
@@ -295,7 +298,7 @@ fn told(
         "\nThe admin's name and password, shown this once:\n  {name}\n  {password}\n\n"
     );
     if nodes.iter().any(|node| !is_loopback(&node.clients.host)) {
-        text += "Copy each node's folder to the same place on its machine. Then, there:\n";
+        text += "Copy each node's directory to the same path on its machine. Then run there:\n";
     } else {
         text += "Next:\n";
     }

@@ -13,7 +13,7 @@ fn secure(arguments: &[&str]) -> Result<i32, String> {
 }
 
 #[test]
-fn only_new_files_are_written_and_keys_are_for_their_owner() {
+fn files_are_never_overwritten_and_keys_are_private() {
     let home = tempfile::tempdir().expect("a directory");
     let directory = home.path().join("é b");
     let shown = directory.display().to_string();
@@ -34,7 +34,7 @@ fn only_new_files_are_written_and_keys_are_for_their_owner() {
     assert!(
         secure(&line)
             .expect_err("it is there")
-            .contains("is there already")
+            .contains("already exists")
     );
     assert_eq!(before, secret.map(read));
 
@@ -56,7 +56,7 @@ fn only_new_files_are_written_and_keys_are_for_their_owner() {
 }
 
 #[test]
-fn hosts_that_can_not_be_nodes_are_refused() {
+fn invalid_node_hosts_are_rejected() {
     let ports = |text: &str| {
         let nodes = nodes(text)?;
         Ok::<_, String>(nodes.iter().map(|n| n.clients.port).collect::<Vec<_>>())
@@ -68,8 +68,8 @@ fn hosts_that_can_not_be_nodes_are_refused() {
     assert_eq!(ports("a,b"), Ok(vec![9092, 9092]));
     for (wrong, why) in [
         ("", "is empty"),
-        ("a,localhost", "another machine"),
-        ("a:9092,a:9094", "too near"),
+        ("a,localhost", "a different machine"),
+        ("a:9092,a:9094", "overlap"),
         ("a b", "neither a host name"),
         ("a:65535", "a port"),
         ("\"x", "neither"),

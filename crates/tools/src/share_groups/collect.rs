@@ -1,4 +1,4 @@
-//! What the cluster knows about share groups, and what can be changed there.
+//! Requests that describe and alter share groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ use milena_protocol::{
 
 use crate::consumer_groups::collect::{self, Listed, at_coordinator, missing};
 
-/// A share group with all that is shown of it.
+/// A described share group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
     pub id: String,
@@ -27,7 +27,7 @@ pub struct Group {
     pub state: String,
     pub epoch: i32,
     pub assignment_epoch: i32,
-    /// By their ids.
+    /// By member id.
     pub members: BTreeMap<String, Member>,
     pub offsets: BTreeMap<TopicPartition, Offsets>,
 }
@@ -40,12 +40,12 @@ pub struct Member {
     pub assigned: BTreeSet<TopicPartition>,
 }
 
-/// Where a group is in a partition.
+/// A group's offsets in a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Offsets {
     pub start: Option<i64>,
     pub leader_epoch: Option<i32>,
-    /// How many records are left.
+    /// The number of records that remain to be processed.
     pub lag: Option<i64>,
 }
 
@@ -59,7 +59,7 @@ pub async fn list(client: &mut Client, states: &[String]) -> Result<Vec<Listed>,
     Ok(groups.filter(wanted).collect())
 }
 
-/// A group without its offsets; an error where there is none.
+/// Describes a group without its offsets. Fails if the group does not exist.
 pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
     let request = ShareGroupDescribeRequest {
         group_ids: vec![Str::copy(id)],
@@ -97,7 +97,7 @@ fn member(member: &share_group_describe_response::Member) -> Member {
     }
 }
 
-/// Where a group is in each partition that it knows.
+/// A group's offsets in each of its partitions.
 pub async fn offsets(
     client: &mut Client,
     id: &str,
@@ -126,7 +126,7 @@ pub async fn offsets(
     at_coordinator(client, id, "listShareGroupOffsets", ask).await
 }
 
-/// Numbers below 0 stand for what nobody knows.
+/// Negative values mean unknown.
 fn known(part: &DescribeShareGroupOffsetsResponsePartition) -> Offsets {
     match part.start_offset {
         0.. => Offsets {
@@ -138,7 +138,7 @@ fn known(part: &DescribeShareGroupOffsetsResponsePartition) -> Offsets {
     }
 }
 
-/// Sets where a group without members goes on.
+/// Sets the start offsets of an empty group.
 pub async fn alter(
     client: &mut Client,
     id: &str,
@@ -173,7 +173,7 @@ pub async fn alter(
     at_coordinator(client, id, "alterShareGroupOffsets", call).await
 }
 
-/// Deletes what a group knows of topics. An error of the whole group, or what became of each topic.
+/// Deletes a group's offsets for topics. Returns a group-level error, or the result of each topic.
 pub async fn delete_offsets(
     client: &mut Client,
     id: &str,

@@ -1,9 +1,9 @@
-//! Flags of `kafka-share-groups` and which of them go together.
+//! The flags of `kafka-share-groups`, and which of them can be combined.
 
 use crate::options::{COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value};
 use crate::say::{self, Stop};
 
-/// Where to reset to.
+/// The flags that choose the new offsets.
 const STRATEGIES: [&str; 6] = [
     "to-offset",
     "to-datetime",
@@ -12,7 +12,7 @@ const STRATEGIES: [&str; 6] = [
     "to-current",
     "from-file",
 ];
-/// What to reset.
+/// The flags that choose the partitions to reset.
 const SCOPES: [&str; 3] = ["topic", "all-topics", "from-file"];
 
 pub const SPEC: Spec = Spec {
@@ -23,15 +23,16 @@ pub const SPEC: Spec = Spec {
         value("bootstrap-server", "server to connect to", "REQUIRED: connect to these brokers, host:port[,host:port…]."),
         value("group", "share group", "Apply to this share group; may be repeated."),
         value("topic", "topic", "Apply to this topic, or with topic:0,1,2 to some of its partitions; may be repeated."),
-        switch("all-topics", "With --reset-offsets, reset every topic that the group has offsets of."),
+        switch("all-topics", "With --reset-offsets, reset every topic that the group has offsets for."),
         switch("list", "List the share groups."),
         switch("describe", "Show the offsets, members or state of share groups."),
         switch("all-groups", "Apply to every share group."),
         switch("delete", "Delete share groups that have no members."),
         value("timeout", "timeout (ms)", "Wait at most this many milliseconds for the cluster.").or("30000"),
         COMMAND_CONFIG,
-        switch("reset-offsets", "Set where a group without members goes on, by one of --to-offset, --to-datetime, --to-earliest, --to-latest, --to-current and --from-file."),
-        switch("delete-offsets", "Delete what the group knows of the topics in --topic."),
+        switch("reset-offsets", "Reset the start offsets of a group that has no members, by one of --to-offset, --to-datetime, \
+         --to-earliest, --to-latest, --to-current and --from-file."),
+        switch("delete-offsets", "Delete the group's offsets for the topics in --topic."),
         switch("dry-run", "With --reset-offsets, show the new offsets without setting them."),
         switch("execute", "With --reset-offsets, set the new offsets."),
         switch("export", "With --reset-offsets, print the new offsets as CSV."),
@@ -40,10 +41,11 @@ pub const SPEC: Spec = Spec {
         value("to-datetime", "datetime", "Reset to the offsets at this time, YYYY-MM-DDThh:mm:ss.sss."),
         switch("to-earliest", "Reset to the earliest offset."),
         switch("to-latest", "Reset to the latest offset."),
-        switch("to-current", "Reset to where the group is, and give out again what it has done behind that."),
+        switch("to-current", "Reset to the current start offset. Records after it that were already acknowledged are redelivered."),
         switch("members", "With --describe, show the members of the group.").with(&["describe"]),
-        switch("offsets", "With --describe, show where the group is in each partition, and how many records are left. This is the default.").with(&["describe"]),
-        switch("backlog", "With --describe, show how many records are ready, locked by a member, delayed after a release, and dead, in each partition, and how old the oldest of each are. Apache Kafka's brokers can't tell.").with(&["describe"]),
+        switch("offsets", "With --describe, show the start offset and the lag of each partition. This is the default.").with(&["describe"]),
+        switch("backlog", "With --describe, show for each partition how many records are ready, locked by a member, delayed after a \
+         release, or dead, and the age of the oldest in each state. Apache Kafka brokers do not support this.").with(&["describe"]),
         value("state", "state", "With --describe, show the state of the group. With --list, show states too, or list only groups in the given states (stable,empty).").optional().with(&["describe", "list"]),
         switch("verbose", "With --describe, show more columns.").with(&["describe"]),
     ],
@@ -56,7 +58,7 @@ fn names(flags: &[&str]) -> String {
     flags.join(", ")
 }
 
-/// Kafka's checks, in its order.
+/// Kafka's checks, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
     say::help_or_version(options)?;
     options

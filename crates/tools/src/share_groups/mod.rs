@@ -33,8 +33,8 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let done = connect::admin(&properties)
         .map_err(Failure::from)
         .and_then(|client| crate::progress::run(execute(client, &options, &states)));
-    // As Kafka's tool: said on standard output, and the status is still 0. Except where something was to be changed: a
-    // script would go on as if it had been.
+    // As in Kafka, the message is on standard output and the exit status is 0. The exception is a change that failed: a
+    // script must not continue as if it had succeeded.
     let changes = options.has("reset-offsets") && options.has("execute")
         || options.count_of(&["delete", "delete-offsets"]) > 0;
     match done {
@@ -67,7 +67,7 @@ fn states(options: &Options) -> Result<Vec<String>, Stop> {
     })
 }
 
-/// Whether what was asked is done, as far as the status tells it.
+/// Executes the command. Returns false if the exit status must indicate a failure.
 async fn execute(
     mut client: Client,
     options: &Options,
@@ -146,7 +146,7 @@ async fn describe(
     Ok(())
 }
 
-/// Whether none of them is there any more.
+/// Deletes groups. Returns true if none of them remain.
 async fn delete(client: &mut Client, groups: &BTreeSet<String>) -> Result<bool, Failure> {
     let listed = collect::list(client, &[]).await?;
     let (mut deleted, mut failed) = (Vec::new(), Vec::new());
@@ -197,7 +197,7 @@ async fn delete(client: &mut Client, groups: &BTreeSet<String>) -> Result<bool, 
     Ok(all_gone)
 }
 
-/// Sets offsets, or shows them. Whether there were any.
+/// Resets offsets, or shows the new ones. Returns false if there were none.
 async fn reset(client: &mut Client, options: &Options, group: &str) -> Result<bool, Failure> {
     match collect::describe(client, group).await {
         Ok(described) if !matches!(&described.state[..], "Empty" | "Dead") => {
@@ -235,7 +235,7 @@ async fn reset(client: &mut Client, options: &Options, group: &str) -> Result<bo
     Ok(is_done)
 }
 
-/// What `--topic` names: topics, or some of their partitions.
+/// The partitions that `--topic` selects.
 async fn named(
     client: &mut Client,
     options: &Options,
@@ -251,7 +251,7 @@ async fn named(
     Ok(places)
 }
 
-/// Deletes what a group knows of topics, and says what became of each. Whether none of it is there any more.
+/// Deletes a group's offsets for topics and prints each result. Returns true if none of the offsets remain.
 async fn delete_offsets(
     client: &mut Client,
     options: &Options,

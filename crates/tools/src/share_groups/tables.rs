@@ -1,4 +1,4 @@
-//! The tables of `kafka-share-groups`, letter for letter.
+//! The tables of `kafka-share-groups`, exactly as Kafka prints them.
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
@@ -12,7 +12,7 @@ use crate::consumer_groups::collect::Listed;
 use crate::consumer_groups::tables::assignment;
 use crate::say;
 
-/// Rows under each other, each in a new line, the last column as long as it is. Columns grow where that is said.
+/// Formats a table. The last column is not padded, and columns that are marked to grow fit their widest cell.
 fn table(columns: &[(&str, usize, bool)], rows: &[Vec<String>]) -> String {
     let mut text = String::new();
     let width = |at: usize| {
@@ -70,7 +70,7 @@ pub fn offsets(group: &Group, verbose: bool) -> String {
     table(&columns, &rows.collect::<Vec<_>>())
 }
 
-/// `--describe --backlog`, which is ours.
+/// `--describe --backlog`, a Milena extension.
 pub fn backlog(
     id: &str,
     backlog: &BTreeMap<TopicPartition, Option<Backlog>>,
@@ -78,7 +78,7 @@ pub fn backlog(
     verbose: bool,
 ) -> String {
     if backlog.is_empty() {
-        return format!("\nShare group '{id}' knows no partition.\n");
+        return format!("\nShare group '{id}' has no partitions.\n");
     }
     let mut columns = vec![
         ("GROUP", 15, true),
@@ -113,7 +113,7 @@ pub fn backlog(
     table(&columns, &rows.collect::<Vec<_>>())
 }
 
-/// In the largest unit that is full.
+/// Formats a duration in its largest whole unit.
 fn age(ms: i64) -> String {
     let seconds = ms.max(0) / 1000;
     match seconds {
@@ -146,7 +146,7 @@ pub fn state(group: &Group, verbose: bool) -> String {
     table(&columns, &[row])
 }
 
-/// `--describe --members`; nothing where there are none.
+/// `--describe --members`; empty if there are no members.
 pub fn members(group: &Group, verbose: bool) -> String {
     if group.members.is_empty() {
         return String::new();
@@ -178,7 +178,7 @@ pub fn members(group: &Group, verbose: bool) -> String {
     table(&columns, &group.members.iter().map(row).collect::<Vec<_>>())
 }
 
-/// What became of each topic whose offsets were to be deleted.
+/// The result of deleting offsets, for each topic.
 pub fn deleted(results: &BTreeMap<String, Result<(), Error>>) -> String {
     let row = |(topic, result): (&String, &Result<(), Error>)| {
         let status = match result {

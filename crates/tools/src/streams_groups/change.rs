@@ -1,4 +1,4 @@
-//! What `kafka-streams-groups` changes: offsets, whole groups, and the topics that were made for them.
+//! The commands of `kafka-streams-groups` that change offsets, groups and internal topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use crate::reset_offsets::{Failure, Plan, STRATEGIES, Strategy, csv};
 use crate::say::{self, out};
 use crate::{streams_reset, topics};
 
-/// Sets offsets, or shows them. Whether there were any, and all was done.
+/// Resets offsets, or shows the new ones. Returns true if there were any and every step succeeded.
 pub async fn reset(
     client: &mut Client,
     options: &Options,
@@ -74,7 +74,7 @@ pub async fn reset(
     Ok(done && plans.values().any(|plan| !plan.is_empty()))
 }
 
-/// Which partitions are meant: of those that the group has offsets of.
+/// The selected partitions, among those that the group has offsets for.
 async fn partitions(
     client: &mut Client,
     options: &Options,
@@ -104,7 +104,7 @@ async fn partitions(
     }
 }
 
-/// Deletes offsets, and says what became of each. Whether none of them is there any more.
+/// Deletes offsets and prints each result. Returns true if none of them remain.
 pub async fn delete_offsets(
     client: &mut Client,
     options: &Options,
@@ -120,7 +120,7 @@ pub async fn delete_offsets(
     Ok(delete_partitions(client, id, partitions, BTreeMap::new()).await)
 }
 
-/// Deletes groups that have no members. Whether none of them is there any more.
+/// Deletes empty groups. Returns true if none of them remain.
 pub async fn delete(
     client: &mut Client,
     options: &Options,
@@ -177,7 +177,7 @@ pub async fn delete(
     Ok(delete_internal(client, &internal).await && all_gone)
 }
 
-/// Returns the topics that are to follow the group.
+/// Deletes a group. Returns the internal topics to delete with it.
 async fn delete_one(client: &mut Client, options: &Options, id: &str) -> Result<Vec<Str>, Error> {
     let mut internal = Vec::new();
     if options.has("delete-all-internal-topics") {
@@ -187,7 +187,7 @@ async fn delete_one(client: &mut Client, options: &Options, id: &str) -> Result<
     Ok(internal)
 }
 
-/// Deletes the topics of groups that are gone. Whether that worked.
+/// Deletes the internal topics of deleted groups. Returns true on success.
 async fn delete_internal(client: &mut Client, groups: &BTreeMap<&String, Vec<Str>>) -> bool {
     let mut failed = String::new();
     for (id, topics) in groups {
@@ -212,7 +212,7 @@ async fn delete_internal(client: &mut Client, groups: &BTreeMap<&String, Vec<Str
     failed.is_empty()
 }
 
-/// Deletes those of these topics that are there.
+/// Deletes these topics, ignoring those that do not exist.
 async fn delete_topics(client: &mut Client, names: &[Str]) -> Result<(), Error> {
     if names.is_empty() {
         return Ok(());
@@ -226,7 +226,7 @@ async fn delete_topics(client: &mut Client, names: &[Str]) -> Result<(), Error> 
     topics::delete_named(client, &there).await
 }
 
-/// The topics that were made for a group, without those whose names could be another's.
+/// A group's internal topics, except those whose names could belong to another group.
 fn made_for(id: &str, group: &Group) -> Vec<Str> {
     let (own, others): (Vec<Str>, Vec<Str>) = group
         .internal_topics()
@@ -240,7 +240,7 @@ fn made_for(id: &str, group: &Group) -> Vec<Str> {
     own
 }
 
-/// The topics that a reset deletes. Kafka's tool takes any that is named; here it must be one of the group's.
+/// The topics that a reset deletes. Kafka's tool accepts any topic; here it must belong to the group.
 fn to_delete(options: &Options, id: &str, group: Option<&Group>) -> Result<Vec<Str>, Failure> {
     if options.has("delete-all-internal-topics") {
         return Ok(group.map_or(Vec::new(), |group| made_for(id, group)));
@@ -251,7 +251,7 @@ fn to_delete(options: &Options, id: &str, group: Option<&Group>) -> Result<Vec<S
         .find(|name| !streams_reset::is_internal(name, id));
     match other {
         Some(name) => Err(Failure::Usage(format!(
-            "The topic {name} is no internal topic of the group '{id}'"
+            "The topic {name} is not an internal topic of the group '{id}'"
         ))),
         None => Ok(names.into_iter().map(Str::copy).collect()),
     }

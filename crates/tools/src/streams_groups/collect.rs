@@ -1,4 +1,4 @@
-//! What the cluster knows about streams groups.
+//! Requests that describe streams groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,10 +18,10 @@ pub struct Group {
     pub told: DescribedGroup,
 }
 
-/// How far a group is in a partition.
+/// A group's position in a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// What is committed, with its leader epoch (−1: none).
+    /// The committed offset and its leader epoch (−1: none).
     pub committed: Option<(i64, i32)>,
     pub start: i64,
     pub end: i64,
@@ -33,13 +33,13 @@ impl Group {
         topology.flat_map(|topology| topology.subtopologies.iter().flatten())
     }
 
-    /// Whether the application reads a topic that it did not make itself.
+    /// Whether a topic is an input topic: read by the application, but not internal.
     pub fn is_input(&self, topic: &Str) -> bool {
         self.subtopologies()
             .any(|sub| sub.source_topics.contains(topic))
     }
 
-    /// The topics that were made for the group.
+    /// The group's internal topics.
     pub fn internal_topics(&self) -> BTreeSet<Str> {
         let made = self.subtopologies().flat_map(|sub| {
             let repartition = sub.repartition_source_topics.iter();
@@ -49,7 +49,7 @@ impl Group {
         names.filter(|name| !self.is_input(name)).collect()
     }
 
-    /// What the members' active tasks read.
+    /// The partitions that the members' active tasks read.
     fn read(&self) -> BTreeSet<TopicPartition> {
         let mut partitions = BTreeSet::new();
         let members = self.told.members.iter();
@@ -77,7 +77,7 @@ pub async fn list(client: &mut Client, states: &[String]) -> Result<Vec<Listed>,
     Ok(groups.filter(wanted).collect())
 }
 
-/// A group; an error where there is none.
+/// Describes a group. Fails if it does not exist.
 pub async fn describe(client: &mut Client, id: &str, with_nodes: bool) -> Result<Group, Error> {
     let request = StreamsGroupDescribeRequest {
         group_ids: vec![Str::copy(id)],
@@ -96,7 +96,7 @@ pub async fn describe(client: &mut Client, id: &str, with_nodes: bool) -> Result
     at_coordinator(client, id, "describeStreamsGroups", ask).await
 }
 
-/// How far the group is in what its members read now.
+/// The group's position in the partitions that its members currently read.
 pub async fn progress(
     client: &mut Client,
     group: &Group,

@@ -1,4 +1,4 @@
-//! Flags of `kafka-streams-groups` and which of them go together.
+//! The flags of `kafka-streams-groups`, and which of them can be combined.
 
 use crate::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value,
@@ -22,7 +22,7 @@ pub const SPEC: Spec = Spec {
         BOOTSTRAP_SERVER,
         value("group", "group id", "Apply to this streams group; may be repeated."),
         value("input-topic", "topic", "With --reset-offsets and --delete-offsets, apply to this topic, or with topic:0,1,2 to some of its partitions; may be repeated."),
-        switch("all-input-topics", "With --reset-offsets and --delete-offsets, apply to every topic that the application reads and did not make itself."),
+        switch("all-input-topics", "With --reset-offsets and --delete-offsets, apply to all input topics of the application."),
         switch("list", "List the streams groups."),
         switch("describe", "Show the offsets, members, state or topology of groups."),
         switch("all-groups", "Apply to every streams group."),
@@ -32,27 +32,27 @@ pub const SPEC: Spec = Spec {
         COMMAND_CONFIG,
         value("state", "state", "With --describe, show the state of the group. With --list, show states too, or list only groups in the given states (empty,notready,stable,assigning,reconciling,dead).").optional().with(&["list", "describe"]),
         switch("members", "With --describe, show the members of the group and their tasks.").with(&["describe"]),
-        switch("offsets", "With --describe, show how far behind the group is in each partition. This is the default.").with(&["describe"]),
+        switch("offsets", "With --describe, show the lag of each partition. This is the default.").with(&["describe"]),
         switch("topology", "With --describe, show the nodes of the application's topology.").with(&["describe"]),
         switch("verbose", "With --describe, show more columns.").with(&["describe"]),
         switch("reset-offsets", "Set the offsets of a group that has no members, by one of --to-offset, --shift-by, --to-datetime, --by-duration, --to-earliest, --to-latest, --to-current and --from-file. Needs --dry-run or --execute."),
         value("to-offset", "offset", "Reset to this offset."),
         value("from-file", "path to CSV file", "Reset to the offsets in this CSV file."),
         value("to-datetime", "datetime", "Reset to the offsets at this time, YYYY-MM-DDThh:mm:ss.sss."),
-        value("by-duration", "duration", "Reset to the offsets of this long ago, PnDTnHnMnS."),
+        value("by-duration", "duration", "Reset to the offsets at this duration before now, PnDTnHnMnS."),
         switch("to-earliest", "Reset to the earliest offset."),
         switch("to-latest", "Reset to the latest offset."),
         switch("to-current", "Reset to the group's committed offset."),
         value("shift-by", "number-of-offsets", "Reset to the committed offset plus this number, which may be negative."),
         value("delete-internal-topic", "topic", "With --reset-offsets --execute, delete this internal topic of the group as well; may be repeated."),
-        switch("delete-all-internal-topics", "With --delete, or with --reset-offsets --execute, delete the topics that were made for the group as well."),
+        switch("delete-all-internal-topics", "With --delete, or with --reset-offsets --execute, also delete the group's internal topics."),
         switch("dry-run", "With --reset-offsets, show the new offsets without committing them."),
         switch("execute", "With --reset-offsets, commit the new offsets."),
         switch("export", "With --reset-offsets, print the new offsets as CSV."),
     ],
 };
 
-/// Kafka's checks, in its order.
+/// Kafka's checks, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
     say::help_or_version(options)?;
     checked(options).map_err(Stop::Usage)

@@ -24,7 +24,7 @@ const STATES: [&str; 6] = [
     "Reconciling",
     "Dead",
 ];
-/// Kafka's numbers for what becomes of a topology's nodes.
+/// Kafka's status codes for a topology description.
 const NOT_STORED: i8 = 1;
 const AVAILABLE: i8 = 3;
 
@@ -73,7 +73,7 @@ fn states(options: &Options) -> Result<Vec<String>, Stop> {
     })
 }
 
-/// Whether what was asked is done, as far as the status tells it.
+/// Executes the command. Returns false if the exit status must indicate a failure.
 async fn execute(
     mut client: Client,
     options: &Options,
@@ -114,7 +114,7 @@ async fn execute(
     Ok(all_shown)
 }
 
-/// Whether there was what was asked for.
+/// Prints a group. Returns false if the requested information is not available.
 async fn show(client: &mut Client, options: &Options, group: &Group) -> Result<bool, Failure> {
     if options.has("topology") {
         return Ok(show_topology(group));

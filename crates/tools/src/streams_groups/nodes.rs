@@ -8,7 +8,7 @@ use milena_protocol::streams_group_describe_response::{
     TopologyDescription, TopologyDescriptionNode as Node,
 };
 
-/// Kafka's numbers; what is left is a sink.
+/// Kafka's node type codes. Any other code is a sink.
 const SOURCE: i8 = 1;
 const PROCESSOR: i8 = 2;
 

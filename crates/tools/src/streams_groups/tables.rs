@@ -1,4 +1,4 @@
-//! The tables of `kafka-streams-groups`, letter for letter.
+//! The tables of `kafka-streams-groups`, exactly as Kafka prints them.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::collect::{Group, Progress};
 use crate::consumer_groups::collect::Listed;
 use crate::reset_offsets::Plan;
 
-/// A head and rows. Columns are at least as wide as `least` says; those beyond it are not filled up.
+/// Formats a table. `least` has the minimum column widths; further columns are not padded.
 fn table(least: &[usize], head: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let head = head.iter().map(|name| name.to_string()).collect();
     let rows: Vec<Vec<String>> = std::iter::once(head).chain(rows).collect();
@@ -87,7 +87,7 @@ fn tasks(assignment: &Assignment, prefix: &str) -> String {
     shown.collect()
 }
 
-/// `--describe --members`; nothing where there are none.
+/// `--describe --members`; empty if there are no members.
 pub fn members(group: &Group, verbose: bool) -> String {
     let told = &group.told;
     let topology_epoch = told.topology.as_ref().map_or(0, |topology| topology.epoch);
@@ -138,7 +138,7 @@ pub fn members(group: &Group, verbose: bool) -> String {
     }
 }
 
-/// `--describe --offsets`; nothing where there are no members.
+/// `--describe --offsets`; empty if there are no members.
 pub fn offsets(
     group: &Group,
     partitions: &BTreeMap<TopicPartition, Progress>,

@@ -19,7 +19,7 @@ use crate::options::Options;
 use crate::say::out;
 
 const TOPIC_RESOURCE: i8 = 2;
-/// Where a config's value is nobody's choice (`ConfigSource.DEFAULT_CONFIG`).
+/// The source of a config that has its default value (`ConfigSource.DEFAULT_CONFIG`).
 const SOURCE_DEFAULT: i8 = 5;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -34,14 +34,14 @@ pub struct Topic {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Partition {
     pub index: i32,
-    /// Below 0: none.
+    /// Negative if there is no leader.
     pub leader: i32,
     pub replicas: Vec<i32>,
     pub isr: Vec<i32>,
-    /// `None` where the broker does not tell.
+    /// `None` if the broker does not report it.
     pub elr: Option<Vec<i32>>,
     pub last_known_elr: Option<Vec<i32>>,
-    /// Adding and removing replicas, while a reassignment goes on.
+    /// The adding and removing replicas of an ongoing reassignment.
     pub reassignment: Option<(Vec<i32>, Vec<i32>)>,
 }
 

@@ -1,4 +1,4 @@
-//! Flags of `kafka-topics` and which of them go together.
+//! The flags of `kafka-topics`, and which of them can be combined.
 
 use crate::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value,
@@ -34,7 +34,8 @@ pub const SPEC: Spec = Spec {
         value(
             "topic",
             "topic",
-            "The name of the topic. Except with --create, it may be a regular expression that matches whole names. --alter and --delete take a text that could be a name, such as orders.eu, as this name alone.",
+            "The name of the topic. Except with --create, it may be a regular expression that matches whole names. \
+             --alter and --delete treat a valid topic name, such as orders.eu, as a literal name.",
         ),
         value("topic-id", "topic-id", "Describe the topic with this id."),
         value(
@@ -80,21 +81,21 @@ pub const SPEC: Spec = Spec {
         ),
         switch(
             "topics-with-overrides",
-            "Describe only topics that have configs of their own.",
+            "Describe only topics that have config overrides.",
         ),
         switch(
             "if-exists",
-            "With --alter, --delete or --describe, do nothing where the topic does not exist, instead of failing.",
+            "With --alter, --delete or --describe, do not fail if the topic does not exist.",
         ),
         switch(
             "if-not-exists",
-            "With --create, do nothing where the topic exists, instead of failing.",
+            "With --create, do not fail if the topic already exists.",
         ),
-        switch("exclude-internal", "Leave out Kafka's internal topics."),
+        switch("exclude-internal", "Exclude Kafka's internal topics."),
         value(
             "partition-size-limit-per-response",
             "maximum number of partitions per response",
-            "Ask for at most this many partitions in one response.",
+            "Request at most this many partitions per response.",
         ),
     ],
 };

@@ -90,7 +90,7 @@ async fn execute(mut client: Client, options: &Options) -> Result<(), Failure> {
     }
 }
 
-/// The name that `--create` makes: not a pattern.
+/// The topic name for `--create`, which is not a pattern.
 fn topic(options: &Options) -> Result<&str, String> {
     Ok(options.value("topic")?.unwrap_or_default())
 }
@@ -123,7 +123,7 @@ async fn create(client: &mut Client, options: &Options) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Makes a topic.
+/// Creates a topic.
 pub async fn make(client: &mut Client, new: CreatableTopic) -> Result<(), Error> {
     let name = new.name.clone();
     let request = CreateTopicsRequest {
@@ -148,7 +148,7 @@ fn exists(error: &Error) -> bool {
 fn unanswered(name: &str) -> Error {
     Error::Malformed {
         peer: "the broker".into(),
-        what: format!("an answer without the topic {name}"),
+        what: format!("the response does not contain the topic {name}"),
     }
 }
 
@@ -181,7 +181,7 @@ fn creatable(options: &Options) -> Result<CreatableTopic, String> {
     })
 }
 
-/// Parses `--config key=value`. Blanks around `=` are dropped. The last value of a key counts.
+/// Parses `--config key=value`. Spaces around `=` are removed. The last value of a key wins.
 fn configs(options: &Options) -> Result<Vec<CreatableTopicConfig>, String> {
     let mut configs = BTreeMap::new();
     for text in options.values("config") {

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_has_a_sign_that_no_name_has() {
+    fn a_pattern_contains_a_character_that_names_cannot() {
         assert!(could_be_name("orders.eu") && could_be_name("__a-B_9"));
         for pattern in ["orders.*", "(orders.eu)", "a|b", "a,b", "'a'", ""] {
             assert!(!could_be_name(pattern), "{pattern}");

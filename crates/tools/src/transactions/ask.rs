@@ -97,7 +97,7 @@ pub(crate) fn partitions_of(state: &TransactionState) -> BTreeSet<TopicPartition
     partitions.collect()
 }
 
-/// The leader of a partition, as metadata has it now. One try.
+/// The current leader of a partition, without retries.
 async fn leader(client: &mut Client, of: &TopicPartition) -> Result<i32, Error> {
     let name = Str::copy(&of.topic);
     client.metadata_once(Some(&[name]), false).await?;
@@ -112,7 +112,7 @@ async fn leader(client: &mut Client, of: &TopicPartition) -> Result<i32, Error> 
     }
 }
 
-/// Fails at once if the partition does not exist.
+/// Fails immediately if the partition does not exist.
 async fn find(client: &mut Client, call: &'static str, of: &TopicPartition) -> Result<(), Error> {
     let topic = Str::copy(&of.topic);
     client

@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_coordinator_still_ends_does_not_hang() {
+    fn a_transaction_known_to_its_coordinator_is_not_hanging() {
         let open = |partition, producer_id| Open {
             at: TopicPartition::new("t", partition),
             producer: ProducerState {

@@ -69,7 +69,7 @@ pub(crate) const TOOL: Tool = Tool {
                 arg(
                     "broker-id",
                     'b',
-                    "Ask the replica on this broker instead of the leader.",
+                    "Query the replica on this broker instead of the leader.",
                 )
                 .long_only(),
                 TOPIC,

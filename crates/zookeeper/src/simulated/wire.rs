@@ -59,7 +59,9 @@ impl Connection {
     ) -> Result<Vec<u8>, Malformed> {
         from.int()?;
         if from.long()? > zookeeper.zxid {
-            return Err(Malformed("the client has seen more than this server"));
+            return Err(Malformed(
+                "the client has seen a later zxid than this server",
+            ));
         }
         let (timeout, wanted) = (from.int()?, from.long()?);
         let mut greeting = Writer::new();

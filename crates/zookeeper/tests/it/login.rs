@@ -82,6 +82,6 @@ fn a_login_that_is_refused_ends_the_connection() {
     session.received(&answer(1, -115, &[]), now);
     assert_eq!(
         all(&mut session),
-        [Do::Close("it has refused the login".into())]
+        [Do::Close("authentication failed".into())]
     );
 }

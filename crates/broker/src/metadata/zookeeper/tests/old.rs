@@ -310,7 +310,7 @@ fn what_is_in_the_way_is_said_and_nothing_is_touched() {
         true => Err(Code::NoAuth),
         false => Ok(()),
     };
-    let word = "may not read";
+    let word = "not authorized to read";
     check_refused(&old_zookeeper(), &old_machine(1), Box::new(forbidden), word);
 }
 
