@@ -42,8 +42,8 @@ pub struct ClientConfig {
     pub connect_timeout: Duration,
     /// `metadata.max.age.ms`.
     pub metadata_age_max: Duration,
-    /// Addresses that are reached elsewhere, such as those of a node behind a published port from within. Certificates still count for the
-    /// address that was asked for.
+    /// Addresses to connect to in place of others, for example inside a container with a published port. Certificates
+    /// are still verified against the original address.
     pub detours: BTreeMap<Address, Address>,
     /// Set by the console only.
     pub forwarding: Option<Forwarding>,
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_do_not_fit_are_named() {
+    fn invalid_values_are_reported() {
         let wrong = |key, value| config(&[(key, value)]).unwrap_err().to_string();
         assert_eq!(
             wrong("request.timeout.ms", "soon"),

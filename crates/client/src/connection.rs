@@ -1,8 +1,8 @@
-//! One connection of a tool: a socket around a [`Link`], and typed calls. Several may be under way.
+//! A client connection: a socket around a [`Link`], with typed requests. Several requests may be in flight.
 //!
-//! Two tasks own the socket's halves; a [`Connection`] is a handle to them, and the socket closes when the last
-//! handle is dropped. An answer that nobody waits for any more is read and dropped. One that does not come in time ends
-//! the connection, as in Kafka's clients: its peer may be gone without a word.
+//! Two tasks own the socket's halves. A [`Connection`] is a handle to them, and the socket closes when the last handle
+//! is dropped. A response that is no longer awaited is discarded. As in Kafka's clients, a request timeout closes the
+//! connection, because the peer may have disappeared.
 
 use std::future::poll_fn;
 use std::marker::PhantomData;
@@ -27,7 +27,7 @@ use crate::{Address, ClientConfig, Error};
 /// What both tasks and all handles share.
 #[derive(Debug)]
 struct Shared {
-    /// Who is at the other end, for messages: `broker 1 host:9092`.
+    /// The peer's name in messages: `broker 1 host:9092`.
     peer: String,
     started: tokio::time::Instant,
     state: Mutex<State>,
@@ -37,15 +37,15 @@ struct Shared {
 struct State {
     link: Link<oneshot::Sender<Answered>>,
     logs_in: bool,
-    /// What the login waits for, until it is given to a thread.
+    /// Blocking authentication work that has not been handed to a thread yet.
     login_work: Option<LoginWork>,
-    /// Told once calls can be made.
+    /// Notified once requests can be sent.
     opened: Option<oneshot::Sender<Arc<Versions>>>,
     /// Why the connection ended.
     ended: Option<Error>,
-    /// Whether it ended since an answer did not come.
+    /// Whether the connection was closed because of a request timeout.
     silent: bool,
-    /// All of them while the connection is open. Two have half of the socket each, which a silent peer would keep open.
+    /// The connection's tasks. Two of them each own half of the socket, which an unresponsive peer would keep open.
     tasks: Vec<AbortHandle>,
 }
 
@@ -65,13 +65,13 @@ impl Shared {
         next.ok_or_else(|| state.link.deadline().since(self.now()))
     }
 
-    /// Does what the link says.
+    /// Performs the link's pending actions.
     fn carry_out(&self, state: &mut State) {
         while let Some(next) = state.link.poll(self.now()) {
             match next {
-                // Whoever waited may have gone.
+                // The caller may have stopped waiting.
                 Do::Answer(waits, Ok(answered)) => drop(waits.send(answered)),
-                // Whoever waits looks up why the connection ended.
+                // The caller looks up why the connection closed.
                 Do::Answer(_, Err(_)) | Do::Connect => {}
                 Do::LogIn(work) => state.login_work = Some(work),
                 Do::Opened(versions) => {
@@ -92,12 +92,12 @@ impl Shared {
         }
     }
 
-    /// Ends it for everybody who waits.
+    /// Closes the connection and fails all pending requests.
     fn end(&self, why: String) {
         self.end_with(self.disconnected(why));
     }
 
-    /// The same where the socket failed.
+    /// Closes the connection after a socket error.
     fn fail(&self, error: &std::io::Error) {
         let peer = self.peer.clone();
         self.end_with(match tls_cause(error) {
@@ -113,7 +113,7 @@ impl Shared {
         self.carry_out(&mut state);
     }
 
-    /// Ends it where an answer does not come.
+    /// Closes the connection after a request timeout.
     fn fall_silent(&self, api: ApiKey, after: Duration) -> Error {
         let error = Error::NoAnswer {
             peer: self.peer.clone(),
@@ -125,7 +125,7 @@ impl Shared {
         error
     }
 
-    /// Why there will be no answer.
+    /// The error for requests on a closed connection.
     fn ended(&self) -> Error {
         let ended = self.lock().ended.clone();
         ended.unwrap_or_else(|| self.disconnected("the connection is closed".into()))
@@ -159,7 +159,7 @@ impl Shared {
     }
 }
 
-/// An open connection whose peer has said which versions it serves.
+/// An open connection whose peer has reported its API versions.
 #[derive(Debug)]
 pub struct Connection {
     shared: Arc<Shared>,
@@ -170,8 +170,8 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects, logs in and asks for the versions. `named` says who the peer is, for errors (`bootstrap server`), and
-    /// `advertised` whether the cluster has said its address.
+    /// Connects, authenticates and requests the API versions. `named` describes the peer in errors
+    /// (`bootstrap server`), and `advertised` is true if the address comes from the cluster's metadata.
     pub async fn open(
         address: &Address,
         named: (&str, bool),
@@ -180,7 +180,7 @@ impl Connection {
         Connection::open_by(address, named, config, &config.security).await
     }
 
-    /// The same with other security than the configuration's.
+    /// Like `open`, with other security settings than the configured ones.
     pub(crate) async fn open_by(
         address: &Address,
         (named, advertised): (&str, bool),
@@ -247,7 +247,7 @@ impl Connection {
         }
     }
 
-    /// Who is at the other end, for messages: `broker 1 host:9092`.
+    /// The peer's name in messages: `broker 1 host:9092`.
     pub fn peer(&self) -> &str {
         &self.shared.peer
     }
@@ -261,17 +261,17 @@ impl Connection {
         !self.wake.is_closed() && self.shared.lock().ended.is_none()
     }
 
-    /// Whether it ended since its peer did not answer.
+    /// Whether the connection was closed because of a request timeout.
     pub fn fell_silent(&self) -> bool {
         self.shared.lock().silent
     }
 
-    /// Ends it for everybody who uses it.
+    /// Closes the connection for all handles.
     pub(crate) fn end(&self, why: &str) {
         self.shared.end(why.to_string());
     }
 
-    /// The highest version of an API that both ends know; `None` where there is none.
+    /// The highest version of an API that both sides support, if any.
     pub fn version(&self, api: ApiKey) -> Option<i16> {
         self.versions.common(api, i16::MAX)
     }
@@ -301,12 +301,13 @@ impl Connection {
         self.send(request)?.response().await
     }
 
-    /// Sends a request that has no answer (Produce with acks=0).
+    /// Sends a request that has no response (Produce with acks=0).
     pub fn send_unanswered<R: Request>(&self, request: &R) -> Result<(), Error> {
         self.put(request, i16::MAX, None).map(|_| ())
     }
 
-    /// Gives the version in which the request goes. Its time begins where somebody waits for the answer, so the link has none.
+    /// Queues a request and returns its version. The timeout starts when the caller awaits the response, so the link
+    /// has none.
     fn put<R: Request>(
         &self,
         request: &R,
@@ -319,7 +320,7 @@ impl Connection {
         drop(state);
         let what = match sent {
             Ok(version) => {
-                // Where it is woken already, it finds this frame, too.
+                // If the writer has already been woken, it also finds this frame.
                 self.wake.try_send(()).ok();
                 return Ok(version);
             }
@@ -346,7 +347,7 @@ fn connected_link<W>(config: &ClientConfig, security: &Security, host: &str) -> 
     link
 }
 
-/// An answer that is awaited.
+/// A pending response.
 #[derive(Debug)]
 pub struct Pending<R> {
     shared: Arc<Shared>,
@@ -390,7 +391,7 @@ async fn write(
             Ok(frame) => {
                 let mut written = socket.write_all(&frame).await;
                 if written.is_ok() {
-                    // TLS may have kept a part.
+                    // TLS may have buffered part of the frame.
                     written = socket.flush().await;
                 }
                 if let Err(error) = written {
@@ -439,8 +440,7 @@ async fn read(
     }
 }
 
-/// Goes on with a login once somebody else has answered, such as a server that gives tickets. The thread is not waited for when the
-/// tool ends.
+/// Continues authentication once an external server, such as a KDC, has responded. The thread is not joined on exit.
 async fn log_in(work: LoginWork, wake: mpsc::WeakSender<()>, shared: Arc<Shared>) {
     let (done, told) = oneshot::channel();
     let thread = std::thread::Builder::new().name("login".into());

@@ -1,4 +1,4 @@
-//! Consumer groups as an administrator sees them: their members, how far they have read, and changes of both.
+//! Admin requests for consumer groups: describes and alters their members and offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -106,7 +106,7 @@ fn capitalised(name: &str) -> String {
     first.into_iter().chain(letters).collect()
 }
 
-/// Calls the group's coordinator, looked up anew for each try.
+/// Calls the group's coordinator, which is looked up again for each attempt.
 pub async fn at_coordinator<T>(
     client: &mut Client,
     id: &str,

@@ -1,4 +1,4 @@
-//! Tokens and tickets by which a client logs in. They are fetched and renewed beside its connections.
+//! Fetches and renews a client's OAuth tokens and Kerberos tickets in the background.
 
 use std::sync::Arc;
 
@@ -9,11 +9,11 @@ use tokio::time::sleep;
 
 use crate::{Error, now_millis};
 
-/// See the module's words.
+/// Renews the credentials of one client.
 #[derive(Clone)]
 pub(crate) struct Renewals {
     refresher: Arc<dyn Refresher>,
-    /// Where logins have to wait for a first token.
+    /// Set if authentication has to wait for the first token.
     source: Option<Arc<TokenSource>>,
     started: std::time::Instant,
 }
@@ -26,7 +26,7 @@ fn now(started: std::time::Instant) -> Now {
 }
 
 impl Renewals {
-    /// `None` where a login needs neither.
+    /// Returns `None` if authentication needs neither tokens nor tickets.
     pub fn of(logins: &Logins) -> Option<Renewals> {
         Some(Renewals {
             refresher: logins.refresher()?,
@@ -40,7 +40,7 @@ impl Renewals {
         milena_errands::refresh::poll(&self.refresher, move || now(started));
     }
 
-    /// Waits for a token that counts.
+    /// Waits for a valid token.
     pub async fn ready(&self) -> Result<(), Error> {
         let Some(source) = &self.source else {
             return Ok(());
@@ -55,7 +55,7 @@ impl Renewals {
         }
     }
 
-    /// Renews for as long as it is polled: a connection that lives long logs in again, and others follow.
+    /// Renews credentials for as long as it is polled, for reauthentication and for new connections.
     pub async fn keep(self) {
         loop {
             sleep(milena_errands::refresh::POLL_INTERVAL).await;

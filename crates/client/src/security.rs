@@ -1,4 +1,4 @@
-//! How connections are secured: TLS around the socket, and who logs in. Read once, from the properties of a client.
+//! The TLS and SASL settings of connections, read once from the client's properties.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,7 +26,7 @@ use crate::{Error, now_millis};
 
 const PROTOCOL: &str = "security.protocol";
 const JAAS: &str = "sasl.jaas.config";
-/// Its section in a JAAS file for who connects.
+/// The client section of a JAAS file.
 const JAAS_SECTION: &str = "KafkaClient";
 
 /// The two directions of an open socket.
@@ -35,7 +35,7 @@ pub(crate) type Halves = (
     Box<dyn AsyncWrite + Send + Unpin>,
 );
 
-/// What `security.protocol` and the keys beside it ask for.
+/// The settings of `security.protocol` and its related keys.
 #[derive(Clone)]
 pub(crate) struct Security {
     protocol: SecurityProtocol,
@@ -44,7 +44,7 @@ pub(crate) struct Security {
     renewals: Option<Renewals>,
 }
 
-/// Passwords are in it.
+/// Hides the passwords.
 impl fmt::Debug for Security {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.protocol.name())
@@ -133,7 +133,7 @@ impl Security {
         )
     }
 
-    /// Waits for what a login needs.
+    /// Waits until the credentials are available.
     pub async fn ready(&self) -> Result<(), Error> {
         match &self.renewals {
             Some(renewals) => renewals.ready().await,
@@ -141,7 +141,7 @@ impl Security {
         }
     }
 
-    /// Where logins need tokens or tickets: who renews them.
+    /// The renewer, if authentication uses tokens or tickets.
     pub fn renewals(&self) -> Option<&Renewals> {
         self.renewals.as_ref()
     }
@@ -184,7 +184,7 @@ impl Security {
     }
 }
 
-/// Whether a port speaks TLS, whoever it is.
+/// Whether a port uses TLS, regardless of its certificate.
 pub(crate) async fn speaks_tls(stream: TcpStream, host: &str, within: Duration) -> bool {
     let keys = |_: &str| None;
     let Ok(tls) = ClientTls::new(&keys, &|path| std::fs::read(path)) else {
@@ -201,12 +201,12 @@ pub(crate) async fn speaks_tls(stream: TcpStream, host: &str, within: Duration) 
     !matches!(secured, Err(Unsecured::Ended(_)))
 }
 
-/// Why there is no TLS over a connection.
+/// Why the TLS handshake failed.
 #[derive(Debug)]
 pub(crate) enum Unsecured {
     /// One end does not accept the other.
     Refused(String),
-    /// The connection ended, or what came was no TLS.
+    /// The connection was closed, or the peer does not use TLS.
     Ended(String),
 }
 
@@ -230,7 +230,7 @@ fn random() -> Result<[u8; 32], String> {
     Ok(bytes)
 }
 
-/// What TLS says about an error, with what to do. `None` where the connection itself failed, or the peer speaks no TLS.
+/// Describes a TLS error and its remedy. Returns `None` if the connection itself failed, or the peer does not use TLS.
 pub(crate) fn tls_cause(error: &io::Error) -> Option<String> {
     let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     Some(match error {
@@ -309,7 +309,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_of_another_host_is_told_with_both_names() {
+    fn a_host_name_mismatch_reports_both_names() {
         let why = CertificateError::NotValidForNameContext {
             expected: ClientTls::server_name("k1").expect("it is a name"),
             presented: vec!["DnsName(\"kafka\")".into(), "IpAddress(10.0.0.1)".into()],

@@ -53,7 +53,7 @@ impl NodeConfig {
             .unwrap_or_else(|| panic!("{key} is not a LONG: {value:?}"))
     }
 
-    /// The time that an INT or LONG key sets, at least 1 ms: nothing is done again without a pause.
+    /// The duration in an INT or LONG key. It is at least 1 ms, so that a periodic task never spins.
     pub fn millis(&self, key: &str) -> Duration {
         Duration::from_millis(self.long(key).max(1) as u64)
     }

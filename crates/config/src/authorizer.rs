@@ -1,4 +1,4 @@
-//! Who may do everything, and whether ACLs decide for the others: `authorizer.class.name` and the keys that its class reads.
+//! Authorization settings: `authorizer.class.name` and the keys that the authorizer reads.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::value::Value;
 const CLASS: &str = "authorizer.class.name";
 const SUPER_USERS: &str = "super.users";
 const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-/// Kafka's authorizers of the years with ZooKeeper: those who come from there mean the standard one.
+/// Kafka's ZooKeeper-era authorizers, which are treated as the standard authorizer.
 const EARLIER: [&str; 2] = [
     "kafka.security.authorizer.AclAuthorizer",
     "kafka.security.auth.SimpleAclAuthorizer",
@@ -22,12 +22,12 @@ pub(crate) fn reads(key: &str) -> bool {
 }
 
 impl NodeConfig {
-    /// Whether clients need rights. Otherwise everybody may do everything.
+    /// Whether ACLs are enforced. Otherwise, all operations are allowed.
     pub fn has_authorizer(&self) -> bool {
         self.text(CLASS).is_some_and(|class| !class.is_empty())
     }
 
-    /// The principals of `super.users`, which are parted by semicolons since names have commas.
+    /// The principals in `super.users`. They are separated by semicolons because names can contain commas.
     pub fn super_users(&self) -> BTreeSet<String> {
         let all = self.text(SUPER_USERS).unwrap_or_default().split(';');
         let all = all.map(str::trim).filter(|name| !name.is_empty());
@@ -43,7 +43,7 @@ impl NodeConfig {
     }
 }
 
-/// What is wrong with these keys.
+/// Validates these keys.
 pub(crate) fn check(config: &NodeConfig) -> Vec<Problem> {
     let mut problems = Vec::new();
     let class = config.text(CLASS).unwrap_or_default();

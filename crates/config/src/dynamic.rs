@@ -194,7 +194,7 @@ fn overlay(fixed: &NodeConfig, layers: &[&ConfigValues]) -> Result<NodeConfig, C
     let mut values = fixed.originals.clone();
     for layer in layers {
         for (name, value) in *layer {
-            // What is set for one listener leaves the others what they have.
+            // A per-listener value does not affect the other listeners.
             if listener_base(name).is_none() {
                 for synonym in synonym_names(name) {
                     values.remove(synonym);

@@ -1,9 +1,9 @@
-//! `config` has the table of all configuration keys, and decides everything that follows from it: the valid values, the
-//! source of an effective value, and the allowed changes. The same rows (`keys/*.tsv`) are used for parsing a
-//! properties file, for starting a node, for changing and describing configurations, and for the manual.
+//! The table of all configuration keys, and the rules that follow from it: the valid values, the source of an effective
+//! value, and the allowed changes. The same rows (`keys/*.tsv`) are used to parse a properties file, start a node,
+//! alter and describe configurations, and generate the manual.
 //!
-//! The crate opens no file, knows no requests and keeps no state. It gets maps of strings, as in a properties file or
-//! in metadata records, and returns typed settings.
+//! The crate does no I/O, handles no requests and keeps no state. It takes maps of strings, from a properties file or
+//! from metadata records, and returns typed settings.
 //!
 //! Start at [`Key`] for a row of the table, [`NodeConfig`] for a node, [`TopicSettings`] for a topic, and [`alter`] for
 //! a change.

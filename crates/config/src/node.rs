@@ -92,7 +92,7 @@ pub struct NodeConfig {
     pub(crate) system_properties: SystemProperties,
 }
 
-/// Keys alone: values may be passwords.
+/// Prints only the keys, because values may be passwords.
 impl std::fmt::Debug for NodeConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_set().entries(self.originals.keys()).finish()
@@ -309,7 +309,7 @@ impl NodeConfig {
         &self.originals
     }
 
-    /// Adds what `KAFKA_OPTS` says to the properties file.
+    /// Adds the system properties from `KAFKA_OPTS`.
     #[must_use]
     pub fn with_system_properties(mut self, system_properties: SystemProperties) -> NodeConfig {
         self.system_properties = system_properties;
@@ -376,8 +376,8 @@ impl NodeConfig {
             .collect()
     }
 
-    /// Whether clients may be told the address at which they arrive. Only a node that is a cluster by itself can do that, since others would have to
-    /// know it; and only without TLS, since certificates count for names.
+    /// Whether the node may advertise the address that a client connected to. This requires a single-node cluster,
+    /// since other nodes would have to know the address, and no TLS, since certificates are issued for host names.
     pub(crate) fn tells_arrival(&self, endpoint: &Endpoint) -> bool {
         let is_alone = self.is_broker()
             && self.is_controller()
@@ -501,7 +501,7 @@ fn bad_value(key: &Key, text: &str) -> Problem {
     }
 }
 
-/// What does the work of a Java class.
+/// The alternative to suggest for each Java class key.
 const INSTEAD: &[(&str, &str)] = &[(
     "client.quota.callback.class",
     "remove it, and use kafka-configs to set quotas for users, client ids and their defaults",
@@ -563,7 +563,7 @@ fn is_of_listener(name: &str) -> bool {
     listener_base(name).is_some_and(|base| table().get(base).is_some())
 }
 
-/// Unknown keys. Those of config providers are known to them.
+/// Warns about unknown keys, except those of config providers.
 fn unknown_keys(originals: &BTreeMap<String, String>) -> Vec<Warning> {
     let is_known = |name: &str| {
         table().get(name).is_some() || is_of_listener(name) || name.starts_with("config.providers.")

@@ -7,12 +7,12 @@ use std::time::Duration;
 pub enum OffsetReset {
     Latest,
     Earliest,
-    /// At the first record that is not older.
+    /// At the first record that is not older than this.
     Ago(Duration),
 }
 
 impl OffsetReset {
-    /// The value of a key that was checked; `Latest` for what is none.
+    /// Parses a validated value. An invalid value gives `Latest`.
     pub fn of(text: &str) -> OffsetReset {
         match (text, text.strip_prefix("by_duration:").and_then(duration)) {
             (_, Some(duration)) => OffsetReset::Ago(duration),

@@ -1,6 +1,6 @@
-//! Configuration keys of ours for groups and topics. Apache Kafka's controllers refuse every change of a group or topic that has a key which
-//! they don't know, so these keys are stored among those of all brokers, as `KEY:GROUP` and `KEY:TOPIC-ID`. A topic's id is not used again,
-//! unlike its name: a new topic starts without the keys of the old one.
+//! Milena-specific configuration keys for groups and topics. Apache Kafka's controllers reject any change to a group or
+//! topic that has an unknown key, so these keys are stored in the cluster-wide broker config, as `KEY:GROUP` and
+//! `KEY:TOPIC-ID`. Unlike its name, a topic's id is never reused, so a recreated topic does not inherit the keys.
 
 use crate::key::Type;
 use crate::value::Invalid;
@@ -20,7 +20,7 @@ enum Takes {
     Switch,
 }
 
-/// A key, with its default and what it is for.
+/// A key with its default and documentation.
 #[derive(Debug)]
 pub struct OwnKey {
     pub name: &'static str,
@@ -34,7 +34,7 @@ pub(crate) const DELAY: &str = "share.release.delay.ms";
 pub(crate) const MULTIPLIER: &str = "share.release.delay.multiplier";
 pub(crate) const DELAY_MAX: &str = "share.release.delay.max.ms";
 pub(crate) const NOT_BEFORE_MAX: &str = "share.not.before.max.ms";
-/// Whether a topic gives up its oldest segments where the disk is full.
+/// Whether a topic's oldest segments are deleted when the disk is full.
 pub const RETENTION_ON_FULL: &str = "retention.on.full";
 
 static KEYS: [OwnKey; 5] = [
@@ -76,25 +76,25 @@ static KEYS: [OwnKey; 5] = [
 ];
 
 impl OwnKey {
-    /// The key of this name that groups, or topics, have beside Kafka's.
+    /// Looks up a Milena-specific group or topic key by name.
     pub fn of(owner: Owner, name: &str) -> Option<&'static OwnKey> {
         let mut keys = OwnKey::all(owner);
         keys.find(|key| key.name == name)
     }
 
-    /// All keys that groups, or topics, have beside Kafka's.
+    /// All Milena-specific keys of groups or of topics.
     pub fn all(owner: Owner) -> impl Iterator<Item = &'static OwnKey> {
         KEYS.iter().filter(move |key| key.owner == owner)
     }
 
-    /// The key of a name among those of all brokers, and the group or the id of the topic.
+    /// Splits a stored name into the key and the group or topic id.
     pub fn parse_stored(stored: &str) -> Option<(&'static OwnKey, &str)> {
         let (name, of) = stored.split_once(':')?;
         let key = KEYS.iter().find(|key| key.name == name)?;
         Some((key, of))
     }
 
-    /// The name among the keys of all brokers, for a group or the id of a topic.
+    /// The name under which the key is stored for a group or topic id.
     pub fn stored(&self, of: &str) -> String {
         format!("{}:{of}", self.name)
     }
@@ -108,7 +108,7 @@ impl OwnKey {
     }
 
     /// # Errors
-    /// Where the key can't have the value.
+    /// If the value is invalid for this key.
     pub fn check(&self, value: &str) -> Result<(), Invalid> {
         let (fits, wanted) = match self.takes {
             Takes::Millis => (
@@ -141,7 +141,7 @@ pub(crate) fn number(value: &str) -> Option<f64> {
     number.is_finite().then_some(number)
 }
 
-/// The value of a key that is on or off, as Kafka reads those.
+/// Parses a boolean as Kafka does.
 pub fn switch(value: &str) -> Option<bool> {
     let value = value.trim().to_ascii_lowercase();
     value.parse().ok()
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_do_not_fit_are_refused() {
+    fn invalid_values_are_rejected() {
         for (name, wrong) in [
             (DELAY, "-1"),
             (DELAY, "1s"),

@@ -9,7 +9,7 @@ const STORES_NOTHING: [&str; 2] = [
 ];
 
 impl NodeConfig {
-    /// Otherwise only the leaders of partitions know it, in their memory. Kafka has that for tests.
+    /// If false, the state exists only in the memory of the partition leaders. Kafka uses this for tests.
     pub fn stores_share_state(&self) -> bool {
         !self
             .text(CLASS)

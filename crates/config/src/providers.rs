@@ -1,9 +1,8 @@
-//! Kafka's config providers: values like `${file:/run/secrets/kafka.properties:password}` in a file of settings stand
-//! for text in another file or in the environment.
+//! Kafka's config providers: a value like `${file:/run/secrets/kafka.properties:password}` is replaced by text from
+//! another file or from the environment.
 //!
-//! Only the files and the command line of an operator are resolved, once, before the configuration is made of them.
-//! A value that came over the network, such as a dynamic config, never comes here: it would read this machine's files
-//! for whoever sent it.
+//! Only the operator's files and command line are resolved, once, before the configuration is parsed. Values received
+//! over the network, such as dynamic configs, are never resolved: the sender could read this machine's files.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -82,7 +81,7 @@ impl Properties {
         self.resolve_with(&given, sources)
     }
 
-    /// Does the same with the providers of another file: for properties of the command line beside it.
+    /// Resolves command-line properties with the providers of a file.
     pub fn resolve_with(
         &mut self,
         file: &Properties,
@@ -107,7 +106,7 @@ struct Providers(BTreeMap<String, Provider>);
 enum Provider {
     /// A key of a properties file.
     File(AllowedPaths),
-    /// A file of a directory, whole: secrets of Docker and Kubernetes.
+    /// The entire contents of a file in a directory, as used for Docker and Kubernetes secrets.
     Directory(AllowedPaths),
     /// An environment variable whose whole name matches.
     Environment(Option<Regex>),
@@ -315,7 +314,7 @@ mod tests {
         assert_eq!(value("<${file:/s/a.properties:user}>"), "<alice>");
         assert_eq!(value("${dir:/s:key}"), "whole\n");
         assert_eq!(value("a:${env:PORT},b:${env:PORT}"), "a:9092,b:9092");
-        // What a value itself says is text.
+        // Resolved values are not resolved again.
         assert_eq!(value("${file:/s/a.properties:pw}"), "é${env:HOME}");
         assert_eq!(
             value("${vault:a:b} ${x} ${env:PORT"),

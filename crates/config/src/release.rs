@@ -1,4 +1,4 @@
-//! How long share groups hold a record back after its release.
+//! The redelivery delays of share groups.
 
 use std::time::Duration;
 
@@ -6,14 +6,14 @@ use crate::own_keys::{
     DELAY, DELAY_MAX, MULTIPLIER, NOT_BEFORE_MAX, OwnKey, Owner, millis, number,
 };
 
-/// How long a share group holds records back.
+/// How long a share group delays the redelivery of released records.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ReleaseDelays {
-    /// After the first delivery; zero: not at all.
+    /// The delay after the first delivery; zero disables it.
     pub first: Duration,
     pub multiplier: f64,
     pub max: Duration,
-    /// The most that a record's header `not-before` may ask for; zero: headers need not be read.
+    /// The maximum delay that a `not-before` header may request. If zero, headers are not read.
     pub not_before_max: Duration,
 }
 
@@ -26,7 +26,7 @@ impl ReleaseDelays {
         not_before_max: Duration::ZERO,
     };
 
-    /// `value` gives what is set for a key. What can't be read counts as not set.
+    /// Reads the keys through `value`. Invalid values are treated as unset.
     pub fn of<'a>(value: impl Fn(&str) -> Option<&'a str>) -> ReleaseDelays {
         let of_key = |name: &str| {
             let key = OwnKey::of(Owner::Group, name).expect("the table has it");
@@ -42,12 +42,12 @@ impl ReleaseDelays {
         }
     }
 
-    /// Whether the group behaves as one of Kafka's.
+    /// Whether all delays are disabled, as in Apache Kafka.
     pub fn is_off(&self) -> bool {
         self.first.is_zero() && self.not_before_max.is_zero()
     }
 
-    /// How long a record is held back that was delivered so often.
+    /// The delay for a record that has been delivered this many times.
     pub fn after(&self, deliveries: i16) -> Duration {
         let more = i32::from(deliveries.max(1)) - 1;
         let seconds = self.first.as_secs_f64() * self.multiplier.powi(more);

@@ -1,11 +1,10 @@
-//! Java reporters of metrics. No Java class runs here, so a properties file that names some is taken, and the log says what does
-//! their work.
+//! Java metrics reporters. They cannot be loaded, so they are accepted with a warning that suggests an alternative.
 
 use crate::node::{NodeConfig, Warning};
 
 const KEYS: [&str; 2] = ["metric.reporters", "kafka.metrics.reporters"];
 
-/// What does the work of a reporter whose class has this in its name. The first one counts.
+/// The alternative for a reporter whose class name contains this text. The first match applies.
 const INSTEAD: &[(&str, &str)] = &[
     (
         "CruiseControl",
@@ -25,7 +24,7 @@ const INSTEAD: &[(&str, &str)] = &[
 
 const OTHERWISE: &str = "metrics.listener serves metrics for Prometheus, and OTEL_EXPORTER_OTLP_ENDPOINT exports them to a collector";
 
-/// One for each reporter except Kafka's own, which stands for JMX and is the default.
+/// One warning for each reporter, except Kafka's default JMX reporter.
 pub(crate) fn warnings(config: &NodeConfig) -> Vec<Warning> {
     let named = KEYS.iter().flat_map(|key| {
         let classes = config.list(key).iter();
@@ -48,7 +47,7 @@ mod tests {
     use crate::Properties;
 
     #[test]
-    fn a_java_reporter_brings_a_line_and_no_refusal() {
+    fn a_java_reporter_causes_a_warning_not_an_error() {
         let text = "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://:0,CONTROLLER://:0\n\
                     controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers=localhost:1\n\
                     metric.reporters=org.apache.kafka.common.metrics.JmxReporter,\

@@ -1,4 +1,4 @@
-//! Rules between the keys of SASL. What stands in a JAAS line is not looked at here: that is the login's business.
+//! Rules between the SASL keys. JAAS configurations are validated by the authentication code, not here.
 
 use crate::java::split_list;
 use crate::node::{NodeConfig, Problem, Warning};
@@ -6,7 +6,7 @@ use crate::node::{NodeConfig, Problem, Warning};
 const INTER_BROKER: &str = "sasl.mechanism.inter.broker.protocol";
 const CONTROLLER: &str = "sasl.mechanism.controller.protocol";
 
-/// Java classes that would take part in a login, and what does their work here.
+/// The keys of Java authentication classes, each with the alternative to suggest.
 const CLASSES: [(&str, &str); 5] = [
     (
         "principal.builder.class",
@@ -30,7 +30,7 @@ const CLASSES: [(&str, &str); 5] = [
 ];
 
 const KAFKAS_PACKAGE: &str = "org.apache.kafka.common.security.";
-/// What Kafka takes where no class is set.
+/// The classes that Kafka uses by default.
 const DEFAULT_CLASSES: [&str; 11] = [
     "authenticator.DefaultLogin",
     "authenticator.SaslClientCallbackHandler",
@@ -45,14 +45,14 @@ const DEFAULT_CLASSES: [&str; 11] = [
     "scram.internals.ScramServerCallbackHandler",
 ];
 
-/// Whether a class for logins does what is done without one.
+/// Whether setting this class is equivalent to the default.
 pub fn is_default_login_class(class: &str) -> bool {
     let name = class.trim().strip_prefix(KAFKAS_PACKAGE);
     class.trim().is_empty() || name.is_some_and(|name| DEFAULT_CLASSES.contains(&name))
 }
 
-/// The keys that set a class of others for one of this node's listeners. The handler that checks a mechanism's logins is left to
-/// that mechanism, which knows what to use instead.
+/// The keys that set a custom class for one of this node's listeners. A mechanism's server callback handler is
+/// validated by that mechanism, which can suggest an alternative.
 fn foreign_at_listeners<'a>(config: &'a NodeConfig, key: &str) -> Vec<&'a str> {
     let is_at_listener = |full: &str| {
         config.listeners().iter().any(|listener| {
@@ -98,7 +98,7 @@ pub(crate) fn check(config: &NodeConfig, warnings: &mut Vec<Warning>, problems: 
     problems.extend(between_nodes(config));
 }
 
-/// The mechanism by which nodes log in to one another has to be one that they take.
+/// Checks that the mechanism used between nodes is enabled on their listener.
 fn between_nodes(config: &NodeConfig) -> Vec<Problem> {
     let mut problems = Vec::new();
     let brokers = config.inter_broker_listener();
@@ -131,7 +131,7 @@ fn between_nodes(config: &NodeConfig) -> Vec<Problem> {
 }
 
 impl NodeConfig {
-    /// Whether clients of this listener log in by SASL.
+    /// Whether this listener uses SASL authentication.
     pub fn takes_logins(&self, listener: &str) -> bool {
         let protocol = self.security_protocols().get(listener);
         protocol.is_some_and(|protocol| protocol.has_sasl())

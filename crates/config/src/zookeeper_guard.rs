@@ -1,4 +1,4 @@
-//! How a properties file of ZooKeeper's time wants ZooKeeper to be spoken to: TLS and rights. Logins stand in the JAAS file.
+//! The TLS and ACL settings for connections to ZooKeeper. Credentials are in the JAAS file.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,19 +9,19 @@ use crate::properties::Properties;
 const PREFIX: &str = "zookeeper.";
 const NO_REVOCATION: &str =
     "ZooKeeper's certificate is not checked for revocation: remove the key if that is acceptable";
-/// Said where a properties file or a ZooKeeper shows it.
+/// The error if a properties file or ZooKeeper shows that Kafka's own migration is in progress.
 pub const OWN_MIGRATION: &str = "the cluster is in the middle of Apache Kafka's own migration to KRaft. Nothing was changed. Finish it with Apache \
  Kafka 3.9: restart each broker with process.roles=broker and without zookeeper.connect, then each controller \
  without zookeeper.metadata.migration.enable, and then switch to Milena. Or roll it back: stop the KRaft \
  controllers, delete two znodes with 'zookeeper-shell.sh ZOOKEEPER delete /controller' and 'zookeeper-shell.sh \
  ZOOKEEPER delete /migration', and remove zookeeper.metadata.migration.enable from the brokers' properties files";
-/// What a file can ask for that nobody would do.
+/// Unsupported settings, which are rejected.
 const REFUSED: [(&str, &str); 3] = [
     ("zookeeper.ssl.crl.enable", NO_REVOCATION),
     ("zookeeper.ssl.ocsp.enable", NO_REVOCATION),
     ("zookeeper.metadata.migration.enable", OWN_MIGRATION),
 ];
-/// Names of ZooKeeper's own options that Kafka writes otherwise. Before 2.5 brokers had TLS to ZooKeeper by these alone.
+/// ZooKeeper system properties whose Kafka keys have different names. Before 2.5, they were the only way to enable TLS.
 const OPTIONS: &[(&str, &str)] = &[
     ("client.secure", "ssl.client.enable"),
     ("ssl.keyStore.location", "ssl.keystore.location"),
@@ -36,7 +36,7 @@ const OPTIONS: &[(&str, &str)] = &[
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ZooKeeperGuard(BTreeMap<String, String>);
 
-/// Passwords are in it.
+/// Hides the values, which include passwords.
 impl fmt::Debug for ZooKeeperGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()
@@ -44,7 +44,7 @@ impl fmt::Debug for ZooKeeperGuard {
 }
 
 impl ZooKeeperGuard {
-    /// What a file says.
+    /// Reads the settings from a properties file.
     pub(crate) fn of(properties: &Properties) -> ZooKeeperGuard {
         let keys = properties.as_map().iter();
         let keys = keys.filter_map(|(key, value)| {
@@ -54,7 +54,7 @@ impl ZooKeeperGuard {
         ZooKeeperGuard(keys.collect())
     }
 
-    /// Takes an option of `java`: `zookeeper.ssl.keyStore.location`.
+    /// Sets a Java system property, such as `zookeeper.ssl.keyStore.location`.
     pub(crate) fn set_option(&mut self, name: &str, value: &str) {
         if let Some(name) = name.strip_prefix(PREFIX) {
             let known = OPTIONS.iter().find(|(own, _)| *own == name);
@@ -63,7 +63,7 @@ impl ZooKeeperGuard {
         }
     }
 
-    /// With what `KAFKA_OPTS` says where the file says nothing.
+    /// Falls back to `KAFKA_OPTS` for keys that the file does not set.
     #[must_use]
     pub fn or(mut self, options: &ZooKeeperGuard) -> ZooKeeperGuard {
         for (key, value) in &options.0 {
@@ -86,13 +86,13 @@ impl ZooKeeperGuard {
         self.is_on("ssl.client.enable")
     }
 
-    /// `zookeeper.set.acl`: what nodes write there belongs to them.
+    /// `zookeeper.set.acl`: whether new znodes get an ACL that makes their creator the owner.
     pub fn sets_rights(&self) -> bool {
         self.is_on("set.acl")
     }
 }
 
-/// What is wrong with a file that asks for such a thing.
+/// The errors for unsupported settings in a file.
 pub(crate) fn refused(properties: &Properties) -> Vec<Problem> {
     let asked = REFUSED.iter().filter_map(|(key, why)| {
         let value = properties.get(key)?;
@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_counts_before_the_options_and_nothing_is_printed() {
+    fn the_file_overrides_system_properties_and_values_are_hidden() {
         let file = Properties::from_iter([
             ("zookeeper.ssl.client.enable", "true"),
             ("zookeeper.ssl.keystore.password", "secret"),

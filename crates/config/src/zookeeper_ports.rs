@@ -1,16 +1,16 @@
-//! Where the controller of a node listens whose properties file knows of no controllers' listener.
+//! Chooses the controller port of a node whose properties file has no controller listener.
 
 use std::collections::BTreeSet;
 
 use crate::properties::Properties;
 use crate::zookeeper::ZooKeeperStart;
 
-/// So many ports may be in others' hands.
+/// The maximum number of ports to try.
 const TRIES_MAX: usize = 100;
 
 impl ZooKeeperStart {
-    /// Keeps the ports of another broker in mind whose properties file lies beside this one: it runs on the same machine. A file that is
-    /// no such broker's is passed over.
+    /// Records the ports of another broker on this machine, whose properties file is in the same directory. Other files
+    /// are ignored.
     pub fn share_machine_with(&mut self, file: &Properties) {
         let Ok(Some((other, _))) = ZooKeeperStart::read(file) else {
             return;
@@ -23,8 +23,8 @@ impl ZooKeeperStart {
         }
     }
 
-    /// The ports that the controller may take, the best first: as a rule 9093, behind the broker's 9092. Each broker of a machine comes to
-    /// others, in whatever order they start. None where the broker itself takes any.
+    /// The candidate ports for the controller, best first: usually 9093, after the broker's 9092. Brokers on one
+    /// machine get different ports, regardless of their start order. Empty if the broker uses an ephemeral port.
     pub fn controller_ports(&self) -> Vec<u16> {
         if let Some(port) = self.controller_port {
             return vec![port];
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn brokers_of_one_machine_leave_each_other_their_ports() {
+    fn brokers_on_one_machine_choose_different_ports() {
         let files = [9092, 9093, 9094].map(|port| {
             format!("zookeeper.connect=z broker.id={port} listeners=PLAINTEXT://:{port}")
         });

@@ -22,7 +22,7 @@ pub struct ConsumerRecord {
     pub headers: Vec<Header>,
     /// −1 where the batch has none.
     pub leader_epoch: i32,
-    /// How often a share group has lent it, this time included; other consumers are not told.
+    /// The number of deliveries in a share group, including this one. `None` for other consumers.
     pub delivery_count: Option<i16>,
 }
 

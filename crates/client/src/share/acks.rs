@@ -1,4 +1,4 @@
-//! What a member says about the records that it got.
+//! Acknowledgements of delivered records.
 
 use std::collections::BTreeMap;
 
@@ -10,22 +10,22 @@ use crate::consumer::TopicPartition;
 /// A partition by its topic's id.
 pub(super) type Part = (Uuid, i32);
 
-/// What becomes of a record.
+/// The type of an acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Acknowledge {
     /// There was no record at this offset.
     Gap = 0,
-    /// It is done.
+    /// The record was processed.
     Accept = 1,
-    /// Somebody is to have it again.
+    /// The record should be redelivered.
     Release = 2,
-    /// Nobody is to have it again.
+    /// The record must not be redelivered.
     Reject = 3,
-    /// We need more time for it.
+    /// The record's lock should be extended.
     Renew = 4,
 }
 
-/// What the leader of a partition made of acknowledgements.
+/// The result of acknowledgements for one partition.
 #[derive(Clone, Debug)]
 pub struct Settled {
     pub place: TopicPartition,
@@ -46,14 +46,14 @@ impl Acks {
         self.0.is_empty()
     }
 
-    /// Whether some record is to be kept for longer, which a request has to announce.
+    /// Whether any lock is renewed, which the request must indicate.
     pub fn renews(&self) -> bool {
         let mut all = self.0.values().flat_map(BTreeMap::values);
         all.any(|what| *what == Acknowledge::Renew)
     }
 }
 
-/// Neighbours that are acknowledged alike: first offset, last offset, how.
+/// Runs of adjacent offsets with the same acknowledgement: first offset, last offset, type.
 pub(super) fn runs(offsets: &BTreeMap<i64, Acknowledge>) -> Vec<(i64, i64, i8)> {
     let mut runs: Vec<(i64, i64, i8)> = Vec::new();
     for (offset, what) in offsets {

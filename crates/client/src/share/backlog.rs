@@ -1,5 +1,5 @@
-//! What a share group has left to do, as the leaders of its partitions know it. Kafka has no request for that: `crates/protocol/messages/README.md`
-//! says how it is carried.
+//! The backlog of a share group, as reported by the partition leaders. Kafka has no request for it;
+//! `crates/protocol/messages/README.md` describes the extension.
 
 use std::collections::BTreeMap;
 
@@ -12,30 +12,30 @@ use milena_protocol::{DescribeProducersRequest, DescribeShareGroupOffsetsRequest
 use crate::consumer::TopicPartition;
 use crate::{Client, Error, Target};
 
-/// Some records of a partition.
+/// The records of a partition that are in one state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pile {
     pub records: i64,
     /// Offset of the oldest.
     pub first_offset: Option<i64>,
-    /// When it was made, in milliseconds since 1970. Not known where the log has it no more.
+    /// The oldest record's timestamp. `None` if the log no longer contains it.
     pub first_made: Option<i64>,
 }
 
-/// What a share group has left to do in a partition.
+/// A share group's backlog in a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Backlog {
-    /// To be delivered to the next who asks.
+    /// Available for delivery.
     pub ready: Pile,
-    /// A member has them.
+    /// Acquired by a member.
     pub locked: Pile,
-    /// They were released, and wait for their time.
+    /// Released, and waiting for their redelivery delay.
     pub delayed: Pile,
-    /// The group has given them up.
+    /// Abandoned by the group.
     pub dead: Pile,
 }
 
-/// The backlog of each partition that a share group knows. `None` where it can't be told: an Apache Kafka broker leads the partition.
+/// The backlog of each partition of a share group. `None` if an Apache Kafka broker leads the partition.
 pub async fn backlog(
     client: &mut Client,
     group: &str,
@@ -56,7 +56,7 @@ pub async fn backlog(
                 for (partition, backlog) in of_topic(client, &group, &topic, its).await? {
                     found.insert((topic.clone(), partition), backlog);
                 }
-                // Also what a leader's answer leaves out: it would be asked for again without end.
+                // This includes partitions missing from the response, which would otherwise be requested forever.
                 missing.retain(|(name, _)| *name != topic);
             }
             Ok(())

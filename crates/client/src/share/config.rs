@@ -8,7 +8,7 @@ use milena_protocol::Str;
 use crate::Error;
 use crate::config::Properties;
 
-/// Keys of other consumers that have no meaning here. Kafka refuses them, so that nobody relies on them.
+/// Consumer keys that do not apply to share consumers. As in Kafka, they are rejected.
 const NOT_FOR_SHARES: [&str; 10] = [
     "auto.offset.reset",
     "enable.auto.commit",
@@ -26,9 +26,10 @@ const NOT_FOR_SHARES: [&str; 10] = [
 #[derive(Clone, Debug)]
 pub struct ShareConfig {
     pub group_id: Str,
-    /// Whether each record has to be acknowledged by a call; otherwise the next poll accepts what the last one gave.
+    /// Whether each record must be acknowledged explicitly. Otherwise, each poll accepts the records of the previous
+    /// one.
     pub is_explicit: bool,
-    /// Whether a broker may not give more than `poll_records_max`, where whole batches would be quicker.
+    /// Whether `poll_records_max` is a strict limit, even if whole batches would be faster.
     pub is_strict: bool,
     pub poll_records_max: i32,
     pub fetch_bytes_min: i32,

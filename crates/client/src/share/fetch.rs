@@ -1,4 +1,4 @@
-//! Records and acknowledgements travel in a session with each leader: requests are numbered, and say only what is new.
+//! Share sessions. Records and acknowledgements are exchanged with each leader in numbered, incremental requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,11 +20,11 @@ use super::{Acknowledge, Delivery, Event, Settled, ShareConsumer};
 use crate::consumer::Fetched;
 use crate::{Error, Target};
 
-/// Numbers of requests with a meaning of their own.
+/// Session epochs with a special meaning.
 const OPENS: i32 = 0;
 const CLOSES: i32 = -1;
 
-/// What a leader knows about us.
+/// The share session with one leader.
 #[derive(Debug, Default)]
 pub(super) struct Session {
     /// Of the next request.
@@ -47,7 +47,7 @@ fn by_topic<T>(parts: impl IntoIterator<Item = (Part, T)>) -> BTreeMap<Uuid, Vec
 }
 
 impl ShareConsumer {
-    /// Sends a fetch to every leader that has none under way; when to look again.
+    /// Sends a fetch to every leader without one in flight. Returns when to call it again.
     pub(super) async fn send_fetches(&mut self) -> Result<Instant, Error> {
         let now = Instant::now();
         if self.fetch_resume > now {
@@ -83,7 +83,7 @@ impl ShareConsumer {
         let mut acks = self.acks.remove(&node).unwrap_or_default();
         let session = self.sessions.entry(node).or_default();
         if session.epoch == OPENS && !acks.is_empty() {
-            // The leader has given up what it had lent us.
+            // The leader has released the acquired records.
             let why = Error::NotKnown("The share session with the leader was closed".into());
             self.settle(std::mem::take(&mut acks), &|_| Err(why.clone()));
         }
@@ -239,7 +239,7 @@ impl ShareConsumer {
         Ok(())
     }
 
-    /// The session is gone, and with it what was lent to us.
+    /// Handles the loss of a session and its acquired records.
     fn lost(&mut self, node: i32, error: &Error) {
         self.sessions.remove(&node);
         let acks = self.acks.remove(&node).unwrap_or_default();
@@ -270,7 +270,7 @@ impl ShareConsumer {
         self.settle_by(acks, answer);
     }
 
-    /// Ends the session: what we have of this leader and did not acknowledge goes to others.
+    /// Closes the session, which releases its unacknowledged records.
     pub(super) async fn end_session(&mut self, node: i32) {
         let acks = self.acks.remove(&node).unwrap_or_default();
         let answer = self.call_acknowledge(node, CLOSES, &acks).await;
@@ -332,7 +332,7 @@ impl ShareConsumer {
         self.settle(acks, &|part| results.get(part).cloned().unwrap_or(Ok(())));
     }
 
-    /// Remembers what came of acknowledgements. Records that we may keep for longer are handed out again.
+    /// Records the results of acknowledgements. Renewed records are returned to the caller again.
     fn settle(&mut self, acks: Acks, result: &dyn Fn(&Part) -> Result<(), Error>) {
         for (part, offsets) in acks.0 {
             let result = result(&part);
@@ -354,7 +354,7 @@ impl ShareConsumer {
     }
 }
 
-/// Records are kept for as long as their work takes, and must not keep a whole answer.
+/// Copies the records, so that they do not keep a whole response in memory while they are processed.
 fn detached(records: &Bytes) -> Bytes {
     Bytes::copy_from_slice(records)
 }

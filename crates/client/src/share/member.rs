@@ -1,4 +1,4 @@
-//! Membership of a share group: heartbeats, whose answers say which partitions to read.
+//! Share group membership: heartbeats, whose responses contain the assignment.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::{Error, Target};
 const JOINS: i32 = 0;
 const LEAVES: i32 = -1;
 
-/// What the coordinator and we know of each other.
+/// This member's state in the group.
 pub(super) struct Membership {
     pub member_id: Str,
     epoch: i32,
@@ -40,7 +40,7 @@ impl Membership {
 }
 
 impl ShareConsumer {
-    /// Sends a heartbeat that is due; when to look again.
+    /// Sends a heartbeat if one is due. Returns when to call it again.
     pub(super) async fn tick_membership(&mut self) -> Result<Instant, Error> {
         let now = Instant::now();
         if self.member.is_asked {
@@ -76,7 +76,7 @@ impl ShareConsumer {
             .await?;
         let pending = connection.send(&request)?;
         self.member.is_asked = true;
-        // The answer says when.
+        // The response has the actual interval.
         self.member.next_heartbeat = Instant::now() + Duration::from_secs(1);
         self.under_way
             .spawn(async move { Event::Heartbeat(pending.response().await) });
@@ -117,7 +117,7 @@ impl ShareConsumer {
         Ok(())
     }
 
-    /// Kafka's reactions to what a coordinator answers instead of a yes.
+    /// Handles a heartbeat error as Kafka's clients do.
     fn heartbeat_failed(&mut self, error: &Error) -> Result<(), Error> {
         let at = self.soon();
         self.member.next_heartbeat = at;

@@ -1,7 +1,7 @@
-//! A share consumer (KIP-932): a member of a group whose members share the records of a partition. It is lent records,
-//! and says of each what becomes of it.
+//! A share consumer (KIP-932): a member of a group whose members share the records of a partition. It acquires records
+//! and acknowledges each of them.
 //!
-//! As in [`crate::Consumer`], all that is under way are tasks whose answers come back as events.
+//! As in [`crate::Consumer`], each request in flight is a task whose response arrives as an event.
 
 mod acks;
 mod backlog;
@@ -27,14 +27,14 @@ use acks::{Acks, Part};
 use fetch::Session;
 use member::Membership;
 
-/// A topic is told to be missing when it was so often: one that the broker makes for us is there before.
+/// A missing topic is reported after this many metadata responses: before that, the broker may be creating it.
 const MISSING_TOLD_AT: u32 = 3;
 
-/// A record that we were lent, until it is acknowledged or its time is over.
+/// An acquired record, held until it is acknowledged or its lock expires.
 #[derive(Clone, Debug)]
 pub struct Delivery {
     pub record: ConsumerRecord,
-    /// Who lent it, and only there it can be acknowledged.
+    /// The broker that delivered the record and must receive its acknowledgement.
     node: i32,
     part: Part,
 }
@@ -73,7 +73,7 @@ pub struct ShareConsumer {
     figures: Figures,
 }
 
-/// What has happened so far.
+/// Totals for the metrics.
 #[derive(Debug, Default)]
 struct Figures {
     fetch_bytes: Sensor,
@@ -120,8 +120,8 @@ impl ShareConsumer {
         values.into_iter().map(metric).collect()
     }
 
-    /// The records that come first within a time; empty when none did. Unless acknowledgement is explicit, what the last call
-    /// gave counts as done.
+    /// Returns the first records that arrive within the timeout, if any. Unless acknowledgement is explicit, the
+    /// records of the previous call are accepted.
     pub async fn poll(&mut self, within: Duration) -> Result<Vec<Delivery>, Error> {
         let until = Instant::now() + within;
         self.accept_held();
@@ -157,7 +157,7 @@ impl ShareConsumer {
         }
     }
 
-    /// Says what becomes of a record. It is sent with the next poll, or by [`ShareConsumer::commit`].
+    /// Acknowledges a record. The acknowledgement is sent with the next poll, or by [`ShareConsumer::commit`].
     pub fn acknowledge(&mut self, delivery: &Delivery, what: Acknowledge) {
         let key = (delivery.part, delivery.record.offset);
         self.held.remove(&key);
@@ -181,12 +181,13 @@ impl ShareConsumer {
         Ok(())
     }
 
-    /// What came of acknowledgements since the last call.
+    /// The results of acknowledgements since the last call.
     pub fn settled(&mut self) -> Vec<Settled> {
         std::mem::take(&mut self.settled)
     }
 
-    /// Sends what was acknowledged, gives the rest back and leaves the group; gives up without an error when `limit` is over.
+    /// Sends pending acknowledgements, releases the remaining records and leaves the group. Exceeding `limit` is not an
+    /// error.
     pub async fn close(&mut self, limit: Duration) -> Result<(), Error> {
         let deadline = Instant::now() + limit;
         let leaving = async {
