@@ -40,7 +40,7 @@ fn invalid(text: impl Into<String>) -> Refusal {
 }
 
 impl Controller {
-    /// Without an authorizer nobody would look at an ACL.
+    /// Without an authorizer, ACLs would not be enforced.
     fn need_authorizer(&self) -> Result<(), Refusal> {
         let text = "No Authorizer is configured.";
         match self.layers.fixed().has_authorizer() {

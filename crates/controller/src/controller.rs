@@ -49,7 +49,7 @@ pub struct Controller {
     pub(crate) kraft_version: i16,
     /// Why the quorum cannot raise `kraft.version` now.
     pub(crate) static_because: Option<String>,
-    /// What the client of the next request may change; `None` where no quota says so.
+    /// The mutation quota of the next request's client; `None` if no quota applies.
     allowance: Option<Allowance>,
     pub(crate) is_followed: bool,
     /// The broker whose last heartbeat began its controlled shutdown, until the end of the batch is known.
@@ -158,7 +158,7 @@ impl Controller {
         self.allowance = allowance;
     }
 
-    /// What is left of it.
+    /// The remaining quota.
     pub fn take_allowance(&mut self) -> Option<Allowance> {
         self.allowance.take()
     }

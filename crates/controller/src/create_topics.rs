@@ -1,4 +1,4 @@
-//! CreateTopics. v5: the answer has the topic's configuration. v7: it has the topic id.
+//! CreateTopics. v5: the response has the topic's configuration. v7: it has the topic id.
 
 use std::collections::{BTreeMap, BTreeSet};
 

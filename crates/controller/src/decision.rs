@@ -1,4 +1,4 @@
-//! The result of a decision: records and an answer.
+//! The result of a decision: records and a response.
 
 use milena_image::VersionedRecord;
 use milena_protocol::MetadataRecord;

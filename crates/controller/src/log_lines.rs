@@ -1,6 +1,5 @@
-//! Lines for the server's log about a decision: which topics, configurations and users have changed, which brokers have
-//! come or gone, and which leaders are new. The owner adds who has asked for the change. Many changes share one line,
-//! even ten thousand topics.
+//! Log lines that describe a decision: changed topics, configurations and users, broker state changes, and new leaders.
+//! The caller adds the principal that requested the change. Many changes share one line, even ten thousand topics.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -242,7 +241,7 @@ impl ChangeLog {
     }
 }
 
-/// Who may or may not do what. Names are quoted as a client may have chosen them.
+/// Describes an ACL. Names are quoted because clients choose them.
 fn acl(acl: &AccessControlEntryRecord) -> String {
     let name = |name: Option<&'static str>| name.unwrap_or("UNKNOWN");
     format!(

@@ -1,5 +1,5 @@
-//! Clusters that were taken over from a ZooKeeper. They begin without eligible leader replicas: with them, the first registration of
-//! each broker would count as an unclean stop, and leave its partitions no leader.
+//! Clusters that were migrated from ZooKeeper. They start without eligible leader replicas: otherwise, each broker's
+//! first registration would be treated as an unclean shutdown and leave its partitions without a leader.
 
 use milena_image::{ConfigResource, ELR_VERSION, MIGRATION_UNFINISHED, feature};
 use milena_protocol::update_features_request::FeatureUpdateKey;
@@ -24,7 +24,8 @@ impl Controller {
             || self.bootstrap.iter().any(|(record, _)| says_so(record))
     }
 
-    /// Turns them on once every replica is in sync: then every broker has registered, and whoever stops has all records.
+    /// Enables eligible leader replicas once every replica is in sync. By then every broker has registered and has all
+    /// records.
     pub(crate) fn elr_after_migration(&self) -> RecordList {
         let image = &self.state.image;
         if image.features.elr_enabled() || !image.configs.is_migration_unfinished() {

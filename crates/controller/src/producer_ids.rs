@@ -1,4 +1,4 @@
-//! AllocateProducerIds: gives each broker a block of producer ids that nobody else gets.
+//! AllocateProducerIds: gives each broker a unique block of producer ids.
 
 use milena_base::ErrorCode;
 use milena_protocol::{AllocateProducerIdsRequest, AllocateProducerIdsResponse, ProducerIdsRecord};

@@ -1,4 +1,4 @@
-//! AlterClientQuotas (KIP-546). The answer has each entity once.
+//! AlterClientQuotas (KIP-546). The response has each entity once.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! An error code with its text, as Kafka answers it (its `ApiError`).
+//! An error code with its message, like Kafka's `ApiError`.
 
 use milena_base::ErrorCode;
 use milena_protocol::{Str, denial};

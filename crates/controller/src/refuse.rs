@@ -1,4 +1,4 @@
-//! Answers for requests that are refused as a whole, in the same form as Kafka's `getErrorResponse`.
+//! Responses for requests that are rejected as a whole, like Kafka's `getErrorResponse`.
 
 use milena_protocol::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterConfigsRequest,

@@ -1,4 +1,4 @@
-//! Requests to the controller and its answers. They are the structures of the protocol.
+//! The controller's requests and responses, as protocol structures.
 
 use std::any::Any;
 

@@ -1,5 +1,5 @@
-//! Delegation tokens (KIP-48, Kafka's `DelegationTokenControlManager`): a password for a while, in somebody's name. What
-//! belongs to a token's id follows from the cluster's secret, and is not stored.
+//! Delegation tokens (KIP-48, Kafka's `DelegationTokenControlManager`): temporary credentials for a principal. A
+//! token's HMAC is derived from its id and the cluster's secret, and is not stored.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use milena_protocol::{
 use crate::decision::{Decision, RecordList};
 use crate::{Controller, Refusal, RequestContext};
 
-/// Renewers are people, as is whoever owns a token.
+/// Renewers must be user principals, like the owner.
 const USER: &str = "User";
 
 /// Finds the token of an HMAC.
@@ -209,7 +209,7 @@ impl Controller {
     }
 }
 
-/// Whoever has a token may change it, and whoever was named for that.
+/// The owner and the named renewers may change a token.
 fn check_owner(token: &DelegationTokenRecord, ctx: &RequestContext) -> Result<(), Refusal> {
     let mut names = std::iter::once(&token.owner).chain(&token.renewers);
     match names.any(|name| *name == *ctx.principal) {

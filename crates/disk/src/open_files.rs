@@ -1,8 +1,8 @@
-//! Files that are opened when they are needed, and closed when others need the room. The limit of a process counts its
-//! files and its connections together.
+//! Files that are opened on demand and closed when file descriptors run short. A process's descriptor limit covers both
+//! files and connections.
 //!
-//! A file with unsynced bytes is synced before it is closed. If a later write to the disk failed, the operating system
-//! would report it only to processes that have the file open.
+//! A file with unsynced bytes is synced before it is closed, because the operating system reports a failed writeback
+//! only to processes that have the file open.
 
 use std::collections::VecDeque;
 use std::io;

@@ -1,4 +1,4 @@
-//! Directories whose files have secrets: nobody may open them but the owner and the group of the directory.
+//! Directories that contain secrets, which only their owner and group may open.
 
 use std::fs::{self, File, Metadata, Permissions};
 use std::io;
@@ -68,7 +68,7 @@ impl Private {
         }
         let wanted = rights(&metadata);
         if metadata.mode() & 0o777 == wanted {
-            // Only its owner may set a file's rights, and that may be another user of the group.
+            // Only the owner may set a file's permissions, and the owner may be another user in the group.
             return Ok(());
         }
         file.set_permissions(Permissions::from_mode(wanted))

@@ -1,4 +1,5 @@
-//! What `kafka-storage` asks of an old cluster. `node` has the connection to its ZooKeeper, and the tools are built without `node`.
+//! The interface through which `kafka-storage` accesses a ZooKeeper-mode cluster. `node` implements it, because the
+//! tools do not depend on `node`.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use crate::takeover::{Options, TakenOver};
 /// Connects to the ZooKeeper that a properties file names, or says why it does not answer.
 pub type FindOldCluster = fn(ZooKeeperStart) -> Result<Box<dyn OldCluster>, String>;
 
-/// What would be taken over.
+/// A preview of the migration.
 pub struct Look {
     pub found: TakenOver,
     /// Old brokers that run, by their ids and addresses.

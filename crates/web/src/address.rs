@@ -1,4 +1,4 @@
-//! Where a listener listens, as a configuration value says it.
+//! The address of an HTTP listener, parsed from a configuration value.
 
 use std::fmt;
 use std::io;
@@ -53,10 +53,10 @@ impl fmt::Display for Address {
 }
 
 impl Address {
-    /// Takes the port.
+    /// Binds the port.
     pub fn bind(&self) -> io::Result<TcpListener> {
         let listener = match self.host.as_str() {
-            // Both kinds of addresses, where the machine has IPv6.
+            // Listen on both IPv4 and IPv6 if the machine supports IPv6.
             "" | "0.0.0.0" | "::" => {
                 TcpListener::bind(("::", self.port)).or_else(|error| match error.kind() {
                     io::ErrorKind::AddrInUse => Err(error),

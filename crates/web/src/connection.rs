@@ -1,4 +1,4 @@
-//! One connection: its handshake, its requests, and who is refused before any page sees a request.
+//! Serves one connection: the TLS handshake, its requests, and the checks before a request reaches a page.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -23,9 +23,9 @@ use crate::patience::Patient;
 use crate::slots::Slot;
 use crate::{CurrentTls, Options, Request, Response, Site, hosts};
 
-/// For a handshake, for the head of a request, and between two requests.
+/// The timeout for the handshake, for request headers, and between requests.
 const HEAD_MAX: Duration = Duration::from_secs(20);
-/// A client that takes nothing for so long has gone.
+/// A client that reads nothing for this long is disconnected.
 const STALL_MAX: Duration = Duration::from_secs(30);
 const HEAD_BYTES_MAX: usize = 32 * 1024;
 const HEADERS_MAX: usize = 64;
@@ -46,7 +46,7 @@ pub async fn serve(stream: TcpStream, peer: IpAddr, slot: &Rc<Slot>, served: &Se
         return requests(stream, peer, Way::Plain, slot, served).await;
     };
     let mut first = [0];
-    // A client that goes or says nothing is no news.
+    // A client that disconnects or sends nothing is not worth logging.
     let Ok(Ok(1..)) = timeout(HEAD_MAX, stream.peek(&mut first)).await else {
         return;
     };
@@ -68,12 +68,12 @@ async fn shake_hands(
     begun.into_stream(config).await.ok()
 }
 
-/// How requests come.
+/// The transport of a connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Way {
     Plain,
     Tls,
-    /// Without TLS where TLS is wanted: a browser is sent there.
+    /// Plain HTTP on a TLS listener: the client is redirected to HTTPS.
     ToTls,
 }
 
@@ -121,7 +121,7 @@ async fn requests(
     let _ = connection.await;
 }
 
-/// The answer to a request that no page sees.
+/// The response for a request that is rejected before it reaches a page.
 fn refuse(request: &hyper::Request<Incoming>, way: Way, options: &Options) -> Option<Response> {
     let uri = request.uri();
     let header = request.headers().get(HOST);

@@ -1,5 +1,6 @@
-//! Which `Host` is known. A foreign site can give its own name this machine's address, and a browser then takes our pages for that site's.
-//! So a name has to be one of ours. A bare address can't be given to anybody else.
+//! Validates the `Host` header to prevent DNS rebinding: another site can point its name at this machine, and a browser
+//! would then treat these pages as that site's. Host names must therefore be configured. IP addresses cannot be
+//! rebound, so they are always accepted.
 
 use std::net::IpAddr;
 
@@ -24,7 +25,7 @@ pub fn is_among(authority: &str, names: &[String]) -> bool {
 fn without_port(header: &str) -> &str {
     match header.rsplit_once(':') {
         Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => {
-            // An IPv6 address stands in brackets where a port follows.
+            // An IPv6 address is in brackets if a port follows.
             if host.contains(':') && !host.ends_with(']') {
                 header
             } else {

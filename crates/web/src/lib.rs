@@ -1,5 +1,5 @@
-//! `web` is an HTTP listener for a few pages: `/metrics` and the console. It decides who is heard at all: which `Host` is known, how large
-//! and how slow a request may be, and how many connections there are. It knows no page, no cluster and no user.
+//! An HTTP listener for `/metrics` and the console. It validates the `Host` header, and limits the size and duration of
+//! requests and the number of connections. It is independent of any page, cluster or user.
 //!
 //! ```no_run
 //! use std::sync::Arc;

@@ -9,7 +9,7 @@ use subtle::ConstantTimeEq;
 
 use crate::{Request, Response};
 
-/// What only some know. Comparing it takes the same time, however much of a guess is right.
+/// A secret that is compared in constant time.
 #[derive(Clone)]
 pub struct Secret([u8; 32]);
 
@@ -29,7 +29,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Who may ask: whoever shows the secret, as HTTP's Basic or Bearer authorization.
+/// Authenticates requests that present the secret with HTTP Basic or Bearer authorization.
 #[derive(Clone, Debug)]
 pub struct Login {
     user: Option<String>,
@@ -37,7 +37,7 @@ pub struct Login {
 }
 
 impl Login {
-    /// Without a user any name goes with the password.
+    /// If `user` is `None`, any username is accepted.
     pub fn new(user: Option<&str>, secret: &str) -> Login {
         Login {
             user: user.map(str::to_owned),
@@ -45,7 +45,7 @@ impl Login {
         }
     }
 
-    /// Otherwise the answer that asks for it. `realm` is the name that a browser shows.
+    /// Checks the credentials, or returns a response that requests them. Browsers display `realm`.
     pub fn check(&self, request: &Request, realm: &str) -> Result<(), Response> {
         let shown = request.header("authorization").unwrap_or_default();
         if self.is_shown_by(shown) {
@@ -71,7 +71,7 @@ impl Login {
         let plain = plain.and_then(|plain| String::from_utf8(plain).ok());
         let plain = plain.unwrap_or_default();
         let (user, password) = plain.split_once(':').unwrap_or_default();
-        // Both are looked at, whatever the first says.
+        // Always compare both, so that timing does not reveal which one is wrong.
         let user_fits = self
             .user
             .as_deref()

@@ -1,4 +1,4 @@
-//! Names within an address: a slash in a name is no slash between names.
+//! Percent-encodes path segments, so that names can contain slashes.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_come_back_as_they_were() {
+    fn names_round_trip() {
         let names = ["topics", "a/b <c>?d=1&e#f+%41 é", "x.y-z_0"];
         let path = path(&names);
         assert!(path.starts_with("/topics/a%2Fb%20%3Cc%3E") && path.ends_with("/x.y-z_0"));

@@ -1,4 +1,4 @@
-//! How long a client may take nothing of an answer.
+//! A write timeout for clients that stop reading a response.
 
 use std::io;
 use std::pin::Pin;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-/// A stream that fails where nothing could be written for this long.
+/// A stream that fails if a write makes no progress within the timeout.
 pub struct Patient<S> {
     stream: S,
     within: Duration,

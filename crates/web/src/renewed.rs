@@ -1,4 +1,4 @@
-//! Certificates that change while a listener serves.
+//! Reloads certificates while a listener is running.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use crate::CurrentTls;
 /// New connections get a new certificate after this time at most.
 const AGE_MAX: Duration = Duration::from_secs(60);
 
-/// Makes the TLS configuration now, and again from time to time. Where that fails later, the earlier one stays.
+/// Builds the TLS configuration now and reloads it periodically. If a reload fails, the previous one is kept.
 pub fn renewed(
     make: impl Fn() -> Result<ServerTls, String> + Send + Sync + 'static,
 ) -> Result<CurrentTls, String> {

@@ -1,4 +1,4 @@
-//! What a client asks.
+//! HTTP requests.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -10,12 +10,13 @@ use tokio::time::timeout;
 
 use crate::{Response, paths};
 
-/// Whoever sends a body more slowly is not served.
+/// The timeout for receiving a request body.
 const BODY_MAX: Duration = Duration::from_secs(30);
-/// So much of a refused body is read and thrown away: a client that can't send it to its end does not read the answer.
+/// Up to this much of a rejected body is discarded, because a client that cannot finish sending does not read the
+/// response.
 const SURPLUS_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// What a client asks.
+/// HTTP requests.
 #[derive(Debug)]
 pub struct Request {
     pub(crate) inner: hyper::Request<Incoming>,
@@ -39,7 +40,7 @@ impl Request {
         paths::parts(self.path())
     }
 
-    /// What follows the question mark.
+    /// The query parameters.
     pub fn query(&self) -> Pairs {
         Pairs::parse(self.inner.uri().query().unwrap_or_default().as_bytes())
     }
@@ -64,7 +65,7 @@ impl Request {
         self.tls
     }
 
-    /// The body, or the answer that refuses it.
+    /// The body, or the error response.
     pub async fn body(&mut self, bytes_max: usize) -> Result<Bytes, Response> {
         let limited = Limited::new(self.inner.body_mut(), bytes_max);
         match timeout(BODY_MAX, limited.collect()).await {
@@ -109,7 +110,7 @@ impl Pairs {
         same.map(|(_, value)| value.as_str())
     }
 
-    /// As it stands in an address.
+    /// Encodes the pairs as a query string.
     pub fn encode(&self) -> String {
         let mut text = form_urlencoded::Serializer::new(String::new());
         text.extend_pairs(&self.0).finish()

@@ -1,11 +1,11 @@
-//! What is answered.
+//! HTTP responses.
 
 use hyper::StatusCode;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 
 use crate::Body;
 
-/// An answer. Nobody keeps it, and no browser guesses its type, unless its headers say so.
+/// A response. By default, its headers disable caching and content type sniffing.
 #[derive(Debug)]
 pub struct Response(pub(crate) hyper::Response<Body>);
 
@@ -25,12 +25,12 @@ impl Response {
         Response::new(status, "text/plain; charset=utf-8", text.into() + "\n")
     }
 
-    /// Sends a browser to another page of this listener.
+    /// Redirects to another page of this listener.
     pub fn see_other(path: &str) -> Response {
         Response::text(303, "Redirecting.").with("location", path)
     }
 
-    /// Sets a header. A value that can't stand in one, such as one with a line break, is left out.
+    /// Sets a header. An invalid value, such as one with a line break, is omitted.
     #[must_use]
     pub fn with(mut self, name: &'static str, value: &str) -> Response {
         if let Ok(value) = HeaderValue::from_str(value) {

@@ -1,4 +1,4 @@
-//! A listener with a thread of its own, so that no page keeps a client of the broker waiting.
+//! An HTTP listener on a dedicated thread, so that pages never delay the broker's clients.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener as StdListener};
@@ -22,14 +22,15 @@ use crate::{Request, Response};
 
 /// After an error of the system, for example when no more files can be opened.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(500);
-/// Answers that are on their way at a stop get this long.
+/// How long a shutdown waits for responses in progress.
 const STOP_MAX: Duration = Duration::from_secs(1);
-/// Pages that are written by threads at once.
+/// The maximum number of threads that write bodies concurrently.
 const WRITERS_MAX: usize = 16;
 
-/// A page in the making. All run on one thread: what takes long belongs into a [`Body`](crate::Body) or a thread.
+/// A pending response. All of them run on one thread, so slow work belongs in a [`Body`](crate::Body) or another
+/// thread.
 pub type Answer = Pin<Box<dyn Future<Output = Response>>>;
-/// Answers every request. Where the client goes, its answer is dropped.
+/// Handles every request. If the client disconnects, the future is dropped.
 pub type Site = Arc<dyn Fn(Request) -> Answer + Send + Sync>;
 /// The certificate that is valid now, asked for at each connection.
 pub type CurrentTls = Arc<dyn Fn() -> Arc<ServerTls> + Send + Sync>;
@@ -37,7 +38,7 @@ pub type CurrentTls = Arc<dyn Fn() -> Arc<ServerTls> + Send + Sync>;
 /// How a listener serves.
 #[derive(Clone)]
 pub struct Options {
-    /// The thread's, for whoever looks at the process.
+    /// The name of the thread.
     pub name: &'static str,
     /// Names under which clients know this machine, beside `localhost` and its addresses. Requests for others are refused.
     pub hosts: Vec<String>,
@@ -97,7 +98,7 @@ impl Server {
         is_loopback(self.address.ip())
     }
 
-    /// Closes the port, and waits for answers that are on their way, but not for long.
+    /// Closes the port, and briefly waits for responses in progress.
     pub fn stop(self) {}
 }
 
@@ -105,7 +106,7 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.stop.send_replace(true);
         if let Some(thread) = self.thread.take() {
-            // Where it has panicked there is nothing left to stop.
+            // If the thread panicked, there is nothing left to stop.
             let _ = thread.join();
         }
     }

@@ -1,8 +1,8 @@
-//! `zookeeper.connect`: `host:port,host:port/chroot`. The one chroot at the end holds for all servers.
+//! `zookeeper.connect`: `host:port,host:port/chroot`. The chroot at the end applies to all servers.
 
 use std::fmt;
 
-/// Where a server listens that names no port.
+/// The default port.
 const PORT: u16 = 2181;
 
 /// The servers of one ZooKeeper, and the path under which everything is kept; empty for its root.
@@ -12,7 +12,7 @@ pub struct Address {
     pub chroot: String,
 }
 
-/// Why a text is no address.
+/// Why a connect string is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadAddress(pub String);
 

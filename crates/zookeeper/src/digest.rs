@@ -1,4 +1,4 @@
-//! DIGEST-MD5 (RFC 2831), by which ZooKeeper's clients prove that they know a password. The server's side has no other use any more.
+//! The client side of SASL DIGEST-MD5 (RFC 2831), which ZooKeeper uses for password authentication.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,14 @@ const URI: &str = "zookeeper/zk-sasl-md5";
 /// Each exchange has a nonce of its own.
 const COUNT: &str = "00000001";
 
-/// What the client sends, and what the server has to say to it.
+/// The client's response, and the server's expected reply.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Proof {
     pub message: String,
     pub awaited: String,
 }
 
-/// Answers the server's challenge. `nonce` is a text that nobody can guess. `None` where the challenge can't be read.
+/// Responds to the server's challenge. `nonce` must be unpredictable. Returns `None` if the challenge is malformed.
 pub fn prove(challenge: &[u8], user: &str, password: &str, nonce: &str) -> Option<Proof> {
     let fields = fields(str::from_utf8(challenge).ok()?)?;
     let server_nonce = fields.get("nonce")?;

@@ -1,10 +1,10 @@
-//! Jute, the form of ZooKeeper's messages: big-endian numbers; texts and bytes behind their length, where −1 stands for none.
+//! Jute, ZooKeeper's serialization format: big-endian numbers, and length-prefixed strings and bytes (−1 means null).
 
-/// What can't be read, and why.
+/// A decoding error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed(pub &'static str);
 
-/// Reads a message from its beginning. No length that it names reserves memory.
+/// Reads a message. Lengths in the message never cause an allocation.
 pub struct Reader<'a>(pub &'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -49,7 +49,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Writes a message; its length stands before it.
+/// Writes a length-prefixed message.
 pub struct Writer(Vec<u8>);
 
 impl Writer {
@@ -92,7 +92,7 @@ impl Writer {
     }
 }
 
-/// Takes a whole message from what has come; `None` where more has to come.
+/// Removes a complete message from the input. Returns `None` if more bytes are needed.
 pub fn next_frame(input: &mut Vec<u8>, bytes_max: usize) -> Result<Option<Vec<u8>>, Malformed> {
     let Some(length) = input.first_chunk() else {
         return Ok(None);

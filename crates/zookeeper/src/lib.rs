@@ -1,8 +1,8 @@
-//! `zookeeper` speaks with an Apache ZooKeeper: its messages, a session that outlives connections, and what Kafka's brokers write
-//! there. It has no socket and no clock, and nothing in it is newer than ZooKeeper 3.4.
+//! An Apache ZooKeeper client: its messages, a session that outlives connections, and the znodes that Kafka brokers
+//! write. It has no sockets or clocks, and uses nothing newer than ZooKeeper 3.4.
 //!
-//! Start at [`Session`], which an owner drives as it drives a `Link`, and at [`Tree`], by which others ask. [`nodes`] has the texts
-//! of the tree, and [`simulated`] is a ZooKeeper for tests.
+//! Start at [`Session`], which its owner drives like a `Link`, and at [`Tree`], the blocking request interface.
+//! [`nodes`] has the znode formats, and [`simulated`] is a ZooKeeper for tests.
 #![forbid(unsafe_code)]
 
 mod address;

@@ -1,4 +1,4 @@
-//! Requests and their answers, both ways: our end writes requests, and a simulated ZooKeeper reads them.
+//! Encodes and decodes requests and responses, for the client and for the simulated ZooKeeper.
 
 use crate::code::Code;
 use crate::jute::{Malformed, Reader, Writer};
@@ -15,7 +15,7 @@ pub enum Mode {
     Ephemeral,
 }
 
-/// What is asked. A watch is told once, when the node changes.
+/// A request. A watch fires once, when the node changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     Create {
@@ -63,7 +63,7 @@ pub struct Stat {
     pub version: i32,
     pub children_version: i32,
     pub acl_version: i32,
-    /// The session that it lives with; 0 for a persistent one.
+    /// The session that owns an ephemeral node; 0 for a persistent one.
     pub owner: i64,
     pub data_length: i32,
     pub children: i32,
@@ -100,12 +100,12 @@ const CHECK: i32 = 13;
 const MULTI: i32 = 14;
 /// The type of a result that is an error, and of what ends a list.
 const NO_OPERATION: i32 = -1;
-/// What others of a list are answered that were not tried, or undone.
+/// The result of the operations in a multi request that were not attempted or were rolled back.
 const NOT_TRIED: i32 = -2;
 const EPHEMERAL: i32 = 1;
 const ALL_RIGHTS: i32 = 31;
 const READ: i32 = 1;
-/// What stands under these is for brokers alone.
+/// Only brokers may read the nodes below these paths.
 const SECRET: [&str; 3] = [USERS, BROKER_CONFIGS, TOKENS];
 
 impl Request {
@@ -122,9 +122,9 @@ impl Request {
         }
     }
 
-    /// With `owned`, what is made belongs to whoever has made it.
+    /// With `owned`, new nodes get an ACL that makes their creator the owner.
     pub(crate) fn write(&self, chroot: &str, owned: bool, to: &mut Writer) {
-        // The chroot itself is `/` for whoever lives in it.
+        // Inside the chroot, the chroot itself is `/`.
         let whole = |path: &str| match (chroot, path) {
             ("", path) => path.to_owned(),
             (chroot, "/") => chroot.to_owned(),
@@ -221,7 +221,7 @@ impl Request {
     }
 }
 
-/// Who may do what with a new node, as Kafka's brokers set it by `zookeeper.set.acl`.
+/// Writes the ACL of a new node, as Kafka brokers do with `zookeeper.set.acl`.
 fn write_rights(path: &str, owned: bool, to: &mut Writer) {
     // Old clients write their offsets themselves.
     if !owned || path.starts_with(CONSUMERS) {
@@ -281,7 +281,7 @@ impl Answer {
         }))
     }
 
-    /// One culprit among several makes all of them fail: its code is told.
+    /// If one operation fails, all fail. The result is that operation's error code.
     fn read_multi(chroot: &str, from: &mut Reader<'_>) -> Result<Result<Answer, Code>, Malformed> {
         let mut answers = Vec::new();
         let mut culprit = None;
@@ -349,7 +349,7 @@ impl Answer {
     }
 }
 
-/// A path as whoever lives in the chroot sees it.
+/// A path relative to the chroot.
 pub(crate) fn within(chroot: &str, path: String) -> String {
     match path.strip_prefix(chroot) {
         Some("") => "/".to_owned(),

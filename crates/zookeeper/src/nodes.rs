@@ -1,14 +1,13 @@
-//! The texts in the tree: what Apache Kafka's brokers and tools write and read there, and two kinds of nodes of our own under
-//! [`CLUSTER`].
+//! The znode formats of Apache Kafka's brokers and tools, and two Milena-specific kinds under [`CLUSTER`].
 
 use std::collections::BTreeMap;
 
 use milena_base::Uuid;
 use serde_json::{Value, json};
 
-/// Which cluster this tree belongs to. Whoever makes this node founds it.
+/// Identifies the cluster that this tree belongs to. The node that creates this znode founds the cluster.
 pub const CLUSTER: &str = "/milena";
-/// Below it each node that runs has one, under its id.
+/// Each running node has a child here, named by its id.
 pub const RUNNING: &str = "/milena/nodes";
 pub const CLUSTER_ID: &str = "/cluster/id";
 pub const CONTROLLER: &str = "/controller";
@@ -22,7 +21,7 @@ pub const BROKER_CONFIGS: &str = "/config/brokers";
 pub const USERS: &str = "/config/users";
 pub const CLIENTS: &str = "/config/clients";
 pub const ADDRESSES: &str = "/config/ips";
-/// Among these, what holds for all that have no value of their own.
+/// The entity name for defaults.
 pub const DEFAULT: &str = "<default>";
 pub const LITERAL_ACLS: &str = "/kafka-acl";
 pub const PREFIXED_ACLS: &str = "/kafka-acl-extended/prefixed";
@@ -30,9 +29,9 @@ pub const TOKENS: &str = "/delegation_token/tokens";
 pub const PRODUCER_IDS: &str = "/latest_producer_id_block";
 /// Offsets of clients from before Kafka 0.9.
 pub const CONSUMERS: &str = "/consumers";
-/// How far Apache Kafka's own way to KRaft is.
+/// The state of Apache Kafka's own migration to KRaft.
 pub const MIGRATION: &str = "/migration";
-/// Topics that an old tool wants deleted, and replicas that it wants elsewhere.
+/// Topic deletions and reassignments requested by old tools.
 pub const DELETIONS: &str = "/admin/delete_topics";
 pub const REASSIGNMENTS: &str = "/admin/reassign_partitions";
 
@@ -55,13 +54,13 @@ pub struct Cluster {
     pub state: State,
 }
 
-/// How far a cluster is.
+/// The lifecycle state of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// Nobody serves yet, and nobody may join: the founder's disk may still be empty.
+    /// No node is serving yet, and none may join: the founder's disk may still be empty.
     Founding,
     Running,
-    /// Its only node has stopped in order.
+    /// Its only node has shut down cleanly.
     Left,
     /// `kafka-storage format` has taken an old cluster over. Its nodes start by their own files, and need no ZooKeeper.
     Formatted,
@@ -155,7 +154,7 @@ pub fn controller_epoch(data: &[u8]) -> i32 {
     text.trim().parse().unwrap_or(0)
 }
 
-/// The content of [`CONTROLLER`]. Apache Kafka's brokers pass over the word that it is ours.
+/// The content of [`CONTROLLER`]. Apache Kafka brokers ignore the field that marks it as Milena's.
 pub fn controller(broker: i32, now_ms: i64) -> Vec<u8> {
     let time = now_ms.to_string();
     let text = json!({ "version": 1, "brokerid": broker, "timestamp": time, "milena": true });
@@ -187,7 +186,7 @@ pub fn address(data: &[u8]) -> Option<String> {
     }
 }
 
-/// A listener of a broker, as tools are told of it.
+/// A broker's listener, as published to tools.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
     pub name: String,
@@ -218,7 +217,7 @@ pub fn broker(listeners: &[Listener], rack: Option<&str>, now_ms: i64) -> Vec<u8
     text.to_string().into_bytes()
 }
 
-/// What a topic's partitions are copied to, by their numbers.
+/// The replica assignment of a topic, by partition.
 pub type Replicas = BTreeMap<String, Vec<i32>>;
 
 /// A node below [`BROKER_TOPICS`].
@@ -291,7 +290,7 @@ mod tests {
 
     /// The same values as a node that Apache Kafka 2.5.0 has made.
     #[test]
-    fn a_broker_is_told_as_apache_kafka_tells_it() {
+    fn a_broker_znode_matches_apache_kafkas() {
         let listener = |name: &str, protocol, port| Listener {
             name: name.into(),
             protocol,

@@ -28,7 +28,8 @@ const PING_XID: i32 = -2;
 /// Before the next server is tried once all have been.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// So often each server may close the connection instead of a greeting, before it counts as one that has lost its data.
+/// After each server has closed the connection this many times without a handshake, the servers are assumed to have
+/// lost their data.
 const TURNED_AWAY_MAX: usize = 2;
 
 /// What the owner has to do.
@@ -39,7 +40,7 @@ pub enum Do {
     Write(Vec<u8>),
     /// Close the connection, for this reason.
     Close(String),
-    /// The server, on this host, has said this of a login; nothing where it begins. Answer by [`Session::prove`].
+    /// A SASL challenge from the server on this host, or `None` at the start. Respond with [`Session::prove`].
     Prove(String, Option<Vec<u8>>),
     /// The answer to the request with this tag.
     Answer(u64, Result<Answer, Code>),
@@ -61,7 +62,7 @@ enum State {
     Greeting {
         since: Instant,
     },
-    /// The server has greeted, and wants to know who this is.
+    /// The handshake is complete, and authentication is in progress.
     Proving {
         since: Instant,
     },
@@ -76,13 +77,13 @@ struct Sent {
     operation: i32,
 }
 
-/// See the module's words.
+/// A ZooKeeper session; see the module documentation.
 #[derive(Debug)]
 pub struct Session {
     address: Address,
     /// The server to try next.
     turn: usize,
-    /// What is wanted, and then what ZooKeeper grants.
+    /// The requested session timeout, and later the negotiated one.
     timeout: Duration,
     id: i64,
     password: Vec<u8>,
@@ -158,7 +159,7 @@ impl Session {
         std::mem::replace(&mut self.address.chroot, chroot)
     }
 
-    /// Asks; where there is no connection, as soon as there is one.
+    /// Sends a request, or queues it until there is a connection.
     pub fn call(&mut self, tag: u64, request: Request, now: Instant) {
         match self.state {
             State::Open => self.send(tag, &request, now),
@@ -166,7 +167,7 @@ impl Session {
         }
     }
 
-    /// Takes back what waits for a connection.
+    /// Cancels a request that is waiting for a connection.
     pub fn forget(&mut self, tag: u64) {
         self.waiting.retain(|(waiting, _)| *waiting != tag);
     }
@@ -216,7 +217,8 @@ impl Session {
         }
         self.turned_away += usize::from(matches!(self.state, State::Greeting { .. }));
         if self.turned_away >= TURNED_AWAY_MAX * self.address.servers.len() {
-            // A server turns away every client that has seen more than it has: one with an empty volume would do so for ever.
+            // A server rejects clients that have seen a later zxid, so a server with an empty volume would reject this
+            // one forever.
             self.last_zxid = 0;
         }
         self.turn = self.turn.wrapping_add(1);
@@ -294,7 +296,7 @@ impl Session {
         Do::Prove(host, challenge)
     }
 
-    /// The next message of a login; `None` where the server has let us in, and is who it has to be.
+    /// Sends the next SASL message. `None` means that both sides are authenticated.
     pub fn prove(&mut self, message: Option<&[u8]>, now: Instant) {
         if !matches!(self.state, State::Proving { .. }) {
             return;
@@ -354,7 +356,7 @@ impl Session {
             0 => Answer::read(sent.operation, &self.address.chroot, &mut from),
             code => Ok(Err(Code::of(code))),
         };
-        // Whoever waits is answered also where that can't be read.
+        // The caller gets a result even if the response is malformed.
         let told = answer.clone().unwrap_or(Err(Code::ConnectionLoss));
         self.out.push_back(Do::Answer(sent.tag, told));
         match answer? {
@@ -363,7 +365,7 @@ impl Session {
         }
     }
 
-    /// What is to be done next; ask until there is nothing more.
+    /// The next action. Call this until it returns `None`.
     pub fn poll(&mut self, now: Instant) -> Option<Do> {
         if let Some(next) = self.out.pop_front() {
             return Some(next);
@@ -400,7 +402,7 @@ impl Session {
         self.last_heard + self.timeout * 2 / 3
     }
 
-    /// When [`Session::poll`] has something to say without having heard anything.
+    /// When [`Session::poll`] must next be called if no bytes arrive.
     pub fn deadline(&self) -> Instant {
         if !self.out.is_empty() {
             return Instant::ZERO;

@@ -1,15 +1,15 @@
-//! How others ask a ZooKeeper: one question at a time, as they ask a disk. Behind it is a session with sockets, or a simulated one.
+//! A blocking interface to ZooKeeper, backed by a real session or a simulated one.
 
 use crate::code::Code;
 use crate::message::{Answer, Mode, Request, Stat};
 
-/// A ZooKeeper that is asked and waited for.
+/// A blocking ZooKeeper client.
 pub trait Tree {
     /// # Errors
-    /// ZooKeeper's refusal, or that it was not heard in time: then nobody knows whether a change was made.
+    /// ZooKeeper's error code, or a timeout, after which the outcome of a change is unknown.
     fn ask(&mut self, request: Request) -> Result<Answer, Code>;
 
-    /// Asks all of these, and waits once where it can. The answers stand in the order of the questions.
+    /// Sends all requests, pipelined if possible. The responses are in request order.
     fn ask_all(&mut self, requests: Vec<Request>) -> Vec<Result<Answer, Code>> {
         let asked = requests.into_iter().map(|request| self.ask(request));
         asked.collect()
@@ -21,7 +21,7 @@ pub trait Tree {
     /// Whether a watched node has changed since the last look, or may have.
     fn has_changed(&mut self) -> bool;
 
-    /// A node's data, `None` where it is not there.
+    /// A node's data, or `None` if it does not exist.
     fn get(&mut self, path: &str) -> Result<Option<(Vec<u8>, Stat)>, Code> {
         let path = path.to_owned();
         match self.ask(Request::Get { path, watch: false }) {
@@ -32,7 +32,7 @@ pub trait Tree {
         }
     }
 
-    /// The names of a node's children; none where it is not there.
+    /// The names of a node's children; empty if it does not exist.
     fn children(&mut self, path: &str, watch: bool) -> Result<Vec<String>, Code> {
         let path = path.to_owned();
         match self.ask(Request::Children { path, watch }) {
@@ -48,7 +48,7 @@ pub trait Tree {
         self.ask(Request::Create { path, data, mode }).map(drop)
     }
 
-    /// Makes a persistent node without data, and its parents, where they are missing.
+    /// Creates an empty persistent node and its parents, unless they exist.
     fn make(&mut self, path: &str) -> Result<(), Code> {
         let ends = path.match_indices('/').skip(1).map(|(at, _)| at);
         for end in ends.chain([path.len()]) {

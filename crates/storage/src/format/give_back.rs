@@ -1,4 +1,4 @@
-//! Directories that were taken over from a broker with ZooKeeper become the old broker's again.
+//! Rolls migrated log directories back to ZooKeeper mode.
 
 use std::io;
 use std::path::Path;
@@ -12,7 +12,7 @@ use super::OLD_META;
 use super::directories::{BYTES_MAX, Ensemble};
 use crate::metadata_log::{BOOTSTRAP_FILE, metadata_partition_dir};
 
-/// What old brokers do not know, beside the metadata log.
+/// The files that ZooKeeper-mode brokers do not support, besides the metadata log.
 const NEWER: [&str; 3] = [BOOTSTRAP_FILE, "zookeeper.properties", OLD_META];
 
 /// Gives each directory its old `meta.properties`, and one that came later a copy. Then the metadata log goes: an old broker would take

@@ -104,7 +104,7 @@ pub struct FormatRequest {
     pub ignore_formatted: bool,
     /// `--add-scram`: the arguments.
     pub scram: Vec<String>,
-    /// Where directories of a broker with ZooKeeper are to be taken over. Without it they count as formatted.
+    /// Set to migrate the directories of a ZooKeeper-mode broker. Otherwise, they are treated as already formatted.
     pub old: Option<OldBroker>,
 }
 
@@ -401,7 +401,7 @@ fn write_bootstrap_snapshot(
     let batches: Vec<Bytes> = builder.finish(now);
     let partition = metadata_partition_dir(dir);
     directories::make_durable(&**disk, &partition)?;
-    // Where another user's files are in the way the node says so when it starts.
+    // If another user's files prevent this, the node reports it at startup.
     let _ = disk.keep_private(&partition);
     let mut writer = SnapshotWriter::create(Arc::clone(disk), &partition, BOOTSTRAP_SNAPSHOT)?;
     writer.append(&batches)?;

@@ -1,4 +1,5 @@
-//! Directories that a broker with ZooKeeper has left: they keep their logs, and the old `meta.properties` lies beside the new one.
+//! Migrates the directories of a ZooKeeper-mode broker. The logs are kept, and the old `meta.properties` is saved next
+//! to the new one.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,12 +19,12 @@ use crate::takeover::TakenOver;
 /// The old `meta.properties`, by which the old broker knows its directory.
 pub const OLD_META: &str = "meta.properties.zookeeper";
 
-/// What becomes of directories that a broker with ZooKeeper has left.
+/// How to migrate the directories of a ZooKeeper-mode broker.
 #[derive(Clone, Debug, Default)]
 pub struct OldBroker {
-    /// The old cluster, with which the first controllers begin. A node that joins them is told by them.
+    /// The old cluster's metadata, which bootstraps the first controllers. Nodes that join later get it from them.
     pub metadata: Option<Arc<TakenOver>>,
-    /// Whether each log is told its topic's id. Apache Kafka 4 sets logs aside that lack one.
+    /// Whether the topic id is written to each log. Apache Kafka 4 treats logs without one as stray.
     pub names_topics: bool,
 }
 

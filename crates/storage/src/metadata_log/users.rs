@@ -1,5 +1,5 @@
-//! SCRAM users as this disk has them. A quorum whose controllers log in to one another by SCRAM needs them before it has a leader, and
-//! so before anybody knows what of the log is committed.
+//! The SCRAM users in the local metadata log. Controllers that authenticate to each other with SCRAM need them before
+//! there is a leader, and thus before the committed offset is known.
 
 use bytes::Bytes;
 use milena_base::Offset;

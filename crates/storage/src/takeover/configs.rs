@@ -1,4 +1,4 @@
-//! Configurations of topics and the dynamic ones of brokers, with the keys of today.
+//! Converts topic configs and dynamic broker configs to the current keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,9 @@
-//! What becomes of a cluster that kept its metadata in a ZooKeeper: its tree is read once and turned into records, with which the
-//! first controller begins. Nothing but the tree and the options decides them, so every node and every try comes to the same ones.
+//! Migrates the metadata of a ZooKeeper-mode cluster: the tree is read once and converted to the records that bootstrap
+//! the first controller. The records depend only on the tree and the options, so every node and every attempt produces
+//! the same ones.
 //!
-//! Start at [`OldTree::read`] and [`metadata`]. What can't be taken over is named, and what may not be lost stops it all.
+//! Start at [`OldTree::read`] and [`metadata`]. Data that cannot be migrated is reported, and aborts the migration if
+//! it must not be lost.
 
 mod clients;
 mod configs;
@@ -27,7 +29,7 @@ use serde_json::Value;
 pub use configs::key_of_today;
 pub use tree::{OldNode, OldTree, Unread};
 
-/// What the old brokers' properties file says.
+/// The options from the old brokers' properties file.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// `password.encoder.secret` and the one before it.
@@ -69,11 +71,11 @@ impl fmt::Debug for TakenOver {
     }
 }
 
-/// What is of no use any more: kinds of resources and their names by what was left out.
+/// Obsolete data that is not migrated: resource types and names, by the omitted item.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeftOut(BTreeMap<(String, &'static str), BTreeSet<String>>);
 
-/// What the parts of the tree come to.
+/// The accumulated result of converting the tree.
 #[derive(Default)]
 struct Findings {
     records: Vec<MetadataRecord>,

@@ -1,5 +1,5 @@
-//! Topics and their partitions. Nobody leads a partition at first, and each has a higher epoch than the old brokers knew: the first
-//! of the in-sync replicas that comes back is chosen.
+//! Converts topics and partitions. Each partition starts without a leader and with a higher epoch than the old brokers
+//! used. The first in-sync replica that returns is elected.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What Apache Kafka's brokers kept in their ZooKeeper, read as a whole.
+//! Reads all of Apache Kafka's metadata from ZooKeeper.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -80,7 +80,7 @@ impl OldTree {
         Ok(reading.found)
     }
 
-    /// Where the states of all partitions stand. What is no topic is told when it is taken over.
+    /// The paths of all partition states. Invalid topics are reported during conversion.
     fn states(&self) -> Vec<String> {
         let mut states = Vec::new();
         for (name, node) in self.below(BROKER_TOPICS) {

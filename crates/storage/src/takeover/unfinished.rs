@@ -1,9 +1,8 @@
-//! How a cluster remembers that it was taken over from a ZooKeeper and may still go back: a key among the dynamic defaults of all
-//! brokers. While it is `true`, everything is written so that the old brokers can read it; whoever makes the migration final deletes
-//! the key (IncrementalAlterConfigs does).
+//! The marker for a migration from ZooKeeper that can still be rolled back: a key in the cluster-wide broker config.
+//! While it is `true`, all data is written so that the old brokers can read it. Finalizing the migration deletes the
+//! key (with IncrementalAlterConfigs).
 //!
-//! Apache Kafka 3.4 to 3.9 said the same by this key, in the properties file. Apache Kafka 4 keeps it as it keeps every key that it
-//! does not know.
+//! Apache Kafka 3.4 to 3.9 used the same key in the properties file. Apache Kafka 4 preserves it like any unknown key.
 
 use milena_image::{ConfigResource, Image, MIGRATION_UNFINISHED};
 use milena_protocol::{ConfigRecord, MetadataRecord, Str};

@@ -1,5 +1,5 @@
-//! The way back: what the tree has to say of users, quotas, rights, delegation tokens and producer ids when old brokers read it again.
-//! Topics and configurations are shown there all the time.
+//! Rollback: the znodes for users, quotas, ACLs, delegation tokens and producer ids that the old brokers need. Topics
+//! and configurations are mirrored to ZooKeeper continuously.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -89,7 +89,7 @@ fn token_node(token: &DelegationTokenRecord) -> Value {
         "expiryTimestamp": token.expiration_timestamp,
         "tokenId": token.token_id.as_str(),
     });
-    // Since Kafka 3.3 somebody else may have asked for it. Older brokers read no such node.
+    // Since Kafka 3.3, the requester may differ from the owner. Older brokers cannot read such a znode.
     if token.requester != token.owner {
         node["version"] = 3.into();
         node["tokenRequester"] = encoded(&token.requester).into();

@@ -18,7 +18,7 @@ struct Node {
     stat: Stat,
 }
 
-/// See the module's words.
+/// An in-memory ZooKeeper.
 #[derive(Debug)]
 pub struct ZooKeeper {
     nodes: BTreeMap<String, Node>,
@@ -258,7 +258,7 @@ impl ZooKeeper {
 /// One that several nodes of a test ask, each in a session of its own.
 pub type Shared = Rc<RefCell<ZooKeeper>>;
 
-/// What happens before a visitor's question; an error instead of an answer where the node dies there.
+/// A hook that runs before each request. It returns an error to simulate a crash of the node.
 pub type Before = Box<dyn FnMut(u32, &Shared) -> Result<(), Code>>;
 
 /// A node's way to a shared ZooKeeper.

@@ -7,11 +7,11 @@ use crate::message::{Answer, CLOSE, PING, Request};
 
 const FRAME_BYTES_MAX: usize = 1 << 20;
 const PASSWORD: &[u8] = &[7; 16];
-/// What a watch tells: that data changed, of a session that is connected.
+/// The fields of a watch event: the data changed, and the session is connected.
 const DATA_CHANGED: i32 = 3;
 const CONNECTED: i32 = 3;
 
-/// What came over it and is not a whole message yet, and its session once that is known.
+/// A connection's incomplete input, and its session once known.
 #[derive(Debug, Default)]
 pub struct Connection {
     input: Vec<u8>,
@@ -40,7 +40,7 @@ impl Connection {
         Ok(output)
     }
 
-    /// What its watches have to tell by now.
+    /// The pending watch events.
     pub fn events(&self, zookeeper: &mut ZooKeeper) -> Vec<u8> {
         let changes = self.session.map(|session| zookeeper.take_changes(session));
         let events = changes.unwrap_or_default().into_iter().map(|path| {
