@@ -34,7 +34,7 @@ pub async fn certificates(address: &Address, within: Duration) -> Result<Vec<Cer
     let ended = match timeout(within, shaking).await {
         Ok(Ok(_)) => None,
         Ok(Err(error)) => Some(error.to_string()),
-        Err(_) => Some("no answer".into()),
+        Err(_) => Some("no response".into()),
     };
     // A server that requires a client certificate ends the handshake, but only after it has sent its own.
     let shown = verifier

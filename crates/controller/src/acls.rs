@@ -20,7 +20,7 @@ use crate::decision::{Decision, RECORDS_PER_BATCH_MAX, RecordList};
 use crate::refusal::fields;
 use crate::{Controller, Refusal};
 
-/// All that an ACL says. Two of them that say the same are one.
+/// The fields of an ACL. ACLs with equal fields are the same ACL.
 pub(crate) type AclContent = (i8, Str, i8, Str, Str, i8, i8);
 
 pub(crate) fn content(acl: &AccessControlEntryRecord) -> AclContent {
@@ -205,7 +205,7 @@ fn check_host(host: &str, version: MetadataVersion) -> Result<(), Refusal> {
     parsed.map_err(|why| invalid(format!("Invalid CIDR notation '{host}': {why}")))
 }
 
-/// The answers if the whole request is refused.
+/// The results if the whole request is rejected.
 pub(crate) fn refused_creations(
     creations: &[AclCreation],
     refusal: &Refusal,

@@ -11,7 +11,7 @@ use crate::decision::RecordList;
 const UPGRADE: i8 = 1;
 
 impl Controller {
-    /// Also before the first records are there.
+    /// This also works before the first records are replayed.
     pub(crate) fn was_migrated(&self) -> bool {
         let says_so = |record: &MetadataRecord| match record {
             MetadataRecord::Config(config) => {
@@ -49,7 +49,7 @@ impl Controller {
             feature_updates: vec![update],
             ..UpdateFeaturesRequest::default()
         };
-        // A node that does not know the feature yet keeps it off.
+        // The feature stays disabled if a node does not support it yet.
         self.feature_records(&request).unwrap_or_default()
     }
 }

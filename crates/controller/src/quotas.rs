@@ -204,7 +204,7 @@ fn entry(entity: &QuotaEntity, result: &Result<(), Refusal>) -> response::EntryD
     }
 }
 
-/// The answer if the whole request is refused.
+/// The response if the whole request is rejected.
 pub(crate) fn refused(
     request: &AlterClientQuotasRequest,
     refusal: &Refusal,

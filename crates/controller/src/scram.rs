@@ -145,7 +145,7 @@ fn result_of(user: &Str, result: &Result<(), Refusal>) -> AlterUserScramCredenti
     }
 }
 
-/// The answer if the whole request is refused: each user once.
+/// The response if the whole request is rejected, with each user once.
 pub(crate) fn refused(
     request: &AlterUserScramCredentialsRequest,
     refusal: &Refusal,

@@ -37,7 +37,7 @@ impl TokenIndex {
         index
     }
 
-    /// Of a record that is replayed next.
+    /// Updates the index for a record that is about to be replayed.
     pub fn replay(&mut self, record: &MetadataRecord) {
         match record {
             MetadataRecord::DelegationToken(record) => self.add(&record.token_id),
@@ -174,7 +174,7 @@ impl Controller {
         }))
     }
 
-    /// A negative period ends the token at once, any other one sets when it ends.
+    /// A negative period expires the token immediately; any other period sets its expiry time.
     pub(crate) fn expire_token(
         &self,
         request: &ExpireDelegationTokenRequest,
@@ -229,7 +229,7 @@ fn removal(token_id: &Str) -> Decision {
     one(RemoveDelegationTokenRecord { token_id })
 }
 
-/// Sets when a token ends, but never past its longest life.
+/// Sets a token's expiry time, limited by its maximum lifetime.
 fn expires_at(token: &DelegationTokenRecord, wanted_ms: i64) -> (Decision, i64) {
     let expiration_timestamp = wanted_ms.min(token.max_timestamp);
     let record = DelegationTokenRecord {
@@ -239,7 +239,7 @@ fn expires_at(token: &DelegationTokenRecord, wanted_ms: i64) -> (Decision, i64) 
     (one(record), expiration_timestamp)
 }
 
-/// In whose name a token is asked for: another's, or one's own.
+/// The owner of a requested token: the principal in the request, or else the requester.
 fn owner(request: &CreateDelegationTokenRequest, ctx: &RequestContext) -> Str {
     let name = request.owner_principal_name.as_deref().unwrap_or_default();
     match name.is_empty() {
@@ -251,7 +251,7 @@ fn owner(request: &CreateDelegationTokenRequest, ctx: &RequestContext) -> Str {
     }
 }
 
-/// The answer if the request is refused before it is looked at.
+/// The response if the request is rejected before it is processed.
 pub(crate) fn refused(error_code: i16) -> CreateDelegationTokenResponse {
     CreateDelegationTokenResponse {
         error_code,
@@ -259,7 +259,7 @@ pub(crate) fn refused(error_code: i16) -> CreateDelegationTokenResponse {
     }
 }
 
-/// An answer that says who asked, and for whom.
+/// A response with the requester and the owner.
 fn named(
     request: &CreateDelegationTokenRequest,
     ctx: &RequestContext,

@@ -6,10 +6,10 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::{PoisonError, RwLock};
 
-/// Those of this process. There is one for each node.
+/// The private directories of this process, one for each node.
 static ALL: RwLock<Vec<Private>> = RwLock::new(Vec::new());
 
-/// Whose the files of a directory are.
+/// The owner and group of a private directory's files.
 #[derive(Clone)]
 pub struct Private {
     dir: PathBuf,
@@ -17,7 +17,7 @@ pub struct Private {
     group: u32,
 }
 
-/// Keeps the files of a directory from others: those that are there, and those that this process makes from now on.
+/// Makes a directory's files private: the existing ones, and those that this process creates later.
 pub fn keep(dir: &Path) -> io::Result<()> {
     let owner = fs::metadata(dir)?;
     let private = Private {
@@ -35,14 +35,14 @@ pub fn keep(dir: &Path) -> io::Result<()> {
         let metadata = entry.metadata()?;
         if metadata.is_file() && !private.fits(&metadata) {
             let taken = File::open(entry.path()).and_then(|file| private.take(&file));
-            // One that is another user's does not leave the rest open.
+            // A failure on another user's file must not leave the remaining files readable.
             done = done.and(taken);
         }
     }
     done
 }
 
-/// Where this file lies in such a directory.
+/// The private directory that contains this file, if any.
 pub fn of(file: &Path) -> Option<Private> {
     let dir = file.parent()?;
     let all = ALL.read().unwrap_or_else(PoisonError::into_inner);
@@ -55,15 +55,15 @@ impl Private {
         file.mode() & 0o777 == rights(file) && owner == (self.user, self.group)
     }
 
-    /// Gives a file to the directory's owner and group, as far as this process may, and takes it from all others. The group may do
-    /// what the owner may: another program of the group may go on with the file.
+    /// Assigns a file to the directory's owner and group, as far as this process is permitted, and removes all other
+    /// access. The group gets the owner's permissions, so that another program in the group can use the file.
     pub fn take(&self, file: &File) -> io::Result<()> {
         let metadata = file.metadata()?;
         if self.fits(&metadata) {
             return Ok(());
         }
         if fchown(file, Some(self.user), Some(self.group)).is_err() {
-            // Only root gives files away. The group may be one of this user's own.
+            // Only root can change a file's owner, but this user may be a member of the group.
             let _ = fchown(file, None, Some(self.group));
         }
         let wanted = rights(&metadata);
@@ -75,7 +75,7 @@ impl Private {
     }
 }
 
-/// The owner's, for the group as well.
+/// The owner's permissions, copied to the group.
 fn rights(file: &Metadata) -> u32 {
     let owners = file.mode() & 0o600;
     owners | owners >> 3

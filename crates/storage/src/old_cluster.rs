@@ -10,28 +10,28 @@ use milena_image::Image;
 use crate::format::{FormatRequest, Formatted};
 use crate::takeover::{Options, TakenOver};
 
-/// Connects to the ZooKeeper that a properties file names, or says why it does not answer.
+/// Connects to the ZooKeeper in a properties file, or returns why it is unreachable.
 pub type FindOldCluster = fn(ZooKeeperStart) -> Result<Box<dyn OldCluster>, String>;
 
 /// A preview of the migration.
 pub struct Look {
     pub found: TakenOver,
-    /// Old brokers that run, by their ids and addresses.
+    /// The ids and addresses of the old brokers that are running.
     pub running: Vec<(String, String)>,
 }
 
-/// A cluster in a ZooKeeper, while no node runs here. An error is one sentence for the operator.
+/// A cluster in ZooKeeper, accessed while the local node is stopped. An error is one sentence for the operator.
 pub trait OldCluster {
-    /// What the node's configuration says about the old cluster.
+    /// The migration options from the node's configuration.
     fn options(&self, config: &NodeConfig) -> Options;
 
-    /// The port at which other nodes have to reach this one's controller, and the one that it would take if all were free.
+    /// This node's controller port, and the port that it would use if all were free.
     fn controller_port(&self) -> (u16, u16);
 
     /// How many brokers are registered there, old ones or Milena's.
     fn count_brokers(self: Box<Self>) -> Result<usize, String>;
 
-    /// Changes nothing.
+    /// Previews the migration without changing anything.
     fn look(&mut self, request: &FormatRequest, options: &Options) -> Result<Look, String>;
 
     /// Formats the directories of a node that starts without ZooKeeper.
@@ -41,8 +41,8 @@ pub trait OldCluster {
         options: &Options,
     ) -> Result<(Arc<TakenOver>, Formatted), String>;
 
-    /// Makes the tree say what the metadata of a stopped node does. A node that was killed seems to run until its session ends: `say`
-    /// tells that it is waited for.
+    /// Writes a stopped node's metadata to ZooKeeper. A killed node appears to run until its session expires; `say`
+    /// reports that wait.
     fn tell_last(
         &mut self,
         request: &FormatRequest,
@@ -50,7 +50,7 @@ pub trait OldCluster {
         say: &dyn Fn(&str),
     ) -> Result<(), String>;
 
-    /// Notes that a node's directories are its old broker's again. Gives the ids of the brokers that have yet to go.
+    /// Records that a node was rolled back. Returns the ids of the brokers that have not been rolled back yet.
     fn note_returned(self: Box<Self>, node: i32, is_last: bool) -> Result<Vec<i32>, String>;
 
     /// Does what the node's first start would do, up to the point where it serves.

@@ -15,14 +15,14 @@ use crate::metadata_log::{BOOTSTRAP_FILE, metadata_partition_dir};
 /// The files that ZooKeeper-mode brokers do not support, besides the metadata log.
 const NEWER: [&str; 3] = [BOOTSTRAP_FILE, "zookeeper.properties", OLD_META];
 
-/// Gives each directory its old `meta.properties`, and one that came later a copy. Then the metadata log goes: an old broker would take
-/// it for a topic. After an interruption it can be done again.
+/// Restores each directory's old `meta.properties`; a directory that was added later gets a copy. Then deletes the
+/// metadata log, which an old broker would mistake for a topic. It is safe to repeat after an interruption.
 ///
-/// The partitions lose their topics' ids. A broker from Kafka 2.8 on writes them again. An older one drops them in ZooKeeper and not on
-/// the disk, and the next take-over would find the partitions under ids that no topic has.
+/// The partitions' topic ids are removed. Kafka 2.8 and later write them again. Older brokers drop them from ZooKeeper
+/// but not from disk, so the next migration would find partitions with unknown topic ids.
 ///
 /// # Errors
-/// The directories belong to no node, or the disk fails.
+/// The directories do not belong to any node, or the disk fails.
 pub fn give_back(disk: &dyn Disk, ensemble: &Ensemble, metadata_dir: &Path) -> Result<(), Fault> {
     let partitions = ensemble.partitions(disk, DirectoryKind::Current)?;
     let undo = || -> io::Result<()> {
@@ -52,7 +52,7 @@ fn remove_files(disk: &dyn Disk, dir: &Path, names: &[&str]) -> io::Result<()> {
     disk.sync_dir(dir)
 }
 
-/// The file that the old broker has left. A node that was added after the take-over gets one as an old broker would have written it.
+/// The old broker's file. For a node that was added after the migration, one is generated in the old format.
 fn old_meta(disk: &dyn Disk, ensemble: &Ensemble) -> io::Result<Vec<u8>> {
     for (dir, meta) in &ensemble.formatted {
         let name = if meta.version == 0 {

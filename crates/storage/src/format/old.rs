@@ -16,7 +16,7 @@ use milena_raft::Fault;
 use super::directories::BYTES_MAX;
 use crate::takeover::TakenOver;
 
-/// The old `meta.properties`, by which the old broker knows its directory.
+/// The name of the saved ZooKeeper-mode `meta.properties`.
 pub const OLD_META: &str = "meta.properties.zookeeper";
 
 /// How to migrate the directories of a ZooKeeper-mode broker.

@@ -21,7 +21,7 @@ const CLIENT_QUOTAS: &[&str] = &[
 ];
 const ADDRESS_QUOTAS: &[&str] = &["connection_creation_rate"];
 
-/// Names stand in the tree as in a URL; Java's decoder also takes a plus for a space.
+/// Decodes a percent-encoded name. As in Java, a plus is a space.
 pub(super) fn decoded(name: &str) -> Option<String> {
     let (mut bytes, mut rest) = (Vec::new(), name.as_bytes());
     while let Some((first, more)) = rest.split_first() {
@@ -39,7 +39,7 @@ pub(super) fn decoded(name: &str) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// Whom a quota is for: kinds and names, where none stands for all that have no quota of their own.
+/// A quota entity: types and names, where `None` is the default.
 type Entity = Vec<(&'static str, Option<String>)>;
 
 pub(super) fn take(tree: &OldTree, found: &mut Findings) {

@@ -10,7 +10,7 @@ use milena_zookeeper::nodes::{BROKER_CONFIGS, DEFAULT, TOPIC_CONFIGS, config_val
 use super::tree::{OldNode, OldTree, not_understood};
 use super::{Findings, Options, password};
 
-/// Keys that are two today.
+/// Keys that have since been split in two.
 const RENAMED: [(&str, [&str; 2]); 2] = [
     (
         "message.timestamp.difference.max.ms",
@@ -34,7 +34,7 @@ const LISTENERS: [&str; 3] = [
     "listeners",
 ];
 
-/// The `config` part of a node; nothing where it is empty.
+/// The `config` field of a znode; empty if the znode is empty.
 pub(super) fn values(path: &str, node: &OldNode) -> Result<BTreeMap<String, String>, String> {
     match node.data.is_empty() {
         true => Ok(BTreeMap::new()),
@@ -42,7 +42,7 @@ pub(super) fn values(path: &str, node: &OldNode) -> Result<BTreeMap<String, Stri
     }
 }
 
-/// The key of today by which a topic's or a broker's value is taken over. The others are left out.
+/// The current key for a topic or broker config. Configs without one are not migrated.
 pub fn key_of_today(scope: Scope, key: &str) -> Option<&'static Key> {
     match scope {
         Scope::Broker => {
@@ -80,7 +80,7 @@ pub(super) fn take_topics(
     found: &mut Findings,
 ) {
     for (name, node) in tree.below(TOPIC_CONFIGS) {
-        // A deleted topic may have left its own.
+        // A deleted topic may have left its configs behind.
         if !topics.contains(name) {
             continue;
         }

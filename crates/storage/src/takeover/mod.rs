@@ -38,13 +38,13 @@ pub struct Options {
     pub has_token_key: bool,
     /// `delete.topic.enable`.
     pub deletes_topics: bool,
-    /// Whether tiered storage can go on.
+    /// Whether tiered storage is supported.
     pub takes_remote_storage: bool,
     pub now: Timestamp,
 }
 
 impl Options {
-    /// Those of a node's configuration; `password_secrets` stand in none of today's.
+    /// The options from a node's configuration. `password_secrets` is separate because KRaft has no such keys.
     pub fn new(config: &NodeConfig, password_secrets: Vec<Secret>, now: Timestamp) -> Options {
         Options {
             password_secrets,
@@ -56,7 +56,7 @@ impl Options {
     }
 }
 
-/// A cluster as records. Some hold secrets: only their numbers are shown.
+/// A cluster's metadata as records. Some contain secrets, so only their counts are printed.
 pub struct TakenOver {
     pub cluster_id: String,
     pub records: Vec<MetadataRecord>,
@@ -94,10 +94,10 @@ impl Findings {
     }
 }
 
-/// Turns an old cluster's tree into the records that a new cluster begins with, behind its features.
+/// Converts an old cluster's tree to the bootstrap records that follow the feature levels.
 ///
 /// # Errors
-/// Everything that would be lost or wrong, and what to do about it.
+/// Everything that would be lost or wrong, each with its remedy.
 pub fn metadata(tree: &OldTree, options: &Options) -> Result<TakenOver, Vec<String>> {
     let mut found = Findings::default();
     let id = tree.0.get(CLUSTER_ID);
@@ -130,14 +130,14 @@ pub fn metadata(tree: &OldTree, options: &Options) -> Result<TakenOver, Vec<Stri
     }
 }
 
-/// The levels of all features but `metadata.version`. At 0 the old brokers can read what is written. And eligible leader replicas
-/// would take the first start of each broker for an unclean one, which leaves no partition a leader.
+/// The levels of all features except `metadata.version`. At level 0, the old brokers can read all data. Eligible leader
+/// replicas would also treat each broker's first start as unclean, leaving all partitions without a leader.
 pub fn features() -> Vec<(String, i16)> {
     let others = FEATURES.iter().filter(|f| f.name != KRAFT_VERSION);
     others.map(|f| (f.name.to_owned(), 0)).collect()
 }
 
-/// The first id behind all blocks that brokers were given.
+/// The first producer id after all allocated blocks.
 fn producer_ids(tree: &OldTree) -> Result<Option<ProducerIdsRecord>, String> {
     let value = tree.json(PRODUCER_IDS)?;
     if value.is_null() {
@@ -184,7 +184,7 @@ impl TakenOver {
     /// `42 topics, 57 configs, 12 ACLs, 3 users, 5 quotas`.
     pub fn counts(&self) -> String {
         use MetadataRecord as R;
-        // One config says that all this was done.
+        // One config is the migration marker.
         let configs = self.count(|record| matches!(record, R::Config(_))) - 1;
         let counts = [
             (self.count(|record| matches!(record, R::Topic(_))), "topic"),

@@ -1,5 +1,5 @@
-//! Passwords as brokers kept them in ZooKeeper: encrypted by a key that is made of `password.encoder.secret` (KIP-226, Kafka class
-//! `PasswordEncoder`).
+//! Decrypts passwords that brokers stored in ZooKeeper, with a key derived from `password.encoder.secret` (KIP-226,
+//! Kafka class `PasswordEncoder`).
 
 use std::collections::BTreeMap;
 
@@ -12,11 +12,11 @@ use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, KeyInit, KeyIvInit};
 use milena_base::ScramMechanism;
 use milena_config::Secret;
 
-/// So many rounds take a second. Apache Kafka's brokers did 4,096.
+/// This many iterations take about a second. Apache Kafka's default was 4,096.
 const ITERATIONS_MAX: i32 = 1_000_000;
 const CIPHER: &str = "AES/CBC/PKCS5Padding";
 
-/// One of the secrets has to fit. What is no encrypted password is one that was never encrypted.
+/// Decrypts with any of the secrets. Text that is not in the encrypted format is a plaintext password.
 pub(super) fn decode(text: &str, secrets: &[Secret]) -> Result<String, String> {
     let fields = text.split(',').filter_map(|field| field.split_once(':'));
     let fields: BTreeMap<&str, &str> = fields.collect();
@@ -42,7 +42,7 @@ struct Encrypted {
     key_bytes: usize,
     vector: Vec<u8>,
     password: Vec<u8>,
-    /// Of the password, as Java counts it.
+    /// The password's length in UTF-16 units.
     length: usize,
 }
 

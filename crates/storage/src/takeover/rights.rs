@@ -17,7 +17,7 @@ pub(super) fn take_acls(tree: &OldTree, found: &mut Findings) {
     ] {
         for (below, node) in tree.under(root) {
             let path = format!("{root}/{below}");
-            // The kind stands there by Java's name, for example `TransactionalId`.
+            // The resource type has its Java name, for example `TransactionalId`.
             let resource = below.split_once('/');
             let resource = resource
                 .and_then(|(kind, name)| Some((ResourceType::from_name(kind)?, name)))
@@ -97,7 +97,7 @@ fn token(id: &str, value: &Value) -> Option<DelegationTokenRecord> {
     let owner = name(&value["owner"])?;
     let renewers = value["renewers"].as_array().into_iter().flatten();
     Some(DelegationTokenRecord {
-        // Before Kafka 3.3 everybody asked for their own.
+        // Before Kafka 3.3, the requester was always the owner.
         requester: name(&value["tokenRequester"]).unwrap_or_else(|| owner.clone()),
         owner,
         renewers: renewers.map(name).collect::<Option<_>>()?,

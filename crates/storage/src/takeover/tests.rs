@@ -118,7 +118,7 @@ fn an_old_cluster_becomes_metadata() {
 }
 
 #[test]
-fn users_quotas_rights_and_tokens_go_back_as_they_came() {
+fn users_quotas_acls_and_tokens_survive_a_rollback() {
     let old = || {
         let by_another = TOKEN.replace("X6IY7d", "other").replace(
             "\"version\":1,",
@@ -149,7 +149,7 @@ fn users_quotas_rights_and_tokens_go_back_as_they_came() {
 }
 
 #[test]
-fn what_may_not_be_lost_stops_it() {
+fn data_that_must_not_be_lost_aborts_the_migration() {
     let with = |more: &str| tree(&format!("{TREE}\n{more}"));
     let mut valid = options("sesame");
     valid.now = Timestamp(400);
@@ -188,7 +188,7 @@ fn what_may_not_be_lost_stops_it() {
 
 /// Tools of before Kafka 2.4 left a node that the controller obeys.
 #[test]
-fn reassignments_under_way_go_on() {
+fn ongoing_reassignments_continue() {
     let wish = r#"/admin/reassign_partitions {"version":1,"partitions":[{"topic":"named","partition":0,"replicas":[2,3]}]}"#;
     let taken = metadata(&tree(&format!("{TREE}\n{wish}")), &options("sesame"));
     let moving = partition(&image(&taken.expect("nothing is in its way")), "named", 0);

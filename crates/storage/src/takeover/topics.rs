@@ -15,7 +15,7 @@ use super::{Findings, Options};
 /// Replicas by a partition's number.
 type Replicas = BTreeMap<i32, Vec<i32>>;
 
-/// Reassignments that were asked for by a node in ZooKeeper.
+/// Reassignments that were requested through a znode.
 type Wishes = BTreeMap<(String, i32), Vec<i32>>;
 
 /// The names of the topics that are taken over.
@@ -85,7 +85,7 @@ fn topic(
     Ok((topic, partitions))
 }
 
-/// Brokers before 2.8 gave none. Every node that reads the tree, and every try, has to come to the same one.
+/// Derives a topic id, since brokers before 2.8 assigned none. Every node and every attempt must derive the same one.
 fn id_of(cluster_id: &str, name: &str, created_zxid: i64) -> Uuid {
     hashed(&format!("{cluster_id}/{name}/{created_zxid}"))
 }
@@ -95,7 +95,7 @@ pub(super) fn hashed(text: &str) -> Uuid {
     let hash = ScramMechanism::Sha256.hash(text.as_bytes());
     let mut bytes = [0; 16];
     bytes.copy_from_slice(&hash[..16]);
-    // As of a random id: none begins with a minus, which the tools would take for a flag.
+    // As with random ids, avoid a leading minus, which the tools would parse as a flag.
     bytes[0] &= 0x7f;
     Uuid(bytes)
 }
@@ -127,8 +127,8 @@ fn read_state(
     Ok(())
 }
 
-/// A tool of before Kafka 2.4 asked for these replicas. Whether the old controller had begun can't be seen: until 2.3 it only made the
-/// list longer.
+/// Starts a reassignment requested by a tool older than Kafka 2.4. Whether the old controller had started it is
+/// unknown: until 2.3, it only extended the replica list.
 fn begin_reassignment(record: &mut PartitionRecord, wish: &[i32]) {
     if !record.adding_replicas.is_empty() || !record.removing_replicas.is_empty() {
         return;

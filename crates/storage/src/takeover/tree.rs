@@ -18,11 +18,11 @@ pub struct OldNode {
     pub created_zxid: i64,
 }
 
-/// All nodes that matter, by their paths. Some hold secrets, so that it is not shown.
+/// All relevant znodes by path. Some contain secrets, so the tree is never printed.
 #[derive(Clone, Default)]
 pub struct OldTree(pub BTreeMap<String, OldNode>);
 
-/// A node that could not be read. What is there is not known, so nothing may be made of the rest.
+/// A znode that could not be read. Its content is unknown, so the rest of the tree must not be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unread {
     pub path: String,
@@ -92,7 +92,7 @@ impl OldTree {
         states
     }
 
-    /// All nodes under this one, by what their paths add to its own.
+    /// All descendants of a znode, by relative path.
     pub(super) fn under(&self, folder: &str) -> impl Iterator<Item = (&str, &OldNode)> {
         let prefix = format!("{folder}/");
         let length = prefix.len();
@@ -101,7 +101,7 @@ impl OldTree {
         under.map(move |(path, node)| (&path[length..], node))
     }
 
-    /// Those right below it, by name.
+    /// The direct children of a znode, by name.
     pub(super) fn below(&self, folder: &str) -> impl Iterator<Item = (&str, &OldNode)> {
         self.under(folder).filter(|(name, _)| !name.contains('/'))
     }
@@ -137,7 +137,7 @@ struct Reading<'a> {
 }
 
 impl Reading<'_> {
-    /// Keeps those of the nodes that are there.
+    /// Reads these znodes, skipping those that do not exist.
     fn get(&mut self, paths: Vec<String>) -> Result<(), Unread> {
         let ask = |path: &String| Request::Get {
             path: path.clone(),
@@ -161,7 +161,7 @@ impl Reading<'_> {
         Ok(())
     }
 
-    /// The paths of all that stands right below these.
+    /// The paths of the direct children of these znodes.
     fn children(&mut self, folders: &[String]) -> Result<Vec<String>, Unread> {
         let ask = |path: &String| Request::Children {
             path: path.clone(),

@@ -7,15 +7,15 @@
 use milena_image::{ConfigResource, Image, MIGRATION_UNFINISHED};
 use milena_protocol::{ConfigRecord, MetadataRecord, Str};
 
-/// See the module's words.
+/// The key that marks an unfinalized migration.
 pub const KEY: &str = MIGRATION_UNFINISHED;
 
-/// Whether the cluster was taken over, and that is not final yet.
+/// Whether the cluster was migrated and the migration is not finalized.
 pub fn is_unfinished(image: &Image) -> bool {
     image.configs.is_migration_unfinished()
 }
 
-/// Says so from the first snapshot on.
+/// The record that sets the marker in the bootstrap snapshot.
 pub fn record() -> MetadataRecord {
     MetadataRecord::Config(ConfigRecord {
         resource_type: ConfigResource::BROKER,

@@ -15,10 +15,10 @@ use milena_zookeeper::nodes::{
 };
 use serde_json::{Value, json};
 
-/// A broker takes so many producer ids at once.
+/// The size of a producer id block.
 const PRODUCER_IDS_BLOCK: i64 = 1000;
 
-/// Below them nothing stays that [`nodes_of`] does not name.
+/// Below these paths, every znode that [`nodes_of`] does not return is deleted.
 pub const FOLDERS: [&str; 6] = [
     USERS,
     CLIENTS,
@@ -77,7 +77,7 @@ pub fn nodes_of(image: &Image) -> BTreeMap<String, Vec<u8>> {
     found
 }
 
-/// Without the token itself: brokers make it of the id by `delegation.token.master.key`.
+/// Omits the HMAC, which brokers derive from the id and `delegation.token.master.key`.
 fn token_node(token: &DelegationTokenRecord) -> Value {
     let renewers = token.renewers.iter().map(|name| encoded(name));
     let mut node = json!({
@@ -97,7 +97,7 @@ fn token_node(token: &DelegationTokenRecord) -> Value {
     node
 }
 
-/// As in a URL; so do brokers write the names of users and clients.
+/// Percent-encodes a user or client name, as brokers do.
 fn encoded(name: &str) -> String {
     let mut text = String::new();
     for byte in name.bytes() {

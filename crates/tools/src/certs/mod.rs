@@ -186,7 +186,7 @@ fn report(found: &[ListenerCertificates], now: i64) -> i32 {
 fn row(listener: &str, certificate: &Certificate, now: i64) -> Vec<String> {
     let left = certificate.ends - now;
     let left = match left < 0 {
-        true => "ended".into(),
+        true => "expired".into(),
         false => (left / DAY_SECONDS).to_string(),
     };
     let names: Vec<&str> = certificate.names.iter().map(String::as_str).collect();
@@ -225,6 +225,6 @@ mod tests {
         assert_eq!(report(&good, 11 * DAY_SECONDS), 1);
         assert_eq!(report(&found(Err("it no longer exists".into())), 0), 1);
         assert_eq!(row("l", &certificate, DAY_SECONDS)[1], "9");
-        assert_eq!(row("l", &certificate, 11 * DAY_SECONDS)[1], "ended");
+        assert_eq!(row("l", &certificate, 11 * DAY_SECONDS)[1], "expired");
     }
 }

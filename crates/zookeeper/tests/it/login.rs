@@ -1,4 +1,4 @@
-//! A login comes before everything else, on each connection anew.
+//! Authentication precedes all other requests on every connection.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ fn all(session: &mut Session) -> Vec<Do> {
 }
 
 #[test]
-fn nothing_is_asked_before_the_server_knows_who_asks() {
+fn no_request_is_sent_before_authentication() {
     let now = Instant::ZERO;
     let address = Address::parse("zoo:1").expect("an address");
     let mut session = Session::new(address, Duration::from_secs(6), 0);
@@ -69,7 +69,7 @@ fn nothing_is_asked_before_the_server_knows_who_asks() {
 }
 
 #[test]
-fn a_login_that_is_refused_ends_the_connection() {
+fn failed_authentication_closes_the_connection() {
     let now = Instant::ZERO;
     let address = Address::parse("zoo").expect("an address");
     let mut session = Session::new(address, Duration::from_secs(6), 0);

@@ -29,7 +29,7 @@ impl Pair {
         }
     }
 
-    /// Until nobody has anything to say.
+    /// Exchanges bytes until both sides are idle.
     fn settle(&mut self, zookeeper: &mut ZooKeeper) {
         loop {
             match self.session.poll(self.now) {
@@ -170,7 +170,7 @@ fn a_server_that_has_lost_its_data_gives_a_new_session() {
 }
 
 #[test]
-fn a_silent_server_is_left_for_the_next_one() {
+fn an_unresponsive_server_causes_a_failover() {
     let mut session = Session::new(Address::parse("a:1,b:2").unwrap(), TIMEOUT, 0);
     let mut now = Instant::ZERO;
     assert_eq!(session.poll(now), Some(Do::Connect("a".into(), 1)));
@@ -186,7 +186,7 @@ fn a_silent_server_is_left_for_the_next_one() {
 }
 
 #[test]
-fn nonsense_ends_the_connection_and_nothing_else() {
+fn malformed_input_only_closes_the_connection() {
     let mut now = Instant::ZERO;
     for bytes in [&[0xff; 64][..], &[0, 0, 0, 1, 0], &[0x7f; 4], &[0, 0, 0, 0]] {
         let mut session = Session::new(Address::parse("a:1").unwrap(), TIMEOUT, 0);
