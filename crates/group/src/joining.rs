@@ -1,4 +1,4 @@
-//! The classic protocol, as far as groups of several kinds speak it: a JoinGroup with what goes with it, and refusals.
+//! The parts of the classic protocol that several group types share: a JoinGroup with its context, and error responses.
 
 use milena_base::ErrorCode;
 use milena_coordinator::{RequestContext, Ticket};
@@ -12,7 +12,7 @@ pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 /// First version whose dynamic members learn their id before they are in the group (KIP-394).
 pub(crate) const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 
-/// A JoinGroup with everything that goes with it.
+/// A JoinGroup request with its context.
 pub(crate) struct Joining<'a> {
     pub(crate) ticket: Ticket<JoinGroupResponse>,
     pub(crate) context: &'a RequestContext,

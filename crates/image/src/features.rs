@@ -139,7 +139,7 @@ impl Features {
         self.metadata_version
     }
 
-    /// The finalized level; 0 if the feature is off.
+    /// The finalized level, or 0 if the feature is disabled.
     pub fn level(&self, name: &str) -> i16 {
         if name == METADATA_VERSION {
             return self.metadata_version.map_or(0, MetadataVersion::level);
@@ -147,7 +147,7 @@ impl Features {
         self.finalized.get(name).copied().unwrap_or(0)
     }
 
-    /// The finalized features that are on, without `metadata.version`.
+    /// The enabled finalized features, excluding `metadata.version`.
     pub fn finalized(&self) -> impl Iterator<Item = (&Str, i16)> {
         self.finalized.iter().map(|(name, level)| (name, *level))
     }
@@ -207,11 +207,11 @@ impl Features {
 fn unsupported(record: &FeatureLevelRecord) -> ReplayError {
     let supported = supported_features()
         .get(record.name.as_str())
-        .map_or("not at all".to_owned(), |r| {
+        .map_or("no level of it".to_owned(), |r| {
             format!("{} to {}", r.min, r.max)
         });
     ReplayError::new(format!(
-        "the log finalises {} at level {}, which this release supports {supported}",
+        "the log finalizes {} at level {}, but this release supports {supported}",
         record.name, record.feature_level
     ))
 }

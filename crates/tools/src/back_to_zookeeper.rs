@@ -108,8 +108,8 @@ fn refuse_strays(ensemble: &Ensemble) -> Result<(), String> {
     match strays.map_err(|fault| fault.to_string())?.first() {
         None => Ok(()),
         Some(first) => Err(format!(
-            "ZooKeeper-mode brokers do not start if a directory name ends in -stray, such as {}. These directories \
-             belong to no topic: delete them or move them out of the log directories first",
+            "old brokers do not start beside folders whose names end in -stray, such as {}: move them out of the log directories \
+             first, and keep them if they may hold the only copy of a topic",
             first.path.display()
         )),
     }

@@ -1,6 +1,7 @@
 //! Share groups on a whole node: fetch, acknowledge, time-outs, sessions, dead letters.
 
 mod keys;
+mod limits;
 
 use bytes::Bytes;
 use milena_base::{Timestamp, Uuid};
@@ -415,7 +416,7 @@ fn backlog(lone: &mut Lone, topic: &'static str) -> Vec<(i64, i64)> {
 }
 
 #[test]
-fn the_backlog_says_what_is_left_whether_somebody_works_or_not() {
+fn the_backlog_is_reported_with_and_without_members() {
     let mut lone = start();
     let topic = create(&mut lone, "t", &[]);
     begin(&mut lone, topic, &[("share.release.delay.ms", "60000")]);
@@ -431,8 +432,8 @@ fn the_backlog_says_what_is_left_whether_somebody_works_or_not() {
     let at_work = [(4, 6), (2, 4), (1, 2), (2, 1)];
     assert_eq!(backlog(&mut lone, "t"), at_work);
     lone.hang_up(member.on);
-    // The records of who is gone wait, too, once the state is loaded anew.
-    assert_eq!(backlog(&mut lone, "t"), [(4, 6), none, (3, 2), (2, 1)]);
+    // The records of a member that is gone are ready at once. The released one keeps its delay.
+    assert_eq!(backlog(&mut lone, "t"), [(6, 4), none, (1, 2), (2, 1)]);
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! ConsumerGroupHeartbeat: a member of a consumer group joins, stays, tells what it has, and leaves. v1: regular expressions;
-//! the member brings an id from the start.
+//! ConsumerGroupHeartbeat: a member joins a consumer group, reports its owned partitions, or leaves. v1: regular
+//! expressions and client-generated member ids.
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};
@@ -70,7 +70,7 @@ impl Question<GroupShard> for Heartbeat {
 }
 
 impl Heartbeat {
-    /// A member that joins a classic group with the consumer protocol may make it a consumer group.
+    /// A member that joins a classic group with the consumer protocol may upgrade it to a consumer group.
     fn stay(
         &self,
         shard: &mut GroupShard,
@@ -92,7 +92,7 @@ impl Heartbeat {
     }
 }
 
-/// First version in which the member makes its own id (KIP-1082).
+/// The first version in which the member generates its own id (KIP-1082).
 const MEMBER_ID_FROM: i16 = 1;
 
 /// # Errors
@@ -144,7 +144,7 @@ fn what_is_wrong(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Optio
     }
 }
 
-/// A member that joins has to say everything: returns the sentence for what is missing.
+/// Returns the error message if a joining member omits a required field.
 fn what_is_missing(request: &ConsumerGroupHeartbeatRequest) -> Option<&'static str> {
     if request.rebalance_timeout_ms == -1 {
         return Some("RebalanceTimeoutMs must be provided in first request.");

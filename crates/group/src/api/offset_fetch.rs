@@ -1,5 +1,5 @@
-//! OffsetFetch. v2: all topics by null, an error of the whole. v7: only stable offsets on demand. v8: several groups. v9: member
-//! id and epoch (KIP-848). v10: topics by id.
+//! OffsetFetch. v2: null selects all topics; top-level error. v7: `require_stable`. v8: several groups. v9: member id
+//! and epoch (KIP-848). v10: topic ids.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ use crate::turn::Turn;
 const GROUPS_FROM: i16 = 8;
 /// First version that names topics by id.
 const TOPIC_IDS_FROM: i16 = 10;
-/// First version with an error of the whole group.
+/// The first version with a group-level error.
 const GROUP_ERROR_FROM: i16 = 2;
 
 impl Request<GroupShard> for OffsetFetchRequest {
@@ -60,13 +60,13 @@ struct Fetch {
     require_stable: bool,
 }
 
-/// A snapshot of the offsets, and what was asked for: it is looked up outside of the shard.
+/// A snapshot of the offsets and the request. The lookup runs outside the shard.
 type OffsetsLookup = Result<(View, OffsetFetchRequestGroup), ErrorCode>;
 
 impl Question<GroupShard> for Fetch {
     type Answer = OffsetsLookup;
 
-    /// Where offsets have to be stable, the answer is made of the newest state and waits until that is committed.
+    /// If stable offsets are required, the response is built from the latest state and waits until that is committed.
     fn decide(
         self,
         shard: &mut GroupShard,
@@ -104,7 +104,7 @@ impl Question<GroupShard> for Fetch {
         Err(error)
     }
 
-    /// Consumers before 3.9 ask again only after `NOT_COORDINATOR`.
+    /// Consumers before 3.9 retry only after `NOT_COORDINATOR`.
     fn failed(_: Self::Answer, error: ErrorCode) -> Self::Answer {
         Err(match error {
             ErrorCode::CoordinatorNotAvailable => ErrorCode::NotCoordinator,
@@ -113,13 +113,13 @@ impl Question<GroupShard> for Fetch {
     }
 }
 
-/// What the answer about one group needs beside what the shard says.
+/// The data that a group's response needs in addition to the shard's result.
 #[derive(Debug)]
 struct GroupRefusals {
     group: Str,
     /// Topics whose id is unknown.
     refused: Vec<OffsetFetchResponseTopics>,
-    /// What was asked for, where the version has no other place for an error.
+    /// The requested partitions, for versions that have no group-level error.
     asked: Vec<OffsetFetchRequestTopics>,
     /// All topics were asked for.
     all: bool,
@@ -175,7 +175,7 @@ fn modern(topic: OffsetFetchRequestTopic) -> OffsetFetchRequestTopics {
     }
 }
 
-/// Leaves in the question the topics whose id is known, and refuses the others.
+/// Keeps the topics with known ids in the request and rejects the others.
 fn name_topics(
     group: &mut OffsetFetchRequestGroup,
     topics: &dyn Topics,
@@ -212,7 +212,7 @@ fn topic_error(topic: &OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetc
     }
 }
 
-/// The answer in the request's version; the groups stand in the order of the questions.
+/// Builds the response in the request's version, with the groups in request order.
 fn answer(
     groups: Vec<(OffsetsLookup, GroupRefusals)>,
     version: i16,

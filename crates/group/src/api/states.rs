@@ -1,4 +1,4 @@
-//! What a share group is told by the share coordinator; nobody waits for an answer.
+//! Delivers the share coordinator's results to a share group. There is no response.
 
 use std::collections::BTreeMap;
 
@@ -6,18 +6,18 @@ use milena_base::{ErrorCode, TopicIdPartition};
 use milena_coordinator::{Question, Ticket};
 
 use crate::shard::{After, GroupShard, Write};
-use crate::share::{StateLook, StateResults};
-use crate::turn::{AskedStates, Turn};
+use crate::share::{ShareProgress, StateResults};
+use crate::turn::{StateTaskId, Turn};
 
-/// The answers to a [`crate::StateTask`], of all its partitions.
+/// The results of a [`crate::StateTask`], for all its partitions.
 #[derive(Clone, Debug)]
-pub struct StatesTold {
-    pub asked: AskedStates,
-    /// Those to [`crate::StateWish::Look`] have something to tell.
-    pub results: BTreeMap<TopicIdPartition, Result<Option<StateLook>, ErrorCode>>,
+pub struct StateTaskResults {
+    pub asked: StateTaskId,
+    /// Only [`crate::StateOperation::Look`] returns a value.
+    pub results: BTreeMap<TopicIdPartition, Result<Option<ShareProgress>, ErrorCode>>,
 }
 
-impl Question<GroupShard> for StatesTold {
+impl Question<GroupShard> for StateTaskResults {
     type Answer = Result<(), ErrorCode>;
 
     fn decide(

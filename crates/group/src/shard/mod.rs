@@ -1,7 +1,8 @@
-//! One partition of `__consumer_offsets`: its groups of all kinds and their offsets, behind the runtime's trait.
+//! One partition of `__consumer_offsets`, with its groups of all types and their offsets. It implements the runtime's
+//! trait.
 //!
-//! What moves a group from one kind to another ([`migrate`]), and members that speak the protocol of another kind than
-//! their group's ([`classic_members`]), stand here, above the kinds.
+//! Code that spans group types is here: migration ([`migrate`]) and classic members in consumer groups
+//! ([`classic_members`]).
 
 mod classic_members;
 mod leave;
@@ -55,10 +56,10 @@ impl Group {
     }
 }
 
-/// What remains to be done when a write is committed or has failed.
+/// The follow-up action after a write is committed or has failed.
 #[derive(Debug)]
 pub enum After {
-    /// A group was recorded for the first time; where that fails it has never been.
+    /// A group was written for the first time. If the write fails, the group is removed.
     Created {
         group: Str,
         ticket: Ticket<JoinGroupResponse>,
@@ -67,22 +68,22 @@ pub enum After {
     Classic(Str, classic::After),
     Consumer(consumer::After),
     Share(share::After),
-    /// A consumer group has become a classic one; this is what it was.
+    /// A consumer group was downgraded. This is its previous state.
     Downgraded(Arc<ConsumerGroup>),
 }
 
-/// What all partitions know.
+/// The state shared by all partitions.
 #[derive(Clone)]
 pub struct GroupShared {
     pub config: Arc<GroupConfig>,
-    /// Tells which topics exist whenever it is asked.
+    /// Provides the current topic metadata.
     pub topics: Arc<dyn Topics + Send + Sync>,
 }
 
-/// The committed state, for answers that leave at once.
+/// The committed state, for responses that are sent immediately.
 #[derive(Clone, Debug, Default)]
 pub struct Committed {
-    /// Ids of the groups that are committed. What happens in a group is soft state, and read as it is now.
+    /// The ids of committed groups. Membership changes are soft state and are read at their latest value.
     pub groups: OrdSet<Str>,
     /// Consumer groups, all of which is replicated.
     pub consumers: OrdMap<Str, Arc<ConsumerGroup>>,
@@ -184,7 +185,7 @@ impl GroupShard {
         });
     }
 
-    /// A consumer group as it is now, where it has members.
+    /// The latest state of a consumer group, if it has members.
     pub(crate) fn consumer_group_with_members(&self, id: &Str) -> Option<Arc<ConsumerGroup>> {
         let group = self.consumers.get(id)?;
         (!group.is_empty()).then(|| group.clone())
@@ -195,7 +196,7 @@ impl GroupShard {
         self.consumers.get(id).cloned()
     }
 
-    /// A group that is committed. What happens among the members of a classic one is soft state, and read as it is now.
+    /// A committed group. The membership of a classic group is soft state and is read at its latest value.
     pub(crate) fn committed_group<'a>(
         &'a self,
         id: &Str,
@@ -214,7 +215,7 @@ impl GroupShard {
         group.filter(|_| committed.groups.contains(id))
     }
 
-    /// Lets a classic group decide.
+    /// Runs an operation on a classic group.
     pub(crate) fn classic(
         &mut self,
         id: Str,
@@ -225,7 +226,7 @@ impl GroupShard {
         Some(write.map_after(|after| After::Classic(id, after)))
     }
 
-    /// Tombstones for what has expired. A group goes when it is empty and has no offset left.
+    /// Writes tombstones for expired offsets, and deletes empty groups that have no offsets left.
     fn expire(&self, wall_ms: i64) -> Write {
         let mut records = Vec::new();
         let retention_ms = self.config.offsets_retention_ms;
@@ -266,7 +267,8 @@ impl GroupShard {
         }
     }
 
-    /// The records of one kind of group end nothing of another: after a change of kind they may come late.
+    /// Records of one group type must not delete a group of another type, because they may arrive late after a
+    /// migration.
     fn replay_consumer(&mut self, id: Str, record: ConsumerRecord) {
         let group = match self.groups.get(&id) {
             Some(Group::Consumer(group)) => group.clone(),
@@ -294,7 +296,7 @@ impl GroupShard {
         self.replay_into(id, group, Group::Streams, |group| group.replay(record));
     }
 
-    /// `replay`: false when the group is gone.
+    /// `replay` returns false if the group was deleted.
     fn replay_into<G: Clone>(
         &mut self,
         id: Str,
@@ -302,7 +304,7 @@ impl GroupShard {
         of_kind: fn(Arc<G>) -> Group,
         replay: impl FnOnce(&mut G) -> bool,
     ) {
-        // The maps are given up first, so that the group is changed in its place where nobody else holds it.
+        // Remove the group from the maps first, so that it is updated in place if there is no other reference.
         self.groups.remove(&id);
         self.leave_maps_of_kinds(&id);
         match replay(Arc::make_mut(&mut group)) {
@@ -311,7 +313,7 @@ impl GroupShard {
         }
     }
 
-    // Afterwards.
+    // Follow-up actions.
 
     fn created(
         &mut self,
@@ -400,10 +402,10 @@ impl Shard for GroupShard {
             }
             Timer::Rebalance(id, member_id) => self.rebalance_timer(&id, &member_id, turn),
             Timer::ClassicJoin(id, member_id) => {
-                self.member_timer(&id, &member_id, "it did not join again in time", turn)
+                self.member_timer(&id, &member_id, "it did not rejoin in time", turn)
             }
             Timer::ClassicSync(id, member_id) => {
-                self.member_timer(&id, &member_id, "it did not synchronise in time", turn)
+                self.member_timer(&id, &member_id, "it did not send SyncGroup in time", turn)
             }
             Timer::Session(id, member_id) => self.classic(id, |group, config| {
                 group.session_timer(&member_id, config, turn)

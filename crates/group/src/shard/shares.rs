@@ -1,4 +1,4 @@
-//! Share groups among the others: which group a request is for, members whose time is over, and the end of a group.
+//! Share groups within a shard: lookup, member timeouts and deletion.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::record::{GroupRecord, ShareTopics};
 use crate::shard::{After, GroupShard, Write};
 use crate::share::{ShareGroup, Then, each};
 use crate::topics::DeletedTopic;
-use crate::turn::{StateWish, Turn};
+use crate::turn::{StateOperation, Turn};
 
 impl GroupShard {
     /// A share group as it is now.
@@ -20,7 +20,7 @@ impl GroupShard {
         self.shares.get(id).cloned()
     }
 
-    /// The group that a request is for; a new one where `makes` and there is none. Another kind of group stays what it is.
+    /// Returns the request's group, creating it if `makes` is set. A group of another type is not converted.
     pub(crate) fn share_group_for(
         &self,
         id: &Str,
@@ -53,7 +53,8 @@ impl GroupShard {
         Some(write.map_after(After::Share))
     }
 
-    /// A share group ends after its states, which the share coordinator has. `None`: it has none, or is no such group.
+    /// A share group is deleted after its states in the share coordinator. Returns `None` if it has none or is not a
+    /// share group.
     pub(crate) fn delete_share_group(
         &mut self,
         id: &Str,
@@ -81,13 +82,15 @@ impl GroupShard {
             deleting,
             ..ShareTopics::default()
         })];
-        let wishes = partitions.into_iter().map(|of| (of, StateWish::Delete));
+        let wishes = partitions
+            .into_iter()
+            .map(|of| (of, StateOperation::Delete));
         let then = Then::GroupDeleted(ticket, id.clone());
         let write = self.share.ask_after(id, records, wishes.collect(), then);
         Some(write.map_after(After::Share))
     }
 
-    /// The share coordinator forgets the states of deleted topics by itself.
+    /// The share coordinator removes the states of deleted topics itself.
     pub(crate) fn share_topics_deleted(&self, gone: &[DeletedTopic]) -> Vec<GroupRecord> {
         let changed = self.shares.values().filter_map(|group| {
             let mut topics = ShareTopics::clone(&group.topics);

@@ -36,6 +36,7 @@ mod refusals;
 mod replication;
 mod secure;
 mod share_groups;
+mod slow_requests;
 mod soak;
 mod telemetry;
 mod terminal;

@@ -33,11 +33,11 @@ impl<'a> Unlz4<'a> {
         let (reader, is_intact) = Unlz4::open(compressed)?;
         match is_intact {
             true => Ok(reader),
-            false => Err(corrupt("checksum of an LZ4 frame's head")),
+            false => Err(corrupt("invalid LZ4 frame header checksum")),
         }
     }
 
-    /// The same without looking at the checksum of the head.
+    /// Opens a frame without verifying the header checksum.
     pub(super) fn with_any_head(compressed: &'a [u8]) -> io::Result<Unlz4<'a>> {
         Unlz4::open(compressed).map(|(reader, _)| reader)
     }
@@ -116,7 +116,7 @@ impl<'a> Unlz4<'a> {
             lz4::block::decompress_to_buffer(block, Some(room as i32), buffer.room(room))?
         };
         if self.block_checksums && self.take_u32()? != xxh32(block, 0) {
-            return Err(corrupt("checksum of an LZ4 block"));
+            return Err(corrupt("invalid LZ4 block checksum"));
         }
         Ok(size)
     }

@@ -1,19 +1,21 @@
-//! What a partition's leader knows of one share group's deliveries: which record may be delivered, who has it and until when, how
-//! often that was, and how it ended. It reads no log, sends nothing and reads no clock.
+//! The leader's state of one share partition: which records may be delivered, which member holds them and until when,
+//! how often they were delivered, and with what result. This module does no I/O and reads no clock.
 //!
-//! Start at [`Deliveries`]. A fetch asks for the [`next`](Deliveries::next) offset, reads the log from there, and
-//! [`acquire`](Deliveries::acquire)s what it found; a member then [`acknowledge`](Deliveries::acknowledge)s. What the store is to know
-//! comes from [`next_write`](Deliveries::next_write), one write at a time, and counts when it is [`written`](Deliveries::written).
+//! Start at [`Deliveries`]. A fetch gets the [`next`](Deliveries::next) offset, reads the log from there, and calls
+//! [`acquire`](Deliveries::acquire). The member later calls [`acknowledge`](Deliveries::acknowledge). Changes go to the
+//! share coordinator through [`next_write`](Deliveries::next_write), one write at a time, and take effect with
+//! [`written`](Deliveries::written).
 //!
-//! Source: KIP-932, KIP-1191, KIP-1222; Kafka's `SharePartition`. Rules that it keeps:
-//! - A record is with one member at most.
-//! - A record that a member accepted is never delivered again, once the store has it.
-//! - No record is left out: from the start offset on each is delivered until it is accepted, rejected, or was delivered as often as
-//!   the group wants.
+//! Source: KIP-932, KIP-1191, KIP-1222; Kafka's `SharePartition`. Invariants:
+//! - At most one member holds a record.
+//! - An accepted record is never delivered again once the acknowledgement is stored.
+//! - Each record from the start offset on is delivered until it is accepted, is rejected, or reaches the delivery count
+//!   limit.
 
 mod acknowledge;
 mod acquire;
 mod backlog;
+mod capacity;
 mod cell;
 mod delays;
 mod locks;
@@ -28,65 +30,68 @@ use milena_config::ReleaseDelays;
 
 use crate::{Batches, StateBatch};
 pub use acknowledge::{Acknowledgement, acknowledge_type};
-pub use acquire::{Acquired, LogBatch, Taker, Taking};
-pub use backlog::{Backlog, Pile};
-use cell::{Cell, End};
-use delays::{Delays, tick, tick_end};
+pub use acquire::{AcquireRequest, Acquired, Acquisition, LogBatch};
+pub use backlog::{Backlog, Tally};
+use capacity::snapshot_bytes;
+use cell::{Cell, DUE, End};
+use delays::{DueIndex, TickClock, due_after, tick};
 use locks::Locks;
 pub use rules::DeliveryRules;
-use runs::{Offsets, Run, Runs};
+use runs::{Offsets, Run, Runs, offsets_of};
 use saving::Writing;
 pub use saving::{DeadLetter, StateWrite};
-
-/// So many stretches of alike records fit into a snapshot's record of a megabyte. With more nothing new is delivered.
-const RUNS_MAX: usize = 50_000;
 
 /// The deliveries of one partition to one share group.
 #[derive(Clone, Debug)]
 pub struct Deliveries {
-    /// From the start offset up to the first record that nobody has asked for.
+    /// The window, from the start offset to the first record that no fetch has reached.
     runs: Runs<Cell>,
     locks: Locks,
-    delays: Delays,
-    /// No record before it may be delivered now.
-    ready_from: i64,
-    /// Records of the window that are over.
+    index: DueIndex,
+    clock: TickClock,
+    /// The number of records that wait for their due time.
+    delayed: i64,
+    /// An upper bound of the state batches in a compacted snapshot, in bytes.
+    snapshot_bytes: i64,
+    /// The number of finished records in the window.
     complete: i64,
-    /// Records before the window that the group has given up.
-    dead: Pile,
-    /// Offsets of which the store does not know all.
+    /// The abandoned records before the window.
+    dead: Tally,
+    /// The offsets with changes that are not stored.
     unsaved: Offsets,
     writing: Option<Writing>,
-    /// Number of the last write that was begun.
+    /// The number of the last write that was started.
     writes: u64,
-    /// When the start offset is to be written though nothing else is.
+    /// When to write the start offset even if nothing else has changed.
     flush_at: Instant,
-    /// After a write that failed: before it nothing is written that nobody waits for.
+    /// After a failed write, only acknowledgements start another one before this time.
     retry_at: Instant,
-    /// When the newest write began that the store took: no other leader had taken over by then.
+    /// When the last successful write started. No other leader had taken over by then.
     confirmed_at: Option<Instant>,
-    /// A fetch waits for the next write that the store takes.
+    /// A fetch waits for the next successful write.
     awaits_confirmation: bool,
     letters: Vec<DeadLetter>,
-    /// Something became available, or there is room for more.
-    has_news: bool,
+    /// A record became available, or there is room for more.
+    needs_wakeup: bool,
 }
 
 impl Deliveries {
-    /// What the store knows, for a new leader. A record that was released under a group with a delay waits for all of it again.
-    /// `dead`: records before the start offset that the group has given up.
+    /// Restores the stored state on a new leader. Released records keep their due times. `dead` counts the abandoned
+    /// records that are not in `batches`.
     pub fn load(
         start: i64,
         batches: &Batches,
-        dead: Pile,
+        dead: Tally,
         rules: &DeliveryRules,
         now: Now,
     ) -> Deliveries {
         let mut loaded = Deliveries {
             runs: Runs::new(start),
             locks: Locks::default(),
-            delays: Delays::default(),
-            ready_from: start,
+            index: DueIndex::default(),
+            clock: TickClock::default(),
+            delayed: 0,
+            snapshot_bytes: 0,
             complete: 0,
             dead,
             unsaved: Offsets::default(),
@@ -97,29 +102,35 @@ impl Deliveries {
             confirmed_at: None,
             awaits_confirmation: false,
             letters: Vec::new(),
-            has_news: false,
+            needs_wakeup: false,
         };
         for batch in batches.iter().filter(|batch| batch.last >= start) {
-            loaded.take_over(batch, rules, now);
+            loaded.load_batch(batch, rules, now);
         }
         loaded.advance();
         loaded
     }
 
-    fn take_over(&mut self, batch: &StateBatch, rules: &DeliveryRules, now: Now) {
+    fn load_batch(&mut self, batch: &StateBatch, rules: &DeliveryRules, now: Now) {
         let first = batch.first.max(self.runs.start());
-        let cell = match Cell::of_store(batch, rules.deliveries_max) {
-            Cell::Available { count, .. } => available(count, rules, now),
+        let cell = match Cell::from_stored(batch, rules.deliveries_max) {
+            Cell::Available { count, .. } => {
+                // The group's current delay is the limit, in case it was shortened or the clocks disagree.
+                let left_ms = batch.due_ms.saturating_sub(now.wall.0).max(0);
+                let left = Duration::from_millis(left_ms as u64);
+                let due = due_after(left.min(rules.delays.after(count)), now);
+                Cell::Available { count, due }
+            }
             ended => ended,
         };
         if let Cell::Ended { end, .. } = cell
-            && !end.is_whole()
+            && !end.is_final()
         {
             self.letters
                 .push(DeadLetter::of(first, batch.last, batch.count, end));
         }
-        // What the store does not know was never given back: it is new again.
-        self.reach(first - 1);
+        // Records without a stored state are treated as never delivered.
+        self.extend_to(first - 1);
         self.put(first, batch.last, cell);
     }
 
@@ -128,17 +139,17 @@ impl Deliveries {
         self.runs.start()
     }
 
-    /// The first offset that nobody has asked for.
+    /// The first offset that no fetch has reached.
     pub fn end(&self) -> i64 {
         self.runs.end()
     }
 
-    /// Whether fetches that found nothing may find something now. Asked once.
-    pub fn take_news(&mut self) -> bool {
-        std::mem::take(&mut self.has_news)
+    /// Returns and clears a flag that is set when waiting fetches may find records.
+    pub fn take_wakeup(&mut self) -> bool {
+        std::mem::take(&mut self.needs_wakeup)
     }
 
-    /// When [`Deliveries::expire`] is wanted.
+    /// When [`Deliveries::expire`] must be called next.
     pub fn deadline(&self) -> Instant {
         let write = match (&self.writing, self.unsaved.is_empty()) {
             (Some(_), _) => Instant::NEVER,
@@ -146,10 +157,10 @@ impl Deliveries {
             (None, false) => self.retry_at.min(self.flush_at),
         };
         let locks = self.locks.deadline();
-        locks.min(self.delays.deadline()).min(write)
+        locks.min(self.index.deadline()).min(write)
     }
 
-    /// Ends locks and delays whose time has come.
+    /// Expires the locks and delays that are due.
     pub fn expire(&mut self, rules: &DeliveryRules, now: Now) {
         while let Some(id) = self.locks.expired(now.mono) {
             let lock = self.locks.get(id);
@@ -158,13 +169,29 @@ impl Deliveries {
                 self.release(run, count, rules, now);
             }
         }
-        if let Some(offset) = self.delays.expired(tick(now.mono)) {
-            self.ready_from = self.ready_from.min(offset);
-            self.has_news = true;
+        let now = tick(now.mono);
+        while let Some(block) = self.index.pop_expired(now) {
+            self.expire_delays(block, now);
         }
     }
 
-    /// The member is gone: what it had is delivered to others at once.
+    fn expire_delays(&mut self, block: i64, now: u32) {
+        let offsets = offsets_of(block);
+        let runs = self.runs.from(*offsets.start());
+        let mut expired = Vec::new();
+        for run in runs.take_while(|run| run.first <= *offsets.end()) {
+            match run.is {
+                Cell::Available { due, .. } if due > now.max(DUE) => self.index.add(run.first, due),
+                Cell::Available { count, due } if due > DUE => expired.push((run, count)),
+                _ => {}
+            }
+        }
+        for (run, count) in expired {
+            self.put(run.first, run.last, Cell::Available { count, due: DUE });
+        }
+    }
+
+    /// Makes all records of a departed member available at once.
     pub fn release_all_of(&mut self, member: &str, rules: &DeliveryRules, now: Now) {
         let locks = self.locks.of_member(member);
         let first = locks.iter().map(|id| self.locks.get(*id).first).min();
@@ -174,7 +201,7 @@ impl Deliveries {
         }
     }
 
-    /// What a member has of these records is delivered to others at once: it never got them, or is gone.
+    /// Makes a member's records in this range available at once, because it has left or never received them.
     pub fn take_back(
         &mut self,
         member: &str,
@@ -183,7 +210,7 @@ impl Deliveries {
         now: Now,
     ) {
         let locks = self.locks.of_member(member);
-        // They were not tried: no delay counts.
+        // The records were not processed, so no delay applies.
         let at_once = DeliveryRules {
             delays: ReleaseDelays::OFF,
             ..rules.clone()
@@ -193,13 +220,13 @@ impl Deliveries {
         }
     }
 
-    /// The log begins later now: what lies before it is gone.
+    /// Drops the state of the records below the log start offset.
     pub fn log_starts_at(&mut self, log_start: i64, now: Now) {
         if log_start > self.start() {
             self.forget_below(log_start);
             self.flush_at = now.mono;
             self.advance();
-            self.has_news = true;
+            self.needs_wakeup = true;
         }
     }
 
@@ -212,95 +239,91 @@ impl Deliveries {
         held.collect()
     }
 
-    /// Records go back, or are over if they were delivered often enough.
+    /// Makes records available again, or abandons them if they have reached the delivery count limit.
     fn release(&mut self, run: Run<Cell>, count: i16, rules: &DeliveryRules, now: Now) {
         let ended = |end| Cell::Ended { count, end };
         let cell = match (count >= rules.deliveries_max, rules.has_dead_letters) {
             (true, true) => ended(End::Exhausted),
             (true, false) => ended(End::Dead),
-            (false, _) => available(count, rules, now),
+            (false, _) => Cell::Available {
+                count,
+                due: due_after(rules.delays.after(count), now),
+            },
         };
         self.put(run.first, run.last, cell);
         self.mark(run.first, run.last);
         self.advance();
     }
 
-    /// Every change of a record's state comes by here.
+    /// Every change of a record's state goes through here.
     fn put(&mut self, first: i64, last: i64, is: Cell) {
-        let before: Vec<Run<Cell>> = self.runs.within(first, last).collect();
+        // The neighbours are included: the size of a run depends on its predecessor, and a split run is indexed again.
+        let before: Vec<Run<Cell>> = self.runs.within(first - 1, last + 1).collect();
         let run = Run { first, last, is };
-        // First in, then out: a lock without records is forgotten.
-        self.count_in(&run);
-        for run in &before {
-            self.count_out(run);
-        }
+        let neighbour = |old: &Run<Cell>, at: i64| {
+            let is = old.is;
+            (old.first..=old.last).contains(&at).then_some(Run {
+                first: at,
+                last: at,
+                is,
+            })
+        };
+        let left = before.first().and_then(|old| neighbour(old, first - 1));
+        let right = before.last().and_then(|old| neighbour(old, last + 1));
+        let after: Vec<Run<Cell>> = [left, Some(run), right].into_iter().flatten().collect();
+        self.account(&before, &after);
+        self.needs_wakeup |= is.is_ready();
         self.runs.set(run);
     }
 
-    fn count_in(&mut self, run: &Run<Cell>) {
-        if let Some(lock) = run.is.lock() {
-            self.locks.hold(lock, run.len());
-        }
-        if let Cell::Available { due, .. } = run.is {
-            match due {
-                0 => {
-                    self.ready_from = self.ready_from.min(run.first);
-                    self.has_news = true;
-                }
-                due => self.delays.enter(due, run.first, run.len()),
+    /// Updates the locks, counters and index when consecutive runs are replaced by others.
+    fn account(&mut self, before: &[Run<Cell>], after: &[Run<Cell>]) {
+        self.snapshot_bytes += snapshot_bytes(after) - snapshot_bytes(before);
+        // Additions come first, because a lock is dropped as soon as it has no records.
+        for run in after {
+            self.count(run.is, run.len());
+            if let Some(lock) = run.is.lock() {
+                self.locks.hold(lock, run.len());
+            }
+            if let Cell::Available { due, .. } = run.is {
+                self.index.add(run.first, due);
             }
         }
-        if run.is.is_complete() {
-            self.complete += run.len();
+        for run in before {
+            self.count(run.is, -run.len());
+            if let Some(lock) = run.is.lock() {
+                self.locks.release(lock, run.len());
+            }
         }
     }
 
-    fn count_out(&mut self, run: &Run<Cell>) {
-        if let Some(lock) = run.is.lock() {
-            self.locks.let_go(lock, run.len());
-        }
-        if let Cell::Available { due, .. } = run.is {
-            self.delays.leave(due, run.len());
-        }
-        if run.is.is_complete() {
-            self.complete -= run.len();
+    fn count(&mut self, cell: Cell, records: i64) {
+        if matches!(cell, Cell::Available { due, .. } if due > DUE) {
+            self.delayed += records;
+        } else if cell.is_complete() {
+            self.complete += records;
         }
     }
 
-    /// Moves the start offset over all that is over.
+    /// Moves the start offset past the finished records at the front of the window.
     fn advance(&mut self) {
-        let is_over = |run: &Run<Cell>| matches!(run.is, Cell::Ended { end, .. } if end.is_whole());
-        while let Some(first) = self.runs.first_from(self.start()).filter(is_over) {
-            self.forget_below(first.last + 1);
-            self.has_news = true;
+        let is_over = |run: &Run<Cell>| matches!(run.is, Cell::Ended { end, .. } if end.is_final());
+        if let Some(last) = self.runs.from(self.start()).take_while(is_over).last() {
+            self.forget_below(last.last + 1);
+            self.needs_wakeup = true;
         }
     }
 
     fn forget_below(&mut self, start: i64) {
-        let gone: Vec<Run<Cell>> = self.runs.within(self.start(), start - 1).collect();
-        for run in &gone {
-            self.count_out(run);
-            if let Cell::Ended { end, .. } = run.is
-                && end.is_dead()
-            {
-                self.dead.add(run.first, run.last);
+        let before: Vec<Run<Cell>> = self.runs.within(self.start(), start).collect();
+        let after: Vec<Run<Cell>> = self.runs.within(start, start).collect();
+        self.account(&before, &after);
+        for run in before.iter().filter(|run| run.first < start) {
+            if matches!(run.is, Cell::Ended { end, .. } if end.is_dead()) {
+                self.dead.add(run.first, run.last.min(start - 1));
             }
         }
         self.runs.cut_below(start);
-        self.ready_from = self.ready_from.max(start);
         self.forget_changes_below(start);
     }
-}
-
-/// A record that was delivered so often and may be delivered again, at once or later.
-fn available(count: i16, rules: &DeliveryRules, now: Now) -> Cell {
-    let delay = match count > 0 {
-        true => rules.delays.after(count),
-        false => Duration::ZERO,
-    };
-    let due = match delay.is_zero() {
-        true => 0,
-        false => tick(tick_end(now.mono + delay)),
-    };
-    Cell::Available { count, due }
 }
