@@ -1,0 +1,58 @@
+//! The interface through which `kafka-storage` accesses a ZooKeeper-mode cluster. `node` implements it, because the
+//! tools do not depend on `node`.
+
+use std::sync::Arc;
+
+use milena_config::NodeConfig;
+use milena_config::zookeeper::ZooKeeperStart;
+use milena_metadata::Image;
+
+use crate::format::{FormatRequest, Formatted};
+use crate::takeover::{Options, TakenOver};
+
+/// Connects to the ZooKeeper in a properties file, or returns why it is unreachable.
+pub type FindOldCluster = fn(ZooKeeperStart) -> Result<Box<dyn OldCluster>, String>;
+
+/// A preview of the migration.
+pub struct Look {
+    pub found: TakenOver,
+    /// The ids and addresses of the old brokers that are running.
+    pub running: Vec<(String, String)>,
+}
+
+/// A cluster in ZooKeeper, accessed while the local node is stopped. An error is one sentence for the operator.
+pub trait OldCluster {
+    /// The migration options from the node's configuration.
+    fn options(&self, config: &NodeConfig) -> Options;
+
+    /// This node's controller port, and the port that it would use if all were free.
+    fn controller_port(&self) -> (u16, u16);
+
+    /// How many brokers are registered there, old ones or Milena's.
+    fn count_brokers(self: Box<Self>) -> Result<usize, String>;
+
+    /// Previews the migration without changing anything.
+    fn look(&mut self, request: &FormatRequest, options: &Options) -> Result<Look, String>;
+
+    /// Formats the directories of a node that starts without ZooKeeper.
+    fn format(
+        self: Box<Self>,
+        request: FormatRequest,
+        options: &Options,
+    ) -> Result<(Arc<TakenOver>, Formatted), String>;
+
+    /// Writes a stopped node's metadata to ZooKeeper. A killed node appears to run until its session expires; `say`
+    /// reports that wait.
+    fn tell_last(
+        &mut self,
+        request: &FormatRequest,
+        image: Option<&Image>,
+        say: &dyn Fn(&str),
+    ) -> Result<(), String>;
+
+    /// Records that a node was rolled back. Returns the ids of the brokers that have not been rolled back yet.
+    fn note_returned(self: Box<Self>, node: i32, is_last: bool) -> Result<Vec<i32>, String>;
+
+    /// Does what the node's first start would do, up to the point where it serves.
+    fn enter(self: Box<Self>) -> Result<(), String>;
+}
