@@ -1,4 +1,4 @@
-//! Consumer groups as an administrator sees them: their members, how far they have read, and changes of both.
+//! Admin requests for consumer groups: describes and alters their members and offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -106,7 +106,7 @@ fn capitalised(name: &str) -> String {
     first.into_iter().chain(letters).collect()
 }
 
-/// Calls the group's coordinator, looked up anew for each try.
+/// Calls the group's coordinator, which is looked up again for each attempt.
 pub async fn at_coordinator<T>(
     client: &mut Client,
     id: &str,
@@ -232,10 +232,7 @@ fn classic_member(
 ) -> Result<Member, Error> {
     let assigned = assigned(&member.member_assignment).map_err(|error| Error::Malformed {
         peer: "the coordinator".into(),
-        what: format!(
-            "an assignment of {} that can't be read: {error}",
-            member.member_id
-        ),
+        what: format!("a malformed assignment for {}: {error}", member.member_id),
     })?;
     Ok(Member {
         id: member.member_id.to_string(),

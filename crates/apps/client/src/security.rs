@@ -1,4 +1,4 @@
-//! How connections are secured: TLS around the socket, and who logs in. Read once, from the properties of a client.
+//! The TLS and SASL settings of connections, read once from the client's properties.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,7 +25,7 @@ use crate::{Error, now_millis};
 
 const PROTOCOL: &str = "security.protocol";
 const JAAS: &str = "sasl.jaas.config";
-/// Its section in a JAAS file for who connects.
+/// The client section of a JAAS file.
 const JAAS_SECTION: &str = "KafkaClient";
 
 /// The two directions of an open socket.
@@ -34,7 +34,7 @@ pub(crate) type Halves = (
     Box<dyn AsyncWrite + Send + Unpin>,
 );
 
-/// What `security.protocol` and the keys beside it ask for.
+/// The settings of `security.protocol` and its related keys.
 #[derive(Clone)]
 pub(crate) struct Security {
     protocol: SecurityProtocol,
@@ -43,7 +43,7 @@ pub(crate) struct Security {
     renewals: Option<Renewals>,
 }
 
-/// Passwords are in it.
+/// Hides the passwords.
 impl fmt::Debug for Security {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.protocol.name())
@@ -132,7 +132,7 @@ impl Security {
         )
     }
 
-    /// Waits for what a login needs.
+    /// Waits until the credentials are available.
     pub async fn ready(&self) -> Result<(), Error> {
         match &self.renewals {
             Some(renewals) => renewals.ready().await,
@@ -140,7 +140,7 @@ impl Security {
         }
     }
 
-    /// Where logins need tokens or tickets: who renews them.
+    /// The renewer, if authentication uses tokens or tickets.
     pub fn renewals(&self) -> Option<&Renewals> {
         self.renewals.as_ref()
     }
@@ -178,12 +178,12 @@ impl Security {
                 Some(why) => Unsecured::Refused(why),
                 None => Unsecured::Ended(error.to_string()),
             }),
-            Err(_) => Err(Unsecured::Ended("no answer to the TLS handshake".into())),
+            Err(_) => Err(Unsecured::Ended("no response to the TLS handshake".into())),
         }
     }
 }
 
-/// Whether a port speaks TLS, whoever it is.
+/// Whether a port uses TLS, regardless of its certificate.
 pub(crate) async fn speaks_tls(stream: TcpStream, host: &str, within: Duration) -> bool {
     let keys = |_: &str| None;
     let Ok(tls) = ClientTls::new(&keys, &|path| std::fs::read(path)) else {
@@ -200,12 +200,12 @@ pub(crate) async fn speaks_tls(stream: TcpStream, host: &str, within: Duration) 
     !matches!(secured, Err(Unsecured::Ended(_)))
 }
 
-/// Why there is no TLS over a connection.
+/// Why the TLS handshake failed.
 #[derive(Debug)]
 pub(crate) enum Unsecured {
     /// One end does not accept the other.
     Refused(String),
-    /// The connection ended, or what came was no TLS.
+    /// The connection was closed, or the peer does not use TLS.
     Ended(String),
 }
 
@@ -224,11 +224,12 @@ fn jaas_of_file(system: &SystemProperties) -> Result<Option<String>, String> {
 
 fn random() -> Result<[u8; 32], String> {
     let mut bytes = [0; 32];
-    getrandom::fill(&mut bytes).map_err(|error| format!("no randomness: {error}"))?;
+    getrandom::fill(&mut bytes)
+        .map_err(|error| format!("cannot generate random bytes: {error}"))?;
     Ok(bytes)
 }
 
-/// What TLS says about an error, with what to do. `None` where the connection itself failed, or the peer speaks no TLS.
+/// Describes a TLS error and its remedy. Returns `None` if the connection itself failed, or the peer does not use TLS.
 pub(crate) fn tls_cause(error: &io::Error) -> Option<String> {
     let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     Some(match error {
@@ -236,7 +237,7 @@ pub(crate) fn tls_cause(error: &io::Error) -> Option<String> {
         rustls::Error::AlertReceived(alert) => alert_cause(*alert),
         rustls::Error::InvalidMessage(_) => return None,
         rustls::Error::PeerIncompatible(_) => {
-            format!("{error}: see ssl.enabled.protocols and ssl.cipher.suites on both ends")
+            format!("{error}: check ssl.enabled.protocols and ssl.cipher.suites on both sides")
         }
         other => other.to_string(),
     })
@@ -245,7 +246,8 @@ pub(crate) fn tls_cause(error: &io::Error) -> Option<String> {
 fn certificate_cause(why: &CertificateError) -> String {
     match why {
         CertificateError::UnknownIssuer => {
-            "its certificate is signed by a CA that is not trusted here: name the right CA in ssl.truststore.location".into()
+            "its certificate is signed by a CA that is not trusted: add the CA to the truststore in \
+             ssl.truststore.location".into()
         }
         CertificateError::NotValidForNameContext {
             expected,
@@ -253,19 +255,20 @@ fn certificate_cause(why: &CertificateError) -> String {
         } => {
             let names: Vec<&str> = presented.iter().map(|name| bare(name)).collect();
             format!(
-                "its certificate is for {} and not for {}: connect by a name that the certificate has, or give the server one with this name",
+                "its certificate is for {} and not for {}: connect with a host name that is in the certificate, or \
+                 reissue the certificate with this name",
                 names.join(", "),
                 expected.to_str()
             )
         }
         CertificateError::NotValidForName => {
-            "its certificate is for another host: connect by a name that the certificate has".into()
+            "its certificate is for another host: connect with a host name that is in the certificate".into()
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "its certificate has ended: the server needs a new one".into()
+            "its certificate has expired: the server needs a new one".into()
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "its certificate does not count yet: compare the clocks of both machines".into()
+            "its certificate is not valid yet: compare the clocks of both machines".into()
         }
         CertificateError::Other(cause) => format!("its certificate is rejected: {cause}"),
         other => format!("its certificate is not accepted: {other}"),
@@ -283,17 +286,18 @@ fn bare(name: &str) -> &str {
 fn alert_cause(alert: AlertDescription) -> String {
     match alert {
         AlertDescription::CertificateRequired => {
-            "it wants a certificate of the client: set ssl.keystore.location".into()
+            "it requires a client certificate: set ssl.keystore.location".into()
         }
         AlertDescription::UnknownCA
         | AlertDescription::BadCertificate
         | AlertDescription::CertificateUnknown
         | AlertDescription::CertificateExpired
         | AlertDescription::AccessDenied => format!(
-            "it wants a certificate of the client that it trusts ({alert:?}): name one in ssl.keystore.location"
+            "it requires a client certificate that it trusts ({alert:?}): set one in ssl.keystore.location"
         ),
         AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion => format!(
-            "it refused the TLS handshake ({alert:?}): it may want a certificate (ssl.keystore.location) or another of ssl.enabled.protocols"
+            "it refused the TLS handshake ({alert:?}): it may require a client certificate (ssl.keystore.location) \
+             or a different TLS version (ssl.enabled.protocols)"
         ),
         other => format!("it refused the TLS handshake ({other:?})"),
     }
@@ -304,7 +308,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_of_another_host_is_told_with_both_names() {
+    fn a_host_name_mismatch_reports_both_names() {
         let why = CertificateError::NotValidForNameContext {
             expected: ClientTls::server_name("k1").expect("it is a name"),
             presented: vec!["DnsName(\"kafka\")".into(), "IpAddress(10.0.0.1)".into()],

@@ -34,7 +34,7 @@ pub async fn certificates(address: &Address, within: Duration) -> Result<Vec<Cer
     let ended = match timeout(within, shaking).await {
         Ok(Ok(_)) => None,
         Ok(Err(error)) => Some(error.to_string()),
-        Err(_) => Some("no answer".into()),
+        Err(_) => Some("no response".into()),
     };
     // A server that requires a client certificate ends the handshake, but only after it has sent its own.
     let shown = verifier
@@ -42,7 +42,7 @@ pub async fn certificates(address: &Address, within: Duration) -> Result<Vec<Cer
         .lock()
         .unwrap_or_else(PoisonError::into_inner);
     match (shown.is_empty(), ended) {
-        (true, why) => Err(format!("no TLS handshake: {}", why.unwrap_or_default())),
+        (true, why) => Err(format!("TLS handshake failed: {}", why.unwrap_or_default())),
         (false, _) => shown
             .iter()
             .map(|der| Ok(Certificate::read(der)?))

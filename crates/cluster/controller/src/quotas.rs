@@ -1,4 +1,4 @@
-//! AlterClientQuotas (KIP-546). The answer has each entity once.
+//! AlterClientQuotas (KIP-546). The response has each entity once.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -204,7 +204,7 @@ fn entry(entity: &QuotaEntity, result: &Result<(), Refusal>) -> response::EntryD
     }
 }
 
-/// The answer if the whole request is refused.
+/// The response if the whole request is rejected.
 pub(crate) fn refused(
     request: &AlterClientQuotasRequest,
     refusal: &Refusal,

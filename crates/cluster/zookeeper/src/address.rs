@@ -1,8 +1,8 @@
-//! `zookeeper.connect`: `host:port,host:port/chroot`. The one chroot at the end holds for all servers.
+//! `zookeeper.connect`: `host:port,host:port/chroot`. The chroot at the end applies to all servers.
 
 use std::fmt;
 
-/// Where a server listens that names no port.
+/// The default port.
 const PORT: u16 = 2181;
 
 /// The servers of one ZooKeeper, and the path under which everything is kept; empty for its root.
@@ -12,7 +12,7 @@ pub struct Address {
     pub chroot: String,
 }
 
-/// Why a text is no address.
+/// Why a connect string is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadAddress(pub String);
 
@@ -27,7 +27,9 @@ impl Address {
             .skip(1)
             .any(|part| matches!(part, "" | "." | ".."))
         {
-            return Err(BadAddress(format!("{chroot} is no path of ZooKeeper")));
+            return Err(BadAddress(format!(
+                "{chroot} is not a valid ZooKeeper path"
+            )));
         }
         let hosts = hosts
             .split(',')
@@ -35,7 +37,9 @@ impl Address {
             .filter(|host| !host.is_empty());
         let servers = hosts.map(server).collect::<Result<Vec<_>, _>>()?;
         if servers.is_empty() {
-            return Err(BadAddress("no server is named; expected host:port".into()));
+            return Err(BadAddress(
+                "no server is specified; expected host:port".into(),
+            ));
         }
         Ok(Address {
             servers,

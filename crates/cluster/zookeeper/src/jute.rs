@@ -1,10 +1,10 @@
-//! Jute, the form of ZooKeeper's messages: big-endian numbers; texts and bytes behind their length, where −1 stands for none.
+//! Jute, ZooKeeper's serialization format: big-endian numbers, and length-prefixed strings and bytes (−1 means null).
 
-/// What can't be read, and why.
+/// A decoding error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed(pub &'static str);
 
-/// Reads a message from its beginning. No length that it names reserves memory.
+/// Reads a message. Lengths in the message never cause an allocation.
 pub struct Reader<'a>(pub &'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -12,7 +12,7 @@ impl<'a> Reader<'a> {
         let (taken, rest) = self
             .0
             .split_at_checked(count)
-            .ok_or(Malformed("a message ends early"))?;
+            .ok_or(Malformed("a message is truncated"))?;
         self.0 = rest;
         Ok(taken)
     }
@@ -40,7 +40,7 @@ impl<'a> Reader<'a> {
 
     pub fn string(&mut self) -> Result<String, Malformed> {
         let bytes = self.buffer()?.unwrap_or_default();
-        String::from_utf8(bytes).map_err(|_| Malformed("a text is not UTF-8"))
+        String::from_utf8(bytes).map_err(|_| Malformed("a string is not valid UTF-8"))
     }
 
     pub fn strings(&mut self) -> Result<Vec<String>, Malformed> {
@@ -49,7 +49,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Writes a message; its length stands before it.
+/// Writes a length-prefixed message.
 pub struct Writer(Vec<u8>);
 
 impl Writer {
@@ -92,14 +92,14 @@ impl Writer {
     }
 }
 
-/// Takes a whole message from what has come; `None` where more has to come.
+/// Removes a complete message from the input. Returns `None` if more bytes are needed.
 pub fn next_frame(input: &mut Vec<u8>, bytes_max: usize) -> Result<Option<Vec<u8>>, Malformed> {
     let Some(length) = input.first_chunk() else {
         return Ok(None);
     };
     let length = usize::try_from(i32::from_be_bytes(*length));
     let length = length.ok().filter(|length| *length <= bytes_max);
-    let length = length.ok_or(Malformed("a message is larger than any of ZooKeeper's"))?;
+    let length = length.ok_or(Malformed("a message exceeds ZooKeeper's maximum size"))?;
     if input.len() < 4 + length {
         return Ok(None);
     }

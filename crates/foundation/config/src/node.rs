@@ -92,7 +92,7 @@ pub struct NodeConfig {
     pub(crate) system_properties: SystemProperties,
 }
 
-/// Keys alone: values may be passwords.
+/// Prints only the keys, because values may be passwords.
 impl std::fmt::Debug for NodeConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_set().entries(self.originals.keys()).finish()
@@ -226,7 +226,7 @@ impl NodeConfig {
                 let all = SecurityProtocol::ALL.map(SecurityProtocol::name).join(", ");
                 self.problem(
                     KEY,
-                    format!("no security protocol {protocol}; there are {all}"),
+                    format!("unknown security protocol {protocol}; valid values are {all}"),
                 )
             })?;
             if map.insert(name.trim().to_uppercase(), protocol).is_some() {
@@ -309,7 +309,7 @@ impl NodeConfig {
         &self.originals
     }
 
-    /// Adds what `KAFKA_OPTS` says to the properties file.
+    /// Adds the system properties from `KAFKA_OPTS`.
     #[must_use]
     pub fn with_system_properties(mut self, system_properties: SystemProperties) -> NodeConfig {
         self.system_properties = system_properties;
@@ -376,8 +376,8 @@ impl NodeConfig {
             .collect()
     }
 
-    /// Whether clients may be told the address at which they arrive. Only a node that is a cluster by itself can do that, since others would have to
-    /// know it; and only without TLS, since certificates count for names.
+    /// Whether the node may advertise the address that a client connected to. This requires a single-node cluster,
+    /// since other nodes would have to know the address, and no TLS, since certificates are issued for host names.
     pub(crate) fn tells_arrival(&self, endpoint: &Endpoint) -> bool {
         let is_alone = self.is_broker()
             && self.is_controller()
@@ -501,10 +501,10 @@ fn bad_value(key: &Key, text: &str) -> Problem {
     }
 }
 
-/// What does the work of a Java class.
+/// The alternative to suggest for each Java class key.
 const INSTEAD: &[(&str, &str)] = &[(
     "client.quota.callback.class",
-    "leave it out, and set quotas by kafka-configs for users, client ids and their defaults",
+    "remove it, and use kafka-configs to set quotas for users, client ids and their defaults",
 )];
 
 /// Refuses keys without support, unless they are set to their default.
@@ -525,11 +525,11 @@ fn check_support(
         if key.support == Support::NotYet && !is_default(key, values[at].as_ref()) {
             let message = match key.default_text() {
                 Some(default) => {
-                    format!("not built yet: only the default, {default:?}, is possible")
+                    format!("not supported yet: only the default, {default:?}, is allowed")
                 }
                 None => match INSTEAD.iter().find(|(name, _)| *name == key.name) {
-                    Some((_, instead)) => format!("Java classes do not run here: {instead}"),
-                    None => "not built yet: leave it out".into(),
+                    Some((_, instead)) => format!("Java classes cannot be loaded: {instead}"),
+                    None => "not supported yet: remove it".into(),
                 },
             };
             problems.push(Problem {
@@ -538,7 +538,7 @@ fn check_support(
                 message,
             });
         } else if key.update == Update::DynamicOnly {
-            let message = "only a dynamic config, not one of a properties file".into();
+            let message = "can only be set dynamically, not in a properties file".into();
             problems.push(Problem {
                 key: key.name.into(),
                 value: Some(value),
@@ -563,7 +563,7 @@ fn is_of_listener(name: &str) -> bool {
     listener_base(name).is_some_and(|base| table().get(base).is_some())
 }
 
-/// Unknown keys. Those of config providers are known to them.
+/// Warns about unknown keys, except those of config providers.
 fn unknown_keys(originals: &BTreeMap<String, String>) -> Vec<Warning> {
     let is_known = |name: &str| {
         table().get(name).is_some() || is_of_listener(name) || name.starts_with("config.providers.")

@@ -1,6 +1,6 @@
-//! Configuration keys of ours for groups and topics. Apache Kafka's controllers refuse every change of a group or topic that has a key which
-//! they don't know, so these keys are stored among those of all brokers, as `KEY:GROUP` and `KEY:TOPIC-ID`. A topic's id is not used again,
-//! unlike its name: a new topic starts without the keys of the old one.
+//! Milena-specific configuration keys for groups and topics. Apache Kafka's controllers reject any change to a group or
+//! topic that has an unknown key, so these keys are stored in the cluster-wide broker config, as `KEY:GROUP` and
+//! `KEY:TOPIC-ID`. Unlike its name, a topic's id is never reused, so a recreated topic does not inherit the keys.
 
 use crate::key::Type;
 use crate::value::Invalid;
@@ -20,7 +20,7 @@ enum Takes {
     Switch,
 }
 
-/// A key, with its default and what it is for.
+/// A key with its default and documentation.
 #[derive(Debug)]
 pub struct OwnKey {
     pub name: &'static str,
@@ -34,7 +34,7 @@ pub(crate) const DELAY: &str = "share.release.delay.ms";
 pub(crate) const MULTIPLIER: &str = "share.release.delay.multiplier";
 pub(crate) const DELAY_MAX: &str = "share.release.delay.max.ms";
 pub(crate) const NOT_BEFORE_MAX: &str = "share.not.before.max.ms";
-/// Whether a topic gives up its oldest segments where the disk is full.
+/// Whether a topic's oldest segments are deleted when the disk is full.
 pub const RETENTION_ON_FULL: &str = "retention.on.full";
 
 static KEYS: [OwnKey; 5] = [
@@ -43,58 +43,58 @@ static KEYS: [OwnKey; 5] = [
         owner: Owner::Group,
         takes: Takes::Millis,
         default: "0",
-        documentation: "How long a released record is held back before it is delivered again; 0: not at all.",
+        documentation: "The delay before a released record is redelivered; 0 disables the delay.",
     },
     OwnKey {
         name: MULTIPLIER,
         owner: Owner::Group,
         takes: Takes::Factor,
         default: "1",
-        documentation: "By how much each further delivery makes that longer.",
+        documentation: "The factor by which the delay grows with each further delivery.",
     },
     OwnKey {
         name: DELAY_MAX,
         owner: Owner::Group,
         takes: Takes::Millis,
         default: "3600000",
-        documentation: "The longest that a released record is held back.",
+        documentation: "The maximum delay before a released record is redelivered.",
     },
     OwnKey {
         name: NOT_BEFORE_MAX,
         owner: Owner::Group,
         takes: Takes::Millis,
         default: "0",
-        documentation: "How long a record may ask to be held back by its header not-before; 0: the header means nothing.",
+        documentation: "The maximum delay that a record can request with its not-before header; 0 ignores the header.",
     },
     OwnKey {
         name: RETENTION_ON_FULL,
         owner: Owner::Topic,
         takes: Takes::Switch,
         default: "false",
-        documentation: "Whether the oldest segments are dropped where the disk is full; otherwise records are refused then.",
+        documentation: "Whether the oldest segments are deleted when the disk is full. Otherwise, writes are rejected.",
     },
 ];
 
 impl OwnKey {
-    /// The key of this name that groups, or topics, have beside Kafka's.
+    /// Looks up a Milena-specific group or topic key by name.
     pub fn of(owner: Owner, name: &str) -> Option<&'static OwnKey> {
         let mut keys = OwnKey::all(owner);
         keys.find(|key| key.name == name)
     }
 
-    /// All keys that groups, or topics, have beside Kafka's.
+    /// All Milena-specific keys of groups or of topics.
     pub fn all(owner: Owner) -> impl Iterator<Item = &'static OwnKey> {
         KEYS.iter().filter(move |key| key.owner == owner)
     }
 
-    /// The key of a name among those of all brokers, and the group or the id of the topic.
+    /// Splits a stored name into the key and the group or topic id.
     pub fn parse_stored(stored: &str) -> Option<(&'static OwnKey, &str)> {
         let (name, of) = stored.split_once(':')?;
         let key = KEYS.iter().find(|key| key.name == name)?;
         Some((key, of))
     }
 
-    /// The name among the keys of all brokers, for a group or the id of a topic.
+    /// The name under which the key is stored for a group or topic id.
     pub fn stored(&self, of: &str) -> String {
         format!("{}:{of}", self.name)
     }
@@ -108,18 +108,18 @@ impl OwnKey {
     }
 
     /// # Errors
-    /// Where the key can't have the value.
+    /// If the value is invalid for this key.
     pub fn check(&self, value: &str) -> Result<(), Invalid> {
         let (fits, wanted) = match self.takes {
             Takes::Millis => (
                 millis(value).is_some(),
-                "it is a number of milliseconds, and not negative",
+                "must be a non-negative number of milliseconds",
             ),
             Takes::Factor => (
                 number(value).is_some_and(|factor| (1.0..=1000.0).contains(&factor)),
-                "it is a number from 1 to 1000",
+                "must be a number from 1 to 1000",
             ),
-            Takes::Switch => (switch(value).is_some(), "it is true or false"),
+            Takes::Switch => (switch(value).is_some(), "must be true or false"),
         };
         match fits {
             true => Ok(()),
@@ -141,7 +141,7 @@ pub(crate) fn number(value: &str) -> Option<f64> {
     number.is_finite().then_some(number)
 }
 
-/// The value of a key that is on or off, as Kafka reads those.
+/// Parses a boolean as Kafka does.
 pub fn switch(value: &str) -> Option<bool> {
     let value = value.trim().to_ascii_lowercase();
     value.parse().ok()
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_do_not_fit_are_refused() {
+    fn invalid_values_are_rejected() {
         for (name, wrong) in [
             (DELAY, "-1"),
             (DELAY, "1s"),

@@ -1,32 +1,30 @@
-//! Java reporters of metrics. No Java class runs here, so a properties file that names some is taken, and the log says what does
-//! their work.
+//! Java metrics reporters. They cannot be loaded, so they are accepted with a warning that suggests an alternative.
 
 use crate::node::{NodeConfig, Warning};
 
 const KEYS: [&str; 2] = ["metric.reporters", "kafka.metrics.reporters"];
 
-/// What does the work of a reporter whose class has this in its name. The first one counts.
+/// The alternative for a reporter whose class name contains this text. The first match applies.
 const INSTEAD: &[(&str, &str)] = &[
     (
         "CruiseControl",
-        "nothing fills Cruise Control's topic yet; metrics.listener has the numbers for Prometheus",
+        "Cruise Control's metrics topic is not supported yet; metrics.listener serves metrics for Prometheus",
     ),
     (
         "ConfluentMetricsReporter",
-        "nothing feeds Confluent's Control Center; metrics.listener has the numbers for Prometheus",
+        "Confluent Control Center is not supported; metrics.listener serves metrics for Prometheus",
     ),
     (
         "OpenTelemetry",
-        "OTEL_EXPORTER_OTLP_ENDPOINT names a collector that gets the numbers",
+        "set OTEL_EXPORTER_OTLP_ENDPOINT to export metrics to a collector",
     ),
-    ("Prometheus", "metrics.listener has the numbers"),
-    ("Strimzi", "metrics.listener has the numbers"),
+    ("Prometheus", "metrics.listener serves the metrics"),
+    ("Strimzi", "metrics.listener serves the metrics"),
 ];
 
-const OTHERWISE: &str = "metrics.listener has the numbers for Prometheus, and \
-                         OTEL_EXPORTER_OTLP_ENDPOINT names a collector that gets them";
+const OTHERWISE: &str = "metrics.listener serves metrics for Prometheus, and OTEL_EXPORTER_OTLP_ENDPOINT exports them to a collector";
 
-/// One for each reporter except Kafka's own, which stands for JMX and is the default.
+/// One warning for each reporter, except Kafka's default JMX reporter.
 pub(crate) fn warnings(config: &NodeConfig) -> Vec<Warning> {
     let named = KEYS.iter().flat_map(|key| {
         let classes = config.list(key).iter();
@@ -36,7 +34,9 @@ pub(crate) fn warnings(config: &NodeConfig) -> Vec<Warning> {
     let warning = |(key, class): (&&str, &String)| {
         let known = INSTEAD.iter().find(|(part, _)| class.contains(part));
         let instead = known.map_or(OTHERWISE, |(_, instead)| instead);
-        Warning(format!("{key}={class}: no Java class runs here; {instead}"))
+        Warning(format!(
+            "{key}={class}: Java classes cannot be loaded; {instead}"
+        ))
     };
     others.map(warning).collect()
 }
@@ -47,7 +47,7 @@ mod tests {
     use crate::Properties;
 
     #[test]
-    fn a_java_reporter_brings_a_line_and_no_refusal() {
+    fn a_java_reporter_causes_a_warning_not_an_error() {
         let text = "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://:0,CONTROLLER://:0\n\
                     controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers=localhost:1\n\
                     metric.reporters=org.apache.kafka.common.metrics.JmxReporter,\
@@ -57,7 +57,7 @@ mod tests {
         let (_, warnings) = NodeConfig::from_properties(&properties).unwrap();
         let said: Vec<String> = warnings.into_iter().map(|warning| warning.0).collect();
         assert_eq!(said.len(), 2, "{said:?}");
-        assert!(said[0].contains("nothing fills Cruise Control's topic yet"));
+        assert!(said[0].contains("Cruise Control's metrics topic is not supported yet"));
         assert!(said[1].contains("OTEL_EXPORTER_OTLP_ENDPOINT"));
     }
 }

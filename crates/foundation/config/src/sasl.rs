@@ -1,4 +1,4 @@
-//! Rules between the keys of SASL. What stands in a JAAS line is not looked at here: that is the login's business.
+//! Rules between the SASL keys. JAAS configurations are validated by the authentication code, not here.
 
 use crate::java::split_list;
 use crate::node::{NodeConfig, Problem, Warning};
@@ -6,21 +6,23 @@ use crate::node::{NodeConfig, Problem, Warning};
 const INTER_BROKER: &str = "sasl.mechanism.inter.broker.protocol";
 const CONTROLLER: &str = "sasl.mechanism.controller.protocol";
 
-/// Java classes that would take part in a login, and what does their work here.
+/// The keys of Java authentication classes, each with the alternative to suggest.
 const CLASSES: [(&str, &str); 5] = [
     (
         "principal.builder.class",
-        "a principal is the name that logged in, or the certificate's by ssl.principal.mapping.rules",
+        "the principal is the authenticated username, or the certificate's subject mapped by \
+         ssl.principal.mapping.rules",
     ),
     (
         "sasl.client.callback.handler.class",
-        "name and password stand in the listener's sasl.jaas.config",
+        "set the username and password in the listener's sasl.jaas.config",
     ),
     (
         "sasl.login.callback.handler.class",
-        "Kafka's OAuthBearerLoginCallbackHandler fetches tokens, as listener.name.NAME.oauthbearer.sasl.login.callback.handler.class",
+        "to fetch tokens, set listener.name.NAME.oauthbearer.sasl.login.callback.handler.class to Kafka's \
+         OAuthBearerLoginCallbackHandler",
     ),
-    ("sasl.login.class", "leave it out"),
+    ("sasl.login.class", "remove it"),
     (
         "sasl.server.callback.handler.class",
         "set it for one mechanism, as listener.name.NAME.oauthbearer.sasl.server.callback.handler.class",
@@ -28,7 +30,7 @@ const CLASSES: [(&str, &str); 5] = [
 ];
 
 const KAFKAS_PACKAGE: &str = "org.apache.kafka.common.security.";
-/// What Kafka takes where no class is set.
+/// The classes that Kafka uses by default.
 const DEFAULT_CLASSES: [&str; 11] = [
     "authenticator.DefaultLogin",
     "authenticator.SaslClientCallbackHandler",
@@ -43,14 +45,14 @@ const DEFAULT_CLASSES: [&str; 11] = [
     "scram.internals.ScramServerCallbackHandler",
 ];
 
-/// Whether a class for logins does what is done without one.
+/// Whether setting this class is equivalent to the default.
 pub fn is_default_login_class(class: &str) -> bool {
     let name = class.trim().strip_prefix(KAFKAS_PACKAGE);
     class.trim().is_empty() || name.is_some_and(|name| DEFAULT_CLASSES.contains(&name))
 }
 
-/// The keys that set a class of others for one of this node's listeners. The handler that checks a mechanism's logins is left to
-/// that mechanism, which knows what to use instead.
+/// The keys that set a custom class for one of this node's listeners. A mechanism's server callback handler is
+/// validated by that mechanism, which can suggest an alternative.
 fn foreign_at_listeners<'a>(config: &'a NodeConfig, key: &str) -> Vec<&'a str> {
     let is_at_listener = |full: &str| {
         config.listeners().iter().any(|listener| {
@@ -83,20 +85,20 @@ pub(crate) fn check(config: &NodeConfig, warnings: &mut Vec<Warning>, problems: 
             .into_iter()
             .chain(foreign_at_listeners(config, key))
         {
-            let message = format!("a Java class can't be loaded here; {instead}");
+            let message = format!("Java classes cannot be loaded; {instead}");
             problems.push(config.problem(key, message));
         }
     }
     if config.is_set("sasl.jaas.config") {
         let key = "listener.name.NAME.MECHANISM.sasl.jaas.config";
         warnings.push(Warning(format!(
-            "sasl.jaas.config is ignored by a server, as by Apache Kafka: set {key} for each listener"
+            "servers ignore sasl.jaas.config, as in Apache Kafka: set {key} for each listener"
         )));
     }
     problems.extend(between_nodes(config));
 }
 
-/// The mechanism by which nodes log in to one another has to be one that they take.
+/// Checks that the mechanism used between nodes is enabled on their listener.
 fn between_nodes(config: &NodeConfig) -> Vec<Problem> {
     let mut problems = Vec::new();
     let brokers = config.inter_broker_listener();
@@ -120,8 +122,8 @@ fn between_nodes(config: &NodeConfig) -> Vec<Problem> {
             problems.push(config.problem(key, message));
         }
         if key == CONTROLLER && mechanism.starts_with("SCRAM-") && config.voters().len() > 1 {
-            let message = "controllers can't log in to one another by SCRAM: its users stand in the log that needs \
-                           their quorum; use PLAIN here";
+            let message = "controllers cannot authenticate to each other with SCRAM, because its credentials are stored in the \
+             metadata log, which needs their quorum; use PLAIN";
             problems.push(config.problem(key, message.into()));
         }
     }
@@ -129,7 +131,7 @@ fn between_nodes(config: &NodeConfig) -> Vec<Problem> {
 }
 
 impl NodeConfig {
-    /// Whether clients of this listener log in by SASL.
+    /// Whether this listener uses SASL authentication.
     pub fn takes_logins(&self, listener: &str) -> bool {
         let protocol = self.security_protocols().get(listener);
         protocol.is_some_and(|protocol| protocol.has_sasl())

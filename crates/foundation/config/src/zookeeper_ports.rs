@@ -1,11 +1,11 @@
-//! Where the controller of a node listens whose properties file knows of no controllers' listener.
+//! Chooses the controller port of a node whose properties file has no controller listener.
 
 use std::collections::BTreeSet;
 
 use crate::properties::Properties;
 use crate::zookeeper::ZooKeeperStart;
 
-/// So many ports may be in others' hands.
+/// The maximum number of ports to try.
 const TRIES_MAX: usize = 100;
 
 /// The distance between a broker's port and its controller's. Brokers that are added to a machine later usually count
@@ -25,8 +25,8 @@ fn far_from(port: u16) -> u16 {
 }
 
 impl ZooKeeperStart {
-    /// Keeps the ports of another broker in mind whose properties file lies beside this one: it runs on the same machine. A file that is
-    /// no such broker's is passed over.
+    /// Records the ports of another broker on this machine, whose properties file is in the same directory. Other files
+    /// are ignored.
     pub fn share_machine_with(&mut self, file: &Properties) {
         let Ok(Some((other, _))) = ZooKeeperStart::read(file) else {
             return;
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn brokers_of_one_machine_leave_each_other_their_ports() {
+    fn brokers_on_one_machine_choose_different_ports() {
         let files = [9092, 9093, 9094].map(|port| {
             format!("zookeeper.connect=z broker.id={port} listeners=PLAINTEXT://:{port}")
         });

@@ -1,4 +1,4 @@
-//! One connection: its handshake, its requests, and who is refused before any page sees a request.
+//! Serves one connection: the TLS handshake, its requests, and the checks before a request reaches a page.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -23,9 +23,9 @@ use crate::patience::Patient;
 use crate::slots::Slot;
 use crate::{CurrentTls, Options, Request, Response, Site, hosts};
 
-/// For a handshake, for the head of a request, and between two requests.
+/// The timeout for the handshake, for request headers, and between requests.
 const HEAD_MAX: Duration = Duration::from_secs(20);
-/// A client that takes nothing for so long has gone.
+/// A client that reads nothing for this long is disconnected.
 const STALL_MAX: Duration = Duration::from_secs(30);
 const HEAD_BYTES_MAX: usize = 32 * 1024;
 const HEADERS_MAX: usize = 64;
@@ -46,7 +46,7 @@ pub async fn serve(stream: TcpStream, peer: IpAddr, slot: &Rc<Slot>, served: &Se
         return requests(stream, peer, Way::Plain, slot, served).await;
     };
     let mut first = [0];
-    // A client that goes or says nothing is no news.
+    // A client that disconnects or sends nothing is not worth logging.
     let Ok(Ok(1..)) = timeout(HEAD_MAX, stream.peek(&mut first)).await else {
         return;
     };
@@ -68,12 +68,12 @@ async fn shake_hands(
     begun.into_stream(config).await.ok()
 }
 
-/// How requests come.
+/// The transport of a connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Way {
     Plain,
     Tls,
-    /// Without TLS where TLS is wanted: a browser is sent there.
+    /// Plain HTTP on a TLS listener: the client is redirected to HTTPS.
     ToTls,
 }
 
@@ -121,7 +121,7 @@ async fn requests(
     let _ = connection.await;
 }
 
-/// The answer to a request that no page sees.
+/// The response for a request that is rejected before it reaches a page.
 fn refuse(request: &hyper::Request<Incoming>, way: Way, options: &Options) -> Option<Response> {
     let uri = request.uri();
     let header = request.headers().get(HOST);
@@ -130,16 +130,15 @@ fn refuse(request: &hyper::Request<Incoming>, way: Way, options: &Options) -> Op
         (None, Some(header)) => header.to_str().unwrap_or_default(),
         // Browsers always send one.
         (None, None) if way != Way::ToTls => return None,
-        (None, None) => return Some(Response::text(400, "This port wants https://.")),
+        (None, None) => return Some(Response::text(400, "This port requires https://.")),
     };
     if (options.checks_host)(uri.path()) && !hosts::is_known(host, &options.hosts) {
-        let why =
-            "This name is not known here as one of this machine's. Its address or localhost works.";
+        let why = "This host name is not allowed. Use the machine's IP address or localhost.";
         return Some(Response::text(421, why));
     }
     let page = uri.path_and_query().map_or("/", |page| page.as_str());
     (way == Way::ToTls).then(|| {
-        let moved = Response::text(308, "This port wants https://.");
+        let moved = Response::text(308, "This port requires https://.");
         moved.with("location", &format!("https://{host}{page}"))
     })
 }

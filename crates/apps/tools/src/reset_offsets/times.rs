@@ -1,10 +1,10 @@
-//! Times as the reset flags take them: `2020-01-31T12:00:00.000`, and ISO 8601 durations.
+//! Parses the times of the reset flags: `2020-01-31T12:00:00.000`, and ISO 8601 durations.
 
 use milena_base::UtcTime;
 use regex_lite::Regex;
 
-/// Milliseconds since 1970 of `YYYY-MM-DDThh:mm:ss.sss`, in UTC or with a zone (`Z`, `+hh`, `+hh:mm`) behind it.
-/// The error is what Kafka's tool says.
+/// Parses `YYYY-MM-DDThh:mm:ss.sss`, in UTC or with a zone suffix (`Z`, `+hh`, `+hh:mm`), to milliseconds since the
+/// epoch. Error messages match Kafka's.
 pub fn datetime(text: &str) -> Result<i64, String> {
     let Some((_, time)) = text.split_once('T') else {
         return Err(
@@ -35,7 +35,7 @@ fn parsed(text: &str) -> Option<i64> {
     Some(UtcTime::midnight(year, month, day)?.0 + of_day - offset_ms)
 }
 
-/// Milliseconds of an ISO 8601 duration. The error is what Kafka's tool says.
+/// Parses an ISO 8601 duration to milliseconds. Error messages match Kafka's.
 pub fn duration(text: &str) -> Result<i64, String> {
     milena_client::duration_ms(text).ok_or_else(|| "Text cannot be parsed to a Duration".into())
 }

@@ -1,4 +1,4 @@
-//! Configurations of topics and the dynamic ones of brokers, with the keys of today.
+//! Converts topic configs and dynamic broker configs to the current keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use milena_zookeeper::nodes::{BROKER_CONFIGS, DEFAULT, TOPIC_CONFIGS, config_val
 use super::tree::{OldNode, OldTree, not_understood};
 use super::{Findings, Options, password};
 
-/// Keys that are two today.
+/// Keys that have since been split in two.
 const RENAMED: [(&str, [&str; 2]); 2] = [
     (
         "message.timestamp.difference.max.ms",
@@ -34,7 +34,7 @@ const LISTENERS: [&str; 3] = [
     "listeners",
 ];
 
-/// The `config` part of a node; nothing where it is empty.
+/// The `config` field of a znode; empty if the znode is empty.
 pub(super) fn values(path: &str, node: &OldNode) -> Result<BTreeMap<String, String>, String> {
     match node.data.is_empty() {
         true => Ok(BTreeMap::new()),
@@ -42,7 +42,7 @@ pub(super) fn values(path: &str, node: &OldNode) -> Result<BTreeMap<String, Stri
     }
 }
 
-/// The key of today by which a topic's or a broker's value is taken over. The others are left out.
+/// The current key for a topic or broker config. Configs without one are not migrated.
 pub fn key_of_today(scope: Scope, key: &str) -> Option<&'static Key> {
     match scope {
         Scope::Broker => {
@@ -80,7 +80,7 @@ pub(super) fn take_topics(
     found: &mut Findings,
 ) {
     for (name, node) in tree.below(TOPIC_CONFIGS) {
-        // A deleted topic may have left its own.
+        // A deleted topic may have left its configs behind.
         if !topics.contains(name) {
             continue;
         }
@@ -89,14 +89,19 @@ pub(super) fn take_topics(
         for (key, value) in today(found.or_stop(values).unwrap_or_default()) {
             if key == "remote.storage.enable" && value == "true" && !options.takes_remote_storage {
                 found.stops.push(format!(
-                    "topic {name} has records in remote storage, which can't be read here: bring them back to the brokers first"
+                    "topic {name} has records in remote storage, which is not supported: move them back to the \
+                     brokers first"
                 ));
             }
             let known = key_of_today(Scope::Topic, &key);
             match known.map(|known| known.parse(&value)) {
                 None => found.leave_out(&key, "topic", name),
                 Some(Err(_)) => {
-                    found.leave_out(&format!("{key}={value}, not allowed today,"), "topic", name);
+                    found.leave_out(
+                        &format!("{key}={value}, which is no longer valid,"),
+                        "topic",
+                        name,
+                    );
                 }
                 Some(Ok(_)) => {
                     let record = record(ConfigResource::TOPIC, name, key, value);
@@ -142,7 +147,7 @@ fn broker_value(
     if known.parse(&value).is_err() {
         let name = path.rsplit('/').next().unwrap_or_default();
         found.leave_out(
-            &format!("{key}={value}, not allowed today,"),
+            &format!("{key}={value}, which is no longer valid,"),
             "broker",
             name,
         );

@@ -1,7 +1,9 @@
-//! What becomes of a cluster that kept its metadata in a ZooKeeper: its tree is read once and turned into records, with which the
-//! first controller begins. Nothing but the tree and the options decides them, so every node and every try comes to the same ones.
+//! Migrates the metadata of a ZooKeeper-mode cluster: the tree is read once and converted to the records that bootstrap
+//! the first controller. The records depend only on the tree and the options, so every node and every attempt produces
+//! the same ones.
 //!
-//! Start at [`OldTree::read`] and [`metadata`]. What can't be taken over is named, and what may not be lost stops it all.
+//! Start at [`OldTree::read`] and [`metadata`]. Data that cannot be migrated is reported, and aborts the migration if
+//! it must not be lost.
 
 mod clients;
 mod configs;
@@ -27,7 +29,7 @@ use serde_json::Value;
 pub use configs::key_of_today;
 pub use tree::{OldNode, OldTree, Unread};
 
-/// What the old brokers' properties file says.
+/// The options from the old brokers' properties file.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// `password.encoder.secret` and the one before it.
@@ -36,13 +38,13 @@ pub struct Options {
     pub has_token_key: bool,
     /// `delete.topic.enable`.
     pub deletes_topics: bool,
-    /// Whether tiered storage can go on.
+    /// Whether tiered storage is supported.
     pub takes_remote_storage: bool,
     pub now: Timestamp,
 }
 
 impl Options {
-    /// Those of a node's configuration; `password_secrets` stand in none of today's.
+    /// The options from a node's configuration. `password_secrets` is separate because KRaft has no such keys.
     pub fn new(config: &NodeConfig, password_secrets: Vec<Secret>, now: Timestamp) -> Options {
         Options {
             password_secrets,
@@ -54,7 +56,7 @@ impl Options {
     }
 }
 
-/// A cluster as records. Some hold secrets: only their numbers are shown.
+/// A cluster's metadata as records. Some contain secrets, so only their counts are printed.
 pub struct TakenOver {
     pub cluster_id: String,
     pub records: Vec<MetadataRecord>,
@@ -69,11 +71,11 @@ impl fmt::Debug for TakenOver {
     }
 }
 
-/// What is of no use any more: kinds of resources and their names by what was left out.
+/// Obsolete data that is not migrated: resource types and names, by the omitted item.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeftOut(BTreeMap<(String, &'static str), BTreeSet<String>>);
 
-/// What the parts of the tree come to.
+/// The accumulated result of converting the tree.
 #[derive(Default)]
 struct Findings {
     records: Vec<MetadataRecord>,
@@ -92,16 +94,16 @@ impl Findings {
     }
 }
 
-/// Turns an old cluster's tree into the records that a new cluster begins with, behind its features.
+/// Converts an old cluster's tree to the bootstrap records that follow the feature levels.
 ///
 /// # Errors
-/// Everything that would be lost or wrong, and what to do about it.
+/// Everything that would be lost or wrong, each with its remedy.
 pub fn metadata(tree: &OldTree, options: &Options) -> Result<TakenOver, Vec<String>> {
     let mut found = Findings::default();
     let id = tree.0.get(CLUSTER_ID);
     let id = id.and_then(|node| nodes::read_cluster_id(&node.data));
     let Some(cluster_id) = id else {
-        return Err(vec![format!("there is no cluster's id in {CLUSTER_ID}")]);
+        return Err(vec![format!("there is no cluster id in {CLUSTER_ID}")]);
     };
     let topics = topics::take(tree, &cluster_id, options, &mut found);
     configs::take_topics(tree, &topics, options, &mut found);
@@ -128,14 +130,14 @@ pub fn metadata(tree: &OldTree, options: &Options) -> Result<TakenOver, Vec<Stri
     }
 }
 
-/// The levels of all features but `metadata.version`. At 0 the old brokers can read what is written. And eligible leader replicas
-/// would take the first start of each broker for an unclean one, which leaves no partition a leader.
+/// The levels of all features except `metadata.version`. At level 0, the old brokers can read all data. Eligible leader
+/// replicas would also treat each broker's first start as unclean, leaving all partitions without a leader.
 pub fn features() -> Vec<(String, i16)> {
     let others = FEATURES.iter().filter(|f| f.name != KRAFT_VERSION);
     others.map(|f| (f.name.to_owned(), 0)).collect()
 }
 
-/// The first id behind all blocks that brokers were given.
+/// The first producer id after all allocated blocks.
 fn producer_ids(tree: &OldTree) -> Result<Option<ProducerIdsRecord>, String> {
     let value = tree.json(PRODUCER_IDS)?;
     if value.is_null() {
@@ -182,7 +184,7 @@ impl TakenOver {
     /// `42 topics, 57 configs, 12 ACLs, 3 users, 5 quotas`.
     pub fn counts(&self) -> String {
         use MetadataRecord as R;
-        // One config says that all this was done.
+        // One config is the migration marker.
         let configs = self.count(|record| matches!(record, R::Config(_))) - 1;
         let counts = [
             (self.count(|record| matches!(record, R::Topic(_))), "topic"),

@@ -1,5 +1,5 @@
-//! The way back: what the tree has to say of users, quotas, rights, delegation tokens and producer ids when old brokers read it again.
-//! Topics and configurations are shown there all the time.
+//! Rollback: the znodes for users, quotas, ACLs, delegation tokens and producer ids that the old brokers need. Topics
+//! and configurations are mirrored to ZooKeeper continuously.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +15,10 @@ use milena_zookeeper::nodes::{
 };
 use serde_json::{Value, json};
 
-/// A broker takes so many producer ids at once.
+/// The size of a producer id block.
 const PRODUCER_IDS_BLOCK: i64 = 1000;
 
-/// Below them nothing stays that [`nodes_of`] does not name.
+/// Below these paths, every znode that [`nodes_of`] does not return is deleted.
 pub const FOLDERS: [&str; 6] = [
     USERS,
     CLIENTS,
@@ -77,7 +77,7 @@ pub fn nodes_of(image: &Image) -> BTreeMap<String, Vec<u8>> {
     found
 }
 
-/// Without the token itself: brokers make it of the id by `delegation.token.master.key`.
+/// Omits the HMAC, which brokers derive from the id and `delegation.token.master.key`.
 fn token_node(token: &DelegationTokenRecord) -> Value {
     let renewers = token.renewers.iter().map(|name| percent::encode(name));
     let mut node = json!({
@@ -89,7 +89,7 @@ fn token_node(token: &DelegationTokenRecord) -> Value {
         "expiryTimestamp": token.expiration_timestamp,
         "tokenId": token.token_id.as_str(),
     });
-    // Since Kafka 3.3 somebody else may have asked for it. Older brokers read no such node.
+    // Since Kafka 3.3, the requester may differ from the owner. Older brokers cannot read such a znode.
     if token.requester != token.owner {
         node["version"] = 3.into();
         node["tokenRequester"] = percent::encode(&token.requester).into();
