@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use milena_auth::jaas::JaasFile;
 use milena_base::{Prng, Uuid};
-use milena_config::zookeeper::ZooKeeperStart;
 use milena_config::{NodeConfig, Properties};
 use milena_console::{Console, Own};
 use milena_disk::{Disk, OsDisk};
@@ -15,6 +14,7 @@ use milena_node::zookeeper::Standing;
 use milena_node::{Clock, Ready};
 use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
 use milena_tools::settings;
+use milena_zk_migration::ZooKeeperStart;
 use tracing::{info, warn};
 
 use crate::log::Log;

@@ -29,7 +29,11 @@ const GROUPS: &[Group] = &[
     group(
         "cluster",
         3,
-        &["balancer metadata raft zookeeper", "controller node-dirs"],
+        &[
+            "balancer metadata raft zookeeper",
+            "controller node-dirs",
+            "zk-migration",
+        ],
     ),
     group("coordinators", 4, &["coordinator", "group share txn"]),
     group("security", 4, &["tls", "auth", "http-client kerberos"]),

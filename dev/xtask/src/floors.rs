@@ -49,7 +49,7 @@ const FLOORS: &[(&str, &[&str])] = &[
     ("schemas", &["schema", "avro json_schema protobuf"]),
     ("share", &["partition store"]),
     ("sim", &["clients", "plan"]),
-    ("node-dirs", &["format", "metadata_log takeover"]),
+    ("node-dirs", &["format", "metadata_log"]),
     ("telemetry", &["clients", "otlp"]),
     (
         "tools",
@@ -59,6 +59,10 @@ const FLOORS: &[(&str, &[&str])] = &[
             "configs console_producer consumer_groups topics transactions",
             "reset_offsets",
         ],
+    ),
+    (
+        "zk-migration",
+        &["membership old_cluster", "convert give_back properties"],
     ),
 ];
 const LIST: &str = "dev/xtask/upward-arrows.txt";

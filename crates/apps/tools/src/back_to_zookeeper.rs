@@ -4,15 +4,13 @@ use std::path::Path;
 
 use milena_base::Offset;
 use milena_config::NodeConfig;
-use milena_config::zookeeper::{Place, ZooKeeperStart};
 use milena_disk::{Disk, OsDisk};
 use milena_log::names::DirectoryKind;
 use milena_metadata::{ConfigResource, Image, Loader};
-use milena_node_dirs::format::{Ensemble, give_back};
+use milena_node_dirs::format::Ensemble;
 use milena_node_dirs::metadata_log::{bootstrap_records, metadata_partition_dir};
-use milena_node_dirs::old_cluster::FindOldCluster;
-use milena_node_dirs::takeover::unfinished;
 use milena_protocol::{ConfigRecord, MetadataRecord, Str};
+use milena_zk_migration::{FindOldCluster, Place, ZooKeeperStart, give_back, unfinished};
 
 use crate::metadata_shell::replay;
 use crate::say::out;

@@ -6,10 +6,10 @@
 use std::path::Path;
 
 use milena_config::NodeConfig;
-use milena_config::zookeeper::{Place, ZooKeeperStart};
 use milena_node_dirs::format::FormatRequest;
-use milena_node_dirs::old_cluster::{FindOldCluster, Look, OldCluster};
-use milena_node_dirs::takeover::{Options, TakenOver};
+use milena_zk_migration::{
+    FindOldCluster, Look, OldCluster, Options, Place, TakenOver, ZooKeeperStart,
+};
 
 use crate::say::out;
 use crate::settings;

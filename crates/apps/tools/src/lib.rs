@@ -57,7 +57,7 @@ mod transcripts;
 
 use std::ffi::OsString;
 
-use milena_node_dirs::old_cluster::FindOldCluster;
+use milena_zk_migration::FindOldCluster;
 
 pub use say::{command, err, out, version};
 

@@ -8,9 +8,9 @@ use milena_metadata::{
     ConfigResource, ELR_VERSION, GROUP_VERSION, MetadataVersion, SHARE_VERSION, STREAMS_VERSION,
     TRANSACTION_VERSION, feature,
 };
-use milena_node_dirs::takeover::unfinished;
 use milena_protocol::update_features_request::FeatureUpdateKey;
 use milena_protocol::{Str, UpdateFeaturesRequest};
+use milena_zk_migration::unfinished;
 
 use crate::configs::resources;
 use crate::say::out;

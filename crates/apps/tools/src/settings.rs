@@ -3,8 +3,8 @@
 use std::path::Path;
 
 pub use milena_client::system_properties;
-use milena_config::zookeeper::ZooKeeperStart;
 use milena_config::{Properties, Sources};
+use milena_zk_migration::ZooKeeperStart;
 
 /// A folder with more files has them from a program.
 const FILES_MAX: usize = 100;

@@ -11,7 +11,7 @@ use milena_disk::{Disk, OsDisk};
 use milena_log::meta_properties::{self, MetaProperties};
 use milena_metadata::{FEATURES, METADATA_VERSION, MetadataVersion, feature};
 use milena_node_dirs::format::{FormatRequest, InitialControllers, format, parse_feature};
-use milena_node_dirs::old_cluster::FindOldCluster;
+use milena_zk_migration::FindOldCluster;
 
 use crate::back_to_zookeeper;
 use crate::connect;

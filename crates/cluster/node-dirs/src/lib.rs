@@ -6,5 +6,3 @@
 
 pub mod format;
 pub mod metadata_log;
-pub mod old_cluster;
-pub mod takeover;

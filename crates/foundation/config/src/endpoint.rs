@@ -6,6 +6,9 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use milena_base::{BrokerId, Uuid};
 
+/// The listener by which containers reach each other, where all advertise an address of the machine outside.
+pub const CONTAINERS: &str = "CONTAINERS";
+
 /// The security protocol of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i16)]

@@ -44,7 +44,7 @@ impl fmt::Debug for ZooKeeperGuard {
 
 impl ZooKeeperGuard {
     /// What a file says.
-    pub(crate) fn of(properties: &Properties) -> ZooKeeperGuard {
+    pub fn of(properties: &Properties) -> ZooKeeperGuard {
         let keys = properties.as_map().iter();
         let keys = keys.filter_map(|(key, value)| {
             let key = key.strip_prefix(PREFIX)?.to_owned();
@@ -92,7 +92,7 @@ impl ZooKeeperGuard {
 }
 
 /// What is wrong with a file that asks for such a thing.
-pub(crate) fn refused(properties: &Properties) -> Vec<Problem> {
+pub fn refused(properties: &Properties) -> Vec<Problem> {
     let asked = REFUSED.iter().filter_map(|(key, why)| {
         let value = properties.get(key)?;
         let is_asked = value.trim().eq_ignore_ascii_case("true");

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use milena_base::Prng;
 use milena_client::{Client, ClientConfig};
-use milena_config::zookeeper::ZooKeeperStart;
 use milena_node::zookeeper::find_old_cluster;
 use milena_tools::settings;
+use milena_zk_migration::ZooKeeperStart;
 
 const USAGE: &str =
     "cub kafka-ready (-b HOST:PORT | -z ZOOKEEPER) [-c client.properties] BROKERS SECONDS\n";

@@ -1,6 +1,7 @@
 //! Keys that compose files leave out, since their image had them in a file of its own or asked ZooKeeper.
 
-use milena_config::zookeeper::{CONTAINERS, listeners_of_old_keys};
+use milena_config::CONTAINERS;
+use milena_zk_migration::listeners_of_old_keys;
 
 use super::variables::{Image, Keys};
 

@@ -26,9 +26,9 @@ use std::process::{Command, ExitCode, Stdio};
 
 use milena_base::{Prng, Uuid};
 use milena_client::Address;
-use milena_config::zookeeper::{Place, ZooKeeperStart};
 use milena_config::{Endpoint, NodeConfig, Properties, SecurityProtocol};
 use milena_tools::settings;
+use milena_zk_migration::{Place, ZooKeeperStart};
 
 use secrets::Bitnami;
 use variables::{Environment, Image, Keys};

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use milena_config::zookeeper::ADD_SCRAM;
+use milena_zk_migration::ADD_SCRAM;
 
 use super::variables::{Environment, Keys, literal};
 

@@ -53,7 +53,6 @@ pub use metadata::lifecycle::{LifeState, Lifecycle, Registration};
 pub use metadata::publisher::Publisher;
 pub use metadata::quorum::{Quorum, QuorumParts};
 pub use metadata::to_controller::ToController;
-pub use metadata::zookeeper;
 pub use partitions::Partitions;
 pub use partitions::dirs::{Dir, Dirs};
 pub use partitions::hosted::Hosted;

@@ -13,7 +13,7 @@ use milena_log::names::{DirectoryKind, parse_directory};
 use milena_raft::Fault;
 
 /// The largest size of a `meta.properties` file.
-pub(super) const BYTES_MAX: u64 = 1 << 20;
+pub const BYTES_MAX: u64 = 1 << 20;
 
 /// The log directories, with and without `meta.properties`.
 #[derive(Clone, Debug, Default)]

@@ -8,7 +8,6 @@
 
 mod directories;
 mod features;
-mod give_back;
 mod old;
 mod scram;
 mod text;
@@ -29,10 +28,9 @@ use milena_raft::{BOOTSTRAP_SNAPSHOT, Fault, SnapshotBuilder, VoterSet};
 
 use crate::metadata_log::{SnapshotWriter, metadata_partition_dir};
 
-pub use directories::{Ensemble, verify};
+pub use directories::{BYTES_MAX, Ensemble, verify};
 pub use features::{FeatureLevels, parse_feature};
-pub use give_back::give_back;
-pub use old::{OLD_META, OldBroker};
+pub use old::{OLD_META, OldBroker, OldMetadata};
 pub use voters::{parse_initial_controllers, standalone_voter};
 
 /// Why nothing was formatted. No directory has changed, unless the text says so.
@@ -361,7 +359,7 @@ fn write_directory(
     let old = request.old.as_ref();
     let metadata = old.and_then(|old| old.metadata.as_deref());
     if dir == request.metadata_dir && request.is_controller {
-        let more = metadata.map_or(&[][..], |metadata| &metadata.records);
+        let more = metadata.map_or(&[][..], OldMetadata::records);
         write_bootstrap_snapshot(disk, dir, plan, more, now)?;
     }
     if let Some(old) = old {

@@ -1,6 +1,7 @@
 //! Directories that a broker with ZooKeeper has left: they keep their logs, and the old `meta.properties` lies beside the new one.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -13,16 +14,20 @@ use milena_protocol::{MetadataRecord, Str};
 use milena_raft::Fault;
 
 use super::directories::BYTES_MAX;
-use crate::takeover::TakenOver;
 
 /// The old `meta.properties`, by which the old broker knows its directory.
 pub const OLD_META: &str = "meta.properties.zookeeper";
+
+/// The metadata of an old cluster. Records may contain secrets, which `Debug` must not print.
+pub trait OldMetadata: fmt::Debug + Send + Sync {
+    fn records(&self) -> &[MetadataRecord];
+}
 
 /// What becomes of directories that a broker with ZooKeeper has left.
 #[derive(Clone, Debug, Default)]
 pub struct OldBroker {
     /// The old cluster, with which the first controllers begin. A node that joins them is told by them.
-    pub metadata: Option<Arc<TakenOver>>,
+    pub metadata: Option<Arc<dyn OldMetadata>>,
     /// Whether each log is told its topic's id. Apache Kafka 4 sets logs aside that lack one.
     pub names_topics: bool,
 }
@@ -37,8 +42,12 @@ pub(super) fn keep_meta(disk: &dyn Disk, dir: &Path) -> Result<(), Fault> {
 }
 
 /// Writes the topics' ids beside their logs.
-pub(super) fn name_topics(disk: &dyn Disk, dir: &Path, metadata: &TakenOver) -> Result<(), Fault> {
-    let topics = metadata.records.iter().filter_map(|record| match record {
+pub(super) fn name_topics(
+    disk: &dyn Disk,
+    dir: &Path,
+    metadata: &dyn OldMetadata,
+) -> Result<(), Fault> {
+    let topics = metadata.records().iter().filter_map(|record| match record {
         MetadataRecord::Topic(topic) => Some((&topic.name, topic.topic_id)),
         _ => None,
     });

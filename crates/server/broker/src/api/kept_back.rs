@@ -2,14 +2,13 @@
 
 use std::sync::Once;
 
-use milena_node_dirs::takeover::unfinished;
 use tracing::warn;
 
 use super::Broker;
 
 /// Says why a client does not get them. Clients ask again and again, so each kind is named once.
 pub(super) fn say_if_kept_back(broker: &Broker, said: &Once, kind: &str, group: &str) {
-    if unfinished::is_unfinished(&broker.view.image()) {
+    if broker.view.image().configs.is_migration_unfinished() {
         said.call_once(|| {
             warn!(
                 group,

@@ -2,7 +2,6 @@
 
 use milena_base::ErrorCode;
 use milena_metadata::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION};
-use milena_node_dirs::takeover::unfinished;
 use milena_protocol::{Str, UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use super::{Api, Broker, Caller, Needs, On, Operation, Outbox, Reply, Resource, to_controller};
@@ -43,7 +42,7 @@ pub(super) fn handle(
 
 /// The first feature that waits until the migration is final.
 fn kept_back<'a>(broker: &Broker, request: &'a UpdateFeaturesRequest) -> Option<&'a str> {
-    if !unfinished::is_unfinished(&broker.view.image()) {
+    if !broker.view.image().configs.is_migration_unfinished() {
         return None;
     }
     let mut updates = request.feature_updates.iter();

@@ -12,7 +12,6 @@ use milena_group::{
     StreamsGroupSettings, Topics, TopicsChanged, TopicsDeleted,
 };
 use milena_metadata::ConfigResource;
-use milena_node_dirs::takeover::unfinished;
 use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use milena_protocol::{DescribeShareGroupOffsetsRequest, Str};
 use milena_records::Codec;
@@ -96,7 +95,7 @@ impl Topics for ImageTopics {
     }
 
     fn may_go_back(&self) -> bool {
-        unfinished::is_unfinished(&self.view.image())
+        self.view.image().configs.is_migration_unfinished()
     }
 
     fn consumer_settings(&self, group_id: &str) -> Option<ConsumerGroupSettings> {

@@ -9,4 +9,3 @@ pub(crate) mod publisher;
 pub(crate) mod quorum;
 pub(crate) mod raft_calls;
 pub(crate) mod to_controller;
-pub mod zookeeper;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
-use milena_config::zookeeper::CONTAINERS;
+use milena_config::CONTAINERS;
 use milena_metadata::Broker;
 use milena_protocol::Str;
 use tracing::warn;

@@ -31,6 +31,7 @@ const SPEAKERS: &[&str] = &[
     "milena_share",
     "milena_txn",
     "milena_web",
+    "milena_zk_migration",
 ];
 
 /// Kafka's levels, in the order of the alphabet.

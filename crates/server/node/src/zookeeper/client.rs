@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_config::zookeeper::ZooKeeperStart;
+use milena_zk_migration::ZooKeeperStart;
 use milena_zookeeper::{Address, Answer, Code, Do, Request, Session, Tree};
 
 use super::guard::{Guard, Socket};

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::{Instant, Prng};
-use milena_broker::zookeeper::{Addresses, Home, Member, Trouble};
 use milena_config::NodeConfig;
-use milena_config::zookeeper::ZooKeeperStart;
 use milena_disk::{Disk, OsDisk};
+use milena_zk_migration::{Addresses, Home, Member, Trouble, ZooKeeperStart};
 use milena_zookeeper::Address;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot::{Sender, channel};

@@ -8,10 +8,10 @@ use bytes::Bytes;
 use milena_auth::ZooKeeperLogins;
 use milena_auth::jaas::JaasFile;
 use milena_base::Instant;
-use milena_config::zookeeper::ZooKeeperStart;
 use milena_config::{SystemProperties, ZooKeeperGuard};
 use milena_connection::{Login, LoginStep};
 use milena_tls::ClientTls;
+use milena_zk_migration::ZooKeeperStart;
 use tokio_rustls::rustls::{ClientConnection, StreamOwned};
 
 use crate::handshake::reason;

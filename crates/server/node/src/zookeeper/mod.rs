@@ -1,22 +1,24 @@
 //! A node whose properties file names a ZooKeeper: its way into a cluster before it starts, and a thread that keeps it there.
-//! What is asked and told is `milena_broker::zookeeper`'s.
+//! What is asked and told is `milena_zk_migration`'s.
 
 mod client;
 mod entrance;
 mod guard;
 mod old_cluster;
+mod running_node;
 
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
 use milena_broker::Post;
-use milena_broker::zookeeper::{Addresses, Member, Register, Trouble, Visit};
+use milena_zk_migration::{Addresses, Member, Register, Trouble, Visit};
 use tracing::{info, warn};
 
 use crate::edge::Edge;
 use crate::threads;
 use client::Client;
+use running_node::ThisNode;
 
 pub use entrance::enter;
 pub use old_cluster::find_old_cluster;
@@ -82,7 +84,7 @@ pub(crate) fn keep(edge: Arc<Edge>, standing: Standing) -> std::io::Result<Keepe
         mut client, member, ..
     } = standing;
     client.patience = PATIENCE;
-    let mut register = Register::new(edge.broker.clone(), member);
+    let mut register = Register::new(Box::new(ThisNode(edge.broker.clone())), member);
     let work = move || {
         let mut is_heard = true;
         loop {

@@ -3,16 +3,14 @@
 use std::sync::Arc;
 
 use milena_base::Prng;
-use milena_broker::zookeeper::{
-    Trouble, cluster_id, format_by_hand, look, note_returned, running, tell_last,
-};
 use milena_config::NodeConfig;
-use milena_config::zookeeper::ZooKeeperStart;
 use milena_disk::{Disk, OsDisk};
 use milena_metadata::Image;
 use milena_node_dirs::format::{FormatRequest, Formatted};
-use milena_node_dirs::old_cluster::{Look, OldCluster};
-use milena_node_dirs::takeover::{Options, TakenOver};
+use milena_zk_migration::{
+    Look, OldCluster, Options, TakenOver, Trouble, ZooKeeperStart, cluster_id, format_by_hand,
+    look, note_returned, running, tell_last,
+};
 
 use super::PAUSE;
 use super::client::Client;

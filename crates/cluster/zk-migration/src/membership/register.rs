@@ -5,20 +5,39 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::Now;
-use milena_config::SecurityProtocol;
-use milena_config::zookeeper::CONTAINERS;
-use milena_metadata::Endpoint;
+use milena_config::{CONTAINERS, SecurityProtocol};
+use milena_metadata::{Endpoint, Image};
 use milena_zookeeper::nodes::{self, Listener};
 use milena_zookeeper::{Code, Mode, Request, Tree};
-
 use tracing::info;
 
-use super::entry::{Member, Trouble, read_running};
+use super::entry::{Addresses, Member, Trouble, read_running};
 use super::mirror::{Mirror, put};
 use super::used_ids;
 use super::way_back::raise_epoch;
-use crate::broker::Broker;
-use crate::view::settings::ListenerKind;
+
+/// The node that a [`Register`] keeps in ZooKeeper.
+pub trait RunningNode: Send {
+    /// The published metadata.
+    fn image(&self) -> Arc<Image>;
+    fn broker_epoch(&self) -> i64;
+    fn active_controller(&self) -> i32;
+    /// All listeners, in the order of `listeners`.
+    fn listeners(&self) -> Vec<OwnListener>;
+    fn inter_broker_listener(&self) -> &str;
+    /// Gives the node the addresses of the running controllers.
+    fn set_controllers(&self, controllers: Addresses);
+}
+
+/// A listener of a [`RunningNode`].
+#[derive(Clone, Debug)]
+pub struct OwnListener {
+    pub name: String,
+    /// False for a controller listener.
+    pub is_broker: bool,
+    pub advertised_host: String,
+    pub advertised_port: u16,
+}
 
 /// When to come again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +50,7 @@ pub enum Visit {
 
 /// See the module's words.
 pub struct Register {
-    broker: Broker,
+    node: Box<dyn RunningNode>,
     member: Member,
     /// The session in which all this was told.
     session: i64,
@@ -46,9 +65,9 @@ pub struct Register {
 }
 
 impl Register {
-    pub fn new(broker: Broker, member: Member) -> Register {
+    pub fn new(node: Box<dyn RunningNode>, member: Member) -> Register {
         Register {
-            broker,
+            node,
             member,
             session: 0,
             told: None,
@@ -63,7 +82,7 @@ impl Register {
     /// # Errors
     /// [`Trouble::Refused`]: it belongs to another cluster, and this node must not go on. Everything else may pass.
     pub fn visit(&mut self, tree: &mut dyn Tree, now: Now) -> Result<Visit, Trouble> {
-        let view = &self.broker.view;
+        let view = &self.node;
         let has_changed = tree.has_changed();
         if self.session == 0 || self.session != tree.session() {
             (self.told, self.mirror) = (None, None);
@@ -85,7 +104,7 @@ impl Register {
 
     /// Publishes the ids of all brokers. Metadata from before this process's registration may lack some of them.
     fn publish_ids(&mut self, tree: &mut dyn Tree) -> Result<(), Trouble> {
-        let view = &self.broker.view;
+        let view = &self.node;
         let image = view.image();
         let own = image.cluster.broker(self.member.node);
         let is_current = own.is_some_and(|own| own.epoch == view.broker_epoch());
@@ -100,12 +119,12 @@ impl Register {
 
     /// `/brokers/ids/N`, once this broker serves.
     fn tell_broker(&mut self, tree: &mut dyn Tree, now: Now) -> Result<(), Code> {
-        let (image, settings) = (self.broker.view.image(), &self.broker.view.settings);
+        let image = self.node.image();
         let Some(own) = image.cluster.broker(self.member.node).filter(|b| !b.fenced) else {
             return Ok(());
         };
-        let listeners = settings.listeners.iter();
-        let listeners = listeners.filter(|l| l.kind == ListenerKind::Broker);
+        let listeners = self.node.listeners().into_iter();
+        let listeners = listeners.filter(|l| l.is_broker);
         let listeners = listeners.filter_map(|listener| {
             let endpoint = own.listeners.get(listener.name.as_str())?;
             let all = SecurityProtocol::ALL.into_iter();
@@ -145,11 +164,11 @@ impl Register {
 
     /// Said once: it looks like a mistake, and is none between containers.
     fn say_if_same_address(&mut self) {
-        let (image, settings) = (self.broker.view.image(), &self.broker.view.settings);
-        if self.is_said || settings.inter_broker_listener != CONTAINERS {
+        let image = self.node.image();
+        if self.is_said || self.node.inter_broker_listener() != CONTAINERS {
             return;
         }
-        let own = &settings.listeners[0];
+        let own = &self.node.listeners()[0];
         let is_same = |other: &&Arc<milena_metadata::Broker>| {
             let endpoint = other.listeners.get(own.name.as_str());
             let same =
@@ -172,7 +191,7 @@ impl Register {
         has_changed: bool,
         now: Now,
     ) -> Result<Visit, Trouble> {
-        let view = &self.broker.view;
+        let view = &self.node;
         if view.active_controller() != self.member.node {
             self.mirror = None;
             return Ok(Visit::Later);
@@ -194,7 +213,7 @@ impl Register {
     /// The node stops in order. Where it was the only one, its cluster is left, and a new one may take the tree. Not so while old
     /// brokers may come back: the tree is all the metadata that they have.
     pub fn leave(&self, tree: &mut dyn Tree) -> Result<(), Trouble> {
-        let image = self.broker.view.image();
+        let image = self.node.image();
         let mut brokers = image.cluster.brokers.keys();
         let is_alone = brokers.all(|id| *id == self.member.node);
         let is_left = is_alone && !image.configs.is_migration_unfinished();

@@ -18,6 +18,6 @@ mod way_back;
 pub use by_hand::{cluster_id, format_by_hand};
 pub use entry::{Addresses, Member, Trouble};
 pub use home::Home;
-pub use register::{Register, Visit};
-pub use takeover::{give_back, look, running};
+pub use register::{OwnListener, Register, RunningNode, Visit};
+pub use takeover::{look, running};
 pub use way_back::{note_returned, tell_last};

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use milena_base::{Now, Prng, Uuid};
 use milena_disk::Disk;
 use milena_node_dirs::format::{Ensemble, FormatRequest, Formatted, OldBroker, format, verify};
-use milena_node_dirs::takeover::{self, Options, TakenOver};
 use milena_zookeeper::Tree;
 use milena_zookeeper::nodes::{Running, State};
 
 use super::entry::{Member, TRIES_MAX, Trouble, busy, read_cluster};
 use super::home::refused;
 use super::takeover::{check_stopped, cluster_of, look};
+use crate::convert::{self, Options, TakenOver};
 
 /// Whose the old cluster is: by the directories, or where all are new, as for a controller of its own, by ZooKeeper.
 pub fn cluster_id(
@@ -40,7 +40,7 @@ pub fn format_by_hand(
     check_stopped(tree)?;
     let found = Arc::new(look(tree, &request.cluster_id, options)?);
     let chosen = std::mem::take(&mut request.features);
-    let mut features = takeover::features();
+    let mut features = convert::features();
     features.retain(|(name, _)| chosen.iter().all(|(own, _)| own != name));
     request.features = [features, chosen].concat();
     request.old = Some(OldBroker {

@@ -5,14 +5,15 @@ use std::path::Path;
 use milena_base::{Epoch, Offset, Timestamp};
 use milena_config::Secret;
 use milena_metadata::Image;
-use milena_node_dirs::format::{Ensemble, give_back};
-use milena_node_dirs::takeover::Options;
+use milena_node_dirs::format::Ensemble;
 use milena_protocol::{ConfigRecord, Str};
 
 use super::old::{CLUSTER, files, old_machine, old_zookeeper};
 use super::*;
-use crate::metadata::zookeeper::mirror::Mirror;
-use crate::metadata::zookeeper::{look, note_returned, tell_last};
+use crate::convert::Options;
+use crate::give_back::give_back;
+use crate::membership::mirror::Mirror;
+use crate::membership::{look, note_returned, tell_last};
 
 const BROKER: &str = "/config/brokers/1";
 const TOPIC: &str = "/config/topics/orders";

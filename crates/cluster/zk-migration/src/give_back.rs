@@ -6,11 +6,9 @@ use std::path::Path;
 use milena_disk::{Disk, read_all, replace};
 use milena_log::meta_properties;
 use milena_log::names::{DirectoryKind, PARTITION_METADATA};
+use milena_node_dirs::format::{BYTES_MAX, Ensemble, OLD_META};
+use milena_node_dirs::metadata_log::{BOOTSTRAP_FILE, metadata_partition_dir};
 use milena_raft::Fault;
-
-use super::OLD_META;
-use super::directories::{BYTES_MAX, Ensemble};
-use crate::metadata_log::{BOOTSTRAP_FILE, metadata_partition_dir};
 
 /// What old brokers do not know, beside the metadata log.
 const NEWER: [&str; 3] = [BOOTSTRAP_FILE, "zookeeper.properties", OLD_META];

@@ -5,20 +5,20 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use milena_base::{BrokerId, Now, Prng, Uuid};
-use milena_config::zookeeper::{Place, ZooKeeperStart};
 use milena_config::{ConfigError, NodeConfig, Warning};
 use milena_disk::Disk;
 use milena_log::meta_properties::{self, MetaProperties};
 use milena_node_dirs::format::{
     Ensemble, FormatRequest, InitialControllers, OldBroker, format, verify,
 };
-use milena_node_dirs::takeover::{self, TakenOver};
 use milena_zookeeper::Tree;
 use milena_zookeeper::nodes::Running;
 
 use super::entry::{Addresses, Entered, Member, Newcomer, Trouble, enter, is_of};
 use super::own::Own;
 use super::takeover::cluster_of;
+use crate::convert::{self, TakenOver};
+use crate::properties::{Place, ZooKeeperStart};
 
 /// See the module's words.
 pub struct Home {
@@ -260,7 +260,7 @@ impl Home {
         request.ignore_formatted = true;
         let users = self.start.scram_users.iter();
         match old {
-            Some(_) => request.features = takeover::features(),
+            Some(_) => request.features = convert::features(),
             None => request.scram = users.map(|user| user.reveal().to_owned()).collect(),
         }
         request.old = old;

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_config::{Scope, broker_key};
 use milena_metadata::{ConfigResource, Image, MIGRATION_UNFINISHED};
-use milena_node_dirs::takeover::key_of_today;
 use milena_protocol::Str;
 use milena_zookeeper::{Answer, Code, Request, Tree, nodes};
 
 use super::mirror::{put, put_all, remove};
+use crate::convert::key_of_today;
 
 /// What is said about a topic, a broker, or all brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]

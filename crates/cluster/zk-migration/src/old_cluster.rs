@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use milena_config::NodeConfig;
-use milena_config::zookeeper::ZooKeeperStart;
 use milena_metadata::Image;
+use milena_node_dirs::format::{FormatRequest, Formatted};
 
-use crate::format::{FormatRequest, Formatted};
-use crate::takeover::{Options, TakenOver};
+use crate::convert::{Options, TakenOver};
+use crate::properties::ZooKeeperStart;
 
 /// Connects to the ZooKeeper that a properties file names, or says why it does not answer.
 pub type FindOldCluster = fn(ZooKeeperStart) -> Result<Box<dyn OldCluster>, String>;

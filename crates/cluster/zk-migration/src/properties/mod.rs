@@ -1,18 +1,18 @@
 //! Properties files of clusters with ZooKeeper: what a node is told by them, and the KRaft node that it becomes. Keys of that time
 //! mean what they meant, or are named in a warning.
 
+mod ports;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::node::{ConfigError, Problem, Warning};
-use crate::properties::Properties;
-use crate::value::Secret;
-use crate::zookeeper_guard::{ZooKeeperGuard, refused};
+use milena_config::{
+    CONTAINERS, ConfigError, Problem, Properties, Secret, Warning, ZooKeeperGuard,
+    refused_zookeeper_keys,
+};
 
-/// The listener by which containers reach each other, where all advertise an address of the machine outside.
-pub const CONTAINERS: &str = "CONTAINERS";
 /// Names for the controllers' listener; the second one for files that use the first.
 const CONTROLLER_LISTENERS: [&str; 2] = ["CONTROLLER", "QUORUM"];
 const BROKER_PORT: u16 = 9092;
@@ -138,7 +138,7 @@ impl ZooKeeperStart {
         let Some(connect) = set("zookeeper.connect") else {
             return Ok(None);
         };
-        let mut problems = refused(properties);
+        let mut problems = refused_zookeeper_keys(properties);
         let session = number(
             properties,
             "zookeeper.session.timeout.ms",
@@ -434,7 +434,7 @@ fn in_address(host: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::NodeConfig;
+    use milena_config::NodeConfig;
 
     fn properties(text: &str) -> Properties {
         Properties::parse(text.replace(' ', "\n").as_bytes()).unwrap()

@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 
 use milena_metadata::Image;
-use milena_node_dirs::takeover::way_back::{FOLDERS, nodes_of};
 use milena_zookeeper::{Code, Tree, nodes};
 
 use super::entry::{Trouble, read_cluster};
 use super::mirror::{Mirror, put, remove};
 use super::takeover::{check_cluster, give_back};
+use crate::convert::way_back::{FOLDERS, nodes_of};
 
 /// Below it each node that has given its directories back has one, under its id. Its data says which metadata the tree has.
 const RETURNED: &str = "/milena/returned";

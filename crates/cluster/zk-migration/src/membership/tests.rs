@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use milena_base::{Now, Prng};
 use milena_config::Properties;
-use milena_config::zookeeper::ZooKeeperStart;
 use milena_disk::{Disk, SimDisk};
 use milena_zookeeper::nodes;
 use milena_zookeeper::simulated::{Shared, Visitor, ZooKeeper};
 use milena_zookeeper::{Answer, Code, Mode, Request, Tree};
 
 use super::{Home, Member, Trouble, used_ids};
+use crate::properties::ZooKeeperStart;
 
 mod back;
 mod old;

@@ -20,6 +20,7 @@ use std::fmt;
 use milena_base::Timestamp;
 use milena_config::{NodeConfig, Secret};
 use milena_metadata::{FEATURES, KRAFT_VERSION};
+use milena_node_dirs::format::OldMetadata;
 use milena_protocol::{MetadataRecord, ProducerIdsRecord};
 use milena_zookeeper::nodes::{self, CLUSTER_ID, CONSUMERS, PRODUCER_IDS};
 use serde_json::Value;
@@ -61,6 +62,12 @@ pub struct TakenOver {
     pub left_out: LeftOut,
     /// Brokers that have replicas.
     pub brokers: BTreeSet<i32>,
+}
+
+impl OldMetadata for TakenOver {
+    fn records(&self) -> &[MetadataRecord] {
+        &self.records
+    }
 }
 
 impl fmt::Debug for TakenOver {

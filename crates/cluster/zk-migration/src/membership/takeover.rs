@@ -12,7 +12,6 @@ use milena_config::OWN_MIGRATION;
 use milena_disk::Disk;
 use milena_log::names::DirectoryKind;
 use milena_node_dirs::format::Ensemble;
-use milena_node_dirs::takeover::{OldTree, Options, TakenOver, Unread, metadata};
 use milena_zookeeper::nodes::{self, MIGRATION, State};
 use milena_zookeeper::{Code, Request, Tree};
 
@@ -20,6 +19,7 @@ use super::entry::{
     Entered, Newcomer, TRIES_MAX, Trouble, busy, go_on, join, may_replace, read_cluster,
     read_cluster_id,
 };
+use crate::convert::{OldTree, Options, TakenOver, Unread, metadata};
 
 impl From<Unread> for Trouble {
     fn from(unread: Unread) -> Trouble {

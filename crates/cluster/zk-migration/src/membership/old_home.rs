@@ -6,18 +6,18 @@ use std::sync::Arc;
 
 use milena_base::{Now, Prng};
 use milena_config::NodeConfig;
-use milena_config::zookeeper::Place;
 use milena_disk::DirLock;
 use milena_log::meta_properties;
 use milena_node_dirs::format::{OLD_META, OldBroker};
 use milena_node_dirs::metadata_log::metadata_partition_dir;
-use milena_node_dirs::takeover::Options;
 use milena_zookeeper::Tree;
 use tracing::info;
 
 use super::entry::{Addresses, Member, Newcomer, Trouble, read_cluster};
 use super::home::{Home, refused};
 use super::takeover::{check_cluster, check_stopped, enter, give_back, look};
+use crate::convert::Options;
+use crate::properties::Place;
 
 /// By which an old broker keeps others out of its directory.
 const LOCK: &str = ".lock";
@@ -52,6 +52,7 @@ impl Home {
         };
         let entered = enter(tree, &mut newcomer, now.wall.0)?;
         let mut old = OldBroker::default();
+        let mut taken_over = None;
         if entered.is_founder {
             // An old broker may have come before the fence was there.
             check_stopped(tree)?;
@@ -65,9 +66,11 @@ impl Home {
                 found.size(),
                 self.start.connect
             );
-            old.metadata = Some(Arc::new(found));
+            let found = Arc::new(found);
+            old.metadata = Some(found.clone());
+            taken_over = Some(found);
         }
-        self.taken_over = old.metadata.clone();
+        self.taken_over = taken_over;
         self.format(&entered, Some(old), prng, now)?;
         drop(locked);
         self.settle(tree, entered.member, now)

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::properties::Properties;
-use crate::zookeeper::ZooKeeperStart;
+use milena_config::Properties;
+
+use super::ZooKeeperStart;
 
 /// So many ports may be in others' hands.
 const TRIES_MAX: usize = 100;

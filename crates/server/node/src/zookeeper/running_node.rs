@@ -1,0 +1,41 @@
+//! This node as `milena_zk_migration` sees it.
+
+use std::sync::Arc;
+
+use milena_broker::{Broker, ListenerKind, ListenerSettings};
+use milena_metadata::Image;
+use milena_zk_migration::{Addresses, OwnListener, RunningNode};
+
+pub(super) struct ThisNode(pub Broker);
+
+impl RunningNode for ThisNode {
+    fn image(&self) -> Arc<Image> {
+        self.0.view.image()
+    }
+
+    fn broker_epoch(&self) -> i64 {
+        self.0.view.broker_epoch()
+    }
+
+    fn active_controller(&self) -> i32 {
+        self.0.view.active_controller()
+    }
+
+    fn listeners(&self) -> Vec<OwnListener> {
+        let own = |listener: &ListenerSettings| OwnListener {
+            name: listener.name.clone(),
+            is_broker: listener.kind == ListenerKind::Broker,
+            advertised_host: listener.advertised_host.clone(),
+            advertised_port: listener.advertised_port,
+        };
+        self.0.view.settings.listeners.iter().map(own).collect()
+    }
+
+    fn inter_broker_listener(&self) -> &str {
+        &self.0.view.settings.inter_broker_listener
+    }
+
+    fn set_controllers(&self, controllers: Addresses) {
+        self.0.view.set_controllers(controllers);
+    }
+}
