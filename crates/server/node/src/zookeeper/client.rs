@@ -11,7 +11,7 @@ use milena_zk_migration::ZooKeeperStart;
 use milena_zookeeper::{Address, Answer, Code, Do, Request, Session, Tree};
 
 use super::guard::{Guard, Socket};
-use crate::clock::Clock;
+use crate::os::clock::Clock;
 
 /// Sockets take no time-out of zero.
 const WAIT_MIN: Duration = Duration::from_millis(1);

@@ -16,8 +16,8 @@ use tracing::{info, warn};
 
 use super::Standing;
 use super::client::Client;
-use crate::clock::Clock;
-use crate::{host, limits, threads};
+use crate::os::clock::Clock;
+use crate::os::{host, limits, thread};
 
 /// How long a node that needs no ZooKeeper waits for one: it may have news of the others' addresses.
 const NEWS_MAX: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ fn end_on_signals() -> std::io::Result<Sender<()>> {
         info!("stopped before it was in a cluster");
         std::process::exit(0);
     };
-    threads::tasks("signals", Vec::<Ready<()>>::new(), listen)?;
+    thread::tasks("signals", Vec::<Ready<()>>::new(), listen)?;
     Ok(sender)
 }
 

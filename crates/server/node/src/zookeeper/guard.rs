@@ -14,8 +14,8 @@ use milena_tls::ClientTls;
 use milena_zk_migration::ZooKeeperStart;
 use tokio_rustls::rustls::{ClientConnection, StreamOwned};
 
-use crate::handshake::reason;
-use crate::limits;
+use crate::os::limits;
+use crate::tls::handshake::reason;
 
 const OPTIONS: &str = "KAFKA_OPTS";
 /// The section of the JAAS file, unless `zookeeper.sasl.clientconfig` names another.

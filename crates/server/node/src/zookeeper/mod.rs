@@ -16,7 +16,7 @@ use milena_zk_migration::{Addresses, Member, Register, Trouble, Visit};
 use tracing::{info, warn};
 
 use crate::edge::Edge;
-use crate::threads;
+use crate::os::thread;
 use client::Client;
 use running_node::ThisNode;
 
@@ -112,7 +112,7 @@ pub(crate) fn keep(edge: Arc<Edge>, standing: Standing) -> std::io::Result<Keepe
         client.close();
         drop(end);
     };
-    threads::try_spawn("zookeeper", work)?;
+    thread::try_spawn("zookeeper", work)?;
     Ok(Keeper { stop, ended })
 }
 

@@ -15,8 +15,8 @@ use milena_zk_migration::{
 use super::PAUSE;
 use super::client::Client;
 use super::entrance::{address, controller_port, enter};
-use crate::clock::Clock;
-use crate::limits;
+use crate::os::clock::Clock;
+use crate::os::limits;
 
 /// A cluster in the ZooKeeper that a properties file names.
 struct InZooKeeper {

@@ -32,3 +32,11 @@ impl Clock {
         at.since(self.now().mono)
     }
 }
+
+/// Sleeps until an instant of the node's clock.
+pub async fn sleep_until(clock: Clock, at: Instant) {
+    match at {
+        Instant::NEVER => std::future::pending().await,
+        at => tokio::time::sleep(clock.until(at)).await,
+    }
+}

@@ -1,5 +1,9 @@
 //! The edge carries out what `broker` decides: it sends answers to their connections and posts to their mailboxes.
 
+pub mod aside;
+pub mod last_minute;
+pub mod shared_mailbox;
+
 use std::net::IpAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::Sender;
@@ -17,19 +21,20 @@ use milena_tls::ClientTls;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
-use crate::admission::Admission;
-use crate::aside::{AsideThreads, Work};
-use crate::certificates::Certificates;
-use crate::clock::Clock;
-use crate::connection_rates::ConnectionRates;
 use crate::connections::Connections;
-use crate::host_names::HostNames;
-use crate::last_minute::LastMinute;
-use crate::limits::OpenFiles;
-use crate::listener::SocketOptions;
-use crate::memory::RequestMemory;
+use crate::connections::admission::Admission;
+use crate::connections::connection_rates::ConnectionRates;
+use crate::connections::host_names::HostNames;
+use crate::connections::memory::RequestMemory;
+use crate::edge::aside::{AsideThreads, Work};
+use crate::edge::last_minute::LastMinute;
+use crate::edge::shared_mailbox::SharedMailbox;
+use crate::os::clock::Clock;
+use crate::os::limits::OpenFiles;
+use crate::os::socket::SocketOptions;
+use crate::os::thread;
 use crate::peers::{Calls, Home, LinkEvent};
-use crate::shared_mailbox::SharedMailbox;
+use crate::tls::certificates::Certificates;
 
 /// Where events for each mailbox are sent.
 pub struct Senders {
@@ -159,6 +164,15 @@ impl Edge {
 
     pub fn serves(&self) -> bool {
         *self.served.borrow()
+    }
+
+    /// Applies the current TLS settings and files.
+    pub fn refresh_certificates(&self) {
+        let now_seconds = self.clock.now().wall.0 / 1000;
+        let (view, serves) = (&self.broker.view, self.serves());
+        self.certificates
+            .reload(view.layers().current(), now_seconds, serves);
+        view.counts.certificates.set(self.certificates.shown());
     }
 
     pub fn close(&self, end: &ClientEnd) {
@@ -301,7 +315,7 @@ impl Edge {
             Post::BrokerEpoch(epoch) => self.broker.view.set_broker_epoch(epoch),
             Post::Unfenced => {
                 // The first client meets the stores that the metadata names, not those of the properties file.
-                crate::certificates::refresh(self);
+                self.refresh_certificates();
                 self.served.send_replace(true);
                 send(senders.life.send(Life::Ready));
             }
@@ -311,6 +325,66 @@ impl Edge {
                 send(senders.life.send(Life::Halt));
             }
         }
+    }
+}
+
+impl Edge {
+    /// Gives work to the thread for this directory, or for large answers.
+    pub fn run_aside(&self, aside: Aside, work: Work) {
+        let mut queues = self.aside.queues();
+        let queue = queues.entry(aside).or_default();
+        queue.work.push_back(work);
+        if !queue.has_thread {
+            // Where no thread can be started now, `watch` tries again.
+            queue.has_thread = self.start_thread(aside);
+        }
+        self.aside.has_work.notify_all();
+    }
+
+    /// Starts a new thread for requests to a directory that went offline: the old one may wait for its device for ever.
+    pub fn replace_lost_threads(&self) {
+        for (aside, queue) in self.aside.queues().iter_mut() {
+            let is_lost = match aside {
+                Aside::Directory(dir) => self.broker.partitions.dirs.get(*dir).is_offline(),
+                Aside::Large | Aside::Logins => false,
+            };
+            if !queue.work.is_empty() && (is_lost || !queue.has_thread) {
+                queue.has_thread |= self.start_thread(*aside);
+            }
+        }
+    }
+
+    fn start_thread(&self, aside: Aside) -> bool {
+        let Some(edge) = self.itself() else {
+            return false; // the node is stopping
+        };
+        let work = move || {
+            if aside == Aside::Large {
+                thread::yield_cores();
+            }
+            let mut out = Outbox::default();
+            while let Some(work) = edge.aside.next(aside) {
+                edge.do_aside(work, &mut out);
+            }
+        };
+        thread::try_spawn("aside", work).is_ok()
+    }
+
+    fn do_aside(&self, work: Work, out: &mut Outbox) {
+        match work {
+            Work::Request(request) => {
+                let (caller, incoming) = *request;
+                let reply = self.handle(&caller, incoming, out);
+                self.answer(caller.to, reply);
+                if !self.connections.has(caller.to.connection) {
+                    // The connection ended before the request was parked.
+                    self.broker.hung_up(caller.to.connection);
+                }
+            }
+            Work::Append(append) => append.carry_out(self.clock.now(), out),
+            Work::Large(answer) => answer.send(out),
+        }
+        self.deliver(out);
     }
 }
 

@@ -11,31 +11,29 @@ use std::time::Duration;
 
 use milena_broker::{ClientEnd, ListenerKind, Outbox, Reply, RequestKind, serves};
 use milena_connection::{Connection, Expects, Frame, Incoming, Next, Refused};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 
-use crate::aside::Work;
-use crate::connections::Traffic;
+use crate::clients::request_times::RequestTimes;
+use crate::clients::transmit::{Sent, Transmit};
+use crate::connections::memory::{Claim, RequestMemory};
+use crate::connections::{Answer, Traffic};
 use crate::edge::Edge;
-use crate::handshake::LOGIN_MAX;
-use crate::memory::{Claim, RequestMemory};
-use crate::network_threads;
-use crate::request_times::RequestTimes;
+use crate::edge::aside::Work;
+use crate::os::socket::close_gracefully;
+use crate::threads::network_threads;
 use crate::tls::Tls;
-use crate::transmit::{Sent, Transmit};
+use crate::tls::handshake::LOGIN_MAX;
 
 /// A TLS handshake begins with these bytes, which would be the length of a very large request.
 const TLS_HANDSHAKE: [u8; 2] = [0x16, 0x03];
 
 /// Longer than any node runs.
 const NEVER: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
-
-/// A client that was refused may take this long to close its end.
-const CLOSE_MAX: Duration = Duration::from_secs(1);
 
 /// What a connection's task needs to know of its peer.
 pub struct Peer {
@@ -45,9 +43,6 @@ pub struct Peer {
     pub login_ends: Option<Instant>,
     pub traffic: Arc<Traffic>,
 }
-
-/// The reply to the request with this sequence, on its way to the connection's task.
-pub type Answer = (u64, Reply);
 
 /// Serves one connection until it ends.
 pub async fn serve(
@@ -88,18 +83,6 @@ pub async fn serve(
             close_gracefully(stream).await;
         }
     }
-}
-
-/// Closes a connection so that the client still gets the last answer. A socket that is closed while it has unread bytes resets the
-/// connection, and answers on their way are lost. So this reads until the client closes its end, but no longer than [`CLOSE_MAX`].
-pub async fn close_gracefully(mut stream: TcpStream) {
-    let closing = async {
-        stream.shutdown().await?;
-        let mut unread = [0; 1024];
-        while stream.read(&mut unread).await? > 0 {}
-        Ok::<_, io::Error>(())
-    };
-    let _ = timeout(CLOSE_MAX, closing).await;
 }
 
 /// Why the next answer can't be sent yet.

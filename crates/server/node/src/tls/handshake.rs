@@ -14,7 +14,7 @@ use tokio_rustls::rustls::{
     AlertDescription, CertificateError, Error, HandshakeKind, InvalidMessage, ServerConnection,
 };
 
-use crate::connection::close_gracefully;
+use crate::os::socket::close_gracefully;
 use crate::tls::Tls;
 
 /// A client may take this long to log in: for the TLS handshake and SASL together.

@@ -17,11 +17,11 @@ use tokio::sync::oneshot;
 use tokio_rustls::TlsConnector;
 use tracing::{debug, info};
 
-use crate::clock::Clock;
-use crate::handshake::reason;
-use crate::peers::{Calls, Home, LinkEvent, Target, sleep_until};
-use crate::threads::try_spawn;
+use super::home::{Calls, Home, LinkEvent, Target};
+use crate::os::clock::{Clock, sleep_until};
+use crate::os::thread::try_spawn;
 use crate::tls::Tls;
+use crate::tls::handshake::reason;
 
 /// Serves the calls to a peer until none has come for long. Calls that come while the connection is being closed go back to the
 /// dispatcher, by `returned`.

@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard};
 use milena_base::Instant;
 use milena_broker::{Mailbox, Outbox};
 
-use crate::clock::Clock;
+use crate::os::clock::Clock;
 
 /// A network thread steps this many events at most, and leaves the others to the mailbox's own thread.
 const STEPS_MAX: usize = 100;

@@ -6,7 +6,7 @@ use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use crate::threads;
+use crate::os::thread;
 
 /// Names are looked up again after this time, with the next connection.
 const KEPT_FOR: Duration = Duration::from_secs(60);
@@ -81,7 +81,7 @@ impl HostNames {
             known.looked_up = Some(Instant::now());
         };
         // Where no thread can be started, the next connection tries again.
-        self.known().is_looking = threads::try_spawn("names", look).is_ok();
+        self.known().is_looking = thread::try_spawn("names", look).is_ok();
     }
 }
 

@@ -1,5 +1,9 @@
 //! TLS after its handshake: it encrypts what is sent and decrypts what is received.
 
+pub mod certificates;
+pub mod handshake;
+mod tls_settings;
+
 use std::io::{self, BufRead, IoSlice, Write};
 use std::pin::Pin;
 use std::task::{Context, Poll};

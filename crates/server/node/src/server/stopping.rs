@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tracing::info;
 
-use crate::threads;
+use crate::os::thread;
 
 const LOG_EVERY: Duration = Duration::from_secs(2);
 
@@ -27,7 +27,7 @@ impl Stopping {
             }
         };
         // Where no thread can be started, nothing is logged.
-        let told = threads::try_spawn("stopping", tell);
+        let told = thread::try_spawn("stopping", tell);
         Stopping(told.is_ok().then_some(sender))
     }
 

@@ -1,59 +1,19 @@
 //! Requests to other nodes: one task and one connection for each address and lane. `milena_broker` decides what is asked, and in
 //! which lane.
 
+mod home;
+mod link;
+
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
-use milena_base::Instant;
-use milena_broker::{Lane, PeerAddress, PeerAnswer, PeerCall, Unanswered};
-use milena_connection::Login;
-use milena_tls::ClientTls;
+use milena_broker::{PeerCall, Unanswered};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use crate::clock::Clock;
-use crate::link;
-use crate::listener::SocketOptions;
+use home::Target;
 
-/// What connections to other nodes need to know of this one.
-pub trait Home: Send + Sync + 'static {
-    fn answer(&self, answer: PeerAnswer);
-
-    /// Host and port of a peer.
-    fn resolve(&self, peer: &PeerAddress) -> Option<(String, u16)>;
-
-    fn client_id(&self, lane: Lane) -> String;
-
-    fn socket_options(&self, lane: Lane) -> SocketOptions;
-
-    /// TLS for connections in this lane; `None` where they have none.
-    fn tls(&self, lane: Lane) -> Option<Arc<ClientTls>>;
-
-    /// How this node logs in at that host; `None` where no login is needed.
-    fn login(&self, host: &str, lane: Lane) -> Option<Box<dyn Login>>;
-
-    fn clock(&self) -> Clock;
-
-    /// Notes what happens on a connection in this lane.
-    fn count(&self, _lane: Lane, _event: LinkEvent) {}
-}
-
-/// What is counted of connections to other nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LinkEvent {
-    Opened,
-    Closed,
-    Asked,
-    Answered,
-    Received(usize),
-    Sent(usize),
-}
-
-/// Host, port and lane of a connection.
-pub type Target = (String, u16, Lane);
-
-/// Takes calls to other nodes; `None` ends all connections.
-pub type Calls = UnboundedSender<Option<PeerCall>>;
+pub use home::{Calls, Home, LinkEvent};
 
 /// Gives each call to the task of its connection, and starts this task where there is none.
 pub async fn dispatch(
@@ -102,14 +62,6 @@ fn open(
     sender
 }
 
-/// Sleeps until an instant of the node's clock.
-pub async fn sleep_until(clock: Clock, at: Instant) {
-    match at {
-        Instant::NEVER => std::future::pending().await,
-        at => tokio::time::sleep(clock.until(at)).await,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -119,13 +71,17 @@ mod tests {
     use std::thread::JoinHandle;
     use std::time::Duration;
 
-    use milena_broker::Asker;
-    use milena_connection::Frame;
+    use milena_broker::{Asker, Lane, PeerAddress, PeerAnswer};
+    use milena_connection::{Frame, Login};
     use milena_protocol::api_versions_response::ApiVersion;
     use milena_protocol::{
         ApiKey, ApiVersionsResponse, DescribeQuorumRequest, DescribeQuorumResponse, VoteRequest,
         VoteResponse,
     };
+    use milena_tls::ClientTls;
+
+    use crate::os::clock::Clock;
+    use crate::os::socket::SocketOptions;
 
     const BOUND: Duration = Duration::from_secs(20);
 
@@ -184,7 +140,8 @@ mod tests {
                 answers: sender,
             });
             let none: Vec<std::future::Ready<()>> = Vec::new();
-            let thread = crate::threads::tasks("peers", none, dispatch(home, made, calls.clone()));
+            let thread =
+                crate::os::thread::tasks("peers", none, dispatch(home, made, calls.clone()));
             Channel {
                 clock,
                 calls,

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use milena_broker::{Lane, ShownCertificate};
@@ -12,11 +11,8 @@ use milena_tls::{Certificate, ClientTls, Error, Keys, ServerTls, Stores};
 use tokio_rustls::rustls::pki_types::UnixTime;
 use tracing::{info, warn};
 
-use crate::edge::Edge;
-use crate::tls_settings::{Listener, References, Snapshot, read};
+use crate::tls::tls_settings::{Listener, References, Snapshot, read};
 
-/// How often settings and files are checked for changes.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A key and its certificate may be written one after the other, so a failure is logged only after this many polls.
 const QUIET_POLLS: u64 = 5;
 /// After that, the reload is retried once in this many polls, because a read can fail for reasons outside the file.
@@ -498,35 +494,6 @@ impl Certificates {
     fn has_listener(&self, name: &str) -> bool {
         let mut listeners = self.listeners.iter().flatten();
         listeners.any(|kept| kept.listener == name)
-    }
-}
-
-/// Makes the broker reject a configuration change if the resulting stores cannot be used.
-pub fn check_changes_of(edge: &Arc<Edge>) {
-    let itself = Arc::downgrade(edge);
-    edge.broker.view.certify_by(Box::new(move |config| {
-        let edge = itself.upgrade();
-        edge.map_or(Ok(()), |edge| edge.certificates.check(config))
-    }));
-}
-
-/// Applies the current settings and files.
-pub fn refresh(edge: &Edge) {
-    let now_seconds = edge.clock.now().wall.0 / 1000;
-    let (view, serves) = (&edge.broker.view, edge.serves());
-    edge.certificates
-        .reload(view.layers().current(), now_seconds, serves);
-    view.counts.certificates.set(edge.certificates.shown());
-}
-
-/// Polls settings and files until the node stops.
-pub async fn watch(edge: Arc<Edge>) {
-    if edge.certificates.are_none() {
-        return;
-    }
-    loop {
-        refresh(&edge);
-        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -6,7 +6,7 @@
 //!    is always free to poll sockets and timers.
 //! 2. The thread `watch` adds a permit for each blocked thread. If all workers but one are executing requests, further
 //!    requests run in [`block_in_place`], which moves the worker to another thread.
-//! 3. If a thread stays blocked, all tasks are spawned again, since one may be stuck in its worker ([`crate::respawn`]).
+//! 3. If a thread stays blocked, all tasks are spawned again, since one may be stuck in its worker ([`crate::threads::respawn`]).
 
 use std::cell::{Cell, OnceCell};
 use std::io;
@@ -18,7 +18,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
 use tokio::task::{block_in_place, spawn_blocking};
 
-use crate::respawn::Tasks;
+use crate::threads::respawn::Tasks;
 
 const STACK_BYTES: usize = 1024 * 1024;
 /// Even with few cores, this many blocked threads are replaced, and this many responses may read from a device at once.

@@ -2,87 +2,31 @@
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_broker::{ClientEnd, Lane, ListenerKind, Post};
-use milena_config::NodeConfig;
+use milena_broker::{ClientEnd, ListenerKind, Post};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use crate::admission::{Limits, NotAdmitted, Ticket, named_hosts};
-use crate::connection::{Peer, serve};
-use crate::connection_rates::Rates;
+use crate::clients::connection::{Peer, serve};
+use crate::clients::excess::is_protected;
 use crate::connections::Opened;
+use crate::connections::admission::{Limits, NotAdmitted, Ticket, named_hosts};
+use crate::connections::connection_rates::Rates;
 use crate::edge::Edge;
-use crate::excess::is_protected;
-use crate::handshake::{self, Accepted, LOGIN_MAX, Refused};
-use crate::network_threads;
+use crate::os::socket::SocketOptions;
+use crate::threads::network_threads;
+use crate::tls::handshake::{self, Accepted, LOGIN_MAX, Refused};
 
 /// After a failed accept (no descriptors left), and between two looks for a place, so that neither is tried in a tight loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// The length of a listener's queue: the system shortens it to its own.
 const BACKLOG: i32 = i32::MAX;
-
-/// What is asked of the system for sockets, where the configuration differs from Kafka's defaults. Those are not asked for: the
-/// system's own buffers grow with the need, 100 KiB would keep them from it, and its own queue is longer.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct SocketOptions {
-    /// `socket.listen.backlog.size`.
-    backlog: Option<i32>,
-    /// `socket.send.buffer.bytes`; −1 is the system's.
-    send_bytes: Option<usize>,
-    /// `socket.receive.buffer.bytes`; −1 is the system's.
-    receive_bytes: Option<usize>,
-}
-
-impl SocketOptions {
-    pub fn of(config: &NodeConfig) -> SocketOptions {
-        let changed = |key| (!config.has_default(key)).then(|| config.int(key));
-        let bytes = |key| changed(key).and_then(|value| usize::try_from(value).ok());
-        SocketOptions {
-            backlog: changed("socket.listen.backlog.size"),
-            send_bytes: bytes("socket.send.buffer.bytes"),
-            receive_bytes: bytes("socket.receive.buffer.bytes"),
-        }
-    }
-
-    /// The options of a connection that this node opens: fetchers have `replica.socket.receive.buffer.bytes`.
-    pub fn to_peer(config: &NodeConfig, lane: Lane) -> SocketOptions {
-        let key = "replica.socket.receive.buffer.bytes";
-        let is_set = matches!(lane, Lane::Fetch(_) | Lane::CatchUp(_)) && !config.has_default(key);
-        let bytes = is_set.then(|| usize::try_from(config.int(key)).ok());
-        SocketOptions {
-            receive_bytes: bytes.flatten(),
-            ..SocketOptions::default()
-        }
-    }
-
-    /// It has no time limit of its own: the link gives the attempt up.
-    pub async fn connect(&self, host: &str, port: u16) -> io::Result<TcpStream> {
-        let stream = milena_http_client::connect_tcp(host, port, Duration::MAX).await?;
-        self.apply(&stream)?;
-        Ok(stream)
-    }
-
-    /// A listener's connections have what it has.
-    fn apply(&self, socket: impl AsFd) -> io::Result<()> {
-        let socket = socket.as_fd();
-        sockopt::set_tcp_nodelay(socket, true)?;
-        if let Some(bytes) = self.send_bytes {
-            sockopt::set_socket_send_buffer_size(socket, bytes)?;
-        }
-        if let Some(bytes) = self.receive_bytes {
-            sockopt::set_socket_recv_buffer_size(socket, bytes)?;
-        }
-        Ok(())
-    }
-}
 
 /// Binds a listener. This comes first at a start, so that a port in use is reported at once.
 pub fn bind(host: &str, port: u16, options: SocketOptions) -> io::Result<std::net::TcpListener> {
@@ -337,7 +281,8 @@ async fn wait_for_room(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use milena_config::Properties;
+    use milena_broker::Lane;
+    use milena_config::{NodeConfig, Properties};
 
     fn options(extra: &[(&str, &str)]) -> SocketOptions {
         SocketOptions::of(&config(extra))

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use milena_config::NodeConfig;
 
-use crate::host_names::HostNames;
-use crate::limits::OpenFiles;
+use crate::connections::host_names::HostNames;
+use crate::os::limits::OpenFiles;
 
 /// Limits as they are configured now; all of them may change while the node runs.
 #[derive(Debug)]

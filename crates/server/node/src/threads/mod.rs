@@ -1,7 +1,10 @@
 //! One thread for each mailbox, and one for the deadlines of parked requests. A mailbox that only sends requests and takes their
 //! answers runs as a task on the thread of its connections instead, so that no answer has to wake another thread.
 
-use std::future::Future;
+pub mod mailbox_threads;
+pub mod network_threads;
+mod respawn;
+
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,62 +17,21 @@ use milena_broker::{Mailbox, Outbox, PaceWatch, Post, Workers};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedReceiver;
 
+use crate::edge::shared_mailbox::SharedMailbox;
 use crate::edge::{Edge, Senders};
-use crate::network_threads::NetworkThreads;
-use crate::peers::sleep_until;
-use crate::shared_mailbox::SharedMailbox;
+use crate::os::clock::sleep_until;
+use crate::os::thread::{STACK_BYTES, spawn};
+use crate::threads::network_threads::NetworkThreads;
 
-const STACK_BYTES: usize = 1024 * 1024;
+/// On a single core, too, one long request must not keep all connections waiting.
+pub const NETWORK_THREADS_MIN: usize = 2;
+/// Their name.
+pub const NETWORK_THREADS: &str = "network";
 /// A request takes microseconds: one that is still executed at the next look blocks its thread.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// After this many looks without any request, the thread `watch` sleeps until one begins, or for [`REST_MAX`].
 const LOOKS_IDLE_MAX: u32 = 5;
 const REST_MAX: Duration = Duration::from_secs(1);
-/// A thread with this niceness gets about a tenth of a core that another thread wants, too.
-const NICENESS: i32 = 10;
-
-fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> JoinHandle<()> {
-    try_spawn(name, body).expect("a thread can be started")
-}
-
-/// Starts a thread that the node can do without.
-pub fn try_spawn(
-    name: &str,
-    body: impl FnOnce() + Send + 'static,
-) -> std::io::Result<JoinHandle<()>> {
-    let builder = Builder::new().name(name.into()).stack_size(STACK_BYTES);
-    builder.spawn(body)
-}
-
-/// Runs tasks on a thread of their own until `main` ends.
-pub fn tasks<F>(
-    name: &str,
-    beside: Vec<F>,
-    main: impl Future<Output = ()> + Send + 'static,
-) -> std::io::Result<JoinHandle<()>>
-where
-    F: Future<Output = ()> + Send + 'static,
-{
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    Ok(spawn(name, move || {
-        runtime.block_on(async {
-            for task in beside {
-                tokio::spawn(task);
-            }
-            // As a task of its own: to wake a task costs nothing, and to wake the future that a thread blocks on costs a system call.
-            let _ = tokio::spawn(main).await;
-        });
-        runtime.shutdown_background();
-    }))
-}
-
-/// Lowers this thread's priority (`nice`).
-pub fn yield_cores() {
-    // The thread also works with the usual priority.
-    let _ = rustix::process::setpriority_process(None, NICENESS);
-}
 
 /// Runs a mailbox on a thread until its senders are gone, or it is finished.
 pub fn mailbox<M>(

@@ -1,5 +1,10 @@
 //! A node from its first bind to its last checkpoint.
 
+mod certificate_watch;
+mod errands;
+mod local_broker;
+mod stopping;
+
 use std::fmt;
 use std::net::TcpListener as StdListener;
 use std::sync::Arc;
@@ -21,24 +26,24 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tracing::{info, warn};
 
-use crate::certificates::{self, Certificates};
-use crate::clock::Clock;
+use crate::clients::{excess, listener};
 use crate::edge::{Edge, Life, Process, Senders};
-use crate::limits::OpenFiles;
-use crate::listener::SocketOptions;
-use crate::local_broker::ThisBroker;
-use crate::mailbox_threads::MailboxThreads;
-use crate::network_threads::Network;
+use crate::observe::{metrics, otlp};
+use crate::os::clock::Clock;
+use crate::os::limits::OpenFiles;
+use crate::os::socket::SocketOptions;
+use crate::os::{limits, thread};
 use crate::peers::{self, Calls};
-use crate::stopping::Stopping;
-use crate::{errands, excess, limits, listener, metrics, otlp, threads, zookeeper};
+use crate::server::local_broker::ThisBroker;
+use crate::server::stopping::Stopping;
+use crate::threads::mailbox_threads::MailboxThreads;
+use crate::threads::network_threads::Network;
+use crate::threads::{self, NETWORK_THREADS, NETWORK_THREADS_MIN};
+use crate::tls::certificates::Certificates;
+use crate::zookeeper;
 
 /// The controller may take this long to move the leaderships of a stopping broker.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// On a single core, too, one long request must not keep all connections waiting.
-pub const NETWORK_THREADS_MIN: usize = 2;
-/// Their name.
-pub const NETWORK_THREADS: &str = "network";
 
 /// Why a node did not start, or ended badly.
 #[derive(Debug)]
@@ -94,7 +99,7 @@ pub fn run_with(
     let no_randomness = |error| ServerError(format!("no randomness: {error}"));
     let bound = Bound {
         ports: listeners.iter().map(port).collect(),
-        host: crate::host::advertised(&config),
+        host: crate::os::host::advertised(&config),
         random: limits::random().map_err(no_randomness)?,
         kerberos: milena_kerberos::system(),
     };
@@ -122,7 +127,7 @@ pub fn run_with(
         certificates,
     };
     let node = Node::new(&config, process, parts, &mut out)?;
-    certificates::check_changes_of(&node.edge);
+    certificate_watch::check_changes_of(&node.edge);
     let keep = |standing| zookeeper::keep(node.edge.clone(), standing);
     let keeper = standing.map(keep).transpose().map_err(no_thread)?;
     let metrics = metrics::start(&node.edge);
@@ -248,7 +253,7 @@ impl Node {
             network.threads.clone(),
             network.runtime.handle().clone(),
         );
-        network.spawn(certificates::watch(self.edge.clone()));
+        network.spawn(certificate_watch::watch(self.edge.clone()));
         network.spawn(otlp::watch(self.edge.clone()));
         network.spawn(errands::watch(self.edge.clone()));
         network.spawn(excess::watch(self.edge.clone()));
@@ -287,7 +292,7 @@ impl Node {
         }
         let calls = self.calls.take().expect("a node serves once");
         let dispatch = peers::dispatch(self.edge.clone(), calls, self.returned_calls.clone());
-        threads::tasks("peers", controllers, dispatch).map_err(no_thread)
+        thread::tasks("peers", controllers, dispatch).map_err(no_thread)
     }
 
     /// Serves until the node is told to stop and has left the cluster; true where it had to halt.

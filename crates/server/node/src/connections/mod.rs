@@ -1,5 +1,10 @@
 //! The open connections: where answers from other threads go, and what each has sent and received.
 
+pub mod admission;
+pub mod connection_rates;
+pub mod host_names;
+pub mod memory;
+
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
@@ -9,7 +14,8 @@ use milena_broker::{ConnectionId, ListenerTraffic, Reply, ReplyTo};
 use milena_metrics::Tally;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use crate::connection::Answer;
+/// The reply to the request with this sequence, on its way to the connection's task.
+pub type Answer = (u64, Reply);
 
 /// What one connection has sent and received. Its own task alone counts.
 #[derive(Debug, Default)]

@@ -8,7 +8,7 @@ use milena_base::Instant;
 use milena_broker::{RequestCounts, RequestKind, Timing, Took};
 use milena_connection::Incoming;
 
-use crate::clock::Clock;
+use crate::os::clock::Clock;
 
 /// The requests of one connection that are timed, in their order.
 #[derive(Default)]

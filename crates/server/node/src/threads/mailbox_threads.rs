@@ -8,9 +8,10 @@ use std::thread::JoinHandle;
 use milena_broker::{Lane, Mailbox};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
+use crate::edge::shared_mailbox::SharedMailbox;
 use crate::edge::{Edge, Senders};
+use crate::os::thread;
 use crate::peers::{self, Calls};
-use crate::shared_mailbox::SharedMailbox;
 use crate::threads;
 
 type Start = Box<dyn FnOnce(Arc<Edge>) -> io::Result<JoinHandle<()>>>;
@@ -65,11 +66,11 @@ impl MailboxThreads {
             let task = threads::mailbox_task(name, edge, events, mailbox);
             let main = async move {
                 if yields {
-                    threads::yield_cores();
+                    thread::yield_cores();
                 }
                 task.await;
             };
-            threads::tasks(name, vec![dispatch], main)
+            thread::tasks(name, vec![dispatch], main)
         }));
         (sender, calls)
     }

@@ -14,10 +14,11 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use crate::edge::Edge;
-use crate::last_minute::{Mark, idle};
-use crate::limits::cores;
-use crate::server::{NETWORK_THREADS, NETWORK_THREADS_MIN};
-use crate::{process, threads};
+use crate::edge::last_minute::{Mark, idle};
+use crate::observe::process;
+use crate::os::limits::cores;
+use crate::os::thread;
+use crate::threads::{NETWORK_THREADS, NETWORK_THREADS_MIN};
 
 /// Whoever comes while another page is written waits for so long.
 const TURN_MAX: Duration = Duration::from_secs(10);
@@ -93,7 +94,7 @@ fn hosts(address: &Address, edge: &Edge) -> Vec<String> {
     let listeners = edge.broker.view.settings.listeners.iter();
     let advertised = listeners.map(|listener| listener.advertised_host.clone());
     advertised
-        .chain([address.host.clone(), crate::host::name()])
+        .chain([address.host.clone(), crate::os::host::name()])
         .collect()
 }
 
@@ -147,7 +148,7 @@ impl Site {
         let (edge, hides_names) = (self.edge.clone(), self.hides_names);
         let body = Body::written(move |out| {
             let _turn = turn;
-            threads::yield_cores();
+            thread::yield_cores();
             let show = |sink: &mut dyn Sink| {
                 if hides_names {
                     edge.show_metrics(only, &mut Unnamed(sink));

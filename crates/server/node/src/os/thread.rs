@@ -1,0 +1,51 @@
+//! Starts threads and sets their priority.
+
+use std::future::Future;
+use std::thread::{Builder, JoinHandle};
+
+pub const STACK_BYTES: usize = 1024 * 1024;
+/// A thread with this niceness gets about a tenth of a core that another thread wants, too.
+const NICENESS: i32 = 10;
+
+pub fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> JoinHandle<()> {
+    try_spawn(name, body).expect("a thread can be started")
+}
+
+/// Starts a thread that the node can do without.
+pub fn try_spawn(
+    name: &str,
+    body: impl FnOnce() + Send + 'static,
+) -> std::io::Result<JoinHandle<()>> {
+    let builder = Builder::new().name(name.into()).stack_size(STACK_BYTES);
+    builder.spawn(body)
+}
+
+/// Runs tasks on a thread of their own until `main` ends.
+pub fn tasks<F>(
+    name: &str,
+    beside: Vec<F>,
+    main: impl Future<Output = ()> + Send + 'static,
+) -> std::io::Result<JoinHandle<()>>
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    Ok(spawn(name, move || {
+        runtime.block_on(async {
+            for task in beside {
+                tokio::spawn(task);
+            }
+            // As a task of its own: to wake a task costs nothing, and to wake the future that a thread blocks on costs a system call.
+            let _ = tokio::spawn(main).await;
+        });
+        runtime.shutdown_background();
+    }))
+}
+
+/// Lowers this thread's priority (`nice`).
+pub fn yield_cores() {
+    // The thread also works with the usual priority.
+    let _ = rustix::process::setpriority_process(None, NICENESS);
+}

@@ -1,0 +1,29 @@
+//! Keeps the TLS configurations of a running node up to date.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::edge::Edge;
+
+/// How often settings and files are checked for changes.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Makes the broker reject a configuration change if the resulting stores cannot be used.
+pub fn check_changes_of(edge: &Arc<Edge>) {
+    let itself = Arc::downgrade(edge);
+    edge.broker.view.certify_by(Box::new(move |config| {
+        let edge = itself.upgrade();
+        edge.map_or(Ok(()), |edge| edge.certificates.check(config))
+    }));
+}
+
+/// Polls settings and files until the node stops.
+pub async fn watch(edge: Arc<Edge>) {
+    if edge.certificates.are_none() {
+        return;
+    }
+    loop {
+        edge.refresh_certificates();
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
