@@ -235,8 +235,8 @@ impl World {
         let live = self.nodes[node].live.as_mut().expect("it posted");
         match post {
             Post::Call(call) => self.call(node, *call),
-            Post::Append(append) => {
-                self.on_node(node, |_, now, out| append.carry_out(now, out));
+            Post::Deferred(work) => {
+                self.on_node(node, |_, now, out| work.carry_out(now, out));
             }
             Post::Large(answer) => {
                 self.on_node(node, |_, _, out| answer.send(out));

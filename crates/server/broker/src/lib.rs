@@ -37,7 +37,7 @@ pub use events::ask::{Ask, Client, Needs, QuorumRequest, Then};
 pub use events::caller::{
     Amends, Authorizer, Caller, ClientEnd, ClientRequest, Operation, Resource,
 };
-pub use events::coordinators::{Append, CoordinatorEvent, Large, MarkerAsker};
+pub use events::coordinators::{CoordinatorEvent, Deferred, Large, MarkerAsker};
 pub use events::mailbox::{Mailbox, Post};
 pub use events::metadata::{
     ActiveController, LifecycleEvent, MetadataEvent, QuorumEvent, ToControllerEvent,

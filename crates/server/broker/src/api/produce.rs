@@ -21,7 +21,7 @@ use milena_records::{CheckOptions, Rejected, ValidBatch, check};
 use milena_replica::{Appended, TransactionCheck, Verification, VerificationGuard};
 
 use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
-use crate::events::coordinators::{Append, TxnEvent};
+use crate::events::coordinators::{Deferred, TxnEvent};
 use crate::events::mailbox::Post;
 use crate::events::verification::{AwaitsVerification, Question, Support, Verdicts};
 use crate::partitions::hosted::Hosted;
@@ -129,11 +129,11 @@ impl fmt::Debug for HeldProduce {
 impl AwaitsVerification for HeldProduce {
     fn go_on(mut self: Box<Self>, verdicts: Verdicts, out: &mut Outbox) {
         self.verdicts = verdicts;
-        out.posts.push(Post::Append(self));
+        out.posts.push(Post::Deferred(self));
     }
 }
 
-impl Append for HeldProduce {
+impl Deferred for HeldProduce {
     /// Or one of several.
     fn dir(&self) -> Option<usize> {
         self.batches.first().map(|held| held.hosted.dir())

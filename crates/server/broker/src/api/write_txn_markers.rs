@@ -13,7 +13,7 @@ use milena_protocol::{Str, WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
 use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
 use crate::coordinators::markers::WriteMarker;
-use crate::events::coordinators::{Append, MarkerAsker};
+use crate::events::coordinators::{Deferred, MarkerAsker};
 use crate::events::reply::ReplyTo;
 
 pub(super) const API: Api = Api {

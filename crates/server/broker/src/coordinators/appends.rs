@@ -8,7 +8,7 @@ use milena_records::ValidBatch;
 use milena_replica::TransactionCheck;
 
 use crate::broker::Broker;
-use crate::events::coordinators::{Append, LogEvent, Written};
+use crate::events::coordinators::{Deferred, LogEvent, Written};
 use crate::events::reply::Outbox;
 use crate::view::topics;
 
@@ -34,7 +34,7 @@ impl fmt::Debug for Coordinated {
     }
 }
 
-impl Append for Coordinated {
+impl Deferred for Coordinated {
     fn dir(&self) -> Option<usize> {
         self.broker.partitions.dir_of(self.topic, self.shard)
     }

@@ -112,7 +112,7 @@ impl CoordinatorLog {
         let batch = built.map_err(|_| ErrorCode::RecordListTooLarge)?;
         self.last += 1;
         self.under_way.insert(shard, self.last);
-        out.posts.push(Post::Append(Box::new(Coordinated {
+        out.posts.push(Post::Deferred(Box::new(Coordinated {
             broker: self.broker.clone(),
             topic: self.topic,
             shard,

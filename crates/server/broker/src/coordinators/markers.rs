@@ -9,7 +9,7 @@ use milena_log::AppendOrigin;
 use milena_replica::{Appended, TransactionCheck};
 
 use crate::broker::Broker;
-use crate::events::coordinators::{Append, GroupsEvent, MarkerAsker, TxnEvent};
+use crate::events::coordinators::{Deferred, GroupsEvent, MarkerAsker, TxnEvent};
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 use crate::view::topics;
@@ -32,7 +32,7 @@ impl fmt::Debug for WriteMarker {
     }
 }
 
-impl Append for WriteMarker {
+impl Deferred for WriteMarker {
     fn dir(&self) -> Option<usize> {
         let (topic, partition) = (&self.partition.topic, self.partition.partition);
         self.broker.partitions.dir_of(topic, partition)

@@ -168,7 +168,7 @@ impl TxnDuties {
                         task: number,
                         partition: partition.clone(),
                     });
-                    out.posts.push(Post::Append(Box::new(WriteMarker {
+                    out.posts.push(Post::Deferred(Box::new(WriteMarker {
                         broker: self.broker.clone(),
                         partition,
                         marker: task.markers.marker,

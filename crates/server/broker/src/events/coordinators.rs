@@ -225,9 +225,9 @@ pub struct Written {
     pub high_watermark: Offset,
 }
 
-/// An append that a mailbox has decided on. The thread that stepped the mailbox carries it out once that is free again: where a device
-/// does not answer an append waits, and nobody's mailbox.
-pub trait Append: fmt::Debug + Send {
+/// Work that may wait for a disk, such as an append. It is carried out after the step that created it, when no mailbox
+/// or lock is held, so that a device that does not answer blocks only this work.
+pub trait Deferred: fmt::Debug + Send {
     /// The log directory that it goes to, by its place in `log.dirs`. `None`: it will be refused at once.
     fn dir(&self) -> Option<usize>;
 

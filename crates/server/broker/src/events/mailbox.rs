@@ -4,7 +4,7 @@
 use milena_base::{Instant, Now};
 
 use super::coordinators::{
-    Append, CoordinatorEvent, GroupsEvent, GroupsKind, Large, TxnEvent, TxnKind,
+    CoordinatorEvent, Deferred, GroupsEvent, GroupsKind, Large, TxnEvent, TxnKind,
 };
 use super::metadata::{LifecycleEvent, MetadataEvent, QuorumEvent, ToControllerEvent};
 use super::peers::{Asker, PeerCall};
@@ -55,8 +55,8 @@ pub enum Post {
     CatchUp(CatchUpEvent),
     InSync(InSyncEvent),
     Survey(SurveyEvent),
-    /// An append that the thread that stepped the mailbox carries out.
-    Append(Box<dyn Append>),
+    /// Work that the thread that stepped the mailbox carries out.
+    Deferred(Box<dyn Deferred>),
     /// An answer that takes long to make.
     Large(Box<Large>),
     /// A request to another node; see [`crate::events::peers`].

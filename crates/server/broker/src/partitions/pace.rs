@@ -16,7 +16,7 @@ use tracing::{info, warn};
 use super::Partitions;
 use super::dirs::Dir;
 use super::hosted::Hosted;
-use crate::events::coordinators::Append;
+use crate::events::coordinators::Deferred;
 use crate::events::metadata::LifecycleEvent;
 use crate::events::reply::Outbox;
 
@@ -198,9 +198,9 @@ impl Partitions {
     }
 
     /// Whether the thread that carries out an append would wait for its directory.
-    pub fn keeps_waiting(&self, append: &dyn Append) -> bool {
+    pub fn keeps_waiting(&self, work: &dyn Deferred) -> bool {
         let is_slow = |dir| self.dirs.get(dir).pace.is_slow();
-        self.is_any_slow() && append.dir().is_some_and(is_slow)
+        self.is_any_slow() && work.dir().is_some_and(is_slow)
     }
 
     /// Whether the directory of a partition is silent: what takes its lock might wait for ever.

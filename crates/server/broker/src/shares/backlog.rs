@@ -15,7 +15,7 @@ use milena_share::{Backlog, SharePartition, Tally};
 use super::Shares;
 use super::batches::time_at;
 use super::leader::{deliveries_of, readable_to};
-use crate::events::coordinators::Append;
+use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Post;
 use crate::events::reply::Outbox;
 use crate::events::share_state::ask_state;
@@ -74,7 +74,7 @@ impl Shares {
         let until = now.mono + COORDINATOR_TIMEOUT;
         let (shares, place) = (self.clone(), of.clone());
         let then = move |read: Result<StateRead, ErrorCode>, out: &mut Outbox| match read {
-            Ok(read) => out.posts.push(Post::Append(Box::new(Stored {
+            Ok(read) => out.posts.push(Post::Deferred(Box::new(Stored {
                 shares,
                 of: place,
                 hosted,
@@ -114,7 +114,7 @@ impl fmt::Debug for Stored {
     }
 }
 
-impl Append for Stored {
+impl Deferred for Stored {
     fn dir(&self) -> Option<usize> {
         Some(self.hosted.dir())
     }

@@ -23,7 +23,7 @@ use super::ack_result::AckResult;
 use super::dead_letters::DeadLetterWrite;
 use super::group_rules::{AllRules, GroupRules};
 use super::waiting_fetch::WaitingFetch;
-use crate::events::coordinators::Append;
+use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Post;
 use crate::events::reply::Outbox;
 use crate::events::share_state::ask_state;
@@ -125,7 +125,7 @@ impl fmt::Debug for LeaderTask {
     }
 }
 
-impl Append for LeaderTask {
+impl Deferred for LeaderTask {
     fn dir(&self) -> Option<usize> {
         Some(self.leader.hosted.dir())
     }
@@ -223,7 +223,7 @@ impl ShareLeader {
     fn post(self: &Arc<Self>, event: Event, out: &mut Outbox) {
         let leader = self.clone();
         out.posts
-            .push(Post::Append(Box::new(LeaderTask { leader, event })));
+            .push(Post::Deferred(Box::new(LeaderTask { leader, event })));
     }
 
     /// A counter by which a fetch detects changes between its attempt and its parking.

@@ -17,7 +17,7 @@ use milena_base::{ErrorCode, Now, TopicIdPartition, reached};
 use milena_protocol::Str;
 use milena_share::{Acknowledgement, SharePartition};
 
-use crate::events::coordinators::Append;
+use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Post;
 use crate::events::reply::{ConnectionId, Outbox};
 use crate::waiting::Waiting;
@@ -210,7 +210,7 @@ impl std::fmt::Debug for HungUp {
     }
 }
 
-impl Append for HungUp {
+impl Deferred for HungUp {
     fn dir(&self) -> Option<usize> {
         Some(0)
     }
@@ -226,6 +226,6 @@ impl Shares {
     /// Handles a closed connection. If it had share sessions, the caller must run the returned task.
     pub fn hung_up(self: &Arc<Self>, connection: ConnectionId) -> Option<Post> {
         let is_used = !self.sessions.of_connection(connection).is_empty();
-        is_used.then(|| Post::Append(Box::new(HungUp(self.clone(), connection))))
+        is_used.then(|| Post::Deferred(Box::new(HungUp(self.clone(), connection))))
     }
 }

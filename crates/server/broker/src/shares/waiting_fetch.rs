@@ -13,7 +13,7 @@ use super::batches::{not_before, scan};
 use super::group_rules::GroupRules;
 use super::leader::{ShareLeader, readable_to};
 use crate::events::caller::Caller;
-use crate::events::coordinators::Append;
+use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Post;
 use crate::events::reply::{ConnectionId, Outbox};
 use crate::partitions::permit::ReadPermit;
@@ -82,7 +82,7 @@ impl std::fmt::Debug for Expired {
     }
 }
 
-impl Append for Expired {
+impl Deferred for Expired {
     fn dir(&self) -> Option<usize> {
         self.0.leaders.first().map(|leader| leader.hosted.dir())
     }
@@ -100,7 +100,7 @@ impl Parked for Deadline {
     fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
         if place.expired && place.leave() {
             out.posts
-                .push(Post::Append(Box::new(Expired(self.0.clone()))));
+                .push(Post::Deferred(Box::new(Expired(self.0.clone()))));
         }
     }
 

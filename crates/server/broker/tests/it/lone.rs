@@ -176,7 +176,7 @@ impl Lone {
                 out.post(call.end((self.peers)(&call)).into_post());
                 self.calls.push((now, *call));
             }
-            Post::Append(append) => append.carry_out(now, out),
+            Post::Deferred(work) => work.carry_out(now, out),
             Post::Large(answer) => answer.send(out),
             Post::BrokerEpoch(epoch) => parts.broker.view.set_broker_epoch(epoch),
             Post::Unfenced => self.serves = true,

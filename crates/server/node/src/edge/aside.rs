@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
-use milena_broker::{Append, Aside, Caller, Large};
+use milena_broker::{Aside, Caller, Deferred, Large};
 use milena_connection::Incoming;
 
 /// A thread without requests ends after this time.
@@ -14,7 +14,7 @@ const LINGER: Duration = Duration::from_secs(5);
 
 pub enum Work {
     Request(Box<(Caller, Incoming)>),
-    Append(Box<dyn Append>),
+    Deferred(Box<dyn Deferred>),
     Large(Box<Large>),
 }
 

@@ -221,12 +221,12 @@ impl Edge {
             answer(out);
             for post in std::mem::take(&mut out.posts) {
                 match post {
-                    Post::Append(append)
+                    Post::Deferred(work)
                         if appends < APPENDS_MAX
-                            && !self.broker.partitions.keeps_waiting(&*append) =>
+                            && !self.broker.partitions.keeps_waiting(&*work) =>
                     {
                         appends += 1;
-                        append.carry_out(self.clock.now(), out);
+                        work.carry_out(self.clock.now(), out);
                     }
                     Post::Groups(event) => {
                         groups.step_or_send(event, &self.clock, out, &mut answer);
@@ -304,10 +304,10 @@ impl Edge {
             Post::CatchUp(event) => send(senders.catch_up.send(event)),
             Post::InSync(event) => send(senders.insync.send(event)),
             Post::Survey(event) => send(senders.survey.send(event)),
-            Post::Append(append) => {
+            Post::Deferred(work) => {
                 // An append to a partition that is not here is refused at once.
-                let aside = Aside::Directory(append.dir().unwrap_or_default());
-                self.run_aside(aside, Work::Append(append));
+                let aside = Aside::Directory(work.dir().unwrap_or_default());
+                self.run_aside(aside, Work::Deferred(work));
             }
             Post::Large(answer) => self.run_aside(Aside::Large, Work::Large(answer)),
             Post::Call(call) => send(senders.calls_in(call.lane).send(Some(*call))),
@@ -381,7 +381,7 @@ impl Edge {
                     self.broker.hung_up(caller.to.connection);
                 }
             }
-            Work::Append(append) => append.carry_out(self.clock.now(), out),
+            Work::Deferred(work) => work.carry_out(self.clock.now(), out),
             Work::Large(answer) => answer.send(out),
         }
         self.deliver(out);

@@ -16,7 +16,7 @@ use milena_share::DeadLetter;
 use tracing::{error, warn};
 
 use super::leader::ShareLeader;
-use crate::events::coordinators::Append;
+use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Post;
 use crate::events::reply::Outbox;
 use crate::events::share_state::ask_broker;
@@ -55,7 +55,7 @@ impl fmt::Debug for DeadLetterWrite {
     }
 }
 
-impl Append for DeadLetterWrite {
+impl Deferred for DeadLetterWrite {
     fn dir(&self) -> Option<usize> {
         Some(self.leader.hosted.dir())
     }
@@ -101,7 +101,7 @@ impl DeadLetterWrite {
             backoff: BACKOFF_MIN,
             outcome: None,
         };
-        out.posts.push(Post::Append(Box::new(write)));
+        out.posts.push(Post::Deferred(Box::new(write)));
     }
 
     fn attempt(mut self: Box<Self>, now: Now, out: &mut Outbox) {
@@ -200,7 +200,7 @@ impl DeadLetterWrite {
 
     fn go_on(mut self: Box<Self>, outcome: ErrorCode, out: &mut Outbox) {
         self.outcome = Some(outcome);
-        out.posts.push(Post::Append(self));
+        out.posts.push(Post::Deferred(self));
     }
 
     /// Retries with a single record, and then without the record's contents.
@@ -244,7 +244,7 @@ impl Parked for Retry {
     fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
         if place.expired && place.leave() {
             let write = self.0.lock().expect("no panic while held").take();
-            out.posts.extend(write.map(|write| Post::Append(write)));
+            out.posts.extend(write.map(|write| Post::Deferred(write)));
         }
     }
 }
