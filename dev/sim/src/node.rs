@@ -5,9 +5,7 @@ use std::collections::VecDeque;
 use milena_base::{Instant, Now, Timestamp, Uuid};
 use milena_broker::start::Parts;
 use milena_broker::{
-    Broker, CatchUp, Cleaner, CleanerEvent, Followers, Groups, Housekeeper, InSync, Lifecycle,
-    ListenerKind, Mailbox, Moves, MovesEvent, Outbox, Post, Publisher, Quorum, ShareStates,
-    Surveyor, ToController, Transactions,
+    Broker, CleanerEvent, ListenerKind, Mailbox, MovesEvent, Outbox, Post, Quorum, Transactions,
 };
 use milena_config::NodeConfig;
 use milena_disk::SimDisk;
@@ -21,38 +19,52 @@ const WALL_AT_ZERO: i64 = 1_795_440_000_000;
 /// A rate of 1: a node's clock against true time.
 pub const RATE_ONE: u64 = 1000;
 
-pub const MAILBOXES: usize = 14;
-pub const QUORUM: usize = 0;
-pub const METADATA: usize = 1;
-const GROUPS: usize = 2;
-pub const LIFECYCLE: usize = 3;
-pub const TO_CONTROLLER: usize = 4;
-pub const HOUSEKEEPING: usize = 5;
-pub const FOLLOWERS: usize = 6;
-const INSYNC: usize = 7;
-const TRANSACTIONS: usize = 8;
-pub const CLEANER: usize = 9;
-const MOVES: usize = 10;
-pub const CATCH_UP: usize = 11;
-const SHARE_STATE: usize = 12;
-const SURVEY: usize = 13;
-/// Their names, as `node` names their threads.
-pub const NAMES: [&str; MAILBOXES] = [
-    "quorum",
-    "metadata",
-    "groups",
-    "lifecycle",
-    "to-controller",
-    "housekeeping",
-    "followers",
-    "insync",
-    "transactions",
-    "cleaner",
-    "moves",
-    "catch-up",
-    "share-state",
-    "survey",
-];
+pub const MAILBOXES: usize = NAMES.len();
+pub const QUORUM: usize = Index::Quorum as usize;
+pub const METADATA: usize = Index::Metadata as usize;
+pub const LIFECYCLE: usize = Index::Lifecycle as usize;
+pub const TO_CONTROLLER: usize = Index::ToController as usize;
+pub const HOUSEKEEPING: usize = Index::Chore as usize;
+pub const FOLLOWERS: usize = Index::Followers as usize;
+pub const CLEANER: usize = Index::Cleaner as usize;
+pub const CATCH_UP: usize = Index::CatchUp as usize;
+
+macro_rules! mailboxes {
+    ($($field:ident: $mailbox:ty { post: $post:ident($event:ty), thread: $thread:literal, $($rest:tt)* })*) => {
+        /// The slot of each mailbox.
+        enum Index {
+            $($post,)*
+        }
+
+        /// Their names, as `node` names their threads.
+        pub const NAMES: &[&str] = &[$($thread,)*];
+
+        struct Mailboxes {
+            $($field: PostedMailbox<$mailbox>,)*
+        }
+
+        impl Mailboxes {
+            fn of(parts: Parts) -> (Broker, Mailboxes) {
+                (parts.broker, Mailboxes { $($field: PostedMailbox::new(parts.$field),)* })
+            }
+
+            fn get(&mut self, slot: usize) -> &mut dyn Runs {
+                match slot {
+                    $(_ if slot == Index::$post as usize => &mut self.$field,)*
+                    _ => unreachable!("there are {MAILBOXES} mailboxes"),
+                }
+            }
+
+            fn post(&mut self, post: Post) -> Result<usize, Box<Post>> {
+                match post {
+                    $(Post::$post(event) => Ok(self.$field.take(event, Index::$post as usize)),)*
+                    other => Err(Box::new(other)),
+                }
+            }
+        }
+    };
+}
+milena_broker::each_mailbox!(mailboxes);
 
 /// A mailbox with what was posted to it.
 struct PostedMailbox<M: Mailbox> {
@@ -120,20 +132,7 @@ pub struct Slot {
 /// A running process.
 pub struct Live {
     pub broker: Broker,
-    quorum: PostedMailbox<Quorum>,
-    metadata: PostedMailbox<Publisher>,
-    groups: PostedMailbox<Groups>,
-    lifecycle: PostedMailbox<Lifecycle>,
-    to_controller: PostedMailbox<ToController>,
-    housekeeping: PostedMailbox<Housekeeper>,
-    followers: PostedMailbox<Followers>,
-    insync: PostedMailbox<InSync>,
-    transactions: PostedMailbox<Transactions>,
-    cleaner: PostedMailbox<Cleaner>,
-    moves: PostedMailbox<Moves>,
-    catch_up: PostedMailbox<CatchUp>,
-    share_states: PostedMailbox<ShareStates>,
-    surveyor: PostedMailbox<Surveyor>,
+    mailboxes: Mailboxes,
     pub slots: [Slot; MAILBOXES],
     pub waiters_at: Time,
     pub links: Links,
@@ -151,22 +150,10 @@ impl Live {
             idle_ticks: 0,
             gone: false,
         };
+        let (broker, mailboxes) = Mailboxes::of(parts);
         Live {
-            broker: parts.broker,
-            quorum: PostedMailbox::new(parts.quorum),
-            metadata: PostedMailbox::new(parts.publisher),
-            groups: PostedMailbox::new(parts.groups),
-            lifecycle: PostedMailbox::new(parts.lifecycle),
-            to_controller: PostedMailbox::new(parts.to_controller),
-            housekeeping: PostedMailbox::new(parts.housekeeper),
-            followers: PostedMailbox::new(parts.followers),
-            insync: PostedMailbox::new(parts.insync),
-            transactions: PostedMailbox::new(parts.transactions),
-            cleaner: PostedMailbox::new(parts.cleaner),
-            moves: PostedMailbox::new(parts.moves),
-            catch_up: PostedMailbox::new(parts.catch_up),
-            share_states: PostedMailbox::new(parts.share_states),
-            surveyor: PostedMailbox::new(parts.surveyor),
+            broker,
+            mailboxes,
             slots: [slot; MAILBOXES],
             waiters_at: Time::MAX,
             links: Links::default(),
@@ -191,31 +178,15 @@ impl Live {
     }
 
     pub fn quorum(&self) -> &Quorum {
-        &self.quorum.mailbox
+        &self.mailboxes.quorum.mailbox
     }
 
     pub fn transactions(&self) -> &Transactions {
-        &self.transactions.mailbox
+        &self.mailboxes.transactions.mailbox
     }
 
     fn held(&mut self, slot: usize) -> &mut dyn Runs {
-        match slot {
-            QUORUM => &mut self.quorum,
-            METADATA => &mut self.metadata,
-            GROUPS => &mut self.groups,
-            LIFECYCLE => &mut self.lifecycle,
-            TO_CONTROLLER => &mut self.to_controller,
-            HOUSEKEEPING => &mut self.housekeeping,
-            FOLLOWERS => &mut self.followers,
-            INSYNC => &mut self.insync,
-            TRANSACTIONS => &mut self.transactions,
-            CLEANER => &mut self.cleaner,
-            MOVES => &mut self.moves,
-            CATCH_UP => &mut self.catch_up,
-            SHARE_STATE => &mut self.share_states,
-            SURVEY => &mut self.surveyor,
-            _ => unreachable!("there are {MAILBOXES} mailboxes"),
-        }
+        self.mailboxes.get(slot)
     }
 
     /// Runs one event or tick of a mailbox.
@@ -234,8 +205,14 @@ impl Live {
 
     /// What works on the logs beside the clients' requests is told to stop, and does.
     pub fn stop_work(&mut self, now: Now, out: &mut Outbox) {
-        self.cleaner.mailbox.step(CleanerEvent::Stop, now, out);
-        self.moves.mailbox.step(MovesEvent::Stop, now, out);
+        self.mailboxes
+            .cleaner
+            .mailbox
+            .step(CleanerEvent::Stop, now, out);
+        self.mailboxes
+            .moves
+            .mailbox
+            .step(MovesEvent::Stop, now, out);
     }
 
     /// When a mailbox wants to run: now, at its deadline, or never.
@@ -253,23 +230,7 @@ impl Live {
 
     /// Puts an event into its mailbox and names that; what is for no mailbox comes back.
     pub fn post(&mut self, post: Post) -> Result<usize, Box<Post>> {
-        Ok(match post {
-            Post::Quorum(event) => self.quorum.take(event, QUORUM),
-            Post::Metadata(event) => self.metadata.take(event, METADATA),
-            Post::Groups(event) => self.groups.take(event, GROUPS),
-            Post::Lifecycle(event) => self.lifecycle.take(event, LIFECYCLE),
-            Post::ToController(event) => self.to_controller.take(event, TO_CONTROLLER),
-            Post::Chore(chore) => self.housekeeping.take(chore, HOUSEKEEPING),
-            Post::Followers(event) => self.followers.take(event, FOLLOWERS),
-            Post::InSync(event) => self.insync.take(event, INSYNC),
-            Post::Transactions(event) => self.transactions.take(event, TRANSACTIONS),
-            Post::Cleaner(event) => self.cleaner.take(event, CLEANER),
-            Post::Moves(event) => self.moves.take(event, MOVES),
-            Post::CatchUp(event) => self.catch_up.take(event, CATCH_UP),
-            Post::ShareState(event) => self.share_states.take(event, SHARE_STATE),
-            Post::Survey(event) => self.surveyor.take(event, SURVEY),
-            other => return Err(Box::new(other)),
-        })
+        self.mailboxes.post(post)
     }
 }
 

@@ -21,7 +21,7 @@ const FLOORS: &[(&str, &[&str])] = &[
             "partitions",
             "view",
             "events",
-            "counts",
+            "counts mailboxes",
         ],
     ),
     ("client", &["producer share", "consumer"]),

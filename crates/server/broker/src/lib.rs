@@ -11,6 +11,7 @@ mod broker;
 mod coordinators;
 mod counts;
 mod events;
+mod mailboxes;
 mod metadata;
 pub mod metrics;
 mod partitions;
@@ -37,7 +38,9 @@ pub use events::ask::{Ask, Client, Needs, QuorumRequest, Then};
 pub use events::caller::{
     Amends, Authorizer, Caller, ClientEnd, ClientRequest, Operation, Resource,
 };
-pub use events::coordinators::{CoordinatorEvent, Deferred, Large, MarkerAsker};
+pub use events::coordinators::{
+    CoordinatorEvent, Deferred, GroupsKind, Large, MarkerAsker, TxnKind,
+};
 pub use events::mailbox::{Mailbox, Post};
 pub use events::metadata::{
     ActiveController, LifecycleEvent, MetadataEvent, QuorumEvent, ToControllerEvent,
@@ -47,6 +50,7 @@ pub use events::peers::{
 };
 pub use events::replication::{CatchUpEvent, FollowersEvent, Following, InSyncEvent};
 pub use events::reply::{ConnectionId, Enveloped, Outbox, Reply, ReplyTo};
+pub use events::share_state::ShareStateKind;
 pub use events::survey::SurveyEvent;
 pub use events::upkeep::{Chore, CleanerEvent, MovesEvent};
 pub use metadata::lifecycle::{LifeState, Lifecycle, Registration};

@@ -3,16 +3,13 @@
 
 use milena_base::{Instant, Now};
 
-use super::coordinators::{
-    CoordinatorEvent, Deferred, GroupsEvent, GroupsKind, Large, TxnEvent, TxnKind,
-};
-use super::metadata::{LifecycleEvent, MetadataEvent, QuorumEvent, ToControllerEvent};
+use super::coordinators::{CoordinatorEvent, Deferred, GroupsEvent, Large, TxnEvent};
+use super::metadata::{QuorumEvent, ToControllerEvent};
 use super::peers::{Asker, PeerCall};
-use super::replication::{CatchUpEvent, FollowersEvent, InSyncEvent};
+use super::replication::{CatchUpEvent, FollowersEvent};
 use super::reply::Outbox;
-use super::share_state::{ShareStateEvent, ShareStateKind};
+use super::share_state::ShareStateEvent;
 use super::survey::SurveyEvent;
-use super::upkeep::{Chore, CleanerEvent, MovesEvent};
 
 /// A synchronous owner of state: events in, effects out, time as an argument.
 pub trait Mailbox {
@@ -38,40 +35,38 @@ pub trait Mailbox {
     }
 }
 
-/// An effect for the edge to carry out.
-#[derive(Debug)]
-pub enum Post {
-    Quorum(QuorumEvent),
-    Metadata(MetadataEvent),
-    Groups(CoordinatorEvent<GroupsKind>),
-    Transactions(CoordinatorEvent<TxnKind>),
-    ShareState(CoordinatorEvent<ShareStateKind>),
-    Lifecycle(LifecycleEvent),
-    ToController(ToControllerEvent),
-    Chore(Chore),
-    Cleaner(CleanerEvent),
-    Moves(MovesEvent),
-    Followers(FollowersEvent),
-    CatchUp(CatchUpEvent),
-    InSync(InSyncEvent),
-    Survey(SurveyEvent),
-    /// Work that the thread that stepped the mailbox carries out.
-    Deferred(Box<dyn Deferred>),
-    /// An answer that takes long to make.
-    Large(Box<Large>),
-    /// A request to another node; see [`crate::events::peers`].
-    Call(Box<PeerCall>),
-    /// A parked request's deadline is now the earliest.
-    WaiterDeadline,
-    /// The epoch under which this broker is registered.
-    BrokerEpoch(i64),
-    /// The broker is unfenced.
-    Unfenced,
-    /// The controller let the broker go.
-    Left,
-    /// The node must stop at once.
-    Halt(String),
+macro_rules! posts {
+    ($($field:ident: $mailbox:ty { post: $post:ident($event:ty), $($rest:tt)* })*) => {
+        /// An effect for the edge to carry out: an event for a mailbox, or one of the variants after those.
+        #[derive(Debug)]
+        pub enum Post {
+            $($post($event),)*
+            /// Work that the thread that stepped the mailbox carries out.
+            Deferred(Box<dyn Deferred>),
+            /// An answer that takes long to make.
+            Large(Box<Large>),
+            /// A request to another node; see [`crate::events::peers`].
+            Call(Box<PeerCall>),
+            /// A parked request's deadline is now the earliest.
+            WaiterDeadline,
+            /// The epoch under which this broker is registered.
+            BrokerEpoch(i64),
+            /// The broker is unfenced.
+            Unfenced,
+            /// The controller let the broker go.
+            Left,
+            /// The node must stop at once.
+            Halt(String),
+        }
+
+        $(impl From<$event> for Post {
+            fn from(event: $event) -> Post {
+                Post::$post(event)
+            }
+        })*
+    };
 }
+crate::each_mailbox!(posts);
 
 impl From<GroupsEvent> for Post {
     fn from(event: GroupsEvent) -> Post {
@@ -89,30 +84,6 @@ impl From<ShareStateEvent> for Post {
     fn from(event: ShareStateEvent) -> Post {
         Post::ShareState(CoordinatorEvent::Own(event))
     }
-}
-
-macro_rules! posts {
-    ($($event:ident => $post:ident,)*) => {$(
-        impl From<$event> for Post {
-            fn from(event: $event) -> Post {
-                Post::$post(event)
-            }
-        }
-    )*};
-}
-
-posts! {
-    QuorumEvent => Quorum,
-    MetadataEvent => Metadata,
-    LifecycleEvent => Lifecycle,
-    ToControllerEvent => ToController,
-    Chore => Chore,
-    CleanerEvent => Cleaner,
-    MovesEvent => Moves,
-    FollowersEvent => Followers,
-    CatchUpEvent => CatchUp,
-    InSyncEvent => InSync,
-    SurveyEvent => Survey,
 }
 
 /// The mailboxes that ask other nodes.

@@ -2,6 +2,7 @@
 
 mod dirs;
 mod logins;
+mod parts;
 mod unmounted;
 
 use std::fmt;
@@ -33,27 +34,23 @@ use milena_txn::TxnConfig;
 use crate::broker::Broker;
 use crate::coordinators::groups::Groups;
 use crate::coordinators::share_state::ShareStates;
-use crate::coordinators::surveyor::Surveyor;
 use crate::coordinators::transactions::{Transactions, TransactionsOptions};
 use crate::events::reply::Outbox;
 use crate::metadata::controller_registration::ControllerLife;
 use crate::metadata::lifecycle::{Lifecycle, Registration};
 use crate::metadata::publisher::Publisher;
 use crate::metadata::quorum::{Quorum, QuorumParts};
-use crate::metadata::to_controller::ToController;
 use crate::partitions::dirs::Dirs;
 use crate::partitions::reserve::ReservingDisk;
-use crate::replication::followers::{CatchUp, Followers};
-use crate::replication::insync::InSync;
-use crate::upkeep::cleaner::Cleaner;
-use crate::upkeep::housekeeping::Housekeeper;
-use crate::upkeep::moves::Moves;
 use crate::view::View;
 use crate::view::peer_logins::{PeerLogins, derived};
 use crate::view::settings::ListenerKind;
 use crate::view::settings::{ListenerSettings, Settings};
 use dirs::{Owned, own_dirs};
 use milena_node_dirs::metadata_log::{self, MetadataLog, MetadataLogOptions};
+use parts::{Context, Prepared};
+
+pub use parts::Parts;
 
 /// When a marker is sent again that a partition did not take.
 const MARKER_RETRY: Duration = Duration::from_millis(100);
@@ -78,25 +75,6 @@ impl std::error::Error for StartError {}
 
 fn refuse<T>(why: impl Into<String>) -> Result<T, StartError> {
     Err(StartError(why.into()))
-}
-
-/// A node, ready to run: each mailbox wants a thread.
-pub struct Parts {
-    pub broker: Broker,
-    pub quorum: Quorum,
-    pub publisher: Publisher,
-    pub groups: Groups,
-    pub transactions: Transactions,
-    pub share_states: ShareStates,
-    pub lifecycle: Lifecycle,
-    pub to_controller: ToController,
-    pub housekeeper: Housekeeper,
-    pub cleaner: Cleaner,
-    pub moves: Moves,
-    pub followers: Followers,
-    pub catch_up: CatchUp,
-    pub insync: InSync,
-    pub surveyor: Surveyor,
 }
 
 /// What the edge knows of the machine.
@@ -165,23 +143,15 @@ pub fn start(
     };
     let quorum = Quorum::start(broker.clone(), parts, now, out);
     let incarnation = config.is_broker().then_some(registration.incarnation);
-    Ok(Parts {
+    let prepared = Prepared {
         quorum,
         publisher: Publisher::new(broker.clone(), incarnation, prng.fork()),
         groups: groups(&config, &broker, &mut prng),
         transactions: transactions(&config, &broker, &mut prng),
         share_states: share_states(&config, &broker, &mut prng),
         lifecycle: lifecycle(&config, &broker, registration, &mut prng, now),
-        to_controller: ToController::new(broker.clone()),
-        housekeeper: Housekeeper::new(broker.clone(), now),
-        cleaner: Cleaner::new(broker.clone(), prng.fork(), now),
-        moves: Moves::new(broker.partitions.clone(), prng.fork()),
-        followers: Followers::new(broker.clone()),
-        catch_up: CatchUp::new(broker.clone()),
-        insync: InSync::new(broker.clone(), now),
-        surveyor: Surveyor::new(broker.clone()),
-        broker,
-    })
+    };
+    Ok(Parts::new(prepared, Context { broker, prng, now }))
 }
 
 fn open_metadata_log(

@@ -12,7 +12,7 @@ use milena_base::{Instant, Now, Prng, Timestamp};
 use milena_broker::start::{Bound, Parts, start};
 use milena_broker::{
     Answered, Authorizer, Caller, ClientEnd, ConnectionId, Mailbox, Outbox, PeerCall, Post, Reply,
-    Unanswered,
+    Unanswered, each_mailbox,
 };
 use milena_config::{NodeConfig, Properties};
 use milena_connection::{Frame, Incoming, Part, call};
@@ -50,26 +50,6 @@ pub struct Lone {
     /// Who they are; without one nobody vouches for them.
     pub principal: Option<Principal>,
     _dir: Option<tempfile::TempDir>,
-}
-
-/// Calls a macro for every mailbox.
-macro_rules! each_mailbox {
-    ($do:ident) => {
-        $do!(quorum);
-        $do!(publisher);
-        $do!(groups);
-        $do!(transactions);
-        $do!(share_states);
-        $do!(lifecycle);
-        $do!(to_controller);
-        $do!(housekeeper);
-        $do!(cleaner);
-        $do!(moves);
-        $do!(followers);
-        $do!(catch_up);
-        $do!(insync);
-        $do!(surveyor);
-    };
 }
 
 impl Lone {
@@ -157,21 +137,20 @@ impl Lone {
 
     fn step(&mut self, post: Post, out: &mut Outbox) {
         let (parts, now) = (&mut self.parts, self.now);
-        match post {
-            Post::Quorum(event) => parts.quorum.step(event, now, out),
-            Post::Metadata(event) => parts.publisher.step(event, now, out),
-            Post::Groups(event) => parts.groups.step(event, now, out),
-            Post::Transactions(event) => parts.transactions.step(event, now, out),
-            Post::ShareState(event) => parts.share_states.step(event, now, out),
-            Post::Lifecycle(event) => parts.lifecycle.step(event, now, out),
-            Post::ToController(event) => parts.to_controller.step(event, now, out),
-            Post::Chore(event) => parts.housekeeper.step(event, now, out),
-            Post::Cleaner(event) => parts.cleaner.step(event, now, out),
-            Post::Moves(event) => parts.moves.step(event, now, out),
-            Post::Followers(event) => parts.followers.step(event, now, out),
-            Post::CatchUp(event) => parts.catch_up.step(event, now, out),
-            Post::InSync(event) => parts.insync.step(event, now, out),
-            Post::Survey(event) => parts.surveyor.step(event, now, out),
+        macro_rules! step {
+            ($($field:ident: $mailbox:ty { post: $post:ident($event:ty), $($rest:tt)* })*) => {
+                match post {
+                    $(Post::$post(event) => parts.$field.step(event, now, out),)*
+                    effect => self.carry_out(effect, out),
+                }
+            };
+        }
+        each_mailbox!(step);
+    }
+
+    fn carry_out(&mut self, effect: Post, out: &mut Outbox) {
+        let (parts, now) = (&self.parts, self.now);
+        match effect {
             Post::Call(call) => {
                 out.post(call.end((self.peers)(&call)).into_post());
                 self.calls.push((now, *call));
@@ -182,6 +161,7 @@ impl Lone {
             Post::Unfenced => self.serves = true,
             Post::WaiterDeadline | Post::Left => {}
             Post::Halt(why) => panic!("the node halts: {why}"),
+            post => unreachable!("{post:?} is for a mailbox"),
         }
     }
 
@@ -210,8 +190,8 @@ impl Lone {
         let parts = &self.parts;
         let mut next = parts.broker.waiting.deadline().unwrap_or(Instant::NEVER);
         macro_rules! look {
-            ($mailbox:ident) => {
-                next = next.min(parts.$mailbox.deadline());
+            ($($mailbox:ident: $type:ty { $($rest:tt)* })*) => {
+                $(next = next.min(parts.$mailbox.deadline());)*
             };
         }
         each_mailbox!(look);
@@ -224,13 +204,13 @@ impl Lone {
         self.parts.broker.waiting.expire(now, &mut out);
         self.take(out);
         macro_rules! tick {
-            ($mailbox:ident) => {
+            ($($mailbox:ident: $type:ty { $($rest:tt)* })*) => {$(
                 if self.parts.$mailbox.deadline() <= now.mono {
                     let mut out = Outbox::default();
                     self.parts.$mailbox.tick(now, &mut out);
                     self.take(out);
                 }
-            };
+            )*};
         }
         each_mailbox!(tick);
     }

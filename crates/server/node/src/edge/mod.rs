@@ -1,6 +1,7 @@
 //! The edge carries out what `broker` decides: it sends answers to their connections and posts to their mailboxes.
 
 pub mod aside;
+pub mod inboxes;
 pub mod last_minute;
 pub mod shared_mailbox;
 
@@ -11,10 +12,8 @@ use std::sync::{Arc, Weak};
 
 use milena_base::{LogLimit, NoRoom};
 use milena_broker::{
-    Aside, Broker, Caller, CatchUpEvent, Chore, CleanerEvent, ClientEnd, ConnectionId,
-    FollowersEvent, Groups, InSyncEvent, Lane, LifecycleEvent, ListenerKind, MetadataEvent,
-    MovesEvent, Outbox, PeerAddress, PeerAnswer, Post, QuorumEvent, Reply, ReplyTo, RequestKind,
-    ShareStates, SurveyEvent, ToControllerEvent, Transactions,
+    Aside, Broker, Caller, ClientEnd, ConnectionId, Lane, ListenerKind, Outbox, PeerAddress,
+    PeerAnswer, Post, QuorumEvent, Reply, ReplyTo, RequestKind,
 };
 use milena_connection::{Connection, Incoming, Limits, Login};
 use milena_tls::ClientTls;
@@ -27,8 +26,8 @@ use crate::connections::connection_rates::ConnectionRates;
 use crate::connections::host_names::HostNames;
 use crate::connections::memory::RequestMemory;
 use crate::edge::aside::{AsideThreads, Work};
+use crate::edge::inboxes::Inboxes;
 use crate::edge::last_minute::LastMinute;
-use crate::edge::shared_mailbox::SharedMailbox;
 use crate::os::clock::Clock;
 use crate::os::limits::OpenFiles;
 use crate::os::socket::SocketOptions;
@@ -36,27 +35,17 @@ use crate::os::thread;
 use crate::peers::{Calls, Home, LinkEvent};
 use crate::tls::certificates::Certificates;
 
+/// A pattern that matches the posts to all mailboxes.
+macro_rules! any_mailbox {
+    ($($field:ident: $mailbox:ty { post: $post:ident($event:ty), $($rest:tt)* })*) => {
+        $(Post::$post(_))|*
+    };
+}
+
 /// Where events for each mailbox are sent.
 pub struct Senders {
-    pub quorum: Sender<QuorumEvent>,
-    pub metadata: Sender<MetadataEvent>,
-    pub groups: SharedMailbox<Groups>,
-    pub transactions: SharedMailbox<Transactions>,
-    pub share_states: SharedMailbox<ShareStates>,
-    pub lifecycle: Sender<LifecycleEvent>,
-    pub to_controller: Sender<ToControllerEvent>,
-    pub chores: Sender<Chore>,
-    pub cleaner: Sender<CleanerEvent>,
-    pub moves: Sender<MovesEvent>,
-    pub followers: UnboundedSender<FollowersEvent>,
-    pub catch_up: UnboundedSender<CatchUpEvent>,
-    pub insync: Sender<InSyncEvent>,
-    pub survey: Sender<SurveyEvent>,
+    pub mailboxes: Inboxes,
     pub calls: Calls,
-    /// The calls of followers, whose connections are on their mailbox's thread.
-    pub fetches: Calls,
-    /// The calls of replicas that catch up.
-    pub late_fetches: Calls,
     /// True: a new deadline; false: stop.
     pub waiters: Sender<bool>,
     /// Tells `server` that the node is ready, or has to end.
@@ -67,8 +56,8 @@ impl Senders {
     /// The calls of a lane go here.
     pub fn calls_in(&self, lane: Lane) -> &Calls {
         match lane {
-            Lane::Fetch(_) => &self.fetches,
-            Lane::CatchUp(_) => &self.late_fetches,
+            Lane::Fetch(_) => &self.mailboxes.followers.calls,
+            Lane::CatchUp(_) => &self.mailboxes.catch_up.calls,
             _ => &self.calls,
         }
     }
@@ -208,7 +197,7 @@ impl Edge {
     /// follows from them, are carried out here. Answers to `caller`, the connection of this task, go straight into `own`: a
     /// channel would wake another thread.
     pub fn deliver_here(&self, out: &mut Outbox, caller: ConnectionId, own: &mut Connection) {
-        let (groups, transactions) = (&self.senders.groups, &self.senders.transactions);
+        let mailboxes = &self.senders.mailboxes;
         let mut answer = |out: &mut Outbox| {
             let is_own = |(to, _): &mut (ReplyTo, Reply)| to.connection == caller;
             for (to, reply) in out.replies.extract_if(.., is_own) {
@@ -228,15 +217,8 @@ impl Edge {
                         appends += 1;
                         work.carry_out(self.clock.now(), out);
                     }
-                    Post::Groups(event) => {
-                        groups.step_or_send(event, &self.clock, out, &mut answer);
-                    }
-                    Post::Transactions(event) => {
-                        transactions.step_or_send(event, &self.clock, out, &mut answer);
-                    }
-                    Post::ShareState(event) => {
-                        let states = &self.senders.share_states;
-                        states.step_or_send(event, &self.clock, out, &mut answer);
+                    post @ milena_broker::each_mailbox!(any_mailbox) => {
+                        mailboxes.step_or_send(post, &self.clock, out, &mut answer);
                     }
                     post => self.post(post),
                 }
@@ -290,20 +272,7 @@ impl Edge {
     pub fn post(&self, post: Post) {
         let senders = &self.senders;
         match post {
-            Post::Quorum(event) => send(senders.quorum.send(event)),
-            Post::Metadata(event) => send(senders.metadata.send(event)),
-            Post::Groups(event) => senders.groups.send(event),
-            Post::Transactions(event) => senders.transactions.send(event),
-            Post::ShareState(event) => senders.share_states.send(event),
-            Post::Lifecycle(event) => send(senders.lifecycle.send(event)),
-            Post::ToController(event) => send(senders.to_controller.send(event)),
-            Post::Chore(chore) => send(senders.chores.send(chore)),
-            Post::Cleaner(event) => send(senders.cleaner.send(event)),
-            Post::Moves(event) => send(senders.moves.send(event)),
-            Post::Followers(event) => send(senders.followers.send(event)),
-            Post::CatchUp(event) => send(senders.catch_up.send(event)),
-            Post::InSync(event) => send(senders.insync.send(event)),
-            Post::Survey(event) => send(senders.survey.send(event)),
+            post @ milena_broker::each_mailbox!(any_mailbox) => senders.mailboxes.send(post),
             Post::Deferred(work) => {
                 // An append to a partition that is not here is refused at once.
                 let aside = Aside::Directory(work.dir().unwrap_or_default());

@@ -14,11 +14,7 @@ use std::time::Duration;
 
 use milena_auth::LocalBroker;
 use milena_broker::start::{Bound, Parts, start};
-use milena_broker::{
-    CatchUpEvent, Chore, CleanerEvent, CoordinatorEvent, FollowersEvent, InSyncEvent, Lane,
-    LifecycleEvent, ListenerKind, Loggers, MetadataEvent, MovesEvent, Outbox, PeerCall, Post,
-    QuorumEvent, SurveyEvent, ToControllerEvent,
-};
+use milena_broker::{LifecycleEvent, ListenerKind, Loggers, Outbox, PeerCall};
 use milena_config::{NodeConfig, Properties};
 use milena_connection::Limits;
 use milena_disk::OsDisk;
@@ -36,7 +32,7 @@ use crate::os::{limits, thread};
 use crate::peers::{self, Calls};
 use crate::server::local_broker::ThisBroker;
 use crate::server::stopping::Stopping;
-use crate::threads::mailbox_threads::MailboxThreads;
+use crate::threads::mailbox_threads::{self, RunningMailboxes};
 use crate::threads::network_threads::Network;
 use crate::threads::{self, NETWORK_THREADS, NETWORK_THREADS_MIN};
 use crate::tls::certificates::Certificates;
@@ -167,9 +163,9 @@ fn bind(
 struct Node {
     edge: Arc<Edge>,
     life: UnboundedReceiver<Life>,
-    threads: Vec<JoinHandle<()>>,
+    mailboxes: RunningMailboxes,
     waiters: JoinHandle<()>,
-    quorum: JoinHandle<()>,
+    last_mailboxes: RunningMailboxes,
     /// The calls to other nodes, until their thread is started.
     calls: Option<UnboundedReceiver<Option<PeerCall>>>,
     /// Takes calls back whose connection was closed meanwhile.
@@ -197,43 +193,25 @@ impl Node {
         parts: Parts,
         out: &mut Outbox,
     ) -> Result<Node, ServerError> {
-        let (quorum, quorum_events) = channel();
         let (waiters, waiters_woken) = channel();
         let (life, life_events) = unbounded_channel();
         let (calls, made_calls) = unbounded_channel();
-        let mut own = MailboxThreads::default();
-        let (followers, fetches) = own.copier(Lane::Fetch(0), parts.followers);
-        let (catch_up, late_fetches) = own.copier(Lane::CatchUp(0), parts.catch_up);
+        let (broker, mailboxes, stages) = mailbox_threads::prepare(parts);
         let senders = Senders {
-            quorum,
-            metadata: own.mailbox("metadata", parts.publisher),
-            groups: own.shared("groups", parts.groups, |s| &s.groups),
-            transactions: own.shared("transactions", parts.transactions, |s| &s.transactions),
-            share_states: own.shared("share-state", parts.share_states, |s| &s.share_states),
-            lifecycle: own.mailbox("lifecycle", parts.lifecycle),
-            to_controller: own.mailbox("to-controller", parts.to_controller),
-            chores: own.mailbox("housekeeping", parts.housekeeper),
-            cleaner: own.mailbox("cleaner", parts.cleaner),
-            moves: own.mailbox("moves", parts.moves),
-            insync: own.mailbox("insync", parts.insync),
-            survey: own.mailbox("survey", parts.surveyor),
-            followers,
-            catch_up,
+            mailboxes,
             calls,
-            fetches,
-            late_fetches,
             waiters,
             life,
         };
-        let edge = Edge::new(parts.broker, process, limits(config), senders);
+        let edge = Edge::new(broker, process, limits(config), senders);
         edge.deliver(out);
-        let threads = own.start(&edge).map_err(no_thread)?;
+        let mailboxes = stages.first.start(&edge).map_err(no_thread)?;
         Ok(Node {
             returned_calls: edge.senders.calls.clone(),
             life: life_events,
-            threads,
+            mailboxes,
             waiters: threads::waiters(edge.clone(), waiters_woken),
-            quorum: threads::mailbox("quorum", edge.clone(), quorum_events, parts.quorum),
+            last_mailboxes: stages.last.start(&edge).map_err(no_thread)?,
             calls: Some(made_calls),
             asks_to_leave: config.boolean("controlled.shutdown.enable"),
             edge,
@@ -366,32 +344,12 @@ impl Node {
     /// Stops the mailboxes in order, and writes what marks a clean stop.
     fn close(self, peers: JoinHandle<()>, stopping: &Stopping) {
         stopping.wait_for("requests and copies that are under way");
-        for post in [
-            Post::Transactions(CoordinatorEvent::Stop),
-            Post::Groups(CoordinatorEvent::Stop),
-            Post::ShareState(CoordinatorEvent::Stop),
-            MetadataEvent::Stop.into(),
-            LifecycleEvent::Ended.into(),
-            ToControllerEvent::Stop.into(),
-            Chore::Stop.into(),
-            CleanerEvent::Stop.into(),
-            MovesEvent::Stop.into(),
-            FollowersEvent::Stop.into(),
-            CatchUpEvent::Stop.into(),
-            InSyncEvent::Stop.into(),
-            SurveyEvent::Stop.into(),
-        ] {
-            self.edge.post(post);
-        }
-        for thread in self.threads {
-            drop(thread.join());
-        }
+        self.mailboxes.stop(&self.edge);
         stopping.wait_for("the log directories' devices: all logs are written");
         let partitions = &self.edge.broker.partitions;
         partitions.close(self.edge.clock.now());
         stopping.wait_for("another controller to take over the quorum");
-        self.edge.post(QuorumEvent::Stop.into());
-        drop(self.quorum.join());
+        self.last_mailboxes.stop(&self.edge);
         self.edge.stop_peers();
         drop(peers.join());
         self.edge.stop_waiters();

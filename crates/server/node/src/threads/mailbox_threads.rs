@@ -5,36 +5,42 @@ use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::thread::JoinHandle;
 
-use milena_broker::{Lane, Mailbox};
-use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use milena_broker::start::Parts;
+use milena_broker::{Broker, Mailbox, Post};
+use tokio::sync::mpsc::unbounded_channel;
 
+use crate::edge::inboxes::{Fetcher, Inboxes};
 use crate::edge::shared_mailbox::SharedMailbox;
 use crate::edge::{Edge, Senders};
 use crate::os::thread;
-use crate::peers::{self, Calls};
+use crate::peers;
 use crate::threads;
 
 type Start = Box<dyn FnOnce(Arc<Edge>) -> io::Result<JoinHandle<()>>>;
 
 /// Threads that are not started yet.
 #[derive(Default)]
-pub struct MailboxThreads(Vec<Start>);
+pub struct MailboxThreads {
+    starts: Vec<Start>,
+    /// The posts that finish the mailboxes.
+    stops: Vec<Post>,
+}
 
 impl MailboxThreads {
     /// A mailbox that its own thread alone steps.
-    pub fn mailbox<M>(&mut self, name: &'static str, mailbox: M) -> Sender<M::Event>
+    fn mailbox<M>(&mut self, name: &'static str, mailbox: M) -> Sender<M::Event>
     where
         M: Mailbox + Send + 'static,
         M::Event: Send,
     {
         let (sender, events) = channel();
         let start = move |edge| Ok(threads::mailbox(name, edge, events, mailbox));
-        self.0.push(Box::new(start));
+        self.starts.push(Box::new(start));
         sender
     }
 
     /// A mailbox that network threads may step, too.
-    pub fn shared<M>(
+    fn shared<M>(
         &mut self,
         name: &'static str,
         mailbox: M,
@@ -46,12 +52,12 @@ impl MailboxThreads {
     {
         let (thread, woken) = channel();
         let start = move |edge| Ok(threads::shared_mailbox(name, edge, woken, find));
-        self.0.push(Box::new(start));
+        self.starts.push(Box::new(start));
         SharedMailbox::new(mailbox, thread)
     }
 
     /// A mailbox that copies from other nodes, on one thread with the connections of its lane.
-    pub fn copier<M>(&mut self, lane: Lane, mailbox: M) -> (UnboundedSender<M::Event>, Calls)
+    fn fetcher<M>(&mut self, name: &'static str, mailbox: M, yields: bool) -> Fetcher<M>
     where
         M: Mailbox + Send + 'static,
         M::Event: Send,
@@ -59,9 +65,7 @@ impl MailboxThreads {
         let (sender, events) = unbounded_channel();
         let (calls, made_calls) = unbounded_channel();
         let again = calls.clone();
-        let yields = matches!(lane, Lane::CatchUp(_));
-        let name = if yields { "catch-up" } else { "followers" };
-        self.0.push(Box::new(move |edge| {
+        self.starts.push(Box::new(move |edge| {
             let dispatch = peers::dispatch(edge.clone(), made_calls, again);
             let task = threads::mailbox_task(name, edge, events, mailbox);
             let main = async move {
@@ -72,11 +76,90 @@ impl MailboxThreads {
             };
             thread::tasks(name, vec![dispatch], main)
         }));
-        (sender, calls)
+        Fetcher {
+            events: sender,
+            calls,
+        }
     }
 
-    pub fn start(self, edge: &Arc<Edge>) -> io::Result<Vec<JoinHandle<()>>> {
-        let starts = self.0.into_iter();
-        starts.map(|start| start(edge.clone())).collect()
+    pub fn start(self, edge: &Arc<Edge>) -> io::Result<RunningMailboxes> {
+        let starts = self.starts.into_iter();
+        let threads: io::Result<_> = starts.map(|start| start(edge.clone())).collect();
+        Ok(RunningMailboxes {
+            threads: threads?,
+            stops: self.stops,
+        })
     }
 }
+
+pub struct RunningMailboxes {
+    threads: Vec<JoinHandle<()>>,
+    stops: Vec<Post>,
+}
+
+impl RunningMailboxes {
+    /// Tells all of them to stop, and waits for their threads.
+    pub fn stop(self, edge: &Edge) {
+        for post in self.stops {
+            edge.post(post);
+        }
+        for thread in self.threads {
+            drop(thread.join());
+        }
+    }
+}
+
+/// The threads of all mailboxes, in two groups that start and stop one after the other.
+#[derive(Default)]
+pub struct Stages {
+    pub first: MailboxThreads,
+    /// These keep running while the logs are closed.
+    pub last: MailboxThreads,
+}
+
+macro_rules! stage {
+    (Last, $stages:ident) => {
+        &mut $stages.last
+    };
+    ($runs:ident, $stages:ident) => {
+        &mut $stages.first
+    };
+}
+
+macro_rules! add {
+    (Alone, $to:ident, $name:expr, $mailbox:expr, $field:ident) => {
+        $to.mailbox($name, $mailbox)
+    };
+    (Last, $to:ident, $name:expr, $mailbox:expr, $field:ident) => {
+        $to.mailbox($name, $mailbox)
+    };
+    (Shared, $to:ident, $name:expr, $mailbox:expr, $field:ident) => {
+        $to.shared($name, $mailbox, |senders| &senders.mailboxes.$field)
+    };
+    (Fetcher, $to:ident, $name:expr, $mailbox:expr, $field:ident) => {
+        $to.fetcher($name, $mailbox, false)
+    };
+    (BackgroundFetcher, $to:ident, $name:expr, $mailbox:expr, $field:ident) => {
+        $to.fetcher($name, $mailbox, true)
+    };
+}
+
+macro_rules! prepare {
+    ($($field:ident: $mailbox:ty {
+        post: $post:ident($event:ty), thread: $thread:literal, runs: $runs:ident, stop: $stop:expr, $($rest:tt)*
+    })*) => {
+        /// Prepares a thread and an inbox for each mailbox.
+        pub fn prepare(parts: Parts) -> (Broker, Inboxes, Stages) {
+            let mut stages = Stages::default();
+            let inboxes = Inboxes {
+                $($field: {
+                    let stage = stage!($runs, stages);
+                    stage.stops.push(Post::$post($stop));
+                    add!($runs, stage, $thread, parts.$field, $field)
+                },)*
+            };
+            (parts.broker, inboxes, stages)
+        }
+    };
+}
+milena_broker::each_mailbox!(prepare);

@@ -1,0 +1,119 @@
+//! The table of all mailboxes. The variants of `Post`, the fields of `start::Parts`, the threads of `node` and the
+//! slots of the simulator are generated from it, so a post reaches its mailbox through a plain `match`.
+//!
+//! To add a mailbox, implement `Mailbox`, export the type and its event type from `lib.rs`, and append an entry.
+
+/// Invokes the macro `$consumer` with one entry for each mailbox. An entry begins with the mailbox's field in
+/// `start::Parts` and its type, followed by:
+///
+/// - `post`: its variant of `Post`, and its event type.
+/// - `thread`: the name of its thread.
+/// - `runs`: how `node` runs it.
+///   - `Alone`: only its own thread steps it.
+///   - `Shared`: network threads also step it, for quick events.
+///   - `Fetcher`, `BackgroundFetcher`: it shares a thread with the connections of its lane. The latter has a lower
+///     priority.
+///   - `Last`: like `Alone`, but it starts after the others and stops after the logs are closed.
+/// - `stop`: the event that finishes it.
+/// - `new`: creates it from a `start::parts::Context`. This is omitted for the mailboxes that `start` creates itself.
+///
+/// The order determines the simulator's slots and the seeds that `new` draws, so new entries go at the end.
+#[macro_export]
+macro_rules! each_mailbox {
+    ($consumer:ident) => {
+        $consumer! {
+            quorum: $crate::Quorum {
+                post: Quorum($crate::QuorumEvent),
+                thread: "quorum",
+                runs: Last,
+                stop: $crate::QuorumEvent::Stop,
+            }
+            publisher: $crate::Publisher {
+                post: Metadata($crate::MetadataEvent),
+                thread: "metadata",
+                runs: Alone,
+                stop: $crate::MetadataEvent::Stop,
+            }
+            groups: $crate::Groups {
+                post: Groups($crate::CoordinatorEvent<$crate::GroupsKind>),
+                thread: "groups",
+                runs: Shared,
+                stop: $crate::CoordinatorEvent::Stop,
+            }
+            lifecycle: $crate::Lifecycle {
+                post: Lifecycle($crate::LifecycleEvent),
+                thread: "lifecycle",
+                runs: Alone,
+                stop: $crate::LifecycleEvent::Ended,
+            }
+            to_controller: $crate::ToController {
+                post: ToController($crate::ToControllerEvent),
+                thread: "to-controller",
+                runs: Alone,
+                stop: $crate::ToControllerEvent::Stop,
+                new: |s| $crate::ToController::new(s.broker.clone()),
+            }
+            housekeeper: $crate::Housekeeper {
+                post: Chore($crate::Chore),
+                thread: "housekeeping",
+                runs: Alone,
+                stop: $crate::Chore::Stop,
+                new: |s| $crate::Housekeeper::new(s.broker.clone(), s.now),
+            }
+            followers: $crate::Followers {
+                post: Followers($crate::FollowersEvent),
+                thread: "followers",
+                runs: Fetcher,
+                stop: $crate::FollowersEvent::Stop,
+                new: |s| $crate::Followers::new(s.broker.clone()),
+            }
+            insync: $crate::InSync {
+                post: InSync($crate::InSyncEvent),
+                thread: "insync",
+                runs: Alone,
+                stop: $crate::InSyncEvent::Stop,
+                new: |s| $crate::InSync::new(s.broker.clone(), s.now),
+            }
+            transactions: $crate::Transactions {
+                post: Transactions($crate::CoordinatorEvent<$crate::TxnKind>),
+                thread: "transactions",
+                runs: Shared,
+                stop: $crate::CoordinatorEvent::Stop,
+            }
+            cleaner: $crate::Cleaner {
+                post: Cleaner($crate::CleanerEvent),
+                thread: "cleaner",
+                runs: Alone,
+                stop: $crate::CleanerEvent::Stop,
+                new: |s| $crate::Cleaner::new(s.broker.clone(), s.prng.fork(), s.now),
+            }
+            moves: $crate::Moves {
+                post: Moves($crate::MovesEvent),
+                thread: "moves",
+                runs: Alone,
+                stop: $crate::MovesEvent::Stop,
+                new: |s| $crate::Moves::new(s.broker.partitions.clone(), s.prng.fork()),
+            }
+            catch_up: $crate::CatchUp {
+                post: CatchUp($crate::CatchUpEvent),
+                thread: "catch-up",
+                runs: BackgroundFetcher,
+                stop: $crate::CatchUpEvent::Stop,
+                new: |s| $crate::CatchUp::new(s.broker.clone()),
+            }
+            share_states: $crate::ShareStates {
+                post: ShareState($crate::CoordinatorEvent<$crate::ShareStateKind>),
+                thread: "share-state",
+                runs: Shared,
+                stop: $crate::CoordinatorEvent::Stop,
+            }
+            surveyor: $crate::Surveyor {
+                post: Survey($crate::SurveyEvent),
+                thread: "survey",
+                runs: Alone,
+                stop: $crate::SurveyEvent::Stop,
+                new: |s| $crate::Surveyor::new(s.broker.clone()),
+            }
+        }
+    };
+}

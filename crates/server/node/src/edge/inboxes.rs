@@ -1,0 +1,88 @@
+//! The sending end of each mailbox. The types are named after the column `runs` of [`milena_broker::each_mailbox`].
+
+use std::sync::mpsc::Sender;
+
+use milena_broker::{Mailbox, Outbox, Post};
+use tokio::sync::mpsc::UnboundedSender;
+
+use crate::edge::shared_mailbox::SharedMailbox;
+use crate::os::clock::Clock;
+use crate::peers::Calls;
+
+pub type Alone<M> = Sender<<M as Mailbox>::Event>;
+pub type Last<M> = Alone<M>;
+pub type Shared<M> = SharedMailbox<M>;
+pub type BackgroundFetcher<M> = Fetcher<M>;
+
+pub struct Fetcher<M: Mailbox> {
+    pub events: UnboundedSender<M::Event>,
+    /// The calls of its lane, whose connections are on the mailbox's thread.
+    pub calls: Calls,
+}
+
+trait Inbox<E> {
+    /// Drops the event if the mailbox has finished, which happens only while the node stops.
+    fn put(&self, event: E);
+
+    /// Like `put`, but a shared mailbox may be stepped on this thread.
+    fn step_or_put(&self, event: E, _: &Clock, _: &mut Outbox, _: impl FnMut(&mut Outbox)) {
+        self.put(event);
+    }
+}
+
+impl<E> Inbox<E> for Sender<E> {
+    fn put(&self, event: E) {
+        let _ = self.send(event);
+    }
+}
+
+impl<M: Mailbox> Inbox<M::Event> for Fetcher<M> {
+    fn put(&self, event: M::Event) {
+        let _ = self.events.send(event);
+    }
+}
+
+impl<M: Mailbox> Inbox<M::Event> for SharedMailbox<M> {
+    fn put(&self, event: M::Event) {
+        self.send(event);
+    }
+
+    fn step_or_put(
+        &self,
+        event: M::Event,
+        clock: &Clock,
+        out: &mut Outbox,
+        answer: impl FnMut(&mut Outbox),
+    ) {
+        self.step_or_send(event, clock, out, answer);
+    }
+}
+
+macro_rules! inboxes {
+    ($($field:ident: $mailbox:ty {
+        post: $post:ident($event:ty), thread: $thread:literal, runs: $runs:ident, $($rest:tt)*
+    })*) => {
+        pub struct Inboxes {
+            $(pub $field: $runs<$mailbox>,)*
+        }
+
+        impl Inboxes {
+            /// Queues a post, which must be for a mailbox.
+            pub fn send(&self, post: Post) {
+                match post {
+                    $(Post::$post(event) => self.$field.put(event),)*
+                    _ => unreachable!("the post is not for a mailbox"),
+                }
+            }
+
+            /// Like `send`, but see [`SharedMailbox::step_or_send`].
+            pub fn step_or_send(&self, post: Post, clock: &Clock, out: &mut Outbox, answer: impl FnMut(&mut Outbox)) {
+                match post {
+                    $(Post::$post(event) => self.$field.step_or_put(event, clock, out, answer),)*
+                    _ => unreachable!("the post is not for a mailbox"),
+                }
+            }
+        }
+    };
+}
+milena_broker::each_mailbox!(inboxes);
