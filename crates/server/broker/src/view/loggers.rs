@@ -12,6 +12,8 @@ use milena_base::ErrorCode;
 use milena_config::alter::AlterOp;
 use milena_protocol::incremental_alter_configs_request::AlterConfigsResource;
 
+use super::log_targets::former_crate;
+
 /// Why a resource's configs are not changed.
 pub(crate) type Refusal = (ErrorCode, String);
 
@@ -81,6 +83,7 @@ impl Loggers {
         let root = level(ROOT).unwrap_or_else(|| "ERROR".into());
         let others = begun.keys().filter(|name| name.starts_with("milena"));
         let names = SPEAKERS.iter().chain(others).map(|name| name.to_string());
+        let level = |name: &str| level(name).or_else(|| level(former_crate(name)?));
         let mut all: BTreeMap<String, String> = names
             .map(|name| (name.clone(), level(&name).unwrap_or_else(|| root.clone())))
             .collect();
@@ -115,46 +118,6 @@ impl Loggers {
         (self.apply)(&directives(&self.begun, &levels));
         Ok(())
     }
-}
-
-/// Modules of this crate that log and once stood at its top, by the folder in which they are now.
-const MOVED: [(&str, &[&str]); 6] = [
-    (
-        "coordinators",
-        &["coordinator_log", "markers", "transactions"],
-    ),
-    (
-        "metadata",
-        &[
-            "controller_registration",
-            "lifecycle",
-            "publisher",
-            "quorum",
-            "to_controller",
-        ],
-    ),
-    ("partitions", &["closing", "dirs", "unopened"]),
-    ("replication", &["followers", "insync"]),
-    ("upkeep", &["cleaner", "housekeeping", "moves"]),
-    ("view", &["configs", "loggers"]),
-];
-
-/// Directives for the modules as they lie now: `milena_broker::publisher=debug` goes on switching what it always did.
-pub fn present_targets(directives: &str) -> String {
-    let directives = directives.replace("::dormant", "::unopened");
-    let directives = directives.replace("::consumer::migrate", "::shard::migrate");
-    let present = |directive: &str| {
-        let rest = directive.trim().strip_prefix("milena_broker::")?;
-        let end = rest.find(|c: char| !c.is_ascii_lowercase() && c != '_');
-        let module = &rest[..end.unwrap_or(rest.len())];
-        let (folder, _) = MOVED.iter().find(|(_, moved)| moved.contains(&module))?;
-        Some(format!("milena_broker::{folder}::{rest}"))
-    };
-    let all = directives.split(',');
-    let all: Vec<String> = all
-        .map(|d| present(d).unwrap_or_else(|| d.into()))
-        .collect();
-    all.join(",")
 }
 
 /// `target=level` or a level alone.
@@ -271,16 +234,16 @@ mod tests {
     }
 
     #[test]
-    fn a_module_is_switched_by_the_name_that_it_had() {
-        let old =
-            "info,milena_broker::publisher::logs=debug,milena_broker::moves,milena_broker=warn";
-        let now = "info,milena_broker::metadata::publisher::logs=debug,milena_broker::upkeep::moves,milena_broker=warn";
-        assert_eq!(present_targets(old), now);
-        assert_eq!(present_targets(now), now);
-        let renamed = "milena_broker::partitions::unopened=debug";
-        assert_eq!(present_targets("milena_broker::dormant=debug"), renamed);
-        let of_group = present_targets("milena_group::consumer::migrate");
-        assert_eq!(of_group, "milena_group::shard::migrate");
+    fn a_crate_shows_the_level_of_the_crate_that_it_left() {
+        let level = |begun: &str| {
+            Loggers::new(begun.into(), Box::new(|_| {})).all()["milena_zk_migration"].clone()
+        };
+        assert_eq!(level("info"), "INFO");
+        assert_eq!(level("info,milena_broker=debug"), "DEBUG");
+        assert_eq!(
+            level("milena_zk_migration=warn,milena_broker=debug"),
+            "WARN"
+        );
     }
 
     #[test]

@@ -6,6 +6,7 @@ pub(crate) mod configs;
 mod console;
 mod controller;
 mod creations;
+pub(crate) mod log_targets;
 pub(crate) mod loggers;
 mod logins;
 pub(crate) mod peer_logins;

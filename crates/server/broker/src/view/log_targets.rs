@@ -1,0 +1,176 @@
+//! Keeps log filters working when modules move. A log target is a module path, and users have these paths in
+//! `MILENA_LOG`.
+
+/// The former and the current path of each module that has moved.
+#[rustfmt::skip]
+const MOVED: &[(&str, &str)] = &[
+    ("milena_broker::cleaner", "milena_broker::upkeep::cleaner"),
+    ("milena_broker::closing", "milena_broker::partitions::closing"),
+    ("milena_broker::configs", "milena_broker::view::configs"),
+    ("milena_broker::controller_registration", "milena_broker::metadata::controller_registration"),
+    ("milena_broker::coordinator_log", "milena_broker::coordinators::coordinator_log"),
+    ("milena_broker::dirs", "milena_broker::partitions::dirs"),
+    ("milena_broker::dormant", "milena_broker::partitions::unopened"),
+    ("milena_broker::followers", "milena_broker::replication::followers"),
+    ("milena_broker::housekeeping", "milena_broker::upkeep::housekeeping"),
+    ("milena_broker::insync", "milena_broker::replication::insync"),
+    ("milena_broker::lifecycle", "milena_broker::metadata::lifecycle"),
+    ("milena_broker::loggers", "milena_broker::view::loggers"),
+    ("milena_broker::markers", "milena_broker::coordinators::markers"),
+    ("milena_broker::metadata::zookeeper", "milena_zk_migration::membership"),
+    ("milena_broker::moves", "milena_broker::upkeep::moves"),
+    ("milena_broker::partitions::dormant", "milena_broker::partitions::unopened"),
+    ("milena_broker::publisher", "milena_broker::metadata::publisher"),
+    ("milena_broker::quorum", "milena_broker::metadata::quorum"),
+    ("milena_broker::shares::letters", "milena_broker::shares::dead_letters"),
+    ("milena_broker::to_controller", "milena_broker::metadata::to_controller"),
+    ("milena_broker::transactions", "milena_broker::coordinators::transactions"),
+    ("milena_broker::unopened", "milena_broker::partitions::unopened"),
+    ("milena_group::consumer::migrate", "milena_group::shard::migrate"),
+    ("milena_node::admission", "milena_node::connections::admission"),
+    ("milena_node::aside", "milena_node::edge::aside"),
+    ("milena_node::certificates", "milena_node::tls::certificates"),
+    ("milena_node::clock", "milena_node::os::clock"),
+    ("milena_node::connection", "milena_node::clients::connection"),
+    ("milena_node::connection_rates", "milena_node::connections::connection_rates"),
+    ("milena_node::errands", "milena_node::server::errands"),
+    ("milena_node::excess", "milena_node::clients::excess"),
+    ("milena_node::handshake", "milena_node::tls::handshake"),
+    ("milena_node::host", "milena_node::os::host"),
+    ("milena_node::host_names", "milena_node::connections::host_names"),
+    ("milena_node::last_minute", "milena_node::edge::last_minute"),
+    ("milena_node::limits", "milena_node::os::limits"),
+    ("milena_node::link", "milena_node::peers::link"),
+    ("milena_node::listener", "milena_node::clients::listener"),
+    ("milena_node::local_broker", "milena_node::server::local_broker"),
+    ("milena_node::mailbox_threads", "milena_node::threads::mailbox_threads"),
+    ("milena_node::memory", "milena_node::connections::memory"),
+    ("milena_node::metrics", "milena_node::observe::metrics"),
+    ("milena_node::network_threads", "milena_node::threads::network_threads"),
+    ("milena_node::otlp", "milena_node::observe::otlp"),
+    ("milena_node::process", "milena_node::observe::process"),
+    ("milena_node::request_times", "milena_node::clients::request_times"),
+    ("milena_node::respawn", "milena_node::threads::respawn"),
+    ("milena_node::shared_mailbox", "milena_node::edge::shared_mailbox"),
+    ("milena_node::standby_threads", "milena_node::threads::network_threads"),
+    ("milena_node::stopping", "milena_node::server::stopping"),
+    ("milena_node::tls_settings", "milena_node::tls::tls_settings"),
+    ("milena_node::transmit", "milena_node::clients::transmit"),
+];
+
+/// Translates the directives of `MILENA_LOG` to the current module paths. A directive for a former path applies to the
+/// current one, and a directive for a crate or folder still covers the modules that have left it.
+pub fn present_targets(directives: &str) -> String {
+    let given: Vec<(&str, &str)> = directives.split(',').map(split).collect();
+    let renamed = given.iter().map(|(target, rest)| rename(target) + rest);
+    let inherited = MOVED
+        .iter()
+        .filter_map(|(old, new)| inherit(&given, old, new));
+    // Of two directives for one target the later one applies.
+    inherited.chain(renamed).collect::<Vec<_>>().join(",")
+}
+
+/// The crate from which the code of `krate` was moved, if any.
+pub(super) fn former_crate(krate: &str) -> Option<&'static str> {
+    let crate_of = |path: &'static str| path.split("::").next();
+    let (old, _) = MOVED.iter().find(|(_, new)| crate_of(new) == Some(krate))?;
+    crate_of(old).filter(|old| *old != krate)
+}
+
+/// Splits a directive into its target and the rest, which has the span and the level.
+fn split(directive: &str) -> (&str, &str) {
+    let directive = directive.trim();
+    directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len()))
+}
+
+fn rename(target: &str) -> String {
+    let moved = MOVED.iter().find_map(|(old, new)| {
+        let below = target.strip_prefix(old)?;
+        (below.is_empty() || below.starts_with("::")).then(|| format!("{new}{below}"))
+    });
+    moved.unwrap_or_else(|| target.to_owned())
+}
+
+/// A directive that gives `new` the level that `old` had, unless the given directives already decide its level. As in
+/// `tracing`, a target matches every path that begins with it, and the longest match applies.
+fn inherit(given: &[(&str, &str)], old: &str, new: &str) -> Option<String> {
+    let plain = || given.iter().filter(|(_, rest)| !rest.starts_with('['));
+    if plain().any(|(target, _)| new.starts_with(target) && !old.starts_with(target)) {
+        return None;
+    }
+    let matching = plain().filter(|(target, _)| old.starts_with(target));
+    let (target, level) = matching.max_by_key(|(target, _)| target.len())?;
+    (*target != old && !new.starts_with(target)).then(|| format!("{new}{level}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The level that `tracing` chooses for a module.
+    fn level(directives: &str, module: &str) -> Option<String> {
+        let present = present_targets(directives);
+        let all = present.split(',').map(split);
+        let matching = all.filter(|(target, _)| module.starts_with(target));
+        let (_, level) = matching.max_by_key(|(target, _)| target.len())?;
+        level.strip_prefix('=').map(str::to_owned)
+    }
+
+    #[test]
+    fn every_former_path_and_each_of_its_parents_covers_the_module() {
+        for (old, new) in MOVED {
+            let parents = old.match_indices("::").map(|(end, _)| &old[..end]);
+            for target in parents.chain([*old, *new]) {
+                let found = level(&format!("milena=warn,{target}=debug"), new);
+                assert_eq!(found.as_deref(), Some("debug"), "{target} for {new}");
+            }
+        }
+    }
+
+    #[test]
+    fn every_current_path_exists() {
+        let crates = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        for (_, new) in MOVED {
+            let (krate, module) = new.split_once("::").unwrap();
+            let krate = krate.trim_start_matches("milena_").replace('_', "-");
+            let path = format!("{krate}/src/{}", module.replace("::", "/"));
+            let paths =
+                ["server", "cluster", "coordinators"].map(|group| crates.join(group).join(&path));
+            assert!(
+                paths
+                    .iter()
+                    .any(|path| path.is_dir() || path.with_extension("rs").is_file()),
+                "{new}"
+            );
+        }
+    }
+
+    #[test]
+    fn submodules_spans_and_levels_are_kept() {
+        let old = "info,milena_broker::publisher::logs=debug,milena_broker::moves,milena_node::link[a]=warn";
+        let new = "info,milena_broker::metadata::publisher::logs=debug,milena_broker::upkeep::moves,\
+                   milena_node::peers::link[a]=warn";
+        assert_eq!(present_targets(old), new);
+        assert_eq!(present_targets(new), new);
+    }
+
+    #[test]
+    fn the_most_specific_directive_applies() {
+        let module = "milena_zk_migration::membership::mirror";
+        for (directives, expected) in [
+            ("milena_broker::metadata=debug,milena_broker=warn", "debug"),
+            ("milena_broker=debug,milena_broker=off", "off"),
+            ("milena_zk_migration=warn,milena_broker=debug", "warn"),
+            (
+                "milena_broker::metadata::zookeeper::mirror=trace,milena_broker=warn",
+                "trace",
+            ),
+        ] {
+            assert_eq!(
+                level(directives, module).as_deref(),
+                Some(expected),
+                "{directives}"
+            );
+        }
+    }
+}
