@@ -117,3 +117,4 @@ macro_rules! each_mailbox {
         }
     };
 }
+pub(crate) use each_mailbox;

@@ -26,7 +26,7 @@ use milena_zookeeper::nodes::{self, CLUSTER_ID, CONSUMERS, PRODUCER_IDS};
 use serde_json::Value;
 
 pub use configs::key_of_today;
-pub use tree::{OldNode, OldTree, Unread};
+pub use tree::{OldTree, Unread};
 
 /// What the old brokers' properties file says.
 #[derive(Clone, Debug)]

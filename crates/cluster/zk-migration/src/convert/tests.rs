@@ -6,8 +6,9 @@ use milena_base::Timestamp;
 use milena_config::Secret;
 use milena_metadata::{ConfigResource, Image, NO_LEADER, Partition};
 
+use super::tree::OldNode;
 use super::way_back::{FOLDERS, nodes_of};
-use super::{OldNode, OldTree, Options, TakenOver, features, metadata};
+use super::{OldTree, Options, TakenOver, features, metadata};
 
 const TREE: &str = r#"
 /cluster/id {"version":"1","id":"264ArAIOSASfhPoEOzGEVA"}

@@ -66,7 +66,7 @@ macro_rules! posts {
         })*
     };
 }
-crate::each_mailbox!(posts);
+crate::mailboxes::each_mailbox!(posts);
 
 impl From<GroupsEvent> for Post {
     fn from(event: GroupsEvent) -> Post {

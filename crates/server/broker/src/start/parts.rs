@@ -57,4 +57,4 @@ macro_rules! parts {
         }
     };
 }
-crate::each_mailbox!(parts);
+crate::mailboxes::each_mailbox!(parts);

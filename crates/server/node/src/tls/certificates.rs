@@ -441,7 +441,7 @@ impl Certificates {
         Some(kept.as_ref()?.now.load_full())
     }
 
-    fn are_none(&self) -> bool {
+    pub fn are_none(&self) -> bool {
         self.servers().next().is_none()
             && self.to_brokers.is_none()
             && self.to_controllers.is_none()
@@ -461,7 +461,7 @@ impl Certificates {
         clients.try_for_each(|kept| kept.check(config))
     }
 
-    fn reload(&self, config: &NodeConfig, now_seconds: i64, serves: bool) {
+    pub fn reload(&self, config: &NodeConfig, now_seconds: i64, serves: bool) {
         for kept in self.servers() {
             kept.reload(config, true, serves);
             kept.warn(now_seconds);
@@ -477,7 +477,7 @@ impl Certificates {
     }
 
     /// The certificates that listeners present, for the expiry metrics.
-    fn shown(&self) -> Vec<ShownCertificate> {
+    pub fn shown(&self) -> Vec<ShownCertificate> {
         let shown = |kept: &Current<ServerTls>| {
             let of_listener = |certificate: &Certificate| ShownCertificate {
                 listener: kept.listener.clone(),
