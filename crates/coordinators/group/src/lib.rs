@@ -22,7 +22,7 @@ pub mod streams;
 mod topics;
 mod turn;
 
-pub use api::{StateTaskResults, TopicsChanged, TopicsDeleted, join_refusal};
+pub use api::{GroupCoordinator, StateTaskResults, TopicsChanged, TopicsDeleted, join_refusal};
 pub use config::{
     ConsumerGroupConfig, ConsumerGroupSettings, GroupConfig, MigrationPolicy, ShareGroupConfig,
     StreamsGroupConfig, StreamsGroupSettings,
@@ -42,6 +42,3 @@ pub use share::ShareProgress;
 pub use streams::StreamsHeartbeat;
 pub use topics::{DeletedTopic, Topics};
 pub use turn::{StateOperation, StateTask, StateTaskId};
-
-/// The group coordinator of a node: all partitions of `__consumer_offsets` that it leads.
-pub type GroupCoordinator<To> = milena_coordinator::Front<GroupShard, To>;

@@ -12,8 +12,8 @@ use milena_protocol::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, Answer, Refuse,
 };
 
+use super::GroupCoordinator;
 use super::share_offsets::{self, ChangesOffsets};
-use crate::GroupCoordinator;
 use crate::kind::{GroupKind, Refusal};
 use crate::record::NamedPartitions;
 use crate::shard::{After, GroupShard, Write};

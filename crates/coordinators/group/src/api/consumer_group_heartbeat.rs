@@ -5,7 +5,7 @@ use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};
 use milena_protocol::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Refuse, Str};
 
-use crate::GroupCoordinator;
+use super::GroupCoordinator;
 use crate::assignor::Assignor;
 use crate::consumer::heartbeat::JOIN_EPOCH;
 use crate::consumer::{LEAVE_EPOCH, LEAVE_STATIC_EPOCH, Refusal};

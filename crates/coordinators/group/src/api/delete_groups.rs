@@ -7,7 +7,7 @@ use milena_coordinator::{Question, Request, RequestContext, Ticket};
 use milena_protocol::delete_groups_response::DeletableGroupResult;
 use milena_protocol::{DeleteGroupsRequest, DeleteGroupsResponse, Str};
 
-use crate::GroupCoordinator;
+use super::GroupCoordinator;
 use crate::shard::{GroupShard, Write};
 use crate::turn::Turn;
 

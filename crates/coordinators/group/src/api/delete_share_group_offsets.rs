@@ -7,8 +7,8 @@ use milena_protocol::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, Refuse, Str,
 };
 
+use super::GroupCoordinator;
 use super::share_offsets::{self, ChangesOffsets};
-use crate::GroupCoordinator;
 use crate::kind::{GroupKind, Refusal};
 use crate::record::ShareTopics;
 use crate::shard::{After, GroupShard, Write};

@@ -5,7 +5,7 @@ use milena_coordinator::{Question, Request, RequestContext, Ticket};
 use milena_protocol::describe_groups_response::DescribedGroup;
 use milena_protocol::{Answer, DescribeGroupsRequest, DescribeGroupsResponse, Str};
 
-use crate::GroupCoordinator;
+use super::GroupCoordinator;
 use crate::classic::{ClassicGroup, ClassicState};
 use crate::shard::{Group, GroupShard, Write};
 use crate::turn::Turn;

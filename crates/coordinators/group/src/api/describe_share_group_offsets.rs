@@ -11,7 +11,7 @@ use milena_protocol::{
     Answer, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, Refuse, Str,
 };
 
-use crate::GroupCoordinator;
+use super::GroupCoordinator;
 use crate::shard::{GroupShard, Write};
 use crate::turn::Turn;
 

@@ -4,7 +4,7 @@ use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};
 use milena_protocol::{HeartbeatRequest, HeartbeatResponse, Refuse};
 
-use crate::GroupCoordinator;
+use super::GroupCoordinator;
 use crate::shard::{GroupShard, Write};
 use crate::turn::Turn;
 

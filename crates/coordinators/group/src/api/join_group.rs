@@ -5,7 +5,7 @@ use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};
 use milena_protocol::{JoinGroupRequest, JoinGroupResponse, Str};
 
-use crate::GroupCoordinator;
+use super::GroupCoordinator;
 use crate::classic::ClassicGroup;
 use crate::config::GroupConfig;
 use crate::joining::{Joining, join_error};

@@ -6,7 +6,7 @@ use milena_protocol::leave_group_request::MemberIdentity;
 use milena_protocol::leave_group_response::MemberResponse;
 use milena_protocol::{LeaveGroupRequest, LeaveGroupResponse, Refuse};
 
-use crate::GroupCoordinator;
+use super::GroupCoordinator;
 use crate::shard::{GroupShard, Write};
 use crate::turn::Turn;
 

@@ -9,7 +9,7 @@ use milena_coordinator::{Question, Request, RequestContext, Ticket};
 use milena_protocol::list_groups_response::ListedGroup;
 use milena_protocol::{ListGroupsRequest, ListGroupsResponse, Str};
 
-use crate::GroupCoordinator;
+use super::GroupCoordinator;
 use crate::assignor::java;
 use crate::shard::{GroupShard, Write};
 use crate::turn::Turn;

@@ -31,3 +31,8 @@ mod txn_offset_commit;
 pub use join_group::join_refusal;
 pub use states::StateTaskResults;
 pub use topics::{TopicsChanged, TopicsDeleted};
+
+use crate::shard::GroupShard;
+
+/// The group coordinator of a node: all partitions of `__consumer_offsets` that it leads.
+pub type GroupCoordinator<To> = milena_coordinator::Front<GroupShard, To>;

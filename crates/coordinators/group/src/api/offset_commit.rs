@@ -11,7 +11,7 @@ use milena_protocol::offset_commit_response::{
 };
 use milena_protocol::{OffsetCommitRequest, OffsetCommitResponse, Refuse};
 
-use crate::GroupCoordinator;
+use super::GroupCoordinator;
 use crate::api::merging::merge_topics;
 use crate::kind::Committing;
 use crate::offsets::commit::commit;

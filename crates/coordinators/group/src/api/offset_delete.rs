@@ -8,7 +8,7 @@ use milena_protocol::offset_delete_response::{
 };
 use milena_protocol::{OffsetDeleteRequest, OffsetDeleteResponse, Refuse};
 
-use crate::GroupCoordinator;
+use super::GroupCoordinator;
 use crate::api::merging::merge_topics;
 use crate::shard::{GroupShard, Write};
 use crate::topics::Topics;

@@ -14,7 +14,7 @@ use milena_protocol::offset_fetch_response::{
 };
 use milena_protocol::{OffsetFetchRequest, OffsetFetchResponse, Str};
 
-use crate::GroupCoordinator;
+use super::GroupCoordinator;
 use crate::offsets::fetch::View;
 use crate::shard::{Group, GroupShard, Write};
 use crate::topics::Topics;

@@ -4,8 +4,8 @@ use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Request, RequestContext};
 use milena_protocol::{Refuse, ShareGroupDescribeRequest, ShareGroupDescribeResponse, Str};
 
+use super::GroupCoordinator;
 use super::describing::Describe;
-use crate::GroupCoordinator;
 use crate::shard::{Committed, GroupShard};
 
 impl Request<GroupShard> for ShareGroupDescribeRequest {

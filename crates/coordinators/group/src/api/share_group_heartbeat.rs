@@ -5,7 +5,7 @@ use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};
 use milena_protocol::{Refuse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Str};
 
-use crate::GroupCoordinator;
+use super::GroupCoordinator;
 use crate::kind::{Refusal, refuse};
 use crate::shard::{After, GroupShard, Write};
 use crate::share::{JOIN_EPOCH, LEAVE_EPOCH};

@@ -4,7 +4,7 @@ use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Response, Ticket};
 use milena_protocol::{Answer, Refuse};
 
-use crate::GroupCoordinator;
+use super::GroupCoordinator;
 use crate::kind::Refusal;
 use crate::shard::{GroupShard, Write};
 use crate::turn::Turn;

@@ -6,7 +6,7 @@ use milena_coordinator::{Question, Request, RequestContext, Ticket};
 use milena_protocol::streams_group_heartbeat_request::TaskIds;
 use milena_protocol::{Refuse, Str, StreamsGroupHeartbeatRequest};
 
-use crate::GroupCoordinator;
+use super::GroupCoordinator;
 use crate::kind::Refusal;
 use crate::shard::streams::whole;
 use crate::shard::{GroupShard, Write};

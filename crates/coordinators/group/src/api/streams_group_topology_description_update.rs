@@ -8,7 +8,7 @@ use milena_protocol::{
     StreamsGroupTopologyDescriptionUpdateResponse,
 };
 
-use crate::GroupCoordinator;
+use super::GroupCoordinator;
 use crate::kind::{Refusal, refuse};
 use crate::record::GroupRecord;
 use crate::shard::{GroupShard, Write};

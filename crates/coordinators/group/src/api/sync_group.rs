@@ -5,7 +5,7 @@ use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};
 use milena_protocol::{Refuse, SyncGroupRequest, SyncGroupResponse};
 
-use crate::GroupCoordinator;
+use super::GroupCoordinator;
 use crate::joining::sync_error;
 use crate::shard::{GroupShard, Write};
 use crate::turn::Turn;

@@ -15,7 +15,7 @@ use milena_protocol::{
     TxnOffsetCommitResponse,
 };
 
-use crate::GroupCoordinator;
+use super::GroupCoordinator;
 use crate::api::offset_commit::{Commit, merge, split};
 use crate::shard::GroupShard;
 
