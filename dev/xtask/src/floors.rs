@@ -21,7 +21,7 @@ const FLOORS: &[(&str, &[&str])] = &[
             "partitions",
             "view",
             "events",
-            "counts",
+            "counts mailboxes",
         ],
     ),
     ("client", &["producer share", "consumer"]),
@@ -42,14 +42,25 @@ const FLOORS: &[(&str, &[&str])] = &[
     ),
     ("interop", &["compat parts"]),
     ("log", &["cleaner", "log", "segment", "producers"]),
-    ("node", &["otlp zookeeper"]),
+    (
+        "node",
+        &[
+            "server",
+            "clients observe zookeeper",
+            "threads",
+            "edge",
+            "connections peers",
+            "tls",
+            "os",
+        ],
+    ),
     ("records", &["old", "codec"]),
     ("registry", &["rest", "rules"]),
     ("replica", &["fetcher role"]),
     ("schemas", &["schema", "avro json_schema protobuf"]),
     ("share", &["partition store"]),
     ("sim", &["clients", "plan"]),
-    ("node-dirs", &["format", "metadata_log takeover"]),
+    ("node-dirs", &["format", "metadata_log"]),
     ("telemetry", &["clients", "otlp"]),
     (
         "tools",
@@ -59,6 +70,10 @@ const FLOORS: &[(&str, &[&str])] = &[
             "configs console_producer consumer_groups topics transactions",
             "reset_offsets",
         ],
+    ),
+    (
+        "zk-migration",
+        &["membership old_cluster", "convert give_back properties"],
     ),
 ];
 const LIST: &str = "dev/xtask/upward-arrows.txt";

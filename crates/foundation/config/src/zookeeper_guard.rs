@@ -45,7 +45,7 @@ impl fmt::Debug for ZooKeeperGuard {
 
 impl ZooKeeperGuard {
     /// Reads the settings from a properties file.
-    pub(crate) fn of(properties: &Properties) -> ZooKeeperGuard {
+    pub fn of(properties: &Properties) -> ZooKeeperGuard {
         let keys = properties.as_map().iter();
         let keys = keys.filter_map(|(key, value)| {
             let key = key.strip_prefix(PREFIX)?.to_owned();
@@ -93,7 +93,7 @@ impl ZooKeeperGuard {
 }
 
 /// The errors for unsupported settings in a file.
-pub(crate) fn refused(properties: &Properties) -> Vec<Problem> {
+pub fn refused(properties: &Properties) -> Vec<Problem> {
     let asked = REFUSED.iter().filter_map(|(key, why)| {
         let value = properties.get(key)?;
         let is_asked = value.trim().eq_ignore_ascii_case("true");

@@ -11,6 +11,7 @@ mod broker;
 mod coordinators;
 mod counts;
 mod events;
+mod mailboxes;
 mod metadata;
 pub mod metrics;
 mod partitions;
@@ -37,7 +38,9 @@ pub use events::ask::{Ask, Client, Needs, QuorumRequest, Then};
 pub use events::caller::{
     Amends, Authorizer, Caller, ClientEnd, ClientRequest, Operation, Resource,
 };
-pub use events::coordinators::{Append, CoordinatorEvent, Large, MarkerAsker};
+pub use events::coordinators::{
+    CoordinatorEvent, Deferred, GroupsKind, Large, MarkerAsker, TxnKind,
+};
 pub use events::mailbox::{Mailbox, Post};
 pub use events::metadata::{
     ActiveController, LifecycleEvent, MetadataEvent, QuorumEvent, ToControllerEvent,
@@ -47,13 +50,13 @@ pub use events::peers::{
 };
 pub use events::replication::{CatchUpEvent, FollowersEvent, Following, InSyncEvent};
 pub use events::reply::{ConnectionId, Enveloped, Outbox, Reply, ReplyTo};
+pub use events::share_state::ShareStateKind;
 pub use events::survey::SurveyEvent;
 pub use events::upkeep::{Chore, CleanerEvent, MovesEvent};
 pub use metadata::lifecycle::{LifeState, Lifecycle, Registration};
 pub use metadata::publisher::Publisher;
 pub use metadata::quorum::{Quorum, QuorumParts};
 pub use metadata::to_controller::ToController;
-pub use metadata::zookeeper;
 pub use partitions::Partitions;
 pub use partitions::dirs::{Dir, Dirs};
 pub use partitions::hosted::Hosted;
@@ -67,7 +70,8 @@ pub use upkeep::cleaner::Cleaner;
 pub use upkeep::housekeeping::Housekeeper;
 pub use upkeep::moves::Moves;
 pub use view::View;
-pub use view::loggers::{Loggers, present_targets};
+pub use view::log_targets::present_targets;
+pub use view::loggers::Loggers;
 pub use view::quotas::{Quotas, Share};
 pub use view::settings::{ListenerKind, ListenerSettings, Settings};
 pub use view::topic_rules::TopicRules;

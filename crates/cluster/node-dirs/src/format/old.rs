@@ -2,6 +2,7 @@
 //! to the new one.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -14,16 +15,20 @@ use milena_protocol::{MetadataRecord, Str};
 use milena_raft::Fault;
 
 use super::directories::BYTES_MAX;
-use crate::takeover::TakenOver;
 
 /// The name of the saved ZooKeeper-mode `meta.properties`.
 pub const OLD_META: &str = "meta.properties.zookeeper";
+
+/// The metadata of an old cluster. Records may contain secrets, which `Debug` must not print.
+pub trait OldMetadata: fmt::Debug + Send + Sync {
+    fn records(&self) -> &[MetadataRecord];
+}
 
 /// How to migrate the directories of a ZooKeeper-mode broker.
 #[derive(Clone, Debug, Default)]
 pub struct OldBroker {
     /// The old cluster's metadata, which bootstraps the first controllers. Nodes that join later get it from them.
-    pub metadata: Option<Arc<TakenOver>>,
+    pub metadata: Option<Arc<dyn OldMetadata>>,
     /// Whether the topic id is written to each log. Apache Kafka 4 treats logs without one as stray.
     pub names_topics: bool,
 }
@@ -38,8 +43,12 @@ pub(super) fn keep_meta(disk: &dyn Disk, dir: &Path) -> Result<(), Fault> {
 }
 
 /// Writes the topics' ids beside their logs.
-pub(super) fn name_topics(disk: &dyn Disk, dir: &Path, metadata: &TakenOver) -> Result<(), Fault> {
-    let topics = metadata.records.iter().filter_map(|record| match record {
+pub(super) fn name_topics(
+    disk: &dyn Disk,
+    dir: &Path,
+    metadata: &dyn OldMetadata,
+) -> Result<(), Fault> {
+    let topics = metadata.records().iter().filter_map(|record| match record {
         MetadataRecord::Topic(topic) => Some((&topic.name, topic.topic_id)),
         _ => None,
     });

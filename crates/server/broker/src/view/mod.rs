@@ -6,6 +6,7 @@ pub(crate) mod configs;
 mod console;
 mod controller;
 mod creations;
+pub(crate) mod log_targets;
 pub(crate) mod loggers;
 mod logins;
 pub(crate) mod peer_logins;
@@ -223,7 +224,7 @@ impl View {
         self.broker_epoch.load(Ordering::Acquire)
     }
 
-    pub(crate) fn active_controller(&self) -> i32 {
+    pub fn active_controller(&self) -> i32 {
         self.active_controller.load(Ordering::Acquire)
     }
 

@@ -1,0 +1,23 @@
+//! What a node does with a ZooKeeper: it founds a cluster there or finds one, learns where the others are, and shows old tools
+//! what they look for. Nothing that counts is kept there: a node that has metadata starts without it.
+
+mod by_hand;
+mod configs;
+mod entry;
+mod home;
+mod mirror;
+mod old_home;
+mod own;
+mod register;
+mod takeover;
+#[cfg(test)]
+mod tests;
+mod used_ids;
+mod way_back;
+
+pub use by_hand::{cluster_id, format_by_hand};
+pub use entry::{Addresses, Member, Trouble};
+pub use home::Home;
+pub use register::{OwnListener, Register, RunningNode, Visit};
+pub use takeover::{look, running};
+pub use way_back::{note_returned, tell_last};

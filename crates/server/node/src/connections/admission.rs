@@ -1,0 +1,296 @@
+//! Limits on connections: `max.connections`, `max.connections.per.ip`, and the open files of the process.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use milena_config::NodeConfig;
+
+use crate::connections::host_names::HostNames;
+use crate::os::limits::OpenFiles;
+
+/// Limits as they are configured now; all of them may change while the node runs.
+#[derive(Debug)]
+pub struct Limits {
+    /// `max.connections`; `None` for the listener between brokers where there are other listeners: clients must not keep brokers out.
+    pub total: Option<usize>,
+    /// The limit of this listener: `listener.name.NAME.max.connections`, or else that of all.
+    pub of_listener: usize,
+    /// `max.connections.per.ip` or the number that `max.connections.per.ip.overrides` has for the address.
+    pub of_address: usize,
+}
+
+impl Limits {
+    /// For a connection from `address` to a listener.
+    pub fn of(
+        config: &NodeConfig,
+        names: &HostNames,
+        address: IpAddr,
+        listener: &str,
+        is_protected: bool,
+    ) -> Limits {
+        let total = config.int("max.connections").max(0) as usize;
+        let at_listener = config.at_listener(listener, "max.connections");
+        let of_listener = at_listener.and_then(|text| text.trim().parse().ok());
+        let own = overrides(config).find_map(|(host, count)| {
+            let is_its_own = match host.parse::<IpAddr>() {
+                Ok(ip) => ip == address,
+                Err(_) => names.has(host, address),
+            };
+            is_its_own.then(|| count.parse().ok())?
+        });
+        let of_address = own.unwrap_or(config.int("max.connections.per.ip").max(0) as usize);
+        Limits {
+            total: (!is_protected).then_some(total),
+            of_listener: of_listener.unwrap_or(total),
+            of_address,
+        }
+    }
+}
+
+/// Each host of `max.connections.per.ip.overrides`, with how many connections it may have.
+fn overrides(config: &NodeConfig) -> impl Iterator<Item = (&str, &str)> {
+    let text = config.text("max.connections.per.ip.overrides");
+    let entries = text.unwrap_or("").split(',');
+    entries.filter_map(|entry| {
+        let (host, count) = entry.rsplit_once(':')?;
+        Some((host.trim().trim_matches(['[', ']']), count.trim()))
+    })
+}
+
+/// The hosts of `max.connections.per.ip.overrides` that are names, not addresses.
+pub fn named_hosts(config: &NodeConfig) -> Vec<String> {
+    let hosts = overrides(config).map(|(host, _)| host);
+    let named = hosts.filter(|host| host.parse::<IpAddr>().is_err());
+    named.map(str::to_owned).collect()
+}
+
+/// Refused connections stay open for a moment. Beyond this many, they are closed at once.
+const REFUSED_MAX: usize = 1000;
+
+/// Why a connection is not accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotAdmitted {
+    /// `max.connections.per.ip` is reached: the connection is closed.
+    Address,
+    /// `max.connections` is reached: the connection waits until another one ends.
+    Total,
+    /// The process has no open files left for it: the connection is closed.
+    Files,
+    /// The address opens too many connections in a second: this one is closed after that time.
+    Rate(Duration),
+}
+
+#[derive(Default)]
+struct Counts {
+    /// Connections of brokers' listeners.
+    total: usize,
+    of_listener: HashMap<usize, usize>,
+    of_address: HashMap<IpAddr, usize>,
+    /// Connections of controllers' listeners.
+    of_quorum: usize,
+    /// Refused connections that are not closed yet.
+    refused: usize,
+}
+
+/// Counts connections.
+#[derive(Clone)]
+pub struct Admission {
+    files: OpenFiles,
+    counts: Arc<Mutex<Counts>>,
+}
+
+impl Admission {
+    pub fn new(files: OpenFiles) -> Admission {
+        Admission {
+            files,
+            counts: Arc::default(),
+        }
+    }
+
+    fn counts(&self) -> MutexGuard<'_, Counts> {
+        self.counts.lock().expect("no panic while held")
+    }
+
+    /// How many connections there are beyond so many.
+    pub fn beyond(&self, most: usize) -> usize {
+        self.counts().total.saturating_sub(most)
+    }
+
+    /// Whether no open file is left for another connection. Some are reserved for connections between nodes.
+    fn lacks_files(&self, counts: &Counts, is_between_nodes: bool) -> bool {
+        let more = if is_between_nodes {
+            self.files.nodes
+        } else {
+            0
+        };
+        counts.total + counts.of_quorum + counts.refused
+            >= self.files.connections.saturating_add(more)
+    }
+
+    /// Counts a connection to a controller. Only open files and the listener's own limit count: clients can't keep other nodes out.
+    pub fn admit_to_quorum(&self, listener: usize, most: usize) -> Result<Ticket, NotAdmitted> {
+        let mut counts = self.counts();
+        if self.lacks_files(&counts, true) {
+            return Err(NotAdmitted::Files);
+        }
+        let of_listener = counts.of_listener.entry(listener).or_default();
+        if *of_listener >= most {
+            return Err(NotAdmitted::Total);
+        }
+        *of_listener += 1;
+        counts.of_quorum += 1;
+        Ok(self.ticket(Of::Quorum(listener)))
+    }
+
+    /// Counts a refused connection that stays open for a moment; `None` where it has to be closed now.
+    pub fn refuse(&self) -> Option<Ticket> {
+        let mut counts = self.counts();
+        let has_room = counts.refused < REFUSED_MAX && !self.lacks_files(&counts, false);
+        counts.refused += usize::from(has_room);
+        has_room.then(|| self.ticket(Of::Refused))
+    }
+
+    fn ticket(&self, of: Of) -> Ticket {
+        let admission = self.clone();
+        Ticket { admission, of }
+    }
+
+    /// Counts a connection until its ticket is dropped.
+    pub fn admit(
+        &self,
+        address: IpAddr,
+        listener: usize,
+        limits: &Limits,
+    ) -> Result<Ticket, NotAdmitted> {
+        let mut counts = self.counts();
+        let of_address = counts.of_address.get(&address).copied().unwrap_or(0);
+        if of_address >= limits.of_address {
+            return Err(NotAdmitted::Address);
+        }
+        if self.lacks_files(&counts, limits.total.is_none()) {
+            return Err(NotAdmitted::Files);
+        }
+        let of_listener = counts.of_listener.get(&listener).copied().unwrap_or(0);
+        let is_full = limits.total.is_some_and(|total| counts.total >= total);
+        if is_full || of_listener >= limits.of_listener {
+            return Err(NotAdmitted::Total);
+        }
+        counts.total += 1;
+        counts.of_listener.insert(listener, of_listener + 1);
+        counts.of_address.insert(address, of_address + 1);
+        Ok(self.ticket(Of::Client(address, listener)))
+    }
+}
+
+/// Counts as a connection until it is dropped.
+pub struct Ticket {
+    admission: Admission,
+    of: Of,
+}
+
+enum Of {
+    /// A client's address and listener.
+    Client(IpAddr, usize),
+    /// A controller's listener.
+    Quorum(usize),
+    Refused,
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        let mut counts = self.admission.counts();
+        let (address, listener) = match self.of {
+            Of::Client(address, listener) => (address, listener),
+            Of::Quorum(listener) => {
+                *counts.of_listener.entry(listener).or_default() -= 1;
+                return counts.of_quorum -= 1;
+            }
+            Of::Refused => return counts.refused -= 1,
+        };
+        counts.total -= 1;
+        if let Some(count) = counts.of_listener.get_mut(&listener) {
+            *count -= 1;
+        }
+        if let Some(count) = counts.of_address.get_mut(&address) {
+            *count -= 1;
+            if *count == 0 {
+                counts.of_address.remove(&address);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn places_are_counted_and_given_back() {
+        let admission = Admission::new(OpenFiles::of(None));
+        let [one, other] = [[127, 0, 0, 1], [127, 0, 0, 2]].map(IpAddr::from);
+        let limits = |total| Limits {
+            total,
+            of_listener: 4,
+            of_address: 2,
+        };
+        let first = admission.admit(one, 0, &limits(Some(3)));
+        let second = admission.admit(one, 0, &limits(Some(3)));
+        let refused = |address, total| admission.admit(address, 0, &limits(total)).err();
+        assert_eq!(refused(one, Some(3)), Some(NotAdmitted::Address));
+        let third = admission.admit(other, 0, &limits(Some(3)));
+        assert_eq!(refused(other, Some(3)), Some(NotAdmitted::Total));
+        assert_eq!(refused(other, None), None, "a protected listener");
+        let fourth = admission.admit(other, 0, &limits(None));
+        let last = IpAddr::from([127, 0, 0, 3]);
+        assert_eq!(refused(last, None), Some(NotAdmitted::Total), "a listener");
+        assert!(admission.admit(last, 1, &limits(None)).is_ok(), "another");
+        drop((first, fourth));
+        assert_eq!(refused(one, Some(3)), None);
+        drop((second, third));
+        assert_eq!(admission.counts().total, 0);
+        assert!(admission.counts().of_address.is_empty());
+    }
+
+    #[test]
+    fn a_controllers_listener_has_a_limit_of_its_own() {
+        let admission = Admission::new(OpenFiles::of(None));
+        let first = admission.admit_to_quorum(1, 1);
+        assert!(first.is_ok());
+        let refused = admission.admit_to_quorum(1, 1).err();
+        assert_eq!(refused, Some(NotAdmitted::Total));
+        drop(first);
+        assert!(admission.admit_to_quorum(1, 1).is_ok());
+    }
+
+    #[test]
+    fn connections_leave_files_for_logs_and_for_other_nodes() {
+        let files = OpenFiles {
+            logs: 0,
+            connections: 2,
+            nodes: 1,
+        };
+        let admission = Admission::new(files);
+        let here = IpAddr::from([127, 0, 0, 1]);
+        let admit = |total| {
+            let limits = Limits {
+                total,
+                of_listener: usize::MAX,
+                of_address: usize::MAX,
+            };
+            admission.admit(here, 0, &limits)
+        };
+        let _first = admit(Some(usize::MAX));
+        let controller = admission.admit_to_quorum(1, usize::MAX);
+        assert!(controller.is_ok());
+        let refused = admit(Some(usize::MAX)).err();
+        assert_eq!(refused, Some(NotAdmitted::Files));
+        let node = admit(None);
+        assert!(node.is_ok(), "between nodes there is one more");
+        let refused = admission.admit_to_quorum(1, usize::MAX).err();
+        assert_eq!(refused, Some(NotAdmitted::Files));
+        drop((controller, node));
+        assert!(admit(Some(usize::MAX)).is_ok(), "there is room again");
+    }
+}

@@ -1,0 +1,40 @@
+//! While a clean stop takes long, the log says what the node waits for.
+
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::time::Duration;
+
+use tracing::info;
+
+use crate::os::thread;
+
+const LOG_EVERY: Duration = Duration::from_secs(2);
+
+/// Logs until it is dropped.
+pub struct Stopping(Option<Sender<&'static str>>);
+
+impl Stopping {
+    /// `first`: what is waited for now.
+    pub fn begin(first: &'static str) -> Stopping {
+        let (sender, stages) = channel();
+        let tell = move || {
+            let mut stage = first;
+            loop {
+                match stages.recv_timeout(LOG_EVERY) {
+                    Ok(next) => stage = next,
+                    Err(RecvTimeoutError::Timeout) => info!("still stopping: waiting for {stage}"),
+                    Err(RecvTimeoutError::Disconnected) => return,
+                }
+            }
+        };
+        // Where no thread can be started, nothing is logged.
+        let told = thread::try_spawn("stopping", tell);
+        Stopping(told.is_ok().then_some(sender))
+    }
+
+    pub fn wait_for(&self, stage: &'static str) {
+        if let Some(sender) = &self.0 {
+            // The thread ends when the sender is dropped.
+            let _ = sender.send(stage);
+        }
+    }
+}

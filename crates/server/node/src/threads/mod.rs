@@ -1,0 +1,215 @@
+//! One thread for each mailbox, and one for the deadlines of parked requests. A mailbox that only sends requests and takes their
+//! answers runs as a task on the thread of its connections instead, so that no answer has to wake another thread.
+
+pub mod mailbox_threads;
+pub mod network_threads;
+mod respawn;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::thread::{Builder, JoinHandle};
+use std::time::Duration;
+
+use milena_base::Instant;
+use milena_broker::{Mailbox, Outbox, PaceWatch, Post, Workers};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::UnboundedReceiver;
+
+use crate::edge::shared_mailbox::SharedMailbox;
+use crate::edge::{Edge, Senders};
+use crate::os::clock::sleep_until;
+use crate::os::thread::{STACK_BYTES, spawn};
+use crate::threads::network_threads::NetworkThreads;
+
+/// On a single core, too, one long request must not keep all connections waiting.
+pub const NETWORK_THREADS_MIN: usize = 2;
+/// Their name.
+pub const NETWORK_THREADS: &str = "network";
+/// A request takes microseconds: one that is still executed at the next look blocks its thread.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// After this many looks without any request, the thread `watch` sleeps until one begins, or for [`REST_MAX`].
+const LOOKS_IDLE_MAX: u32 = 5;
+const REST_MAX: Duration = Duration::from_secs(1);
+
+/// Runs a mailbox on a thread until its senders are gone, or it is finished.
+pub fn mailbox<M>(
+    name: &'static str,
+    edge: Arc<Edge>,
+    events: Receiver<M::Event>,
+    mut mailbox: M,
+) -> JoinHandle<()>
+where
+    M: Mailbox + Send + 'static,
+    M::Event: Send,
+{
+    spawn(name, move || {
+        let mut out = Outbox::default();
+        while let Some(event) = next(&edge, &events, mailbox.deadline()) {
+            if !goes_on(name, &edge, &mut mailbox, event, &mut out) {
+                return;
+            }
+        }
+    })
+}
+
+/// Runs the own thread of a mailbox that network threads may step too.
+pub fn shared_mailbox<M>(
+    name: &'static str,
+    edge: Arc<Edge>,
+    woken: Receiver<()>,
+    mailbox: fn(&Senders) -> &SharedMailbox<M>,
+) -> JoinHandle<()>
+where
+    M: Mailbox + Send + 'static,
+    M::Event: Send,
+{
+    spawn(name, move || {
+        let mut out = Outbox::default();
+        let shared = mailbox(&edge.senders);
+        let run = catch_unwind(AssertUnwindSafe(|| {
+            loop {
+                let deadline = shared.deadline();
+                if shared.is_idle() && next(&edge, &woken, deadline).is_none() {
+                    return;
+                }
+                let finished = shared.step(&edge.clock, &mut out);
+                edge.deliver(&mut out);
+                if finished {
+                    return;
+                }
+            }
+        }));
+        if run.is_err() {
+            edge.post(Post::Halt(format!("the {name} thread broke an invariant")));
+        }
+    })
+}
+
+/// Runs a mailbox as a task.
+pub async fn mailbox_task<M: Mailbox>(
+    name: &'static str,
+    edge: Arc<Edge>,
+    mut events: UnboundedReceiver<M::Event>,
+    mut mailbox: M,
+) {
+    let mut out = Outbox::default();
+    loop {
+        let deadline = mailbox.deadline();
+        let event = tokio::select! {
+            biased;
+            event = events.recv() => match event {
+                Some(event) => Some(event),
+                None => return,
+            },
+            () = sleep_until(edge.clock, deadline) => None,
+        };
+        if !goes_on(name, &edge, &mut mailbox, event, &mut out) {
+            return;
+        }
+    }
+}
+
+/// Steps a mailbox with an event, or tells it the time (`None`). False where the mailbox is finished or has panicked.
+fn goes_on<M: Mailbox>(
+    name: &str,
+    edge: &Edge,
+    mailbox: &mut M,
+    event: Option<M::Event>,
+    out: &mut Outbox,
+) -> bool {
+    let run = catch_unwind(AssertUnwindSafe(|| {
+        let now = edge.clock.now();
+        match event {
+            Some(event) => mailbox.step(event, now, out),
+            None => mailbox.tick(now, out),
+        }
+        edge.deliver(out);
+        if let Some(counts) = edge.broker.view.counts.mailbox(name) {
+            let end = edge.clock.now().mono;
+            counts.worked(end.since(now.mono), end);
+        }
+        !mailbox.is_finished()
+    }));
+    run.unwrap_or_else(|_| {
+        edge.post(Post::Halt(format!("the {name} thread broke an invariant")));
+        false
+    })
+}
+
+/// The next event; `Some(None)` when the deadline passed; `None` when there will be no more.
+fn next<E>(edge: &Edge, events: &Receiver<E>, deadline: Instant) -> Option<Option<E>> {
+    if deadline == Instant::NEVER {
+        return events.recv().ok().map(Some);
+    }
+    match events.recv_timeout(edge.clock.until(deadline)) {
+        Ok(event) => Some(Some(event)),
+        Err(RecvTimeoutError::Timeout) => Some(None),
+        Err(RecvTimeoutError::Disconnected) => None,
+    }
+}
+
+/// Opens and closes many logs side by side, on threads that end with the work.
+pub struct LogThreads;
+
+impl Workers for LogThreads {
+    fn each(&self, at_once: usize, count: usize, piece: &(dyn Fn(usize) + Sync)) {
+        let next = AtomicUsize::new(0);
+        let work = || {
+            let take = || Some(next.fetch_add(1, Ordering::Relaxed)).filter(|index| *index < count);
+            while let Some(index) = take() {
+                piece(index);
+            }
+        };
+        std::thread::scope(|scope| {
+            for _ in 1..at_once.min(count) {
+                // Where no thread can be started, the others do all the work.
+                let _ = Builder::new()
+                    .name("logs".into())
+                    .stack_size(STACK_BYTES)
+                    .spawn_scoped(scope, work);
+            }
+            work();
+        });
+    }
+}
+
+/// Watches the network threads and the devices of the log directories. It looks often while requests are executed.
+pub fn watch(edge: Arc<Edge>, network: Arc<NetworkThreads>, runtime: Handle) -> JoinHandle<()> {
+    spawn("watch", move || {
+        let mut paces = PaceWatch::new(edge.broker.partitions.clone());
+        let mut out = Outbox::default();
+        let mut idle_looks = 0;
+        loop {
+            let rests = idle_looks >= LOOKS_IDLE_MAX;
+            if !network.pause(if rests { REST_MAX } else { LOOK_EVERY }, rests) {
+                return;
+            }
+            // A slow directory is marked first, so that the requests that may run next keep away from it.
+            let is_awaited = paces.look(edge.clock.now(), &mut out);
+            let is_busy = network.look(&runtime).is_busy;
+            idle_looks = match is_busy || is_awaited {
+                true => 0,
+                false => idle_looks + 1,
+            };
+            edge.deliver(&mut out);
+            edge.replace_lost_threads();
+        }
+    })
+}
+
+/// Answers parked requests whose deadline has passed. Others wake it only for a deadline that is earlier than the next one.
+pub fn waiters(edge: Arc<Edge>, woken: Receiver<bool>) -> JoinHandle<()> {
+    spawn("waiters", move || {
+        let mut out = Outbox::default();
+        loop {
+            let deadline = edge.broker.waiting.deadline().unwrap_or(Instant::NEVER);
+            if matches!(next(&edge, &woken, deadline), None | Some(Some(false))) {
+                return;
+            }
+            edge.broker.waiting.expire(edge.clock.now(), &mut out);
+            edge.deliver(&mut out);
+        }
+    })
+}

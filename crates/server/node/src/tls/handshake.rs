@@ -1,0 +1,159 @@
+//! The TLS handshake with a client. It runs in the task of its connection, so that a slow client keeps no other one waiting.
+
+use std::io;
+use std::time::Duration;
+
+use milena_auth::Principal;
+use milena_tls::ServerTls;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::rustls::pki_types::UnixTime;
+use tokio_rustls::rustls::server::Acceptor;
+use tokio_rustls::rustls::{
+    AlertDescription, CertificateError, Error, HandshakeKind, InvalidMessage, ServerConnection,
+};
+
+use crate::os::socket::close_gracefully;
+use crate::tls::Tls;
+
+/// A client may take this long to log in: for the TLS handshake and SASL together.
+pub const LOGIN_MAX: Duration = Duration::from_secs(30);
+
+/// A connection after its handshake.
+pub struct Accepted {
+    pub stream: TcpStream,
+    pub tls: Option<Box<Tls>>,
+    /// The name in the client's certificate, where it has sent one.
+    pub certificate_name: Option<Principal>,
+}
+
+/// Why a client is not served.
+pub enum Refused {
+    /// It closed the connection before it sent a byte, as a port scan does.
+    Gone,
+    Because(String),
+}
+
+/// Makes the handshake. A client that is refused has been told so when this ends. With `has_sasl` the login names the client, not its
+/// certificate.
+pub async fn accept(
+    stream: TcpStream,
+    tls: &ServerTls,
+    has_sasl: bool,
+) -> Result<Accepted, Refused> {
+    let within = timeout(LOGIN_MAX, shake_hands(stream, tls, has_sasl)).await;
+    let (stream, refused) = match within {
+        Ok(Ok(accepted)) => return Ok(accepted),
+        Ok(Err((stream, refused))) => (stream, refused),
+        Err(_) => {
+            let why = format!(
+                "it did not finish its TLS handshake within {} s",
+                LOGIN_MAX.as_secs()
+            );
+            return Err(Refused::Because(why));
+        }
+    };
+    if let Some(stream) = stream {
+        close_gracefully(stream).await;
+    }
+    Err(refused)
+}
+
+type Failed = (Option<TcpStream>, Refused);
+
+async fn shake_hands(
+    stream: TcpStream,
+    tls: &ServerTls,
+    has_sasl: bool,
+) -> Result<Accepted, Failed> {
+    // A client that sends nothing costs no memory for a handshake.
+    match stream.peek(&mut [0]).await {
+        Ok(1..) => {}
+        _ => return Err((None, Refused::Gone)),
+    }
+    let refused = |error: &io::Error| Refused::Because(reason(error));
+    let mut hello = LazyConfigAcceptor::new(Acceptor::default(), stream);
+    let begun = match (&mut hello).await {
+        Ok(begun) => begun,
+        Err(error) => return Err((hello.take_io(), refused(&error))),
+    };
+    let config = tls.config_for(begun.client_hello().named_groups());
+    let shaken = begun.into_stream(config).into_fallible().await;
+    let (stream, session) = shaken
+        .map_err(|(error, stream)| (Some(stream), refused(&error)))?
+        .into_inner();
+    let name = certificate_name(&session, tls, has_sasl);
+    let mut tls = Box::new(Tls::new(session.into()));
+    match name {
+        Ok(name) => Ok(Accepted {
+            stream,
+            tls: Some(tls),
+            certificate_name: name.map(|name| Principal::user(&name)),
+        }),
+        Err(why) => {
+            tls.close(&stream);
+            Err((Some(stream), Refused::Because(why)))
+        }
+    }
+}
+
+fn certificate_name(
+    session: &ServerConnection,
+    tls: &ServerTls,
+    has_sasl: bool,
+) -> Result<Option<String>, String> {
+    let shown = session.peer_certificates().unwrap_or_default();
+    // Each resumed session gives a new ticket: without this check a certificate would never expire.
+    if session.handshake_kind() == Some(HandshakeKind::Resumed) && !shown.is_empty() {
+        let checked = tls.check_client(shown, UnixTime::now());
+        checked.map_err(|error| reason(&io::Error::other(error)))?;
+    }
+    if has_sasl {
+        Ok(None)
+    } else {
+        Ok(tls.principal(shown)?)
+    }
+}
+
+/// Why a handshake has failed, for the log of this node.
+pub fn reason(error: &io::Error) -> String {
+    let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
+    let Some(inner) = inner else {
+        return match error.kind() {
+            io::ErrorKind::UnexpectedEof => {
+                "it closed the connection during the TLS handshake".into()
+            }
+            _ => error.to_string(),
+        };
+    };
+    match inner {
+        Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
+            "it does not speak TLS: its security.protocol must be that of this listener".into()
+        }
+        Error::NoCertificatesPresented => {
+            "it sent no certificate, and this listener requires one".into()
+        }
+        Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
+            "its certificate is signed by no authority in the trust store of this node".into()
+        }
+        Error::InvalidCertificate(CertificateError::Other(cause)) => {
+            format!("its certificate is rejected: {cause}")
+        }
+        Error::InvalidCertificate(CertificateError::NotValidForName)
+        | Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. }) => {
+            "its certificate is for another host name than the one that this node connects to"
+                .into()
+        }
+        Error::AlertReceived(
+            AlertDescription::UnknownCA
+            | AlertDescription::CertificateUnknown
+            | AlertDescription::BadCertificate,
+        ) => "it does not trust the certificate of this node".into(),
+        Error::AlertReceived(AlertDescription::CertificateRequired) => {
+            "it requires a certificate, and this node has none".into()
+        }
+        Error::PeerIncompatible(why) => format!("the two ends have no TLS in common: {why:?}"),
+        other => other.to_string(),
+    }
+}
