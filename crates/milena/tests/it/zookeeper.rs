@@ -224,6 +224,31 @@ fn a_new_node_does_not_get_the_id_of_a_stopped_broker() {
 }
 
 #[test]
+fn a_new_node_does_not_found_a_cluster_in_a_zookeeper_that_has_just_come_back_empty() {
+    let tree = Tree::default();
+    let zookeeper = Server::start(&tree, 0);
+    let port = zookeeper.port;
+    let (old_home, new_home) = (home(port), home(port));
+    let old = old_home.start();
+    // The pause makes the new node the first to connect.
+    old.pause();
+    drop(zookeeper);
+    tree.lock().expect("no panic while held").forget();
+    let starting_zookeeper = TcpListener::bind(("127.0.0.1", port)).expect("the port is free");
+    let new = new_home.spawn();
+    drop(starting_zookeeper.accept().expect("the new node connects"));
+    drop(starting_zookeeper);
+    let _zookeeper = Server::start(&tree, port);
+    new_home.wait_for_log("existing nodes may still register");
+    old.resume();
+    let new = new.wait_ready();
+    assert_eq!(
+        metadata(&new.address).cluster_id,
+        metadata(&old.address).cluster_id
+    );
+}
+
+#[test]
 fn a_controller_keeps_its_stored_port() {
     let tree = Tree::default();
     let zookeeper = Server::start(&tree, 0);

@@ -38,6 +38,8 @@ pub struct Client {
     /// Why the last connection failed, and how many did since one was there.
     trouble: String,
     failed: usize,
+    /// Whether any connection has failed, so that ZooKeeper may have started only now.
+    pub was_unreachable: bool,
     /// Our end of the last connection.
     own_address: Option<IpAddr>,
 }
@@ -66,6 +68,7 @@ impl Client {
             has_changed: false,
             trouble: "there was no answer in time".to_owned(),
             failed: 0,
+            was_unreachable: false,
             own_address: None,
         }
     }
@@ -193,6 +196,7 @@ impl Client {
     fn lose(&mut self, why: &dyn std::fmt::Display) {
         self.trouble = why.to_string();
         self.failed += 1;
+        self.was_unreachable = true;
         self.socket = None;
         let now = self.now();
         self.session.ended(now);

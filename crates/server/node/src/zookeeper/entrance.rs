@@ -10,7 +10,7 @@ use milena_broker::zookeeper::{Addresses, Home, Member, Trouble};
 use milena_config::NodeConfig;
 use milena_config::zookeeper::ZooKeeperStart;
 use milena_disk::{Disk, OsDisk};
-use milena_zookeeper::Address;
+use milena_zookeeper::{Address, Tree, nodes};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot::{Sender, channel};
 use tracing::{info, warn};
@@ -24,6 +24,8 @@ use crate::{host, limits, threads};
 const NEWS_MAX: Duration = Duration::from_secs(1);
 /// How long a new node waits for a cluster that it may join.
 const CLUSTER_MAX: Duration = Duration::from_secs(60);
+/// How long running nodes may need to reconnect to a restarted ZooKeeper and register their cluster again.
+const RESTORE_MAX: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Ends the process at SIGTERM and SIGINT until the sender is dropped. The system does not do it where this is a container's first
@@ -164,6 +166,7 @@ impl Entrance {
         // Where there is an old cluster's data, a path that is missing is a wrong one.
         if !self.home.has_old_data().map_err(Trouble::Refused)? {
             self.client.make_chroot()?;
+            self.wait_for_restore(begun)?;
         }
         let now = self.clock.now();
         // A node that was only started anew is back before its session would have ended.
@@ -183,6 +186,17 @@ impl Entrance {
             );
         }
         Ok(entered)
+    }
+
+    /// A ZooKeeper that has just started may be empty because it lost its data. If this node founded a cluster there
+    /// before the existing nodes reconnect, all of them would stop.
+    fn wait_for_restore(&mut self, connected: Instant) -> Result<(), Trouble> {
+        let is_early = self.clock.now().mono.since(connected) < RESTORE_MAX;
+        if is_early && self.client.was_unreachable && self.client.get(nodes::CLUSTER)?.is_none() {
+            let why = "it has just become reachable and has no cluster, but existing nodes may still register one";
+            return Err(Trouble::Waits(why.into()));
+        }
+        Ok(())
     }
 
     /// The address that the node's listeners name, or the one by which ZooKeeper sees it. One that is good on this machine alone is
