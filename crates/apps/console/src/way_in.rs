@@ -48,7 +48,7 @@ impl Own {
 struct Route {
     own: Own,
     protocol: SecurityProtocol,
-    /// Kafka's keys for a client, without a login.
+    /// Kafka's keys for a client, without a login or a trust store.
     properties: BTreeMap<String, String>,
     is_inter_broker: bool,
 }
@@ -69,7 +69,7 @@ impl Route {
             ));
         }
         Ok(Route {
-            properties: properties(config, own, protocol),
+            properties: properties(own, protocol),
             own: own.clone(),
             protocol,
             is_inter_broker: name == config.inter_broker_listener(),
@@ -112,6 +112,28 @@ impl WayIn {
         reaching.unwrap_or(&self.routes[0])
     }
 
+    /// Returns the client settings for a route, with the listener's current trust store. The console presents no
+    /// certificate, because that would give it the node's principal.
+    fn properties(&self, route: &Route) -> Result<BTreeMap<String, String>, Error> {
+        let mut properties = route.properties.clone();
+        if matches!(
+            route.protocol,
+            SecurityProtocol::Ssl | SecurityProtocol::SaslSsl
+        ) {
+            for key in TLS_STORES
+                .into_iter()
+                .filter(|key| key.contains("truststore"))
+            {
+                let value = self
+                    .broker
+                    .tls_setting(&route.own.name, key)
+                    .map_err(Error::Config)?;
+                properties.extend(value.map(|value| (key.to_owned(), value)));
+            }
+        }
+        Ok(properties)
+    }
+
     /// Whether somebody has to log in.
     pub fn has_users(&self) -> bool {
         self.routes[0].protocol.has_sasl()
@@ -125,7 +147,7 @@ impl WayIn {
     /// How anybody connects where there are no users.
     pub fn anonymous(&self) -> Result<ClientConfig, Error> {
         let route = self.route();
-        route.client(&route.properties)
+        route.client(&self.properties(route)?)
     }
 
     /// Makes brokers apply ACLs and write logs with the browser's address instead of this node's.
@@ -162,7 +184,7 @@ impl WayIn {
             quoted(user),
             quoted(password)
         );
-        let mut properties = route.properties.clone();
+        let mut properties = self.properties(route)?;
         properties.insert("sasl.mechanism".into(), mechanism.into());
         properties.insert("sasl.jaas.config".into(), line);
         let mut config = route.client(&properties)?;
@@ -185,12 +207,15 @@ impl WayIn {
         } else {
             &routes.find(has_tls).unwrap_or(&self.routes[0]).own.name
         };
-        let keys: BTreeMap<&str, Option<String>> = TLS_STORES
-            .into_iter()
-            .chain(["ssl.enabled.protocols", "ssl.cipher.suites"])
-            .map(|key| (key, config.at_listener(listener, key)))
-            .collect();
+        let (broker, listener) = (self.broker.clone(), listener.to_owned());
         let make = move || {
+            let mut keys = BTreeMap::new();
+            for key in TLS_STORES
+                .into_iter()
+                .chain(["ssl.enabled.protocols", "ssl.cipher.suites"])
+            {
+                keys.insert(key, broker.tls_setting(&listener, key)?);
+            }
             let key = |name: &str| keys.get(name).cloned().flatten();
             ServerTls::new(&key, &|path| std::fs::read(path)).map_err(String::from)
         };
@@ -237,12 +262,8 @@ fn has_passwords(config: &NodeConfig, listener: &str) -> bool {
     enabled.any(|name| BY_PASSWORD.contains(&name.trim()))
 }
 
-fn properties(
-    config: &NodeConfig,
-    own: &Own,
-    protocol: SecurityProtocol,
-) -> BTreeMap<String, String> {
-    let mut properties = BTreeMap::from([
+fn properties(own: &Own, protocol: SecurityProtocol) -> BTreeMap<String, String> {
+    BTreeMap::from([
         ("bootstrap.servers".into(), own.advertised.to_string()),
         ("client.id".into(), "milena-console".into()),
         ("security.protocol".into(), protocol.name().into()),
@@ -250,14 +271,7 @@ fn properties(
         ("request.timeout.ms".into(), "15000".into()),
         ("default.api.timeout.ms".into(), "15000".into()),
         ("socket.connection.setup.timeout.ms".into(), "3000".into()),
-    ]);
-    // Whom this node trusts, the console trusts. It shows no certificate, since that would be the server's name.
-    for key in TLS_STORES.iter().filter(|key| key.contains("truststore")) {
-        if let Some(value) = config.at_listener(&own.name, key) {
-            properties.insert((*key).into(), value);
-        }
-    }
-    properties
+    ])
 }
 
 /// As a value in a JAAS line.

@@ -8,8 +8,10 @@ use std::time::{Duration, SystemTime};
 
 use milena_base::ErrorCode;
 use milena_records::Codec;
+use milena_testkit::free_ports;
 use milena_tls::{Certificate, ClientTls};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use rustls::{ClientConnection, StreamOwned};
 
 use crate::fetching::{Topic, bytes, only};
 use crate::node::{Home, PATIENCE};
@@ -18,6 +20,7 @@ use crate::wire::{Wire, api_versions, batch};
 /// `ResourceType.BROKER`.
 const BROKER: i8 = 4;
 const KEYSTORE: &str = "listener.name.ssl.ssl.keystore.location";
+const DIRECTORY_PROVIDER: &str = "org.apache.kafka.common.config.provider.DirectoryConfigProvider";
 
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
@@ -264,21 +267,23 @@ fn a_bad_key_store_does_not_hold_back_a_new_trust_store() {
     assert_eq!(presented(&node.address, &alice), None);
 }
 
+/// Writes `tls.key` and `tls.crt`, as cert-manager does.
+fn write_separate_files(authority: &Authority, dir: &Path) {
+    let both = fs::read_to_string(authority.sign(&dir.join("both.pem"), "node1"));
+    let both = both.expect("the file is read");
+    let (key, chain) = both.split_at(both.find("-----BEGIN CERT").expect("a certificate"));
+    fs::write(dir.join("tls.key"), key).expect("the file is written");
+    fs::write(dir.join("tls.crt"), chain).expect("the file is written");
+}
+
 #[test]
 fn separate_key_and_certificate_files_are_reloaded() {
     let authority = Authority::new();
     let home = Home::new();
     let dir = home.path().to_owned();
-    let renew = || {
-        let both = fs::read_to_string(authority.sign(&dir.join("both.pem"), "node1"));
-        let both = both.expect("the file is read");
-        let (key, chain) = both.split_at(both.find("-----BEGIN CERT").expect("a certificate"));
-        fs::write(dir.join("tls.key"), key).expect("the file is written");
-        fs::write(dir.join("tls.crt"), chain).expect("the file is written");
-    };
+    let renew = || write_separate_files(&authority, &dir);
     renew();
     let reference = |name| format!("${{dir:{}:{name}}}", dir.display());
-    let provider = "org.apache.kafka.common.config.provider.DirectoryConfigProvider";
     let home = home
         .with("listeners", "SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0")
         .with(
@@ -287,7 +292,7 @@ fn separate_key_and_certificate_files_are_reloaded() {
         )
         .with("inter.broker.listener.name", "SSL")
         .with("config.providers", "dir")
-        .with("config.providers.dir.class", provider)
+        .with("config.providers.dir.class", DIRECTORY_PROVIDER)
         .with(
             "ssl.truststore.certificates",
             &authority.pem.replace(['\r', '\n'], " "),
@@ -303,6 +308,61 @@ fn separate_key_and_certificate_files_are_reloaded() {
     renew();
     home.within(PATIENCE, "the renewed certificate applies", || {
         presented(&node.address, &client).is_some_and(|certificate| certificate != first)
+    });
+}
+
+/// Whether a client that trusts only `authority` can log in to the console.
+fn logs_in_to_console(port: u16, authority: &Authority) -> bool {
+    let socket = TcpStream::connect(("127.0.0.1", port)).expect("the console listens");
+    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    let name = ClientTls::server_name("localhost").expect("a name");
+    let session = ClientConnection::new(authority.client(None).config(), name).expect("a client");
+    let mut stream = StreamOwned::new(session, socket);
+    let request = b"POST /login HTTP/1.0\r\nContent-Length: 20\r\n\r\nuser=bob&password=pw";
+    let mut status = [0; 12];
+    let exchange = stream
+        .write_all(request)
+        .and_then(|()| stream.read_exact(&mut status));
+    exchange.is_ok() && &status == b"HTTP/1.0 303"
+}
+
+#[test]
+fn the_console_follows_separate_key_certificate_and_ca_files() {
+    let (first, second) = (Authority::new(), Authority::new());
+    let home = Home::new();
+    let dir = home.path().to_owned();
+    let renew = |authority: &Authority| {
+        write_separate_files(authority, &dir);
+        fs::write(dir.join("ca.crt"), &authority.pem).expect("the file is written");
+    };
+    renew(&first);
+    let [port] = free_ports();
+    let reference = |name| format!("${{dir:{}:{name}}}", dir.display());
+    let home = home
+        .with(
+            "listeners",
+            "PLAINTEXT://127.0.0.1:0,USERS://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+        )
+        .with(
+            "listener.security.protocol.map",
+            "PLAINTEXT:PLAINTEXT,USERS:SASL_SSL,CONTROLLER:PLAINTEXT",
+        )
+        .with("sasl.enabled.mechanisms", "PLAIN")
+        .with(
+            "listener.name.users.plain.sasl.jaas.config",
+            "org.apache.kafka.common.security.plain.PlainLoginModule required user_bob=pw;",
+        )
+        .with("config.providers", "dir")
+        .with("config.providers.dir.class", DIRECTORY_PROVIDER)
+        .with("ssl.keystore.key", &reference("tls.key"))
+        .with("ssl.keystore.certificate.chain", &reference("tls.crt"))
+        .with("ssl.truststore.certificates", &reference("ca.crt"))
+        .with("console.listener", &format!("https://127.0.0.1:{port}"));
+    let _node = home.start();
+    assert!(logs_in_to_console(port, &first), "{}", home.log());
+    renew(&second);
+    home.within(PATIENCE, "the console uses the new files", || {
+        logs_in_to_console(port, &second)
     });
 }
 

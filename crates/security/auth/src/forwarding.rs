@@ -138,6 +138,10 @@ pub trait LocalBroker: fmt::Debug + Send + Sync {
 
     /// Whether every other active broker has this listener at an address that is usable from this broker.
     fn reaches_every_broker(&self, listener: &str) -> bool;
+
+    /// Returns the current value of a listener's TLS setting. This includes dynamic changes and the current contents
+    /// of a file that a config provider refers to, and fails if that file cannot be read.
+    fn tls_setting(&self, listener: &str, key: &str) -> Result<Option<String>, String>;
 }
 
 #[cfg(test)]

@@ -369,6 +369,7 @@ pub struct Certificates {
     to_controllers: Option<Current<ClientTls>>,
     /// For `metrics.listener`, if it begins with `https://`.
     metrics: Option<Current<ServerTls>>,
+    references: Arc<References>,
 }
 
 /// The keys of `metrics.listener` are those of a listener with this name.
@@ -418,7 +419,26 @@ impl Certificates {
             to_brokers,
             to_controllers: controllers.map_or(Ok(None), |name| to(name))?,
             metrics: of_metrics(config, references),
+            references: references.clone(),
         })
+    }
+
+    /// The value of a listener's TLS setting, with references to files resolved again.
+    pub fn setting(
+        &self,
+        config: &NodeConfig,
+        name: &str,
+        key: &str,
+    ) -> Result<Option<String>, String> {
+        let listener = Listener {
+            config,
+            references: &self.references,
+            name,
+        };
+        listener
+            .key(key)
+            .map(|value| listener.refresh(key, value))
+            .transpose()
     }
 
     /// The current configuration of a listener.

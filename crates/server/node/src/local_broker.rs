@@ -29,4 +29,9 @@ impl LocalBroker for ThisBroker {
     fn reaches_every_broker(&self, listener: &str) -> bool {
         self.0.broker.view.reaches_every_broker(listener)
     }
+
+    fn tls_setting(&self, listener: &str, key: &str) -> Result<Option<String>, String> {
+        let layers = self.0.broker.view.layers();
+        self.0.certificates.setting(layers.current(), listener, key)
+    }
 }

@@ -105,14 +105,17 @@ impl Listener<'_> {
             .collect()
     }
 
+    /// Returns the current contents of `key`, whose configured value is `value`.
+    pub fn refresh(&self, key: &str, value: String) -> Result<String, String> {
+        let prefixed = self.prefixed(key);
+        let is_prefixed = self.config.originals().contains_key(&prefixed);
+        let name = if is_prefixed { &prefixed } else { key };
+        self.references.refresh(name, value)
+    }
+
     fn store_snapshot(&self, keys: &[&'static str], location: &str) -> StoreSnapshot {
         let configured = self.values(keys);
-        let refresh = |(key, value): (&'static str, String)| {
-            let prefixed = self.prefixed(key);
-            let is_prefixed = self.config.originals().contains_key(&prefixed);
-            let name = if is_prefixed { &prefixed } else { key };
-            Ok((key, self.references.refresh(name, value)?))
-        };
+        let refresh = |(key, value): (&'static str, String)| Ok((key, self.refresh(key, value)?));
         let current: Result<Values, String> = configured.clone().into_iter().map(refresh).collect();
         let path = current
             .as_ref()
