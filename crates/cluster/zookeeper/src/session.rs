@@ -27,6 +27,9 @@ const NOTIFICATION_XID: i32 = -1;
 const PING_XID: i32 = -2;
 /// Before the next server is tried once all have been.
 const PAUSE: Duration = Duration::from_millis(500);
+/// The initial timeout for the server's greeting. A starting ZooKeeper accepts connections that it never serves, so
+/// the first retry must come early. The timeout doubles with each retry, so that a slow server is still reached.
+const GREETING_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// So often each server may close the connection instead of a greeting, before it counts as one that has lost its data.
 const TURNED_AWAY_MAX: usize = 2;
@@ -89,6 +92,7 @@ pub struct Session {
     last_zxid: i64,
     /// Connections in a row that ended before the server's greeting.
     turned_away: usize,
+    greeting_timeout: Duration,
     state: State,
     input: Vec<u8>,
     waiting: VecDeque<(u64, Request)>,
@@ -114,6 +118,7 @@ impl Session {
             password: vec![0; PASSWORD_BYTES],
             last_zxid: 0,
             turned_away: 0,
+            greeting_timeout: GREETING_TIMEOUT_MIN,
             state: State::Apart {
                 until: Instant::ZERO,
             },
@@ -264,6 +269,7 @@ impl Session {
         let (timeout, id) = (from.int()?, from.long()?);
         let password = from.buffer()?.unwrap_or_default();
         self.turned_away = 0;
+        self.greeting_timeout = GREETING_TIMEOUT_MIN;
         let Some(timeout) = u64::try_from(timeout).ok().filter(|ms| *ms > 0 && id != 0) else {
             // The session is over: the next greeting asks for a new one, at the same server.
             (self.id, self.password) = (0, vec![0; PASSWORD_BYTES]);
@@ -378,7 +384,13 @@ impl Session {
                 self.state = State::Connecting { since: now };
                 return Some(Do::Connect(host, port));
             }
-            State::Connecting { .. } | State::Greeting { .. } | State::Proving { .. } => {
+            State::Greeting { since } => {
+                self.greeting_timeout = self.timeout.min(2 * self.greeting_timeout);
+                // A timeout is no sign of lost data, so it must not count in `turned_away`.
+                self.state = State::Connecting { since };
+                self.give_up("the server did not answer in time", now);
+            }
+            State::Connecting { .. } | State::Proving { .. } => {
                 self.give_up("the server did not answer in time", now);
             }
             State::Open if now >= self.silent_at() => {
@@ -408,9 +420,8 @@ impl Session {
         let each = self.timeout / self.address.servers.len() as u32;
         match self.state {
             State::Apart { until } => until,
-            State::Connecting { since } | State::Greeting { since } | State::Proving { since } => {
-                since + each
-            }
+            State::Connecting { since } | State::Proving { since } => since + each,
+            State::Greeting { since } => since + each.min(self.greeting_timeout),
             State::Open => self.silent_at().min(self.last_sent + self.timeout / 3),
             State::Over => Instant::NEVER,
         }

@@ -111,6 +111,30 @@ fn a_session_lives_in_its_chroot() {
 }
 
 #[test]
+fn a_connection_without_a_greeting_is_retried_with_a_growing_timeout() {
+    let mut zookeeper = ZooKeeper::default();
+    let mut pair = Pair::new("a:1");
+    let timeouts = |pair: &mut Pair, count| -> Vec<u64> {
+        let attempt = |_| {
+            let start = pair.session.deadline().max(pair.now);
+            assert!(matches!(pair.session.poll(start), Some(Do::Connect(..))));
+            pair.session.connected(start);
+            assert!(matches!(pair.session.poll(start), Some(Do::Write(_))));
+            pair.now = pair.session.deadline();
+            assert!(matches!(pair.session.poll(pair.now), Some(Do::Close(_))));
+            pair.now.since(start).as_secs()
+        };
+        (0..count).map(attempt).collect()
+    };
+    assert_eq!(timeouts(&mut pair, 7), [1, 2, 4, 8, 16, 18, 18]);
+    pair.now = pair.session.deadline();
+    pair.settle(&mut zookeeper);
+    assert!(pair.session.is_open());
+    pair.session.ended(pair.now);
+    assert_eq!(timeouts(&mut pair, 1), [1]);
+}
+
+#[test]
 fn several_changes_are_made_together_or_not_at_all() {
     let mut zookeeper = ZooKeeper::default();
     let mut pair = Pair::new("a:1");
