@@ -152,7 +152,7 @@ fn is_allowed(from: &str, arrow: &Arrow) -> bool {
         return true;
     }
     // Apps are clients of a cluster. This also lets cargo build them and the broker in parallel.
-    if own_group.name == "apps" && ["broker", "node"].contains(&to) {
+    if own_group.name == "apps" && !arrow.dev && ["broker", "node"].contains(&to) {
         return false;
     }
     if is_deterministic(from) && !is_deterministic(to) {

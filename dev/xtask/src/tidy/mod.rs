@@ -102,7 +102,7 @@ fn machine_paths(file: &TextFile) -> Vec<String> {
 }
 
 fn banned_words(file: &TextFile) -> Vec<String> {
-    let below_edge = file.krate().is_some_and(is_deterministic);
+    let below_edge = file.krate().is_some_and(is_deterministic) && !file.path.contains("/benches/");
     let tests = file.path.contains("/tests/");
     let edge_words = if below_edge { BANNED_BELOW_EDGE } else { &[] };
     let threads = if below_edge && !tests { THREADS } else { &[] };
