@@ -1,6 +1,6 @@
 //! CreateAcls and DeleteAcls (Kafka's `AclApis` and `AclControlManager`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::acl::{
     AclOperation, AddressRange, CLUSTER_NAME, PatternType, Permission, ResourceType, WILDCARD,
@@ -19,6 +19,13 @@ use milena_protocol::{
 use crate::decision::{Decision, RECORDS_PER_BATCH_MAX, RecordList};
 use crate::refusal::fields;
 use crate::{Controller, Refusal};
+
+/// A DeleteAcls request with more filters than this indexes the ACLs first.
+const SCANS_MAX: usize = 16;
+/// Limits the time for which filters that the index cannot narrow down keep the controller busy.
+const COMPARISONS_MAX: usize = 10_000_000;
+/// Limits the response, which lists an ACL once for each filter that matches it.
+const MATCHES_MAX: usize = 10 * RECORDS_PER_BATCH_MAX;
 
 /// All that an ACL says. Two of them that say the same are one.
 pub(crate) type AclContent = (i8, Str, i8, Str, Str, i8, i8);
@@ -92,11 +99,12 @@ impl Controller {
 
     pub(crate) fn delete_acls(&self, request: &DeleteAclsRequest) -> Result<Decision, Refusal> {
         self.need_authorizer()?;
-        let mut gone = BTreeSet::new();
+        let acls = self.state.image.security.acls.values();
+        let mut search = AclSearch::new(acls.map(|acl| &**acl).collect(), request.filters.len());
         let mut results = Vec::with_capacity(request.filters.len());
         for filter in &request.filters {
             let (matching, refused) = match AclFilter::try_from(filter) {
-                Ok(filter) => (self.matching(&filter, &mut gone)?, Ok(())),
+                Ok(filter) => (search.find(&filter)?, Ok(())),
                 Err(text) => (Vec::new(), Err(invalid(text))),
             };
             let (error_code, error_message) = fields(&refused);
@@ -107,7 +115,7 @@ impl Controller {
             });
         }
         let mut records = RecordList::default();
-        for id in gone {
+        for id in search.found {
             records.push(RemoveAccessControlEntryRecord { id }, 0);
         }
         let answer = DeleteAclsResponse {
@@ -116,33 +124,95 @@ impl Controller {
         };
         Ok(Decision::records(records).with_answer(answer).atomic())
     }
+}
 
-    fn matching(
-        &self,
-        filter: &AclFilter<'_>,
-        gone: &mut BTreeSet<Uuid>,
-    ) -> Result<Vec<DeleteAclsMatchingAcl>, Refusal> {
-        let all = self.state.image.security.acls.values();
-        let mut matching = Vec::new();
-        for acl in all.filter(|acl| filter.matches(acl)) {
-            gone.insert(acl.id);
-            if gone.len() > RECORDS_PER_BATCH_MAX {
-                return Err(invalid(format!(
-                    "Cannot remove more than {RECORDS_PER_BATCH_MAX} acls in a single delete operation."
-                )));
+/// Finds the ACLs that the filters of one DeleteAcls request match, with bounded work.
+struct AclSearch<'a> {
+    all: Vec<&'a AccessControlEntryRecord>,
+    /// `None` if the request has so few filters that scanning is cheaper.
+    index: Option<AclIndex<'a>>,
+    comparisons: usize,
+    matches: usize,
+    /// The ids of the ACLs that were matched.
+    found: BTreeSet<Uuid>,
+}
+
+#[derive(Default)]
+struct AclIndex<'a> {
+    by_name: BTreeMap<&'a str, Vec<&'a AccessControlEntryRecord>>,
+    by_principal: BTreeMap<&'a str, Vec<&'a AccessControlEntryRecord>>,
+}
+
+impl<'a> AclSearch<'a> {
+    fn new(all: Vec<&'a AccessControlEntryRecord>, filters: usize) -> AclSearch<'a> {
+        let index = (filters > SCANS_MAX).then(|| {
+            let mut index = AclIndex::default();
+            for &acl in &all {
+                let named = index.by_name.entry(acl.resource_name.as_str());
+                named.or_default().push(acl);
+                let owned = index.by_principal.entry(acl.principal.as_str());
+                owned.or_default().push(acl);
             }
-            matching.push(DeleteAclsMatchingAcl {
-                resource_type: acl.resource_type,
-                resource_name: acl.resource_name.clone(),
-                pattern_type: acl.pattern_type,
-                principal: acl.principal.clone(),
-                host: acl.host.clone(),
-                operation: acl.operation,
-                permission_type: acl.permission_type,
-                ..DeleteAclsMatchingAcl::default()
-            });
+            index
+        });
+        AclSearch {
+            all,
+            index,
+            comparisons: 0,
+            matches: 0,
+            found: BTreeSet::new(),
         }
-        Ok(matching)
+    }
+
+    /// The shortest known list that contains all matches of the filter.
+    fn candidates(&self, filter: &AclFilter<'_>) -> &[&'a AccessControlEntryRecord] {
+        let Some(index) = &self.index else {
+            return &self.all;
+        };
+        // MATCH also finds wildcards and prefixes, which have other names.
+        let is_exact = filter.pattern_type != PatternType::Match;
+        let name = filter.resource_name.filter(|_| is_exact);
+        let lists = [
+            name.map(|name| index.by_name.get(name)),
+            filter.principal.map(|text| index.by_principal.get(text)),
+        ];
+        let lists = lists.into_iter().flatten();
+        let lists = lists.map(|list| list.map_or(&[][..], Vec::as_slice));
+        lists.min_by_key(|list| list.len()).unwrap_or(&self.all)
+    }
+
+    fn find(&mut self, filter: &AclFilter<'_>) -> Result<Vec<DeleteAclsMatchingAcl>, Refusal> {
+        let candidates = self.candidates(filter);
+        let matching = candidates.iter().filter(|acl| filter.matches(acl));
+        let matching: Vec<&AccessControlEntryRecord> = matching.copied().collect();
+        self.comparisons += candidates.len();
+        self.matches += matching.len();
+        self.found.extend(matching.iter().map(|acl| acl.id));
+        if self.found.len() > RECORDS_PER_BATCH_MAX {
+            return Err(invalid(format!(
+                "Cannot remove more than {RECORDS_PER_BATCH_MAX} acls in a single delete operation."
+            )));
+        }
+        let comparisons_max = COMPARISONS_MAX.max(SCANS_MAX * self.all.len());
+        if self.comparisons > comparisons_max || self.matches > MATCHES_MAX {
+            return Err(invalid(
+                "The filters are too broad for a single delete operation. Send fewer filters per request.",
+            ));
+        }
+        Ok(matching.into_iter().map(matching_acl).collect())
+    }
+}
+
+fn matching_acl(acl: &AccessControlEntryRecord) -> DeleteAclsMatchingAcl {
+    DeleteAclsMatchingAcl {
+        resource_type: acl.resource_type,
+        resource_name: acl.resource_name.clone(),
+        pattern_type: acl.pattern_type,
+        principal: acl.principal.clone(),
+        host: acl.host.clone(),
+        operation: acl.operation,
+        permission_type: acl.permission_type,
+        ..DeleteAclsMatchingAcl::default()
     }
 }
 
@@ -234,5 +304,80 @@ pub(crate) fn refused_deletions(
     DeleteAclsResponse {
         filter_results: filters.iter().map(refused).collect(),
         ..DeleteAclsResponse::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn acls(count: u32) -> Vec<AccessControlEntryRecord> {
+        let acl = |number: u32| AccessControlEntryRecord {
+            id: Uuid(u128::from(number).to_be_bytes()),
+            resource_name: format!("t{}", number / 2).into(),
+            pattern_type: PatternType::Prefixed.code(),
+            principal: format!("User:{}", number % 7).into(),
+            ..AccessControlEntryRecord::default()
+        };
+        (0..count).map(acl).collect()
+    }
+
+    fn filter<'a>(name: Option<&'a str>, principal: Option<&'a str>) -> AclFilter<'a> {
+        AclFilter {
+            resource_type: ResourceType::Any,
+            resource_name: name,
+            pattern_type: PatternType::Any,
+            principal,
+            host: None,
+            operation: AclOperation::Any,
+            permission: Permission::Any,
+        }
+    }
+
+    #[test]
+    fn the_index_finds_the_same_acls_as_a_scan() {
+        let acls = acls(100);
+        let [mut scanning, mut indexed] =
+            [1, SCANS_MAX + 1].map(|filters| AclSearch::new(acls.iter().collect(), filters));
+        for pattern_type in [PatternType::Any, PatternType::Match, PatternType::Prefixed] {
+            for name in [None, Some("t1"), Some("t12"), Some("t123")] {
+                for principal in [None, Some("User:3"), Some("User:9")] {
+                    let filter = AclFilter {
+                        pattern_type,
+                        ..filter(name, principal)
+                    };
+                    assert_eq!(indexed.find(&filter).ok(), scanning.find(&filter).ok());
+                }
+            }
+        }
+        assert_eq!(indexed.found.len(), 100);
+    }
+
+    #[test]
+    fn a_filter_for_each_resource_compares_each_acl_once() {
+        let acls = acls(10_000);
+        let mut search = AclSearch::new(acls.iter().collect(), 5000);
+        for pair in acls.chunks(2) {
+            let found = search.find(&filter(Some(&pair[0].resource_name), None));
+            assert_eq!(found.ok().map(|found| found.len()), Some(2));
+        }
+        assert_eq!(search.comparisons, acls.len());
+    }
+
+    #[test]
+    fn too_many_broad_filters_are_rejected() {
+        let acls = acls(10_000);
+        let no_match = AclFilter {
+            resource_type: ResourceType::Group,
+            ..filter(None, None)
+        };
+        for (filter, limit) in [
+            (filter(None, None), MATCHES_MAX),
+            (no_match, COMPARISONS_MAX),
+        ] {
+            let mut search = AclSearch::new(acls.iter().collect(), 5000);
+            let accepted = (0..5000).take_while(|_| search.find(&filter).is_ok());
+            assert_eq!(accepted.count(), limit / acls.len());
+        }
     }
 }
