@@ -31,7 +31,6 @@ const RECORD_OVERHEAD_BYTES_MAX: usize = 32;
 enum Work<S: Shard> {
     /// With its ticket.
     Question(u64, Box<dyn Waiting<S>>),
-    After(S::After, Result<(), ErrorCode>),
     Write(WriteOf<S>),
     /// With the ticket for the result.
     EndTransaction(Marker, u64),
@@ -77,6 +76,8 @@ pub(crate) struct Slot<S: Shard> {
     high_watermark: Offset,
     appending: Option<Appending<S>>,
     parked: VecDeque<Parked<S>>,
+    /// The follow-ups of finished writes. They run before `queue`, since they belong to earlier requests.
+    follow_ups: VecDeque<(S::After, Result<(), ErrorCode>)>,
     queue: VecDeque<Work<S>>,
 }
 
@@ -107,6 +108,7 @@ impl<S: Shard> Slot<S> {
             high_watermark: Offset::ZERO,
             appending: None,
             parked: VecDeque::new(),
+            follow_ups: VecDeque::new(),
             queue: VecDeque::new(),
         }
     }
@@ -190,7 +192,7 @@ impl<S: Shard> Slot<S> {
         question: Q,
         context: &mut ContextOf<'_, S>,
     ) -> Option<Batch> {
-        if self.appending.is_some() || !self.queue.is_empty() {
+        if self.appending.is_some() || !self.follow_ups.is_empty() || !self.queue.is_empty() {
             self.queue
                 .push_back(Work::Question(ticket, Box::new(question)));
             return self.drive(context);
@@ -280,7 +282,6 @@ impl<S: Shard> Slot<S> {
                 }
                 Work::Write(write) => context.outputs.extend(write.answer.map(failed)),
                 Work::EndTransaction(_, ticket) => context.outputs.push(failed(ended(ticket))),
-                Work::After(..) => {}
             }
         }
         self.turn(context, |shard, turn| shard.unloaded(turn));
@@ -301,13 +302,17 @@ impl<S: Shard> Slot<S> {
     /// Handles queued requests and due timers until one of them appends something.
     fn drive(&mut self, context: &mut ContextOf<'_, S>) -> Option<Batch> {
         while self.appending.is_none() {
+            if let Some((after, result)) = self.follow_ups.pop_front() {
+                let write = self.turn(context, |shard, turn| shard.after(after, result, turn));
+                match self.begin_or_queue(write, context) {
+                    Some(batch) => return Some(batch),
+                    None => continue,
+                }
+            }
             let write = match self.queue.pop_front() {
                 Some(Work::Question(ticket, question)) => self.turn(context, |shard, turn| {
                     question.decide_now(shard, ticket, turn)
                 }),
-                Some(Work::After(after, result)) => {
-                    self.turn(context, |shard, turn| shard.after(after, result, turn))
-                }
                 Some(Work::Write(write)) => Some(write),
                 Some(Work::EndTransaction(marker, ticket)) => {
                     return Some(self.begin_marker(marker, ticket));
@@ -483,15 +488,7 @@ impl<S: Shard> Slot<S> {
     ) {
         let output = answer.map(|owed| Output::Answer(owed, result));
         context.outputs.extend(output);
-        if let Some(after) = after {
-            // Before all queued requests, since this write belongs to an earlier one.
-            let at = self
-                .queue
-                .iter()
-                .take_while(|w| matches!(w, Work::After(..)))
-                .count();
-            self.queue.insert(at, Work::After(after, result));
-        }
+        self.follow_ups.extend(after.map(|after| (after, result)));
     }
 }
 

@@ -264,6 +264,21 @@ fn the_follow_up_action_runs_before_the_next_request() {
 }
 
 #[test]
+fn follow_up_actions_run_in_order_and_before_queued_requests() {
+    let mut bench = Bench::active();
+    for (offset, key) in [(0, "a"), (1, "b")] {
+        bench.ask(Ask::PutThenAdd(key, 1));
+        bench.appended(offset);
+    }
+    bench.ask(Ask::Put("appending", 1));
+    bench.ask(Ask::Put("queued", 1));
+    bench.committed(2);
+    for (offset, next) in [(2, ("a", 2)), (3, ("b", 2)), (4, ("queued", 1))] {
+        assert_eq!(bench.appended(offset), [puts(1, &[next])]);
+    }
+}
+
+#[test]
 fn responses_time_out_and_timers_fire() {
     let mut bench = Bench::active();
     let (put, _) = bench.ask(Ask::Put("a", 1));
