@@ -14,6 +14,9 @@ pub(crate) const FIRST_EPOCH: i32 = 0;
 /// The epoch of a request that ends it.
 pub(crate) const FINAL_EPOCH: i32 = -1;
 
+/// The most partitions of one session. They need not exist, because this broker's metadata may lag.
+const PARTITIONS_MAX: usize = 100_000;
+
 /// A member of a share group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Member {
@@ -75,6 +78,24 @@ pub(crate) struct Change<'a> {
     pub connection: ConnectionId,
 }
 
+impl Change<'_> {
+    /// The partitions of a session after this change. Fails if additions make them too many, since a client could
+    /// otherwise accumulate invented partitions without limit.
+    fn apply(&self, before: &[TopicIdPartition]) -> Result<Vec<TopicIdPartition>, ErrorCode> {
+        let forget: BTreeSet<_> = self.forget.iter().collect();
+        let kept = before.iter().filter(|id| !forget.contains(id));
+        let mut partitions: Vec<TopicIdPartition> = kept.copied().collect();
+        let mut known: BTreeSet<_> = partitions.iter().copied().collect();
+        for id in self.add.iter().filter(|id| known.insert(**id)) {
+            if partitions.len() >= PARTITIONS_MAX {
+                return Err(ErrorCode::ShareSessionLimitReached);
+            }
+            partitions.push(*id);
+        }
+        Ok(partitions)
+    }
+}
+
 impl Sessions {
     pub fn new(sessions_max: usize) -> Sessions {
         Sessions {
@@ -114,14 +135,10 @@ impl Sessions {
             _ => {}
         }
         let session = table.go_on(member, change.epoch)?;
-        let before = std::mem::replace(&mut session.connection, change.connection);
         if !change.add.is_empty() || !change.forget.is_empty() {
-            let forget: BTreeSet<_> = change.forget.iter().collect();
-            session.partitions.retain(|id| !forget.contains(id));
-            let mut known: BTreeSet<_> = session.partitions.iter().copied().collect();
-            let added = change.add.iter().filter(|id| known.insert(**id));
-            session.partitions.extend(added);
+            session.partitions = change.apply(&session.partitions)?;
         }
+        let before = std::mem::replace(&mut session.connection, change.connection);
         let mut turns = session.partitions.clone();
         if !turns.is_empty() {
             let first = change.epoch.max(0) as usize % turns.len();
@@ -215,6 +232,23 @@ mod tests {
             forget: &[],
             connection: SECOND,
         }
+    }
+
+    #[test]
+    fn a_session_cannot_grow_without_limit() {
+        let (sessions, a) = (Sessions::new(1), member("a"));
+        let limit = PARTITIONS_MAX;
+        let id = |index| TopicIdPartition::new(Uuid::ONE, index as i32);
+        let ids: Vec<_> = (0..=limit).map(id).collect();
+        let count = |epoch, add| sessions.fetch(&a, &change(epoch, add)).map(|all| all.len());
+        assert_eq!(count(0, &ids[..limit]), Ok(limit));
+        assert_eq!(count(1, &ids[..1]), Ok(limit));
+        assert_eq!(
+            count(2, &ids[limit..]),
+            Err(ErrorCode::ShareSessionLimitReached)
+        );
+        assert_eq!(sessions.counts(), (1, limit));
+        assert_eq!(count(0, &ids[limit..]), Ok(1));
     }
 
     #[test]
