@@ -123,12 +123,21 @@ impl std::error::Error for DiskError {
 
 /// Whether the disk or a quota is full (ENOSPC, EDQUOT). Files can still be read and truncated. After any other failed
 /// write, and after any failed sync, the directory cannot be trusted any more. So this is false for a sync that
-/// failed with ENOSPC.
+/// failed with ENOSPC, unless the caller has passed it through [`retryable_if_full`].
 pub fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
     )
+}
+
+/// Lets a sync that ran out of space count as a full disk ([`is_full`]). Use this only if nothing relies on the pages
+/// that the sync may have dropped, for example because the next attempt writes the whole file again.
+pub fn retryable_if_full(error: io::Error) -> io::Error {
+    match error.downcast::<DiskError>() {
+        Ok(inner) => io::Error::new(inner.source.kind(), inner),
+        Err(other) => other,
+    }
 }
 
 /// Whether the process or the machine has run out of files, threads or memory (EMFILE, ENFILE, ENOMEM, EAGAIN). The
@@ -159,8 +168,11 @@ mod tests {
                 let error = DiskError::wrap(op, Path::new("/f"), errno);
                 assert_eq!(is_full(&error), !op.is_sync(), "{error}");
                 assert!(!is_exhausted(&error), "{error}");
+                assert!(is_full(&retryable_if_full(error)));
             }
         }
+        let failed = DiskError::wrap(Op::Sync, Path::new("/f"), Errno::IO);
+        assert!(!is_full(&retryable_if_full(failed)));
     }
 
     #[test]

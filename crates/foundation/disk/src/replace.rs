@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::{Disk, DiskError, File, Op, OpenMode};
+use crate::{Disk, DiskError, File, Op, OpenMode, retryable_if_full};
 
 /// Replaces a file, or creates it. It writes `<name>.tmp`, syncs it, renames it to the final name, and syncs the
 /// directory. The new content is durable afterwards. After a crash, the file has the old or the new content, and there
@@ -14,7 +14,8 @@ pub fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let no_name = io::Error::from(io::ErrorKind::InvalidInput);
         return Err(DiskError::wrap(Op::Open, path, no_name));
     };
-    stage(disk, path, bytes)?.sync_all()?;
+    let staged = stage(disk, path, bytes)?;
+    staged.sync_all().map_err(retryable_if_full)?;
     place(disk, path)?;
     disk.sync_dir(dir)
 }

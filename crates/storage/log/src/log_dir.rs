@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use milena_base::{Offset, Timestamp, TopicPartition, Uuid, reached};
-use milena_disk::{DirLock, Disk, FileSystem, read_all, replace};
+use milena_disk::{DirLock, Disk, FileSystem, read_all, replace, retryable_if_full};
 
 use crate::checkpoint::{format_offsets, parse_offsets};
 use crate::checkpoint_offsets::{Checkpoint, CheckpointOffsets};
@@ -39,6 +40,8 @@ pub struct LogDir {
     lock: Option<Box<dyn DirLock>>,
     /// The file system. It was opened before the first write, so its sync reports every write that failed since then.
     system: Option<Arc<dyn FileSystem>>,
+    /// A sync of the file system has failed. It reports each failed write only once, so a later one proves nothing.
+    has_sync_failed: AtomicBool,
     meta: Option<MetaProperties>,
     clean: bool,
     broker_epoch: Option<i64>,
@@ -87,6 +90,7 @@ impl LogDir {
     pub fn failed(disk: Arc<dyn Disk>, path: &Path) -> LogDir {
         LogDir {
             system: None,
+            has_sync_failed: AtomicBool::new(false),
             disk,
             path: path.to_path_buf(),
             lock: None,
@@ -357,16 +361,31 @@ impl LogDir {
 
     /// Whether [`LogDir::sync`] can replace the sync of each file.
     pub fn can_sync_file_system(&self) -> bool {
-        self.system.is_some()
+        self.system.is_some() && self.check_syncs().is_ok()
     }
 
     /// Makes all changes on the directory's file system durable.
+    ///
+    /// If this runs out of space, the directory stays usable, because the sync of each file still reports that file's
+    /// failed writes. But all later calls fail, and the directory cannot be marked as clean.
     pub fn sync(&self) -> Result<(), Fault> {
         let synced = self.system.as_ref().map_or_else(
             || Err(io::ErrorKind::Unsupported.into()),
             |system| system.sync(),
         );
-        synced.map_err(|source| Fault::new(&self.path, source))
+        if let Err(error) = synced {
+            self.has_sync_failed.store(true, Ordering::Release);
+            return Err(Fault::new(&self.path, retryable_if_full(error)));
+        }
+        self.check_syncs()
+    }
+
+    fn check_syncs(&self) -> Result<(), Fault> {
+        if self.has_sync_failed.load(Ordering::Acquire) {
+            let error = io::Error::other("an earlier sync of the file system has failed");
+            return Err(Fault::new(&self.path, error));
+        }
+        Ok(())
     }
 
     /// Writes the recovery point checkpoint, durably. Here and in the next functions, `offsets` is read under the same
@@ -428,6 +447,7 @@ impl LogDir {
 
     /// Writes the file of a clean stop. All logs are closed and all checkpoints written before.
     pub fn write_clean_shutdown(&self, broker_epoch: i64) -> Result<(), Fault> {
+        self.check_syncs()?;
         self.write(clean_shutdown::FILE, &clean_shutdown::format(broker_epoch))
     }
 

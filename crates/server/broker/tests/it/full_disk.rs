@@ -220,8 +220,9 @@ fn is_marked_clean(sim: &SimDisk, dir: &str) -> bool {
 }
 
 #[test]
-fn a_sync_without_space_takes_the_directory_offline_and_leaves_it_unclean() {
-    for op in [Op::SyncAll, Op::Sync, Op::SyncDir] {
+fn a_sync_without_space_leaves_the_directory_unclean() {
+    // The sync of each file still reports its failed writes after a sync of the file system has failed.
+    for (op, is_offline) in [(Op::SyncAll, false), (Op::SyncDir, true)] {
         let sim = SimDisk::new(1);
         let mut lone = with_two_directories(&sim);
         sim.fail(op, "/second", ErrorKind::StorageFull, 1);
@@ -239,9 +240,31 @@ fn a_sync_without_space_takes_the_directory_offline_and_leaves_it_unclean() {
         assert_eq!(lone.ask(on, 7, &request).topics[0].error_code, 0);
         lone.pass(61_000);
         let partitions = &lone.parts.broker.partitions;
-        assert!(partitions.dirs.get(1).is_offline(), "{op:?}");
+        assert_eq!(partitions.dirs.get(1).is_offline(), is_offline, "{op:?}");
         partitions.close(lone.now);
         assert!(!is_marked_clean(&sim, "/second"), "{op:?}");
+    }
+}
+
+#[test]
+fn a_sync_without_space_is_survived_for_a_checkpoint_but_not_for_a_segment() {
+    for (file, is_offline) in [("offset-checkpoint.tmp", false), ("0.log", true)] {
+        let sim = SimDisk::new(1);
+        let mut lone = with_two_directories(&sim);
+        for topic in ["a", "b"] {
+            assert_eq!(create(&mut lone, topic, &[]), 0);
+        }
+        lone.pass(61_000);
+        sim.fail(Op::Sync, file, ErrorKind::StorageFull, 1);
+        let is_written = write(&mut lone, "a", 10);
+        lone.pass(61_000);
+        let dirs = lone.parts.broker.partitions.dirs.all();
+        assert_eq!(
+            dirs.iter().any(|dir| dir.is_offline()),
+            is_offline,
+            "{file}"
+        );
+        assert!(is_offline || (is_written && write(&mut lone, "a", 1)));
     }
 }
 

@@ -473,7 +473,9 @@ impl Cleaning {
         copying.target.seal()?;
         let newest = &self.view[copying.group.end - 1];
         copying.target.set_written_at(newest.written_at()?);
-        copying.target.sync()?;
+        // The next cleaning writes a new copy.
+        let synced = copying.target.sync();
+        synced.map_err(milena_disk::retryable_if_full)?;
         copying.is_ready = true;
         Ok(())
     }

@@ -1,6 +1,9 @@
 //! Kafka's rules of compaction, one by one.
 
+use std::io::ErrorKind;
+
 use milena_base::{Epoch, Offset, Timestamp};
+use milena_disk::{Op, SimDisk};
 use milena_log::{AppendOrigin, CleanError, CleanStep, CleanerOptions, Log, LogOptions, OpenHints};
 use milena_records::{Batch, BatchBuilder, Compression, Limits, NewRecord, ValidBatch, batches};
 
@@ -434,4 +437,17 @@ fn a_producer_can_continue_after_a_cleaning_and_a_crash() {
     assert_eq!((entry.producer_id, entry.last_sequence()), (1, 3));
     put_of(&mut log, 1, 4, false, &[("a", "3")]);
     assert_eq!(log.reader().latest_epoch(), Some(Epoch(0)));
+}
+
+#[test]
+fn a_cleaning_whose_sync_runs_out_of_space_can_be_repeated() {
+    let disk = SimDisk::new(1);
+    let mut log = Home::simulated(&disk, compacted()).open_new();
+    put(&mut log, &[("a", "1"), ("a", "2")]);
+    roll(&mut log);
+    disk.fail(Op::Sync, ".cleaned", ErrorKind::StorageFull, 1);
+    let failed = clean(&mut log, None, 2_000, &cleaner());
+    assert!(matches!(failed, Err(CleanError::Fault(fault)) if fault.is_full()));
+    let (_, stats) = clean(&mut log, None, 2_000, &cleaner()).expect("there is space again");
+    assert_eq!(stats.records_kept, 1);
 }
