@@ -420,7 +420,11 @@ impl LogLoader<'_> {
         let start = self.start();
         let latest = self.epochs.latest();
         self.epochs_dirty |= latest.is_some_and(|latest| latest.start_offset > next);
-        self.epochs.truncate_from_end(next);
+        // An emptied log keeps its last epoch, although that begins at the log end offset. Without it, an election
+        // could not detect that an unclean election has discarded this log's offsets.
+        let is_emptied = start == next && next > Offset::ZERO;
+        let epochs_end = if is_emptied { next + 1 } else { next };
+        self.epochs.truncate_from_end(epochs_end);
         self.epochs_dirty |= self.epochs.truncate_from_start(self.hints.log_start);
         let bases = self.segments.iter().map(|segment| segment.base()).collect();
         if !self.hints.clean {

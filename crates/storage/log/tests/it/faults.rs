@@ -191,3 +191,22 @@ fn a_flush_of_a_deleted_partition_succeeds() {
     home.disk.rename(&home.dir(), &away).expect("it is renamed");
     flush.run().expect("nothing of it need last");
 }
+
+#[test]
+fn an_emptied_log_keeps_its_last_epoch_after_a_crash() {
+    let disk = SimDisk::new(1);
+    let home = Home::simulated(&disk, small());
+    let mut log = home.open_new();
+    try_append(&mut log, batch(3, 60, 500), 4, AppendOrigin::Client).expect("it is appended");
+    log.roll(at(1_000)).expect("it rolls");
+    assert!(log.advance_log_start(Offset(3)));
+    log.retention(at(1_000), Offset(3)).expect("it runs");
+    // The first recovery may move the epoch's start offset, and the second one reads that from the checkpoint.
+    for _ in 0..2 {
+        log.flush(at(2_000).mono).expect("it is flushed");
+        drop(log);
+        disk.kill();
+        (log, _) = home.open_after_crash(Offset(3), Offset(3));
+        assert_eq!(log.reader().latest_epoch(), Some(Epoch(4)));
+    }
+}
