@@ -62,17 +62,6 @@ impl Topics {
         self.by_name.values().filter_map(|id| self.by_id.get(id))
     }
 
-    /// In ascending order of names, beginning with this name (for the cursor of DescribeTopicPartitions).
-    pub fn by_name_from<'a>(
-        &'a self,
-        first: &str,
-    ) -> impl Iterator<Item = &'a Arc<Topic>> + use<'a> {
-        let from = Str::copy(first);
-        self.by_name
-            .range(from..)
-            .filter_map(|(_, id)| self.by_id.get(id))
-    }
-
     pub(crate) fn replay_topic(&mut self, record: &TopicRecord) -> Result<(), ReplayError> {
         if let Some(id) = self.id(&record.name) {
             let text = format!("topic {} already exists with id {id}", record.name);

@@ -343,11 +343,6 @@ impl LogReader {
         self.shared.epochs.load().latest().map(|entry| entry.epoch)
     }
 
-    /// The latest leader epoch and its start offset.
-    pub fn latest_epoch_entry(&self) -> Option<EpochEntry> {
-        self.shared.epochs.load().latest()
-    }
-
     /// All leader epochs, in ascending order.
     pub fn epoch_entries(&self) -> Vec<EpochEntry> {
         self.shared.epochs.load().entries().to_vec()

@@ -61,8 +61,6 @@ pub struct BatchBuilder {
     /// The bytes of the current record.
     scratch: Vec<u8>,
     next_delta: i64,
-    /// Size of the records before compression.
-    uncompressed: u64,
 }
 
 impl BatchBuilder {
@@ -84,7 +82,6 @@ impl BatchBuilder {
             encoder,
             scratch: Vec::new(),
             next_delta: 0,
-            uncompressed: 0,
         }
     }
 
@@ -151,11 +148,6 @@ impl BatchBuilder {
 
     pub fn is_empty(&self) -> bool {
         self.header.count() == 0
-    }
-
-    /// Size of the records before compression.
-    pub fn uncompressed_bytes(&self) -> u64 {
-        self.uncompressed
     }
 
     /// Size of the batch so far, with its header, but without bytes that are still in the compressor.
@@ -236,7 +228,6 @@ impl BatchBuilder {
             write_bytes(out, Some(key));
             write_bytes(out, *value);
         }
-        self.uncompressed += out.len() as u64;
         self.encoder
             .write_all(out)
             .expect("compressing in memory does not fail");

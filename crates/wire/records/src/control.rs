@@ -37,11 +37,6 @@ impl ControlType {
         let id = usize::try_from(i16::from_be_bytes([t0, t1])).ok()?;
         ControlType::ALL.get(id).copied()
     }
-
-    /// Whether the record ends a transaction.
-    pub fn is_transaction_marker(self) -> bool {
-        matches!(self, ControlType::Abort | ControlType::Commit)
-    }
 }
 
 /// The key of a control record: version 0, then the type.

@@ -77,11 +77,6 @@ impl ValidBatch {
         self.header.max_timestamp()
     }
 
-    /// The offset that Kafka reports for the largest timestamp: always the last one of the batch.
-    pub fn offset_of_max_timestamp(&self) -> Offset {
-        self.header.last_offset()
-    }
-
     /// The whole batch in one piece. It is copied only if its header has changed.
     pub fn to_bytes(&self) -> Bytes {
         match self.header.is_old() || self.bytes[..HEADER_BYTES] == self.header.as_bytes()[..] {

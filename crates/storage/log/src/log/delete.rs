@@ -251,22 +251,10 @@ impl Log {
             .collect()
     }
 
-    /// When [`Log::take_due_deletions`] next returns any file.
-    pub fn next_deletion(&self) -> Option<Instant> {
-        self.deletions.iter().map(|deletion| deletion.due).min()
-    }
-
     /// Closes durable files that were not used since the last call.
     pub fn close_idle_files(&self) {
         for segment in self.shared.segments.load().iter() {
             segment.close_idle_files();
         }
-    }
-
-    /// The largest timestamp in the log, or the time of the last write.
-    pub fn newest_timestamp(&self) -> Result<Timestamp, Fault> {
-        self.active
-            .age_timestamp()
-            .map_err(|error| self.shared.env.fault(error))
     }
 }
