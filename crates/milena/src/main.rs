@@ -3,19 +3,23 @@
 //! `milena` alone runs a broker with defaults; `milena kafka-topics …` is the tool of that name.
 #![forbid(unsafe_code)]
 
-mod container;
-mod install;
 mod log;
 mod server;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use milena_container::{Binary, cub, install};
 use milena_tools::{err, out};
 
 const SERVER_START: &str = "kafka-server-start";
 /// Confluent's name for what waits until brokers are there.
 const CUB: &str = "cub";
+const BINARY: Binary = Binary {
+    run_tool,
+    find_old_cluster: milena_node::zookeeper::find_old_cluster,
+    seed: milena_node::seed,
+};
 
 fn main() -> ExitCode {
     milena_kerberos::configure(&milena_client::system_properties());
@@ -48,12 +52,12 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         "completion" => completion(&args),
-        "container" => container::start(args),
+        "container" => milena_container::start(BINARY, args),
         "certs" => own(milena_tools::certs::main, &args),
         "doctor" => own(milena_tools::doctor::main, &args),
         "secure" => own(milena_tools::secure::main, &args),
-        "install-tools" => install::start(&args),
-        CUB => container::cub::start(&args),
+        "install-tools" => install::start(&args, server::DEFAULTS),
+        CUB => cub::start(BINARY, &args),
         tool if milena_tools::NAMES.contains(&tool) => {
             ExitCode::from(run_tool(tool, args).clamp(0, 255) as u8)
         }

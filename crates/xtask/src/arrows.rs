@@ -24,6 +24,7 @@ pub const ROWS: &[&[&str]] = &[
     &["errands", "kerberos", "web"],
     &["node", "sim", "client"],
     &["tools", "console"],
+    &["container"],
     &["milena"],
 ];
 /// Crates for developers: they may use any, and none may use them but in its tests.

@@ -53,11 +53,12 @@ const USER: u32 = 1000;
 const PACKAGE_FILE: &str = "etc/kafka/server.properties";
 const PACKAGE_DATA: &str = "\n# Data. A new folder has to be formatted first: kafka-storage.sh format.\nlog.dirs=/var/lib/kafka/data\n";
 
-pub fn start(args: &[OsString]) -> ExitCode {
+/// `defaults` is the configuration of a broker that starts without a properties file.
+pub fn start(args: &[OsString], defaults: &str) -> ExitCode {
     let done = match args {
         [dir] if !dir.to_string_lossy().starts_with('-') => into(Path::new(dir)),
         [flag, root] if flag == "--image" => image(Path::new(root)),
-        [flag, root] if flag == "--package" => package(Path::new(root)),
+        [flag, root] if flag == "--package" => package(Path::new(root), defaults),
         _ => {
             milena_tools::err(USAGE);
             return ExitCode::from(2);
@@ -155,10 +156,10 @@ fn image(root: &Path) -> Result<(), String> {
 }
 
 /// What a Debian package has beside this binary, its unit and its scripts.
-fn package(root: &Path) -> Result<(), String> {
+fn package(root: &Path, defaults: &str) -> Result<(), String> {
     link_tools(&root.join("usr/bin"), Path::new(PROGRAM))?;
     let file = root.join(PACKAGE_FILE);
-    let text = [crate::server::DEFAULTS, PACKAGE_DATA].concat();
+    let text = [defaults, PACKAGE_DATA].concat();
     let written =
         fs::create_dir_all(file.parent().unwrap_or(root)).and_then(|()| fs::write(&file, text));
     written.map_err(|error| format!("{}: {error}", file.display()))

@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 use milena_base::Prng;
 use milena_client::{Client, ClientConfig};
 use milena_config::zookeeper::ZooKeeperStart;
-use milena_node::zookeeper::find_old_cluster;
 use milena_tools::settings;
+
+use crate::Binary;
 
 const USAGE: &str =
     "cub kafka-ready (-b HOST:PORT | -z ZOOKEEPER) [-c client.properties] BROKERS SECONDS\n";
@@ -23,7 +24,7 @@ struct ReadyCheck {
     properties: BTreeMap<String, String>,
 }
 
-pub fn start(args: &[OsString]) -> ExitCode {
+pub fn start(binary: Binary, args: &[OsString]) -> ExitCode {
     let words: Vec<&str> = args.iter().filter_map(|arg| arg.to_str()).collect();
     let wanted = match parse(&words) {
         Ok(wanted) => wanted,
@@ -32,7 +33,7 @@ pub fn start(args: &[OsString]) -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    match wait(&wanted) {
+    match wait(binary, &wanted) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             milena_tools::err(format_args!("cub kafka-ready: {why}\n"));
@@ -85,41 +86,49 @@ fn parse(words: &[&str]) -> Result<ReadyCheck, String> {
 }
 
 /// Waits until the broker at this address knows of so many.
-pub fn wait_at(address: &str, brokers: usize, within: Duration) -> Result<(), String> {
+pub fn wait_at(
+    binary: Binary,
+    address: &str,
+    brokers: usize,
+    within: Duration,
+) -> Result<(), String> {
     let properties = BTreeMap::from([("bootstrap.servers".into(), address.into())]);
-    wait(&ReadyCheck {
-        brokers,
-        within,
-        properties,
-    })
+    wait(
+        binary,
+        &ReadyCheck {
+            brokers,
+            within,
+            properties,
+        },
+    )
 }
 
-fn count_at_broker(config: &ClientConfig) -> Result<usize, String> {
-    let seed = milena_node::seed().map_err(|error| format!("no randomness: {error}"))?;
+fn count_at_broker(binary: Binary, config: &ClientConfig) -> Result<usize, String> {
+    let seed = (binary.seed)().map_err(|error| format!("no randomness: {error}"))?;
     let mut client = Client::new(config.clone(), Prng::new(seed));
     let answer = milena_client::run(client.metadata_once(Some(&[]), false));
     Ok(answer.map_err(|error| error.to_string())?.brokers.len())
 }
 
-fn count_at_zookeeper(wanted: &ReadyCheck) -> Result<usize, String> {
+fn count_at_zookeeper(binary: Binary, wanted: &ReadyCheck) -> Result<usize, String> {
     let named = ZooKeeperStart::named(&wanted.properties.clone().into_iter().collect());
     let (mut start, _) = named
         .map_err(|error| error.to_string())?
         .ok_or("-z is empty")?;
     start.connection_timeout = wanted.within;
-    find_old_cluster(start)?.count_brokers()
+    (binary.find_old_cluster)(start)?.count_brokers()
 }
 
-fn wait(wanted: &ReadyCheck) -> Result<(), String> {
+fn wait(binary: Binary, wanted: &ReadyCheck) -> Result<(), String> {
     let has_broker = wanted.properties.contains_key("bootstrap.servers");
     let config = has_broker.then(|| ClientConfig::new(&wanted.properties));
     let config = config.transpose().map_err(|error| error.to_string())?;
     let deadline = Instant::now() + wanted.within;
     loop {
-        let met = match config
-            .as_ref()
-            .map_or_else(|| count_at_zookeeper(wanted), count_at_broker)
-        {
+        let met = match config.as_ref().map_or_else(
+            || count_at_zookeeper(binary, wanted),
+            |config| count_at_broker(binary, config),
+        ) {
             Ok(brokers) if brokers >= wanted.brokers => return Ok(()),
             Ok(brokers) => format!("{brokers} of {} brokers are there", wanted.brokers),
             Err(why) => why,

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::time::{Duration, Instant};
 
+use super::Binary;
 use super::cub;
 use super::variables::Environment;
 
@@ -52,7 +53,7 @@ fn replicas(flags: &[String]) -> usize {
 }
 
 /// Makes them; the exit status.
-pub fn create(environment: &Environment, address: &str) -> i32 {
+pub fn create(binary: Binary, environment: &Environment, address: &str) -> i32 {
     let seconds = environment
         .get("START_TIMEOUT")
         .and_then(|text| text.parse().ok());
@@ -60,13 +61,13 @@ pub fn create(environment: &Environment, address: &str) -> i32 {
     let create = |flags: Vec<String>| {
         // With `--scale` the other brokers come a little later.
         let left = deadline.saturating_duration_since(Instant::now());
-        if let Err(why) = cub::wait_at(address, replicas(&flags), left) {
+        if let Err(why) = cub::wait_at(binary, address, replicas(&flags), left) {
             milena_tools::err(format_args!("KAFKA_CREATE_TOPICS: {why}\n"));
             return 1;
         }
         let words = ["--bootstrap-server".to_owned(), address.to_owned()];
         let words = words.into_iter().chain(flags).map(OsString::from);
-        crate::run_tool("kafka-topics", words.collect())
+        (binary.run_tool)("kafka-topics", words.collect())
     };
     let mut topics = wanted(environment).unwrap_or_default();
     topics.sort_by_key(|flags| replicas(flags));

@@ -4,11 +4,14 @@
 //! It understands compose files that were written for wurstmeister/kafka, bitnami/kafka, confluentinc/cp-kafka and apache/kafka.
 //! It begins as root only to look at the data folder, and goes on as that folder's owner. Only variables that are commands by
 //! definition reach a shell.
+#![forbid(unsafe_code)]
 
+mod binary;
 mod bitnami_volume;
 pub mod cub;
 mod file;
 mod folder;
+pub mod install;
 mod log_levels;
 mod lone;
 mod published;
@@ -30,6 +33,7 @@ use milena_config::zookeeper::{Place, ZooKeeperStart};
 use milena_config::{Endpoint, NodeConfig, Properties, SecurityProtocol};
 use milena_tools::settings;
 
+pub use binary::Binary;
 use secrets::Bitnami;
 use variables::{Environment, Image, Keys};
 
@@ -38,7 +42,7 @@ const PAGES: [(&str, &str); 2] = [("console.listener", ":9080"), ("metrics.liste
 /// The cluster id of Apache's image where none is given: the nodes of one cluster have to agree.
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
-pub fn start(args: Vec<OsString>) -> ExitCode {
+pub fn start(binary: Binary, args: Vec<OsString>) -> ExitCode {
     let mut environment: Environment = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
@@ -48,9 +52,11 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
         .collect();
     let done = match &words[..] {
         [task, address] if task == "create-topics" => {
-            return ExitCode::from(topics::create(&environment, address).clamp(0, 255) as u8);
+            return ExitCode::from(
+                topics::create(binary, &environment, address).clamp(0, 255) as u8
+            );
         }
-        [task] if task == "health" => return health(),
+        [task] if task == "health" => return health(binary),
         words => {
             // As in Confluent's image: words like NAME=value are variables.
             for (name, value) in words.iter().filter_map(|word| word.split_once('=')) {
@@ -58,6 +64,7 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
             }
             let task = words.iter().map(String::as_str);
             run(
+                binary,
                 environment,
                 &task.filter(|word| !word.contains('=')).collect::<Vec<_>>(),
             )
@@ -70,7 +77,7 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
 }
 
 /// Without a task it does not come back where all goes well: this process becomes the server.
-fn run(mut environment: Environment, task: &[&str]) -> Result<ExitCode, String> {
+fn run(binary: Binary, mut environment: Environment, task: &[&str]) -> Result<ExitCode, String> {
     let image = image_of(&environment);
     if folder::is_root() {
         ask_docker(image, &mut environment);
@@ -90,8 +97,14 @@ fn run(mut environment: Environment, task: &[&str]) -> Result<ExitCode, String> 
     }
     let (config, asks_zookeeper) = node_config(&settings::load(&file)?)?;
     match task {
-        ["dry-run"] => return Ok(storage(&["format", "--from-zookeeper", "--dry-run"], &file)),
-        ["back-to-zookeeper", ..] => return Ok(go_back(task, &file, &config)),
+        ["dry-run"] => {
+            return Ok(storage(
+                binary,
+                &["format", "--from-zookeeper", "--dry-run"],
+                &file,
+            ));
+        }
+        ["back-to-zookeeper", ..] => return Ok(go_back(binary, task, &file, &config)),
         _ => {}
     }
     if !asks_zookeeper && !config.log_dirs()[0].join("meta.properties").exists() {
@@ -99,7 +112,7 @@ fn run(mut environment: Environment, task: &[&str]) -> Result<ExitCode, String> 
             Image::Bitnami => bitnami(&environment).scram_users(&keys)?,
             _ => Vec::new(),
         };
-        format(image, &file, is_alone, &users, &environment)?;
+        format(binary, image, &file, is_alone, &users, &environment)?;
     }
     create_topics(&environment, &config)?;
     become_server(&file, &environment)
@@ -213,23 +226,24 @@ fn leave_root(image: Image, environment: &Environment, task: &[&str]) -> Result<
     Err(format!("it can't go on as user {}: {error}", owner.user))
 }
 
-fn tool(name: &str, words: &[&str]) -> ExitCode {
-    match crate::run_tool(name, words.iter().map(OsString::from).collect()) {
+fn tool(binary: Binary, name: &str, words: &[&str]) -> ExitCode {
+    match (binary.run_tool)(name, words.iter().map(OsString::from).collect()) {
         0 => ExitCode::SUCCESS,
         _ => ExitCode::FAILURE,
     }
 }
 
-fn storage(words: &[&str], file: &Path) -> ExitCode {
+fn storage(binary: Binary, words: &[&str], file: &Path) -> ExitCode {
     tool(
+        binary,
         "kafka-storage",
         &[words, &["--config", &file.to_string_lossy()]].concat(),
     )
 }
 
 /// wurstmeister's image would look for the data under its next container's name.
-fn go_back(task: &[&str], file: &Path, config: &NodeConfig) -> ExitCode {
-    let status = storage(task, file);
+fn go_back(binary: Binary, task: &[&str], file: &Path, config: &NodeConfig) -> ExitCode {
+    let status = storage(binary, task, file);
     if status == ExitCode::SUCCESS
         && let [dir] = config.log_dirs()
     {
@@ -404,6 +418,7 @@ fn open_pages(keys: &mut Keys) {
 
 /// As `kafka-storage format` does it, with the flags that Apache's image takes from a variable.
 fn format(
+    binary: Binary,
     image: Image,
     file: &Path,
     is_alone: bool,
@@ -416,7 +431,7 @@ fn format(
         Some(id) => id.clone(),
         None if image == Image::Apache && !is_alone => CLUSTER_ID.to_owned(),
         None => {
-            let seed = milena_node::seed().map_err(|error| format!("no randomness: {error}"))?;
+            let seed = (binary.seed)().map_err(|error| format!("no randomness: {error}"))?;
             Uuid::random(&mut Prng::new(seed)).to_string()
         }
     };
@@ -428,7 +443,7 @@ fn format(
     let mut words = vec!["format", "--cluster-id", &cluster];
     words.extend(more.split_whitespace());
     words.extend(scram_users.iter().flat_map(|user| ["--add-scram", user]));
-    match storage(&words, file) == ExitCode::SUCCESS {
+    match storage(binary, &words, file) == ExitCode::SUCCESS {
         true => Ok(()),
         false => Err("the data folder can't be formatted".into()),
     }
@@ -481,9 +496,10 @@ fn become_server(file: &Path, environment: &Environment) -> Result<ExitCode, Str
 }
 
 /// Whether the node serves. Where every listener wants a login or is a controller's: whether it listens.
-fn health() -> ExitCode {
+fn health(binary: Binary) -> ExitCode {
     let ask = |address: &str| {
         tool(
+            binary,
             "kafka-cluster",
             &["cluster-id", "--bootstrap-server", address],
         )

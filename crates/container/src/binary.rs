@@ -1,0 +1,16 @@
+//! The functions that the `milena` binary provides, so that this crate does not depend on the server's crates.
+
+use std::ffi::OsString;
+
+use milena_storage::old_cluster::FindOldCluster;
+
+/// The parts of the binary that the entry point calls.
+#[derive(Clone, Copy)]
+pub struct Binary {
+    /// Runs one of Kafka's tools and returns its exit status.
+    pub run_tool: fn(&str, Vec<OsString>) -> i32,
+    /// Connects to a ZooKeeper.
+    pub find_old_cluster: FindOldCluster,
+    /// Returns a random seed from the operating system.
+    pub seed: fn() -> std::io::Result<u64>,
+}
