@@ -168,7 +168,8 @@ impl ZooKeeperStart {
         let mut keys = properties.as_map().clone();
         keys.retain(|key, value| !value.trim().is_empty() || key.ends_with(OFF_IF_EMPTY));
         listeners_of_old_keys(&mut keys);
-        let warnings = drop_old_keys(&mut keys);
+        let mut warnings = drop_old_keys(&mut keys);
+        warnings.extend(drop_quorum_keys(&mut keys));
         let start = ZooKeeperStart {
             connect: connect.trim().to_owned(),
             session_timeout: Duration::from_millis(session),
@@ -340,6 +341,23 @@ fn number<T: FromStr + PartialOrd + Display + Copy>(
     })
 }
 
+/// Removes KRaft keys that were left in the file of a broker without roles. Apache Kafka 3.9 ignores them too.
+fn drop_quorum_keys(keys: &mut BTreeMap<String, String>) -> Vec<Warning> {
+    if keys.contains_key("process.roles") {
+        return Vec::new();
+    }
+    let leftovers = [
+        "controller.listener.names",
+        "controller.quorum.bootstrap.servers",
+        "controller.quorum.voters",
+    ];
+    let removed = leftovers.iter().filter(|key| keys.remove(**key).is_some());
+    let warning = |key| {
+        format!("{key} is ignored, because zookeeper.connect is set and process.roles is not")
+    };
+    removed.map(warning).map(Warning).collect()
+}
+
 fn drop_old_keys(keys: &mut BTreeMap<String, String>) -> Vec<Warning> {
     for (old, new) in RENAMED {
         if let Some(value) = keys.remove(*old) {
@@ -471,6 +489,18 @@ mod tests {
         assert_eq!(told[0].to_string(), "CONTROLLER://172.18.0.3:9093");
         assert_eq!(config.bootstrap_servers().len(), 2);
         assert_eq!(config.node_id().0, 1001);
+    }
+
+    #[test]
+    fn leftover_quorum_voters_are_ignored_with_a_warning() {
+        let (start, warnings) = start("zookeeper.connect=z controller.quorum.voters=1@old:9093");
+        assert!(
+            warnings[0]
+                .0
+                .starts_with("controller.quorum.voters is ignored")
+        );
+        let (config, _) = NodeConfig::from_properties(&start.node_properties(&place())).unwrap();
+        assert!(config.voters().is_empty());
     }
 
     #[test]

@@ -38,7 +38,9 @@ impl ZooKeeperLogins {
     ) -> Result<ZooKeeperLogins, String> {
         let entries = parse_line(section)?;
         let named = |module: &str| entries.iter().find(|entry| entry.short_module() == module);
-        if let Some(entry) = named(DIGEST_MODULE) {
+        // ZooKeeper's client takes a name and a password from any module that provides them.
+        let modules = [DIGEST_MODULE, "PlainLoginModule", "ScramLoginModule"];
+        if let Some(entry) = modules.into_iter().find_map(named) {
             let user = entry.needed("username")?.reveal().to_owned();
             return Ok(ZooKeeperLogins(Kind::Password {
                 user,

@@ -121,7 +121,9 @@ fn logins(
     let text = std::fs::read_to_string(path).map_err(|error| within(error.to_string()))?;
     let file = JaasFile::parse(&text).map_err(within)?;
     let section = keys.get("sasl.clientconfig").unwrap_or(SECTION);
-    let Some(line) = file.section(section) else {
+    // Java treats a section without a login module, such as `Client {};`, as missing.
+    let has_module = |line: &&str| milena_auth::jaas::parse_line(line).is_ok();
+    let Some(line) = file.section(section).filter(has_module) else {
         return Ok(None);
     };
     let service = keys.get("sasl.client.username").unwrap_or(SERVICE);

@@ -35,6 +35,7 @@ const FACTORS: &[(&str, Option<&str>, &str)] = &[
 
 pub fn look(cluster: &Cluster, report: &mut Report) {
     factors(cluster, report);
+    single_replica_factors(cluster, report);
     partitions(cluster, report);
     alone(cluster, report);
 }
@@ -70,6 +71,30 @@ fn factors(cluster: &Cluster, report: &mut Report) {
             lines.join(", ")
         ),
     );
+}
+
+/// Internal topics that would be created with one replica although more brokers have joined. A container lowers
+/// these factors for a single node. Topics that exist are reported by [`alone`].
+fn single_replica_factors(cluster: &Cluster, report: &mut Report) {
+    let brokers = cluster.brokers.len();
+    let is_pending = |name: &str| {
+        !cluster
+            .topics
+            .iter()
+            .any(|t| t.name.as_deref() == Some(name))
+    };
+    let lowered = FACTORS.iter().filter(|(key, topic, _)| {
+        let factors = cluster.told(|told| told.configs.as_ref().ok()?.number(key));
+        topic.is_some_and(is_pending) && factors.into_iter().any(|(_, factor)| factor == Some(1))
+    });
+    let keys: Vec<&str> = lowered.map(|(key, ..)| *key).collect();
+    if brokers > 1 && !keys.is_empty() {
+        report.advice(
+            ABOUT,
+            format!("The cluster has {brokers} brokers, but internal topics will be created with one replica."),
+            format!("Set {} to {} on every broker, and restart them.", keys.join(", "), brokers.min(3)),
+        );
+    }
 }
 
 fn are(brokers: usize) -> String {
@@ -221,6 +246,19 @@ mod tests {
                 "1 partition (t-2) has replicas that are not in sync.",
             ]
         );
+    }
+
+    #[test]
+    fn a_lowered_factor_is_reported_once_more_brokers_join() {
+        for (brokers, findings) in [(1, 0), (2, 1)] {
+            let mut cluster = Cluster::healthy(brokers);
+            cluster.brokers[0].set("offsets.topic.replication.factor", "1");
+            let found = said(&cluster);
+            let lowered = found
+                .iter()
+                .filter(|text| text.ends_with("with one replica."));
+            assert_eq!(lowered.count(), findings);
+        }
     }
 
     #[test]
