@@ -8,7 +8,8 @@ RUN cargo rustc --release --package milena -- -C lto=fat && strip target/release
 
 FROM debian:bookworm-slim
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends bash ca-certificates hostname libgssapi-krb5-2 netcat-openbsd procps \
+    && apt-get install -y --no-install-recommends bash ca-certificates curl hostname jq libgssapi-krb5-2 net-tools netcat-openbsd procps wget \
+    && ln -sf bash /bin/sh \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --uid 1000 --gid 0 --no-create-home --shell /bin/bash kafka
 COPY --from=build /source/target/release/milena /usr/bin/milena

@@ -15,6 +15,7 @@ pub mod alter;
 mod authorizer;
 mod check;
 mod client_metrics;
+mod container_network;
 mod describe;
 mod dynamic;
 mod endpoint;
@@ -41,6 +42,7 @@ mod zookeeper_ports;
 
 pub use check::Allowed;
 pub use client_metrics::{ClientMatch, ClientMetricsSettings};
+pub use container_network::ContainerNetwork;
 pub use describe::{ConfigEntry, ConfigSource, EntrySynonym, Layers, broker_key};
 pub use dynamic::TLS_STORES;
 pub use endpoint::{Endpoint, Listener, SecurityProtocol, Voter};

@@ -312,6 +312,12 @@ impl RuleCheck<'_> {
 
     fn advertised(&mut self) {
         let config = self.config;
+        let network = config.text("advertised.container.network");
+        self.require(
+            network.is_none_or(str::is_empty) || config.container_network().is_some(),
+            "advertised.container.network",
+            "must be an IPv4 gateway and a prefix length, such as 172.18.0.1/16",
+        );
         let brokers = config.advertised_broker_listeners();
         let controllers = config.advertised_controller_listeners();
         for endpoint in brokers.iter().chain(&controllers) {

@@ -6,8 +6,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::folder::{self, Mount};
-use super::variables::Keys;
+use crate::data_dir::{self, Mount};
+use crate::variables::Keys;
 
 pub const ROOT: &str = "/bitnami";
 const DIRECTORY_KEYS: [&str; 3] = ["log.dirs", "log.dir", "metadata.log.dir"];
@@ -33,7 +33,7 @@ pub fn redirect(keys: &mut Keys, root: &Path, mounts: &str) -> Vec<String> {
 /// Whether the user has a volume or data at the places of bitnami's image.
 pub fn is_in_use(root: &Path, mounts: &str) -> bool {
     let data = root.join("kafka/data");
-    folder::has_volume(&data, mounts) || holds_data(&data) || holds_data(&root.join("milena"))
+    data_dir::has_volume(&data, mounts) || holds_data(&data) || holds_data(&root.join("milena"))
 }
 
 fn choose(dir: &Path, root: &Path, mounts: &str) -> (PathBuf, Option<String>) {
@@ -79,7 +79,7 @@ fn substitute(dir: &Path, root: &Path) -> Option<PathBuf> {
 
 /// Whether `dir` is on an anonymous volume that is mounted within a volume at `root`.
 fn hides_volume(dir: &Path, root: &Path, mounts: &str) -> bool {
-    let around: Vec<Mount<'_>> = folder::mounts_around(dir, mounts).collect();
+    let around: Vec<Mount<'_>> = data_dir::mounts_around(dir, mounts).collect();
     let innermost = around.iter().max_by_key(|mount| mount.at.as_os_str().len());
     innermost.is_some_and(|mount| mount.is_anonymous && mount.at != root)
         && around.iter().any(|mount| mount.at == root)
@@ -98,13 +98,13 @@ mod tests {
 
     impl Container {
         fn new() -> Container {
-            Container(tempfile::tempdir().expect("a directory"))
+            Container(tempfile::tempdir().unwrap())
         }
 
         fn store(&self, dir: &str) {
             let dir = self.0.path().join(dir);
-            fs::create_dir_all(&dir).expect("it is created");
-            fs::write(dir.join("meta.properties"), "").expect("it is written");
+            fs::create_dir_all(&dir).unwrap();
+            fs::write(dir.join("meta.properties"), "").unwrap();
         }
 
         /// Returns `log.dirs` and the warnings. `volumes` are names and mount points below the root.

@@ -1,4 +1,4 @@
-//! `cub kafka-ready`, by which compose files for Confluent's images wait for brokers.
+//! `cub kafka-ready`, with which compose files for Confluent's images wait for brokers.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -6,7 +6,6 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use milena_base::Prng;
 use milena_client::{Client, ClientConfig};
 use milena_config::zookeeper::ZooKeeperStart;
 use milena_tools::settings;
@@ -16,42 +15,42 @@ use crate::Binary;
 const USAGE: &str =
     "cub kafka-ready (-b HOST:PORT | -z ZOOKEEPER) [-c client.properties] BROKERS SECONDS\n";
 const ZOOKEEPER: &str = "zookeeper.connect";
-const PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 struct ReadyCheck {
     brokers: usize,
-    within: Duration,
+    timeout: Duration,
     properties: BTreeMap<String, String>,
 }
 
+/// Runs `cub ARGS`.
 pub fn start(binary: Binary, args: &[OsString]) -> ExitCode {
-    let words: Vec<&str> = args.iter().filter_map(|arg| arg.to_str()).collect();
-    let wanted = match parse(&words) {
-        Ok(wanted) => wanted,
-        Err(why) => {
-            milena_tools::err(format_args!("{why}\n{USAGE}"));
+    let args: Vec<&str> = args.iter().filter_map(|arg| arg.to_str()).collect();
+    let check = match parse(&args) {
+        Ok(check) => check,
+        Err(error) => {
+            milena_tools::err(format_args!("{error}\n{USAGE}"));
             return ExitCode::from(2);
         }
     };
-    match wait(binary, &wanted) {
+    match wait(binary, &check) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(why) => {
-            milena_tools::err(format_args!("cub kafka-ready: {why}\n"));
+        Err(error) => {
+            milena_tools::err(format_args!("cub kafka-ready: {error}\n"));
             ExitCode::FAILURE
         }
     }
 }
 
-fn parse(words: &[&str]) -> Result<ReadyCheck, String> {
-    let Some(("kafka-ready", words)) = words.split_first().map(|(first, rest)| (*first, rest))
-    else {
-        return Err("of cub only kafka-ready is here".into());
+fn parse(args: &[&str]) -> Result<ReadyCheck, String> {
+    let Some(("kafka-ready", args)) = args.split_first().map(|(first, rest)| (*first, rest)) else {
+        return Err("only the command kafka-ready is supported".into());
     };
     let (mut properties, mut numbers) = (BTreeMap::new(), Vec::new());
-    let mut words = words.iter();
-    while let Some(word) = words.next() {
-        let mut value = || words.next().ok_or_else(|| format!("{word} wants a value"));
-        match *word {
+    let mut args = args.iter();
+    while let Some(arg) = args.next() {
+        let mut value = || args.next().ok_or_else(|| format!("{arg} requires a value"));
+        match *arg {
             "-b" | "--bootstrap_broker_list" | "--bootstrap-server" => {
                 properties.insert("bootstrap.servers".to_owned(), (*value()?).to_owned());
             }
@@ -68,75 +67,74 @@ fn parse(words: &[&str]) -> Result<ReadyCheck, String> {
             number => numbers.push(
                 number
                     .parse()
-                    .map_err(|_| format!("{number} is no number"))?,
+                    .map_err(|_| format!("{number} is not a number"))?,
             ),
         }
     }
     let [brokers, seconds] = numbers[..] else {
-        return Err("it wants the number of brokers, and how many seconds to wait".into());
+        return Err("the number of brokers and the timeout in seconds are required".into());
     };
     if !properties.contains_key("bootstrap.servers") && !properties.contains_key(ZOOKEEPER) {
-        return Err("it wants a broker to ask".into());
+        return Err("-b or -z is required".into());
     }
     Ok(ReadyCheck {
         brokers: brokers as usize,
-        within: Duration::from_secs(seconds),
+        timeout: Duration::from_secs(seconds),
         properties,
     })
 }
 
-/// Waits until the broker at this address knows of so many.
-pub fn wait_at(
+/// Waits until the broker at `address` reports at least this many brokers.
+pub fn wait_for_brokers(
     binary: Binary,
     address: &str,
     brokers: usize,
-    within: Duration,
+    timeout: Duration,
 ) -> Result<(), String> {
     let properties = BTreeMap::from([("bootstrap.servers".into(), address.into())]);
     wait(
         binary,
         &ReadyCheck {
             brokers,
-            within,
+            timeout,
             properties,
         },
     )
 }
 
 fn count_at_broker(binary: Binary, config: &ClientConfig) -> Result<usize, String> {
-    let seed = (binary.seed)().map_err(|error| format!("no randomness: {error}"))?;
-    let mut client = Client::new(config.clone(), Prng::new(seed));
-    let answer = milena_client::run(client.metadata_once(Some(&[]), false));
-    Ok(answer.map_err(|error| error.to_string())?.brokers.len())
+    let mut client = Client::new(config.clone(), binary.prng()?);
+    let response = milena_client::run(client.metadata_once(Some(&[]), false));
+    Ok(response.map_err(|error| error.to_string())?.brokers.len())
 }
 
-fn count_at_zookeeper(binary: Binary, wanted: &ReadyCheck) -> Result<usize, String> {
-    let named = ZooKeeperStart::named(&wanted.properties.clone().into_iter().collect());
+fn count_at_zookeeper(binary: Binary, check: &ReadyCheck) -> Result<usize, String> {
+    let named = ZooKeeperStart::named(&check.properties.clone().into_iter().collect());
     let (mut start, _) = named
         .map_err(|error| error.to_string())?
         .ok_or("-z is empty")?;
-    start.connection_timeout = wanted.within;
+    start.connection_timeout = check.timeout;
     (binary.find_old_cluster)(start)?.count_brokers()
 }
 
-fn wait(binary: Binary, wanted: &ReadyCheck) -> Result<(), String> {
-    let has_broker = wanted.properties.contains_key("bootstrap.servers");
-    let config = has_broker.then(|| ClientConfig::new(&wanted.properties));
+fn wait(binary: Binary, check: &ReadyCheck) -> Result<(), String> {
+    let has_broker = check.properties.contains_key("bootstrap.servers");
+    let config = has_broker.then(|| ClientConfig::new(&check.properties));
     let config = config.transpose().map_err(|error| error.to_string())?;
-    let deadline = Instant::now() + wanted.within;
+    let deadline = Instant::now() + check.timeout;
     loop {
-        let met = match config.as_ref().map_or_else(
-            || count_at_zookeeper(binary, wanted),
+        let status = match config.as_ref().map_or_else(
+            || count_at_zookeeper(binary, check),
             |config| count_at_broker(binary, config),
         ) {
-            Ok(brokers) if brokers >= wanted.brokers => return Ok(()),
-            Ok(brokers) => format!("{brokers} of {} brokers are there", wanted.brokers),
-            Err(why) => why,
+            Ok(brokers) if brokers >= check.brokers => return Ok(()),
+            Ok(brokers) => format!("{brokers} of {} brokers are available", check.brokers),
+            Err(error) => error,
         };
-        if Instant::now() + PAUSE > deadline {
-            return Err(met);
+        if Instant::now() + POLL_INTERVAL > deadline {
+            return Err(status);
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -145,20 +143,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flags_stand_before_or_behind_the_numbers() {
+    fn flags_may_precede_or_follow_the_numbers() {
         for text in ["kafka-ready -b k:9092 3 20", "kafka-ready 3 20 -b k:9092"] {
-            let words: Vec<&str> = text.split(' ').collect();
-            let wanted = parse(&words).expect("it is right");
-            assert_eq!((wanted.brokers, wanted.within.as_secs()), (3, 20));
-            assert_eq!(wanted.properties["bootstrap.servers"], "k:9092");
+            let args: Vec<&str> = text.split(' ').collect();
+            let check = parse(&args).unwrap();
+            assert_eq!((check.brokers, check.timeout.as_secs()), (3, 20));
+            assert_eq!(check.properties["bootstrap.servers"], "k:9092");
         }
         for text in [
             "kafka-ready 3 20",
             "kafka-ready -b k:9092 3",
             "zk-ready z 3",
         ] {
-            let words: Vec<&str> = text.split(' ').collect();
-            assert!(parse(&words).is_err(), "{text}");
+            let args: Vec<&str> = text.split(' ').collect();
+            assert!(parse(&args).is_err(), "{text}");
         }
     }
 }

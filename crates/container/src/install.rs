@@ -1,4 +1,4 @@
-//! `milena install-tools DIR`: this binary under the names of Kafka's tools. An image and a Debian package are made of the same.
+//! `milena install-tools`: links this binary under the names of Kafka's tools, and lays out the image and the Debian package.
 
 use std::ffi::OsString;
 use std::fs::{self, Permissions};
@@ -7,8 +7,10 @@ use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use crate::{binary, file};
+
 const USAGE: &str = "USAGE: milena install-tools DIR\n       milena install-tools --image ROOT\n       milena install-tools --package ROOT\n";
-/// Scripts that are more than a name.
+/// The tools that are scripts rather than links.
 const SCRIPTS: &[(&str, &str)] = &[
     (
         "kafka-server-start.sh",
@@ -19,44 +21,72 @@ const SCRIPTS: &[(&str, &str)] = &[
         include_str!("../../../bin/kafka-server-stop.sh"),
     ),
 ];
-/// Where the scripts look for this binary in the project's own folder.
+/// Where the scripts look for this binary in the source tree.
 const BUILT: &str = "$here/../target/release/milena";
 const PROGRAM: &str = "/usr/bin/milena";
 
-/// Where the tools lie in the images that people's files were written for.
+/// The directories in which the other images have the tools.
 const TOOL_DIRS: &[&str] = &["opt/kafka/bin", "opt/bitnami/kafka/bin", "usr/bin"];
 /// The start commands of those images.
 const STARTS: &[&str] = &[
-    "etc/confluent/docker/run",
     "etc/kafka/docker/run",
     "opt/bitnami/scripts/kafka/run.sh",
+    "run.sh",
     "usr/bin/start-kafka.sh",
 ];
 const START: &str = "#!/bin/sh\nexec /usr/bin/milena container \"$@\"\n";
-/// bitnami's entry point runs the command that follows.
-const ENTRY: (&str, &str) = (
-    "opt/bitnami/scripts/kafka/entrypoint.sh",
-    "#!/bin/sh\nexec \"$@\"\n",
-);
-/// Folders that the server writes to, under any user of group 0.
-const WRITTEN: &[&str] = &[
+/// bitnami's entry point runs the command that follows it.
+const ENTRY_POINT: &str = "#!/bin/sh\nexec \"$@\"\n";
+const ZOOKEEPER: &str = "#!/bin/sh\nexec /usr/bin/milena container zookeeper \"$@\"\n";
+/// The other scripts of the image.
+const IMAGE_SCRIPTS: &[(&str, &str)] = &[
+    ("entrypoint.sh", ENTRY_POINT),
+    ("opt/bitnami/scripts/kafka/entrypoint.sh", ENTRY_POINT),
+    (
+        "etc/confluent/docker/bash-config",
+        include_str!("../scripts/bash-config"),
+    ),
+    (
+        "etc/confluent/docker/configure",
+        include_str!("../scripts/configure"),
+    ),
+    (
+        "etc/confluent/docker/ensure",
+        include_str!("../scripts/ensure"),
+    ),
+    (
+        "etc/confluent/docker/launch",
+        include_str!("../scripts/launch"),
+    ),
+    ("etc/confluent/docker/run", include_str!("../scripts/run")),
+    ("usr/bin/docker", include_str!("../scripts/docker")),
+    ("usr/bin/zookeeper-server-start", ZOOKEEPER),
+    ("usr/bin/zookeeper-server-start.sh", ZOOKEEPER),
+];
+/// Directories that the server writes to, as any user of group 0.
+const WRITABLE_DIRS: &[&str] = &[
     "bitnami",
     "bitnami/kafka",
     "kafka",
+    "opt/bitnami/kafka/config",
     "opt/kafka/config",
     "var/lib/kafka/data",
 ];
-const READ: &[&str] = &["etc/kafka/secrets", "mnt/shared/config"];
+const MOUNT_POINTS: &[&str] = &[
+    "docker-entrypoint-initdb.d",
+    "etc/kafka/secrets",
+    "mnt/shared/config",
+];
 const USER: u32 = 1000;
 
-/// The properties file of a package: that of a broker without one, and where the data lies.
+/// The package's properties file has the defaults and a data directory.
 const PACKAGE_FILE: &str = "etc/kafka/server.properties";
-const PACKAGE_DATA: &str = "\n# Data. A new folder has to be formatted first: kafka-storage.sh format.\nlog.dirs=/var/lib/kafka/data\n";
+const PACKAGE_DATA: &str = "\n# The data directory. Format it before the first start: kafka-storage.sh format.\nlog.dirs=/var/lib/kafka/data\n";
 
 /// `defaults` is the configuration of a broker that starts without a properties file.
 pub fn start(args: &[OsString], defaults: &str) -> ExitCode {
     let done = match args {
-        [dir] if !dir.to_string_lossy().starts_with('-') => into(Path::new(dir)),
+        [dir] if !dir.to_string_lossy().starts_with('-') => install_into(Path::new(dir)),
         [flag, root] if flag == "--image" => image(Path::new(root)),
         [flag, root] if flag == "--package" => package(Path::new(root), defaults),
         _ => {
@@ -66,15 +96,15 @@ pub fn start(args: &[OsString], defaults: &str) -> ExitCode {
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
-        Err(why) => {
-            milena_tools::err(format_args!("milena install-tools: {why}\n"));
+        Err(error) => {
+            milena_tools::err(format_args!("milena install-tools: {error}\n"));
             ExitCode::FAILURE
         }
     }
 }
 
-fn into(dir: &Path) -> Result<(), String> {
-    let own = std::env::current_exe().map_err(|error| format!("/proc/self/exe: {error}"))?;
+fn install_into(dir: &Path) -> Result<(), String> {
+    let own = binary::path()?;
     let count = link_tools(dir, &own)?;
     let shown = dir.display();
     milena_tools::out(format_args!(
@@ -83,7 +113,7 @@ fn into(dir: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Each tool with and without `.sh`. What is there and is not ours stays: it is named, and nothing is done.
+/// Links each tool with and without `.sh`. If one of the names belongs to another program, nothing is changed.
 fn link_tools(dir: &Path, program: &Path) -> Result<usize, String> {
     let named = |name: &str| [name.to_owned(), format!("{name}.sh")];
     let names: Vec<String> = milena_tools::NAMES.iter().flat_map(|n| named(n)).collect();
@@ -92,27 +122,27 @@ fn link_tools(dir: &Path, program: &Path) -> Result<usize, String> {
         ((*name).to_owned(), text)
     });
     let scripts: Vec<(String, String)> = scripts.collect();
-    let of_others = names.iter().map(|name| dir.join(name));
-    let of_others = of_others.filter(|path| path.exists() && !is_link_to(path, program));
-    let of_others: Vec<String> = of_others.map(|path| path.display().to_string()).collect();
-    if let [first, rest @ ..] = &of_others[..] {
+    let foreign = names.iter().map(|name| dir.join(name));
+    let foreign = foreign.filter(|path| path.exists() && !is_link_to(path, program));
+    let foreign: Vec<String> = foreign.map(|path| path.display().to_string()).collect();
+    if let [first, rest @ ..] = &foreign[..] {
         return Err(format!(
-            "{first} and {} more are not Milena's: choose another folder, or remove them",
+            "{first} and {} more are not Milena's: choose another directory, or remove them",
             rest.len()
         ));
     }
-    let wrong = |path: &Path, error: io::Error| format!("{}: {error}", path.display());
-    fs::create_dir_all(dir).map_err(|error| wrong(dir, error))?;
+    let describe = |path: &Path, error: io::Error| format!("{}: {error}", path.display());
+    fs::create_dir_all(dir).map_err(|error| describe(dir, error))?;
     for name in &names {
         let path = dir.join(name);
         let _ = fs::remove_file(&path);
-        symlink(program, &path).map_err(|error| wrong(&path, error))?;
+        symlink(program, &path).map_err(|error| describe(&path, error))?;
     }
     for (name, text) in &scripts {
         write_script(&dir.join(name), text)?;
         let plain = dir.join(name.trim_end_matches(".sh"));
         let _ = fs::remove_file(&plain);
-        symlink(name, &plain).map_err(|error| wrong(&plain, error))?;
+        symlink(name, &plain).map_err(|error| describe(&plain, error))?;
     }
     Ok(milena_tools::NAMES.len() + scripts.len())
 }
@@ -124,12 +154,14 @@ fn is_link_to(path: &Path, program: &Path) -> bool {
 
 fn write_script(path: &Path, text: &str) -> Result<(), String> {
     let written = fs::create_dir_all(path.parent().unwrap_or(path))
+        // A link at this path is replaced, not followed.
+        .inspect(|()| _ = fs::remove_file(path))
         .and_then(|()| fs::write(path, text))
         .and_then(|()| fs::set_permissions(path, Permissions::from_mode(0o755)));
     written.map_err(|error| format!("{}: {error}", path.display()))
 }
 
-/// Everything that an image has beside its base system.
+/// Installs everything that the image adds to its base system.
 fn image(root: &Path) -> Result<(), String> {
     let program = Path::new(PROGRAM);
     for dir in TOOL_DIRS {
@@ -138,24 +170,32 @@ fn image(root: &Path) -> Result<(), String> {
     for path in STARTS {
         write_script(&root.join(path), START)?;
     }
-    write_script(&root.join(ENTRY.0), ENTRY.1)?;
-    let cub = root.join("usr/bin/cub");
-    let _ = fs::remove_file(&cub);
-    symlink(program, &cub).map_err(|error| format!("{}: {error}", cub.display()))?;
-    let wrong = |dir: &PathBuf, error: io::Error| format!("{}: {error}", dir.display());
-    for dir in READ.iter().map(|dir| root.join(dir)) {
-        fs::create_dir_all(&dir).map_err(|error| wrong(&dir, error))?;
+    for (path, text) in IMAGE_SCRIPTS {
+        write_script(&root.join(path), text)?;
     }
-    for dir in WRITTEN.iter().map(|dir| root.join(dir)) {
-        let made = fs::create_dir_all(&dir)
+    let server_file = Path::new(file::DIR).join(file::NAME);
+    for (path, target) in [
+        ("/usr/bin/cub", program),
+        (file::CONFLUENT_FILE, &server_file),
+    ] {
+        let link = root.join(path.trim_start_matches('/'));
+        let _ = fs::remove_file(&link);
+        symlink(target, &link).map_err(|error| format!("{}: {error}", link.display()))?;
+    }
+    let describe = |dir: &PathBuf, error: io::Error| format!("{}: {error}", dir.display());
+    for dir in MOUNT_POINTS.iter().map(|dir| root.join(dir)) {
+        fs::create_dir_all(&dir).map_err(|error| describe(&dir, error))?;
+    }
+    for dir in WRITABLE_DIRS.iter().map(|dir| root.join(dir)) {
+        let created = fs::create_dir_all(&dir)
             .and_then(|()| chown(&dir, Some(USER), Some(0)))
             .and_then(|()| fs::set_permissions(&dir, Permissions::from_mode(0o775)));
-        made.map_err(|error| wrong(&dir, error))?;
+        created.map_err(|error| describe(&dir, error))?;
     }
     Ok(())
 }
 
-/// What a Debian package has beside this binary, its unit and its scripts.
+/// Installs the Debian package's files, other than the binary, the unit and the maintainer scripts.
 fn package(root: &Path, defaults: &str) -> Result<(), String> {
     link_tools(&root.join("usr/bin"), Path::new(PROGRAM))?;
     let file = root.join(PACKAGE_FILE);
@@ -170,22 +210,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tools_of_others_are_not_replaced() {
-        let home = tempfile::tempdir().expect("a directory");
+    fn foreign_tools_are_not_replaced() {
+        let home = tempfile::tempdir().unwrap();
         let dir = home.path().join("bin");
         let program = home.path().join("milena");
-        let count = link_tools(&dir, &program).expect("it is new");
+        let count = link_tools(&dir, &program).unwrap();
         assert_eq!(
             fs::read_link(dir.join("kafka-topics.sh")).ok(),
             Some(program.clone())
         );
-        let start = fs::read_to_string(dir.join("kafka-server-start")).expect("a script");
+        let start = fs::read_to_string(dir.join("kafka-server-start")).unwrap();
         assert!(start.contains(&program.display().to_string()));
-        assert_eq!(link_tools(&dir, &program), Ok(count), "once more");
+        assert_eq!(
+            link_tools(&dir, &program),
+            Ok(count),
+            "a second run succeeds"
+        );
         let other = dir.join("kafka-topics.sh");
         fs::remove_file(&other)
             .and_then(|()| fs::write(&other, "java"))
-            .expect("written");
+            .unwrap();
         assert!(link_tools(&dir, &program).is_err());
         assert_eq!(fs::read_to_string(&other).ok().as_deref(), Some("java"));
     }

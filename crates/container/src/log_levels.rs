@@ -1,10 +1,9 @@
-//! The images' variables for log4j, as directives of `MILENA_LOG`. Of Kafka's loggers only the audit log has its name here; the others
-//! change nothing.
+//! Translates the images' log4j variables into directives of `MILENA_LOG`. Of Kafka's loggers, only the audit log exists.
 
-use super::variables::Environment;
+use crate::variables::Environment;
 
-/// `None` where `MILENA_LOG` is set itself, or no variable names a level.
-pub fn of(environment: &Environment) -> Option<String> {
+/// Returns `None` if `MILENA_LOG` is set, or if no variable names a level.
+pub fn directives(environment: &Environment) -> Option<String> {
     let get = |name: &str| environment.get(name).map(String::as_str);
     let root = get("KAFKA_LOG4J_ROOT_LOGLEVEL").or(get("LOG4J_ROOTLOGGER"));
     let listed = get("KAFKA_LOG4J_LOGGERS").unwrap_or_default().split(',');
@@ -15,11 +14,49 @@ pub fn of(environment: &Environment) -> Option<String> {
         named.filter_map(|(name, value)| Some(format!(",{}={}", name.trim(), level(value)?)));
     let named: String = named.collect();
     let root = root.and_then(level);
-    let is_wanted = get("MILENA_LOG").is_none() && (root.is_some() || !named.is_empty());
-    is_wanted.then(|| format!("{}{named}", root.unwrap_or("info")))
+    let applies = get("MILENA_LOG").is_none() && (root.is_some() || !named.is_empty());
+    applies.then(|| format!("{}{named}", root.unwrap_or("info")))
 }
 
-/// A level of log4j, behind which its appenders may stand: `WARN, stdout`.
+/// Returns the warnings for levels and loggers that have no effect.
+pub fn ignored(environment: &Environment) -> Vec<String> {
+    let (root, loggers) = ("KAFKA_LOG4J_ROOT_LOGLEVEL", "KAFKA_LOG4J_LOGGERS");
+    if environment.contains_key("MILENA_LOG") {
+        let set = [root, loggers]
+            .into_iter()
+            .filter(|name| environment.contains_key(*name));
+        return set
+            .map(|name| format!("{name} is ignored, because MILENA_LOG is set"))
+            .collect();
+    }
+    let mut warnings = Vec::new();
+    if environment
+        .get(root)
+        .is_some_and(|value| level(value).is_none())
+    {
+        warnings.push(format!("{root} is ignored, because it is not a log level"));
+    }
+    let applies = |(name, value): (&str, &str)| {
+        (name == "kafka.authorizer.logger" || name.starts_with("milena")) && level(value).is_some()
+    };
+    let entries = environment
+        .get(loggers)
+        .into_iter()
+        .flat_map(|list| list.split(','));
+    let entries = entries.map(str::trim).filter(|entry| !entry.is_empty());
+    let unknown: Vec<&str> = entries
+        .filter(|entry| !entry.split_once('=').is_some_and(applies))
+        .collect();
+    if !unknown.is_empty() {
+        warnings.push(format!(
+            "these entries of {loggers} have no effect: {}",
+            unknown.join(", ")
+        ));
+    }
+    warnings
+}
+
+/// Parses a log4j level, which appenders may follow: `WARN, stdout`.
 fn level(value: &str) -> Option<&'static str> {
     let name = value.split(',').next()?.trim().to_lowercase();
     match name.as_str() {
@@ -33,13 +70,20 @@ fn level(value: &str) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::variables::pairs;
     use super::*;
+    use crate::variables::pairs;
 
     #[test]
-    fn each_image_has_its_variables_for_log_levels() {
-        let levels = |text| of(&pairs(text));
-        for (variables, directives) in [
+    fn unknown_loggers_are_reported() {
+        let environment = pairs("KAFKA_LOG4J_LOGGERS=kafka.controller=INFO,milena_log=WARN");
+        let expected = "these entries of KAFKA_LOG4J_LOGGERS have no effect: kafka.controller=INFO";
+        assert_eq!(ignored(&environment), [expected]);
+    }
+
+    #[test]
+    fn log4j_variables_become_directives() {
+        let levels = |text| directives(&pairs(text));
+        for (variables, expected) in [
             ("KAFKA_LOG4J_ROOT_LOGLEVEL=WARN", "warn"),
             ("LOG4J_ROOTLOGGER=FATAL,stdout", "off"),
             (
@@ -51,7 +95,7 @@ mod tests {
                 "info,kafka.authorizer.logger=debug",
             ),
         ] {
-            assert_eq!(levels(variables).as_deref(), Some(directives));
+            assert_eq!(levels(variables).as_deref(), Some(expected));
         }
         assert_eq!(levels("KAFKA_NODE_ID=1"), None);
         assert_eq!(levels("MILENA_LOG=debug LOG4J_ROOTLOGGER=WARN"), None);

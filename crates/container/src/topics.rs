@@ -1,19 +1,18 @@
-//! `KAFKA_CREATE_TOPICS`: topics that are there once the node serves.
+//! `KAFKA_CREATE_TOPICS`: topics that are created as soon as the node is ready.
 
 use std::ffi::OsString;
 use std::time::{Duration, Instant};
 
-use super::Binary;
-use super::cub;
-use super::variables::Environment;
+use crate::variables::Environment;
+use crate::{Binary, cub};
 
-/// How long the node may take, unless `START_TIMEOUT` says otherwise.
-const START_MAX: Duration = Duration::from_secs(600);
+/// How long to wait for the brokers, unless `START_TIMEOUT` is set.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// `name:partitions:replicas[:cleanup.policy]`, as a tool's flags.
+/// Converts `name:partitions:replicas[:cleanup.policy]` into flags of `kafka-topics`.
 fn flags(topic: &str) -> Result<Vec<String>, String> {
-    let words: Vec<&str> = topic.trim().split(':').collect();
-    let [name, partitions, replicas, policy @ ..] = &words[..] else {
+    let parts: Vec<&str> = topic.trim().split(':').collect();
+    let [name, partitions, replicas, policy @ ..] = &parts[..] else {
         return Err(format!(
             "KAFKA_CREATE_TOPICS: {topic:?} is not name:partitions:replicas"
         ));
@@ -27,8 +26,8 @@ fn flags(topic: &str) -> Result<Vec<String>, String> {
     Ok(flags)
 }
 
-/// The flags of each topic that is wanted.
-pub fn wanted(environment: &Environment) -> Result<Vec<Vec<String>>, String> {
+/// Returns the flags of each requested topic.
+pub fn requested(environment: &Environment) -> Result<Vec<Vec<String>>, String> {
     let Some(topics) = environment.get("KAFKA_CREATE_TOPICS") else {
         return Ok(Vec::new());
     };
@@ -52,24 +51,24 @@ fn replicas(flags: &[String]) -> usize {
         .unwrap_or(1)
 }
 
-/// Makes them; the exit status.
+/// Creates the topics, and returns the exit status.
 pub fn create(binary: Binary, environment: &Environment, address: &str) -> i32 {
     let seconds = environment
         .get("START_TIMEOUT")
         .and_then(|text| text.parse().ok());
-    let deadline = Instant::now() + seconds.map_or(START_MAX, Duration::from_secs);
+    let deadline = Instant::now() + seconds.map_or(DEFAULT_TIMEOUT, Duration::from_secs);
     let create = |flags: Vec<String>| {
-        // With `--scale` the other brokers come a little later.
-        let left = deadline.saturating_duration_since(Instant::now());
-        if let Err(why) = cub::wait_at(binary, address, replicas(&flags), left) {
-            milena_tools::err(format_args!("KAFKA_CREATE_TOPICS: {why}\n"));
+        // With `--scale` the other brokers start a little later.
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        if let Err(error) = cub::wait_for_brokers(binary, address, replicas(&flags), remaining) {
+            milena_tools::err(format_args!("KAFKA_CREATE_TOPICS: {error}\n"));
             return 1;
         }
-        let words = ["--bootstrap-server".to_owned(), address.to_owned()];
-        let words = words.into_iter().chain(flags).map(OsString::from);
-        (binary.run_tool)("kafka-topics", words.collect())
+        let args = ["--bootstrap-server".to_owned(), address.to_owned()];
+        let args = args.into_iter().chain(flags).map(OsString::from);
+        (binary.run_tool)("kafka-topics", args.collect())
     };
-    let mut topics = wanted(environment).unwrap_or_default();
+    let mut topics = requested(environment).unwrap_or_default();
     topics.sort_by_key(|flags| replicas(flags));
     topics.into_iter().map(create).max().unwrap_or(0)
 }
@@ -79,16 +78,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn topics_have_partitions_replicas_and_perhaps_a_policy() {
-        let wanted = |topics: &str, separator: &str| {
+    fn topics_have_partitions_replicas_and_an_optional_policy() {
+        let requested = |topics: &str, separator: &str| {
             let pairs = [
                 ("KAFKA_CREATE_TOPICS", topics),
                 ("KAFKA_CREATE_TOPICS_SEPARATOR", separator),
             ];
             let pairs = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
-            let wanted = super::wanted(&Environment::from(pairs))?;
+            let requested = super::requested(&Environment::from(pairs))?;
             Ok::<_, String>(
-                wanted
+                requested
                     .iter()
                     .map(|flags| flags.join(" "))
                     .collect::<Vec<_>>(),
@@ -100,8 +99,8 @@ mod tests {
             "{start} b --partitions 2 --replication-factor 1 --config cleanup.policy=compact"
         );
         let both = Ok(vec![a, b]);
-        assert_eq!(wanted("a:1:3,b:2:1:compact", ""), both);
-        assert_eq!(wanted("a:1:3\nb:2:1:compact\n", "\n"), both);
-        assert!(wanted("a", "").is_err());
+        assert_eq!(requested("a:1:3,b:2:1:compact", ""), both);
+        assert_eq!(requested("a:1:3\nb:2:1:compact\n", "\n"), both);
+        assert!(requested("a", "").is_err());
     }
 }

@@ -1,15 +1,15 @@
-//! What the variables of a container say, in the rules of the image that they were written for. Nothing here looks outside.
+//! Translates a container's variables into keys, by the rules of the image that they were written for. There is no I/O.
 
 use std::collections::BTreeMap;
 
-use milena_config::Scope;
+use crate::replication;
 
-/// Variables by their names.
+/// Variables by name.
 pub type Environment = BTreeMap<String, String>;
-/// The server's keys, with their values as a properties file has them.
+/// The server's keys, with values escaped as in a properties file.
 pub type Keys = BTreeMap<String, String>;
 
-/// The image that a compose file was written for. Confluent's rules are Apache's.
+/// The image that a compose file was written for. Confluent's image has the same rules as Apache's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Image {
     Wurstmeister,
@@ -17,16 +17,18 @@ pub enum Image {
     Apache,
 }
 
-/// What is never a key, though it begins as one.
-const NEVER_KEYS: &[&str] = &[
+/// Variables, without `KAFKA_`, that are not keys.
+const NON_KEYS: &[&str] = &[
     "ADVERTISED_PROTOCOL_NAME",
     "CLUSTER_ID",
     "CREATE_TOPICS",
     "CREATE_TOPICS_SEPARATOR",
     "DEBUG",
+    "ENABLE_KRAFT",
     "GC_LOG_OPTS",
     "HEAP_OPTS",
     "HOME",
+    "INITIAL_CONTROLLERS",
     "JMX_HOSTNAME",
     "JMX_OPTS",
     "JMX_PORT",
@@ -81,8 +83,11 @@ const BITNAMI_KEYS: &[&str] = &[
 ];
 
 impl Image {
-    pub fn of(environment: &Environment) -> Image {
-        let any = |is_wanted: &dyn Fn(&str) -> bool| environment.keys().any(|name| is_wanted(name));
+    pub const ALL: [Image; 3] = [Image::Wurstmeister, Image::Bitnami, Image::Apache];
+
+    /// Guesses the image from the variables alone.
+    pub fn guess(environment: &Environment) -> Image {
+        let any = |matches: &dyn Fn(&str) -> bool| environment.keys().any(|name| matches(name));
         let bitnami = |name: &str| {
             name.starts_with("KAFKA_CFG_")
                 || matches!(name, "ALLOW_PLAINTEXT_LISTENER" | "KAFKA_ENABLE_KRAFT")
@@ -92,11 +97,12 @@ impl Image {
             let names = ["KAFKA_ADVERTISED_HOST_NAME", "KAFKA_CREATE_TOPICS"];
             names.contains(&name) || name.ends_with("_COMMAND")
         };
-        match () {
-            () if any(&bitnami) => Image::Bitnami,
-            () if any(&apache) => Image::Apache,
-            () if any(&wurstmeister) || counts_on_one_replica(environment) => Image::Wurstmeister,
-            () => Image::Apache,
+        if any(&bitnami) {
+            Image::Bitnami
+        } else if !any(&apache) && (any(&wurstmeister) || relies_on_one_replica(environment)) {
+            Image::Wurstmeister
+        } else {
+            Image::Apache
         }
     }
 
@@ -108,8 +114,8 @@ impl Image {
         }
     }
 
-    /// Where the image keeps its data. `host` is the container's own name.
-    pub fn data(self, host: &str) -> String {
+    /// Returns the image's data directory. `host` is the container's host name.
+    pub fn data_dir(self, host: &str) -> String {
         match self {
             Image::Wurstmeister => format!("/kafka/kafka-logs-{host}"),
             Image::Bitnami => "/bitnami/kafka/data".into(),
@@ -117,7 +123,7 @@ impl Image {
         }
     }
 
-    /// The places at which users mount a properties file. The first one that exists is used.
+    /// Returns the paths at which users mount a properties file. The first one that exists is used.
     pub fn mounted_files(self) -> &'static [&'static str] {
         match self {
             Image::Wurstmeister => &[],
@@ -131,31 +137,21 @@ impl Image {
         }
     }
 
-    /// The keys that variables set.
-    pub fn keys(self, environment: &Environment) -> BTreeMap<String, String> {
-        let keys = environment.iter().filter_map(|(name, value)| {
-            let name = name.strip_prefix("KAFKA_")?;
-            let is_link = value.starts_with("tcp://") || is_of_a_link(name);
-            let key = (!is_link).then(|| self.key(name)).flatten()?;
-            Some((key, value.clone()))
-        });
-        keys.collect()
+    /// Returns the keys that the variables set.
+    pub fn keys(self, environment: &Environment) -> Keys {
+        let variables = kafka_variables(environment);
+        variables
+            .filter_map(|(_, name, value)| Some((self.key(name)?, value.to_owned())))
+            .collect()
     }
 
-    /// Returns the variables, without `KAFKA_`, that spell a broker key and that this image's rules ignore.
-    pub fn ignored(self, environment: &Environment) -> Vec<&str> {
-        let names = environment.keys();
-        let names = names.filter_map(|name| name.strip_prefix("KAFKA_"));
-        let broker_keys = milena_config::keys(Scope::Broker);
-        let is_broker_key = |name: &str| broker_keys.get(&dotted(name)).is_some();
-        let ignored = names.filter(|name| self.key(name).is_none() && is_broker_key(name));
-        ignored.collect()
-    }
-
-    fn key(self, name: &str) -> Option<String> {
+    /// Returns the key of the variable `KAFKA_{name}`, if it has one.
+    pub fn key(self, name: &str) -> Option<String> {
         if self == Image::Bitnami {
             let name = match name.strip_prefix("CFG_") {
+                Some("TLS_TYPE" | "TLS_CLIENT_AUTH") => return None,
                 Some(name) => name,
+                None if name == "LOGS_DIRS" => "LOG_DIRS",
                 None if name == "MAX_MESSAGE_BYTES" => "MESSAGE_MAX_BYTES",
                 None if name == "SEGMENT_BYTES" => "LOG_SEGMENT_BYTES",
                 None if name == "LOG_RETENTION_CHECK_INTERVALS_MS" => {
@@ -168,38 +164,57 @@ impl Image {
             let key = key.replace("sasl.ssl", "sasl_ssl");
             return Some(key.replace("sasl.plaintext", "sasl_plaintext"));
         }
-        let is_key = !NEVER_KEYS.contains(&name) && !name.ends_with("_COMMAND");
+        let is_key = !NON_KEYS.contains(&name) && !name.ends_with("_COMMAND");
         is_key.then(|| dotted(name))
     }
 }
 
-/// wurstmeister's image wants `KAFKA_LISTENERS`, and makes internal topics with one replica. A file for Confluent's has to ask for that.
-fn counts_on_one_replica(environment: &Environment) -> bool {
+/// Returns a variable or a key, unless it is missing or empty.
+pub fn get<'a>(map: &'a BTreeMap<String, String>, name: &str) -> Option<&'a str> {
+    map.get(name)
+        .map(String::as_str)
+        .filter(|value| !value.is_empty())
+}
+
+/// Returns the `KAFKA_` variables that the user has set: the full name, the name without the prefix, and the value.
+pub fn kafka_variables(environment: &Environment) -> impl Iterator<Item = (&str, &str, &str)> {
+    environment.iter().filter_map(|(variable, value)| {
+        let name = variable.strip_prefix("KAFKA_")?;
+        let is_link = value.starts_with("tcp://") || is_link_variable(name);
+        (!is_link).then_some((variable.as_str(), name, value.as_str()))
+    })
+}
+
+/// wurstmeister's image requires `KAFKA_LISTENERS`, and creates internal topics with one replica. A single node of
+/// Confluent's image has to set that factor.
+fn relies_on_one_replica(environment: &Environment) -> bool {
     let has = |name: &str| environment.contains_key(name);
-    let dirs = environment.get("KAFKA_LOG_DIRS");
+    let dirs = get(environment, "KAFKA_LOG_DIRS").unwrap_or_default();
     has("KAFKA_ZOOKEEPER_CONNECT")
         && has("KAFKA_LISTENERS")
         && !has("KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR")
-        && dirs.is_none_or(|dirs| dirs.starts_with("/kafka/"))
+        && !dirs.starts_with("/var/lib/kafka/data")
+        && (dirs.starts_with("/kafka/")
+            || !replication::indicates_cluster(&Image::Apache.keys(environment)))
 }
 
-/// Docker's links and Kubernetes' services put the addresses of others beside the variables of a container named `kafka`.
-fn is_of_a_link(name: &str) -> bool {
-    let mut words = name.split('_');
-    let port = words.next() == Some("PORT") && words.next().is_some();
+/// Docker's links and Kubernetes' services set variables with the address of a container that is named `kafka`.
+fn is_link_variable(name: &str) -> bool {
+    let mut parts = name.split('_');
+    let port = parts.next() == Some("PORT") && parts.next().is_some();
     port || name.starts_with("SERVICE_") || name == "NAME"
 }
 
 /// `A_B` is `a.b`, `A__B` is `a_b`, and `A___B` is `a-b`.
-fn dotted(name: &str) -> String {
+pub fn dotted(name: &str) -> String {
     let name = name.to_lowercase().replace("___", "-");
     name.replace("__", "\u{0}")
         .replace('_', ".")
         .replace('\u{0}', "_")
 }
 
-/// The text of a properties file. A value's line breaks stay inside it; a backslash before one joins the lines, as people
-/// write long values.
+/// Returns the text of a properties file. Line breaks in a value are escaped, unless a backslash precedes them: then the
+/// lines are joined.
 pub fn properties_text(keys: &BTreeMap<String, String>) -> String {
     let mut text = String::new();
     for (key, value) in keys {
@@ -216,7 +231,7 @@ pub fn properties_text(keys: &BTreeMap<String, String>) -> String {
     text
 }
 
-/// A text that is to be read from the properties file as it is.
+/// Escapes a text, so that it is read from the properties file unchanged.
 pub fn literal(text: &str) -> String {
     text.replace('\\', "\\\\")
 }
@@ -231,7 +246,7 @@ fn push_value(text: &mut String, value: &str) {
             '\\' => match rest.peek() {
                 None => text.push_str("\\\\"),
                 Some('\r' | '\n') => while rest.next_if(|c| c.is_whitespace()).is_some() {},
-                // What is escaped already stays so.
+                // An existing escape sequence is kept.
                 Some(_) => {
                     text.push('\\');
                     text.extend(rest.next());
@@ -242,7 +257,7 @@ fn push_value(text: &mut String, value: &str) {
     }
 }
 
-/// Variables or keys of a test, parted by blanks.
+/// Parses the variables or keys of a test, which are separated by spaces.
 #[cfg(test)]
 pub fn pairs(text: &str) -> Environment {
     let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
@@ -259,19 +274,31 @@ mod tests {
 
     fn keys(text: &str) -> String {
         let environment = pairs(text);
-        let keys = Image::of(&environment).keys(&environment);
+        let keys = Image::guess(&environment).keys(&environment);
         let keys = keys.iter().map(|(key, value)| format!("{key}={value}"));
         keys.collect::<Vec<_>>().join(" ")
     }
 
     #[test]
-    fn the_variables_tell_whose_file_it_is() {
-        let image = |text| Image::of(&pairs(text));
+    fn the_image_is_guessed_from_the_variables() {
+        let image = |text| Image::guess(&pairs(text));
         let classic = "KAFKA_ADVERTISED_HOST_NAME=127.0.0.1 KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181";
         assert_eq!(image(classic), Image::Wurstmeister);
         assert_eq!(image("HOSTNAME_COMMAND=hostname"), Image::Wurstmeister);
         let listens = "KAFKA_LISTENERS=PLAINTEXT://:9092 KAFKA_ZOOKEEPER_CONNECT=z";
         assert_eq!(image(listens), Image::Wurstmeister);
+        for (more, expected) in [
+            ("KAFKA_LOG_DIRS=/srv/records", Image::Wurstmeister),
+            ("KAFKA_LOG_DIRS=/var/lib/kafka/data", Image::Apache),
+            ("KAFKA_DEFAULT_REPLICATION_FACTOR=3", Image::Apache),
+            ("KAFKA_BROKER_ID=2", Image::Apache),
+        ] {
+            assert_eq!(
+                Image::guess(&pairs(&format!("{listens} {more}"))),
+                expected,
+                "{more}"
+            );
+        }
         assert_eq!(image("KAFKA_ZOOKEEPER_CONNECT=z"), Image::Apache);
         assert_eq!(image("KAFKA_CFG_NODE_ID=0"), Image::Bitnami);
         assert_eq!(image("ALLOW_PLAINTEXT_LISTENER=yes"), Image::Bitnami);
@@ -280,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn each_image_has_its_way_to_write_a_key() {
+    fn each_image_spells_keys_differently() {
         assert_eq!(
             keys("KAFKA_PROCESS_ROLES=broker KAFKA_A__B___C_D=1 KAFKA_HEAP_OPTS=-Xmx1g"),
             "a_b-c.d=1 process.roles=broker"
@@ -298,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn bitnamis_short_variables_set_sizes() {
+    fn short_bitnami_variables_set_sizes() {
         assert_eq!(
             keys(
                 "ALLOW_PLAINTEXT_LISTENER=yes KAFKA_MESSAGE_MAX_BYTES=9 KAFKA_LOG_SEGMENT_BYTES=5"
@@ -308,16 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_that_an_image_ignores_are_reported() {
-        let environment = pairs(
-            "KAFKA_CFG_NODE_ID=0 KAFKA_LOG_RETENTION_MS=-1 KAFKA_NUM_PARTITIONS=3 KAFKA_CLIENT_USERS=u",
-        );
-        assert_eq!(Image::Bitnami.ignored(&environment), ["LOG_RETENTION_MS"]);
-        assert!(Image::Apache.ignored(&environment).is_empty());
-    }
-
-    #[test]
-    fn addresses_of_linked_containers_are_no_keys() {
+    fn addresses_of_linked_containers_are_not_keys() {
         let linked = "KAFKA_PORT=tcp://10.0.0.1:9092 KAFKA_PORT_9092_TCP_ADDR=10.0.0.1 KAFKA_SERVICE_HOST=10.0.0.1";
         assert_eq!(keys(linked), "");
         assert_eq!(
@@ -327,13 +345,13 @@ mod tests {
     }
 
     #[test]
-    fn a_value_begins_no_new_key() {
+    fn a_value_cannot_inject_a_key() {
         let value = "first\nsuper.users=User:eve\\";
         let jaas = "Login required \\\n   username=\"a\" password=\"b\\\"c\";\n";
         let pairs = [("a", value), ("b", jaas), ("c", "1")];
         let pairs = pairs.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let text = properties_text(&BTreeMap::from(pairs));
-        let read = Properties::parse(text.as_bytes()).expect("it is a properties file");
+        let read = Properties::parse(text.as_bytes()).unwrap();
         assert_eq!(read.as_map().len(), 3);
         assert_eq!(read.get("a"), Some(value));
         assert_eq!(

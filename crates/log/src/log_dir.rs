@@ -281,6 +281,11 @@ impl LogDir {
                 continue;
             }
             let Some((partition, kind)) = names::parse_directory(&entry.name) else {
+                // The image's volume /var/lib/kafka/data appears inside a log directory at /var/lib/kafka.
+                if entry.name == "data" && self.disk.list(&self.path.join(&entry.name))?.is_empty()
+                {
+                    continue;
+                }
                 let text = format!(
                     "{} is in a log directory but is not named <topic>-<partition>; move it elsewhere",
                     self.path.join(&entry.name).display()

@@ -150,6 +150,9 @@ fn serve(config: NodeConfig, standing: Option<Standing>, log: Log) -> Result<(),
         let console = start_console(&own, ready);
         let url = console.as_ref().map(|console| &*console.url);
         announce(&ready_line(ready, &data, url));
+        for line in milena_container::ready_lines(own.node_id().0) {
+            announce(&line);
+        }
         // The other end lives until the node has stopped.
         let _ = keep.send(console);
     };

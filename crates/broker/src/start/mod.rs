@@ -375,6 +375,7 @@ fn listeners(config: &NodeConfig, bound: &Bound) -> Vec<ListenerSettings> {
                     host => host.to_owned(),
                 },
                 tells_arrival,
+                container_network: config.container_network(),
                 advertised_port: if told.port == 0 { *port } else { told.port },
                 security_protocol: endpoint.protocol.id(),
                 logins: None,

@@ -53,7 +53,12 @@ impl View {
     pub(crate) fn endpoint(&self, broker: &Broker, caller: &Caller) -> Option<(Str, u16)> {
         let own = &self.settings.listeners[caller.listener];
         let endpoint = broker.listeners.get(own.name.as_str())?;
-        if own.tells_arrival && self.is_alone() {
+        let is_neighbor = broker.id == self.settings.node.0
+            && !caller.is_local
+            && own
+                .container_network
+                .is_some_and(|network| network.is_neighbor(caller.host));
+        if is_neighbor || own.tells_arrival && self.is_alone() {
             return Some((caller.arrived_at.to_string().into(), own.bind_port));
         }
         let told = (endpoint.host.clone(), endpoint.port);

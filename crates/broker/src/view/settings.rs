@@ -29,6 +29,8 @@ pub struct ListenerSettings {
     pub advertised_port: u16,
     /// `advertised.listeners` is left out, and `listeners` has 0.0.0.0: the client of a node that is alone is told the address at which it arrived.
     pub tells_arrival: bool,
+    /// Clients in this network receive the address that they connected to.
+    pub container_network: Option<milena_config::ContainerNetwork>,
     /// Kafka's number: 0 is PLAINTEXT.
     pub security_protocol: i16,
     /// Who is let in; `None` where nobody logs in.

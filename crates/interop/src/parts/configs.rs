@@ -79,6 +79,7 @@ impl Questions {
 
 /// Keys that are not in Apache Kafka's table: ours, and those that its authorizer reads by itself.
 const OWN: &[&str] = &[
+    "advertised.container.network",
     "allow.everyone.if.no.acl.found",
     "super.users",
     "controller.quorum.auto.join.voters.max",

@@ -29,7 +29,7 @@ const THREADS: &[&str] = &["thread::"];
 const BANNED: &[&str] = &["todo!", "unimplemented!", "dbg!", "#[ignore]"];
 /// What panics where nobody reads it any more, as `| head` does: tools have `say`.
 const LOUD: &[&str] = &["println!", "print!", "eprintln!", "eprint!"];
-const TOOLS: &[&str] = &["tools", "milena"];
+const TOOLS: &[&str] = &["tools", "container", "milena"];
 /// Where people's and machines' own files lie; split so that this file does not name them.
 const MACHINE_PATHS: &[[&str; 2]] = &[
     ["/ho", "me/"],

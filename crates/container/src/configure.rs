@@ -1,0 +1,163 @@
+//! Builds the server's properties file from the user's file, the variables and the image's defaults.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use milena_config::zookeeper::ZooKeeperStart;
+use milena_config::{NodeConfig, Properties};
+
+use crate::bitnami::Bitnami;
+use crate::variables::{Environment, Image, Keys};
+use crate::{
+    bitnami_volume, commands, data_dir, defaults, file, ignored, secrets, warn, zookeeper,
+};
+
+/// The console, which requires a login, and the metrics listen on all addresses, so that their ports can be published.
+const WEB_LISTENERS: [(&str, &str); 2] =
+    [("console.listener", ":9080"), ("metrics.listener", ":9404")];
+
+/// Writes the file, runs the user's scripts, and prints the warnings. Returns the file's path.
+pub fn write(image: Image, environment: &Environment) -> Result<PathBuf, String> {
+    let (mut keys, warnings) = build(image, environment)?;
+    warnings.iter().for_each(|warning| warn(warning));
+    let mut path = file::write(&keys)?;
+    if let Some(script) = environment.get("CUSTOM_INIT_SCRIPT") {
+        commands::output_of("CUSTOM_INIT_SCRIPT", script, environment)?;
+        // The script edits the file at the server's path, which is either ours or the user's.
+        if file::user_file().is_some() {
+            keys = build(image, environment)?.0;
+            path = file::write(&keys)?;
+        }
+    }
+    let scripts = commands::files_in(Path::new(commands::INIT_SCRIPTS_DIR));
+    let dirs = data_dir::log_dirs(&keys, image, environment)?;
+    let is_first_start = !dirs
+        .split(',')
+        .any(|dir| data_dir::is_formatted(Path::new(dir.trim())));
+    if is_first_start && !scripts.is_empty() {
+        path = run_init_scripts(&scripts, &path)?;
+    }
+    Ok(path)
+}
+
+/// Runs bitnami's initialization scripts, which expect to find and edit the server's file at bitnami's path.
+fn run_init_scripts(scripts: &[PathBuf], path: &Path) -> Result<PathBuf, String> {
+    let copy = Path::new(file::BITNAMI_FILE);
+    let keys = file::read(path)?;
+    let has_copy = file::write_to_first(&[copy.to_owned()], &keys).is_ok();
+    scripts
+        .iter()
+        .try_for_each(|script| commands::run_script(script))?;
+    if !has_copy {
+        return Ok(path.to_owned());
+    }
+    let edited = file::read(copy)?;
+    fs::remove_file(copy).map_err(|error| format!("{}: {error}", copy.display()))?;
+    if edited != keys {
+        warn(
+            "the settings from the initialization scripts apply to the first start only; use variables to keep them",
+        );
+    }
+    file::write(&edited)
+}
+
+/// Returns the keys of the user's file and variables.
+pub fn user_keys(image: Image, environment: &Environment) -> Result<Keys, String> {
+    let mut keys = file::user_keys(image)?;
+    if uses_variables(image)? {
+        keys.extend(image.keys(environment));
+    }
+    Ok(keys)
+}
+
+/// In bitnami's image, a mounted file disables the variables.
+fn uses_variables(image: Image) -> Result<bool, String> {
+    Ok(file::replacing_variables(image).is_none() || file::user_keys(image)?.is_empty())
+}
+
+/// Returns the keys of the server's file, and the warnings for the user.
+fn build(image: Image, environment: &Environment) -> Result<(Keys, Vec<String>), String> {
+    let mut keys = user_keys(image, environment)?;
+    let mut warnings = Vec::new();
+    zookeeper::remove_if_embedded(&mut keys, &mut warnings);
+    let uses_variables = uses_variables(image)?;
+    if uses_variables {
+        defaults::complete(&mut keys, image, &mut warnings);
+    }
+    let mut consumed = BTreeSet::new();
+    if image == Image::Bitnami {
+        let bitnami = Bitnami::new(environment);
+        if uses_variables {
+            bitnami.complete(&mut keys)?;
+        }
+        bitnami.add_first_users(&mut keys)?;
+        consumed = bitnami.into_consumed();
+    }
+    warnings.extend(secrets::resolve(&mut keys, Path::new(secrets::DIR))?);
+    open_web_listeners(&mut keys);
+    if !keys.contains_key("log.dirs") && !keys.contains_key("log.dir") {
+        let dir = data_dir::log_dirs(&keys, image, environment)?;
+        if dir != image.data_dir(&data_dir::host_name(environment)) {
+            milena_tools::err(format_args!(
+                "using the data of an earlier container: {dir}\n"
+            ));
+        }
+        keys.insert("log.dirs".into(), dir);
+    }
+    let root = Path::new(bitnami_volume::ROOT);
+    warnings.extend(bitnami_volume::redirect(
+        &mut keys,
+        root,
+        &data_dir::mounts(),
+    ));
+    warnings.extend(ignored::variables(image, environment, &consumed));
+    warnings.extend(ignored::files(image, environment, &keys));
+    Ok((keys, warnings))
+}
+
+/// Opens the console and the metrics listener, unless the user has configured them.
+fn open_web_listeners(keys: &mut Keys) {
+    let authorizer = keys.get("authorizer.class.name");
+    let has_authorizer = authorizer.is_some_and(|class| !class.trim().is_empty());
+    if has_authorizer && !keys.contains_key("metrics.listener") {
+        // The user did not ask for this listener, so it must not reveal names that ACLs hide.
+        defaults::set(keys, "metrics.hide.names", "true");
+    }
+    for (key, address) in WEB_LISTENERS {
+        defaults::set(keys, key, address);
+    }
+}
+
+/// Returns the configuration that the server derives from its file, and whether the server starts through a ZooKeeper.
+pub fn node_config(properties: &Properties) -> Result<(NodeConfig, bool), String> {
+    let start = ZooKeeperStart::read(properties).map_err(|error| error.to_string())?;
+    let derived = start.map(|(start, _)| start.node_properties(&Default::default()));
+    let config = NodeConfig::from_properties(derived.as_ref().unwrap_or(properties));
+    let (config, _) = config.map_err(|error| error.to_string())?;
+    Ok((config, derived.is_some()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::variables::pairs;
+
+    #[test]
+    fn only_the_default_metrics_listener_of_a_node_with_acls_hides_names() {
+        let hides = |text| {
+            let mut keys = pairs(text);
+            open_web_listeners(&mut keys);
+            keys.remove("metrics.hide.names").as_deref() == Some("true")
+        };
+        assert!(hides("authorizer.class.name=Standard"));
+        assert!(!hides(
+            "authorizer.class.name=Standard metrics.listener=:9404"
+        ));
+        assert!(!hides(
+            "authorizer.class.name=Standard metrics.hide.names=false"
+        ));
+        assert!(!hides("authorizer.class.name="));
+        assert!(!hides(""));
+    }
+}

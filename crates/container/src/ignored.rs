@@ -1,0 +1,183 @@
+//! Warnings for the variables and mounted files that have no effect. Variables that become unknown keys are reported by
+//! the server.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use milena_config::Scope;
+
+use crate::variables::{self, Environment, Image, Keys, get};
+use crate::{commands, file, log_levels};
+
+/// Variables, without `KAFKA_`, that the entry point or the server reads or reports under the rules of every image.
+const HANDLED: &[&str] = &[
+    "CLUSTER_ID",
+    "CREATE_TOPICS",
+    "CREATE_TOPICS_SEPARATOR",
+    "HOME",
+    "INITIAL_CONTROLLERS",
+    "JMX_PORT",
+    "KRAFT_CLUSTER_ID",
+    "LOG4J_LOGGERS",
+    "LOG4J_ROOT_LOGLEVEL",
+    "OPTS",
+];
+/// The directories in which the other images have their configuration.
+const CONFIG_DIRS: &[&str] = &[
+    "/bitnami/kafka/conf",
+    "/bitnami/kafka/config",
+    "/etc/confluent/docker",
+    "/etc/kafka",
+    "/etc/kafka/kraft",
+    "/mnt/shared/config",
+    "/opt/bitnami/kafka/conf",
+    "/opt/bitnami/kafka/config",
+    "/opt/bitnami/kafka/config/kraft",
+    "/opt/kafka/config",
+    "/opt/kafka/config/kraft",
+];
+const CONFIG_EXTENSIONS: &[&str] = &[
+    "conf",
+    "config",
+    "properties",
+    "template",
+    "xml",
+    "yaml",
+    "yml",
+];
+
+/// `consumed` has the variables that were read for certificates and users.
+pub fn variables(
+    image: Image,
+    environment: &Environment,
+    consumed: &BTreeSet<String>,
+) -> Vec<String> {
+    let keys = image.keys(environment);
+    let mut warnings = log_levels::ignored(environment);
+    let mut unused = Vec::new();
+    for (variable, name, value) in variables::kafka_variables(environment) {
+        let is_command = commands::COMMANDS
+            .iter()
+            .any(|(command, _)| *command == variable);
+        match image.key(name) {
+            Some(key) if keys[&key] != value => {
+                warnings.push(format!(
+                    "{variable} is ignored, because another variable sets {key}"
+                ));
+            }
+            Some(_) => {}
+            None if HANDLED.contains(&name) || is_command || consumed.contains(variable) => {}
+            None if image == Image::Bitnami && is_broker_key(name) => {
+                warnings.push(format!(
+                    "{variable} is ignored: {} reads KAFKA_CFG_{name}",
+                    image.name()
+                ));
+            }
+            None if name == "ENABLE_KRAFT" && selects_mode_in_use(value, &keys) => {}
+            None => unused.push(variable),
+        }
+    }
+    if !unused.is_empty() {
+        warnings.push(format!(
+            "these variables have no effect: {}",
+            unused.join(", ")
+        ));
+    }
+    warnings
+}
+
+fn is_broker_key(name: &str) -> bool {
+    milena_config::keys(Scope::Broker)
+        .get(&variables::dotted(name))
+        .is_some()
+}
+
+/// Whether the value of `KAFKA_ENABLE_KRAFT` agrees with the keys, which decide.
+fn selects_mode_in_use(value: &str, keys: &Keys) -> bool {
+    let uses_kraft =
+        get(keys, "process.roles").is_some() || get(keys, "zookeeper.connect").is_none();
+    matches!(value.to_lowercase().as_str(), "yes" | "true" | "1") == uses_kraft
+}
+
+/// `keys` are those of the server's file.
+pub fn files(image: Image, environment: &Environment, keys: &Keys) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let overridden: Vec<String> = image.keys(environment).into_keys().collect();
+    if let Some(file) = file::replacing_variables(image).filter(|_| !overridden.is_empty()) {
+        let (keys, file) = (overridden.join(", "), file.display());
+        warnings.push(format!(
+            "the variables for {keys} are ignored, because {file} is mounted"
+        ));
+    }
+    let used = file::user_files(image).into_iter().next();
+    if let Some(path) = used.as_ref().filter(|_| image == Image::Wurstmeister) {
+        let own = file::read(path).unwrap_or_default();
+        let replaced = file::REPLACED_BY_WURSTMEISTER
+            .iter()
+            .filter(|key| own.contains_key(**key));
+        let warning = |key| {
+            format!(
+                "{key} in {} is ignored: {} takes it from a variable",
+                path.display(),
+                image.name()
+            )
+        };
+        warnings.extend(replaced.map(warning));
+    }
+    let is_referenced = |path: &Path| {
+        let path = path.to_string_lossy();
+        environment
+            .values()
+            .chain(keys.values())
+            .any(|value| value.contains(&*path))
+    };
+    for path in CONFIG_DIRS
+        .iter()
+        .flat_map(|dir| commands::files_in(Path::new(dir)))
+    {
+        let is_config = CONFIG_EXTENSIONS
+            .iter()
+            .any(|known| path.extension() == Some(known.as_ref()));
+        if is_config
+            && used.as_ref() != Some(&path)
+            && !file::is_generated(&path)
+            && !is_referenced(&path)
+        {
+            let (path, image) = (path.display(), image.name());
+            warnings.push(format!(
+                "{path} is ignored by the server, which follows the rules of {image}"
+            ));
+        }
+    }
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::variables::pairs;
+
+    fn warnings(image: Image, text: &str) -> Vec<String> {
+        variables(
+            image,
+            &pairs(text),
+            &BTreeSet::from(["KAFKA_CLIENT_USERS".into()]),
+        )
+    }
+
+    #[test]
+    fn every_variable_without_an_effect_is_named() {
+        let effective = "KAFKA_CFG_NODE_ID=0 KAFKA_ENABLE_KRAFT=yes KAFKA_CLIENT_USERS=u KAFKA_HOME=/ KAFKA_SERVICE_HOST=a";
+        assert_eq!(warnings(Image::Bitnami, effective), [""; 0]);
+        let text = "KAFKA_CFG_NUM_PARTITIONS=2 KAFKA_NUM_PARTITIONS=3 KAFKA_LOG_RETENTION_MS=-1 KAFKA_TLS_TYPE=PEM KAFKA_X=1";
+        let expected = [
+            "KAFKA_CFG_NUM_PARTITIONS is ignored, because another variable sets num.partitions",
+            "KAFKA_LOG_RETENTION_MS is ignored: bitnami/kafka reads KAFKA_CFG_LOG_RETENTION_MS",
+            "these variables have no effect: KAFKA_TLS_TYPE, KAFKA_X",
+        ];
+        assert_eq!(warnings(Image::Bitnami, text), expected);
+        let text = "KAFKA_HEAP_OPTS=-Xmx1g KAFKA_LOG_RETENTION_MS=-1 KAFKA_NODE_ID_COMMAND=a KAFKA_X_COMMAND=b";
+        let expected = ["these variables have no effect: KAFKA_HEAP_OPTS, KAFKA_X_COMMAND"];
+        assert_eq!(warnings(Image::Apache, text), expected);
+    }
+}
