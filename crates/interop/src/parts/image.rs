@@ -9,6 +9,7 @@ use milena_xtask::files;
 use milena_xtask::release::succeed;
 
 use super::server::milena;
+use super::testcontainers;
 
 /// An image, the command by which its containers start, and variables as in its own examples.
 const SETS: &[(&str, &str, &[&str])] = &[
@@ -110,6 +111,25 @@ const CASES: &[(&str, &str, &[&str], &str)] = &[
          grep -q ' log.retention.hours=-1' <<< $(kafka-configs --bootstrap-server localhost:9092 --describe --all --broker 1)",
     ),
     (
+        "bitnami's initialization script runs, and variables and files without an effect are named",
+        "echo 'echo num.partitions=7 >> /opt/bitnami/kafka/config/server.properties' > docker-entrypoint-initdb.d/a.sh
+         mkdir bitnami/kafka/config; : > bitnami/kafka/config/log4j.properties",
+        &["KAFKA_CFG_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093"],
+        "cub kafka-ready -b localhost:9092 1 15
+         grep -q ' num.partitions=7' <<< $(kafka-configs --bootstrap-server localhost:9092 --describe --all --broker 1)
+         log=$(KAFKA_CFG_NODE_ID=1 KAFKA_UNKNOWN=1 /etc/confluent/docker/configure 2>&1)
+         grep -q KAFKA_UNKNOWN <<< $log; grep -q config/log4j.properties <<< $log",
+    ),
+    (
+        "the programs for HOSTNAME_COMMAND exist, and /var/lib/kafka can be the log directory",
+        "",
+        &[
+            "HOSTNAME_COMMAND=set -e; { route -n; curl -V; wget -V; jq -V; } > /dev/null; echo localhost",
+            "KAFKA_LOG_DIRS=/var/lib/kafka",
+        ],
+        "cub kafka-ready -b localhost:9092 1 15; test -f /var/lib/kafka/meta.properties",
+    ),
+    (
         "a file with listeners and a ZooKeeper is wurstmeister's",
         "rm -r ../root.zookeeper",
         &[
@@ -173,10 +193,18 @@ wait $server
 echo "ended: $?"
 "#;
 
+/// Prints a note if this is not root.
+pub fn is_root() -> bool {
+    let id = Command::new("id").arg("-u").output();
+    let is_root = !id.is_ok_and(|id| id.stdout != b"0\n");
+    if !is_root {
+        println!("  not run: only root can create namespaces and change the owners of files");
+    }
+    is_root
+}
+
 pub fn run() -> Result<(), String> {
-    let is_root = Command::new("id").arg("-u").output();
-    if is_root.is_ok_and(|id| id.stdout != b"0\n") {
-        println!("  not run: only root can make namespaces and give files their owners");
+    if !is_root() {
         return Ok(());
     }
     let home = milena_testkit::temp_dir();
@@ -210,6 +238,7 @@ pub fn run() -> Result<(), String> {
         }
         println!("  {shows}");
     }
+    testcontainers::replay(&root, &testcontainers::GO)?;
     time_first_record(&root)
 }
 
@@ -258,10 +287,11 @@ pub fn make_root(home: &Path) -> Result<PathBuf, String> {
 }
 
 /// Volumes and files are new for each container.
-fn forget_data(root: &Path) -> Result<(), String> {
+pub fn forget_data(root: &Path) -> Result<(), String> {
     for dir in [
         "kafka",
         "bitnami/kafka",
+        "docker-entrypoint-initdb.d",
         "var/lib/kafka/data",
         "opt/kafka/config",
         "tmp",

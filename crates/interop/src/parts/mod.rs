@@ -39,6 +39,7 @@ mod storage;
 mod streams;
 mod takeover;
 mod telemetry;
+mod testcontainers;
 mod tls;
 mod tokens;
 mod tool_host;
@@ -247,6 +248,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "secured",
         "clusters of both programs, 4.3.1 and 4.4.0, with TLS, logins and ACLs at once, under a controller of each",
         secured::run,
+    ),
+    (
+        "testcontainers",
+        "the start sequences of Testcontainers' Kafka modules for Java, Go, Python, Node and Rust, in the image's root",
+        testcontainers::run,
     ),
     (
         "exporters",
