@@ -40,7 +40,7 @@ pub fn complete(keys: &mut Keys, image: Image, warnings: &mut Vec<String>) {
         make_combined(keys, image, warnings);
     } else if image == Image::Bitnami && roles.len() == 2 {
         set_default_listener(keys);
-        add_controller(keys, "");
+        add_controller(keys);
     }
     if is_standalone || image != Image::Apache {
         // As in Kafka's sample files, the first member of a group does not wait for others.
@@ -94,16 +94,12 @@ fn make_combined(keys: &mut Keys, image: Image, warnings: &mut Vec<String>) {
         }
     }
     keys.insert("process.roles".into(), "broker,controller".into());
-    let host = if get(keys, VOTERS).is_some() {
-        ""
-    } else {
-        "localhost"
-    };
-    add_controller(keys, host);
+    add_controller(keys);
 }
 
-/// Adds what is missing of a controller's listener, its protocol and its quorum. A new listener binds to `host`.
-fn add_controller(keys: &mut Keys, host: &str) {
+/// Adds what is missing of a controller's listener, its protocol and its quorum. Without a quorum, a new listener is
+/// private.
+fn add_controller(keys: &mut Keys) {
     let name = list(keys, "controller.listener.names").into_iter().next();
     let name = name.unwrap_or_else(|| CONTROLLER.to_owned());
     set(keys, "controller.listener.names", &name);
@@ -124,21 +120,26 @@ fn add_controller(keys: &mut Keys, host: &str) {
         .or_else(|| own_port(&list(keys, VOTERS), &format!("{id}@")))
         .or_else(|| (BROKER_PORT + 1..u16::MAX).find(is_free))
         .unwrap_or_default();
+    let has_quorum = get(keys, VOTERS).or(get(keys, BOOTSTRAP_SERVERS)).is_some();
     if listener_port.is_none() {
+        let host = if has_quorum { "" } else { "localhost" };
         append(
             keys,
             "listeners",
             &format!("{name}://{host}:{controller_port}"),
         );
     }
+    // If the user wrote both the listener and the map, a missing entry is an error, not a request for PLAINTEXT.
+    let may_extend_map = listener_port.is_none() || !keys.contains_key(PROTOCOL_MAP);
     set(keys, PROTOCOL_MAP, DEFAULT_PROTOCOLS);
-    if !list(keys, PROTOCOL_MAP)
-        .iter()
-        .any(|pair| pair.starts_with(&prefix))
+    if may_extend_map
+        && !list(keys, PROTOCOL_MAP)
+            .iter()
+            .any(|pair| pair.starts_with(&prefix))
     {
         append(keys, PROTOCOL_MAP, &format!("{name}:PLAINTEXT"));
     }
-    if get(keys, VOTERS).is_none() && get(keys, BOOTSTRAP_SERVERS).is_none() {
+    if !has_quorum {
         keys.insert(
             BOOTSTRAP_SERVERS.into(),
             format!("localhost:{controller_port}"),
@@ -163,7 +164,8 @@ fn on_all_addresses(advertised: &str) -> String {
     all.collect::<Vec<_>>().join(",")
 }
 
-/// If there is only one listener, brokers get a second one, because the advertised address is often valid only on the host.
+/// If there is only one listener, brokers get a second one, because the advertised address is often valid only on the
+/// host.
 fn add_inter_container_listener(keys: &mut Keys) {
     let is_single = match &list(keys, "listeners")[..] {
         [] => true,

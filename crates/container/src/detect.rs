@@ -50,7 +50,8 @@ pub fn image(environment: &Environment) -> Result<Image, String> {
     if !has("KAFKA_ZOOKEEPER_CONNECT") || has("KAFKA_PROCESS_ROLES") {
         return Ok(guess);
     }
-    // Files with a ZooKeeper look alike for wurstmeister's and Confluent's images. Only the former uses Docker's socket.
+    // Files with a ZooKeeper look alike for wurstmeister's and Confluent's images. Only the former uses Docker's
+    // socket.
     let has_socket = has("KAFKA_LISTENERS") && Path::new(published::SOCKET).exists();
     let guess = if has_socket {
         Image::Wurstmeister

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use milena_config::Scope;
+use milena_config::{Scope, Support};
 
 use crate::variables::{self, Environment, Image, Keys, get};
 use crate::{commands, file, log_levels};
@@ -65,6 +65,7 @@ pub fn variables(
                     "{variable} is ignored, because another variable sets {key}"
                 ));
             }
+            Some(key) if is_inert(&key) => unused.push(variable),
             Some(_) => {}
             None if HANDLED.contains(&name) || is_command || consumed.contains(variable) => {}
             None if image == Image::Bitnami && is_broker_key(name) => {
@@ -84,6 +85,12 @@ pub fn variables(
         ));
     }
     warnings
+}
+
+/// Whether the server accepts the key without using it, as it does for the sizes of Java's thread pools.
+fn is_inert(key: &str) -> bool {
+    let known = milena_config::keys(Scope::Broker).get(key);
+    known.is_some_and(|key| matches!(key.support, Support::Inert))
 }
 
 fn is_broker_key(name: &str) -> bool {
@@ -176,8 +183,10 @@ mod tests {
             "these variables have no effect: KAFKA_TLS_TYPE, KAFKA_X",
         ];
         assert_eq!(warnings(Image::Bitnami, text), expected);
-        let text = "KAFKA_HEAP_OPTS=-Xmx1g KAFKA_LOG_RETENTION_MS=-1 KAFKA_NODE_ID_COMMAND=a KAFKA_X_COMMAND=b";
-        let expected = ["these variables have no effect: KAFKA_HEAP_OPTS, KAFKA_X_COMMAND"];
+        let text = "KAFKA_HEAP_OPTS=-Xmx1g KAFKA_LOG_RETENTION_MS=-1 KAFKA_NODE_ID_COMMAND=a KAFKA_X_COMMAND=b KAFKA_NUM_IO_THREADS=4";
+        let expected = [
+            "these variables have no effect: KAFKA_HEAP_OPTS, KAFKA_NUM_IO_THREADS, KAFKA_X_COMMAND",
+        ];
         assert_eq!(warnings(Image::Apache, text), expected);
     }
 }

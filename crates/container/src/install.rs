@@ -1,4 +1,5 @@
-//! `milena install-tools`: links this binary under the names of Kafka's tools, and lays out the image and the Debian package.
+//! `milena install-tools`: links this binary under the names of Kafka's tools, and lays out the image and the Debian
+//! package.
 
 use std::ffi::OsString;
 use std::fs::{self, Permissions};

@@ -1,4 +1,5 @@
-//! Adds the Java options to `KAFKA_OPTS` that the other images set by themselves: the JAAS file and the ZooKeeper login.
+//! Adds the Java options to `KAFKA_OPTS` that the other images set by themselves: the JAAS file and the ZooKeeper
+//! login.
 
 use std::fs;
 use std::io::Write;
@@ -34,15 +35,15 @@ pub fn set_options(
     if is("ZOOKEEPER_SASL_ENABLED", "false") && !is("KAFKA_ZOOKEEPER_SET_ACL", "true") {
         add(environment, "-Dzookeeper.sasl.client=false");
     }
+    if image != Image::Bitnami {
+        return Ok(());
+    }
     let named =
         SystemProperties::of_options(get(environment, OPTIONS).unwrap_or_default()).login_config;
     // bitnami's image copies or generates this file, so compose files name it without mounting it.
     let is_generated = |path: &Path| {
         path.starts_with("/opt/bitnami") && path.ends_with(BITNAMI_NAME) && !path.exists()
     };
-    if image != Image::Bitnami {
-        return Ok(());
-    }
     let mut mounted = bitnami::DIRS
         .iter()
         .map(|dir| Path::new(dir).join(BITNAMI_NAME));

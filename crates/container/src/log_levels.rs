@@ -1,4 +1,5 @@
-//! Translates the images' log4j variables into directives of `MILENA_LOG`. Of Kafka's loggers, only the audit log exists.
+//! Translates the images' log4j variables into directives of `MILENA_LOG`. Of Kafka's loggers, only the audit log
+//! exists.
 
 use crate::variables::Environment;
 

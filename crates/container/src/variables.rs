@@ -213,8 +213,8 @@ pub fn dotted(name: &str) -> String {
         .replace('\u{0}', "_")
 }
 
-/// Returns the text of a properties file. Line breaks in a value are escaped, unless a backslash precedes them: then the
-/// lines are joined.
+/// Returns the text of a properties file. Line breaks in a value are escaped, unless a backslash precedes them: then
+/// the lines are joined.
 pub fn properties_text(keys: &BTreeMap<String, String>) -> String {
     let mut text = String::new();
     for (key, value) in keys {

@@ -130,9 +130,10 @@ const CASES: &[(&str, &str, &[&str], &str)] = &[
         "cub kafka-ready -b localhost:9092 1 15; test -f /var/lib/kafka/meta.properties",
     ),
     (
-        "a file with listeners and a ZooKeeper is wurstmeister's",
-        "rm -r ../root.zookeeper",
+        "a file with listeners and a ZooKeeper is wurstmeister's, and an empty JAAS section is no login",
+        "rm -r ../root.zookeeper; echo 'Client {};' > tmp/jaas.conf",
         &[
+            "KAFKA_OPTS=-Djava.security.auth.login.config=/tmp/jaas.conf",
             "KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181",
             "KAFKA_LISTENERS=PLAINTEXT://:9092",
             "CUSTOM_INIT_SCRIPT=echo num.partitions=7 >> /opt/kafka/config/server.properties",
