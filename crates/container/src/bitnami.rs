@@ -8,7 +8,7 @@ use milena_config::zookeeper::ADD_SCRAM;
 
 use crate::jaas::option;
 use crate::listeners::{self, Listener, list};
-use crate::secrets::{read, set};
+use crate::secrets::{read, set, set_from_file};
 use crate::variables::{Environment, Keys, get};
 
 /// The directories in which users mount configuration files.
@@ -104,8 +104,8 @@ impl<'a> Bitnami<'a> {
             return Ok(());
         };
         if is_pem && !keys.contains_key("ssl.keystore.location") {
-            set(keys, "ssl.keystore.certificate.chain", &read(&own)?);
-            set(keys, "ssl.keystore.key", &read(&own.with_extension("key"))?);
+            set_from_file(keys, "ssl.keystore.certificate.chain", &own);
+            set_from_file(keys, "ssl.keystore.key", &own.with_extension("key"));
         } else {
             set(keys, "ssl.keystore.location", &own.to_string_lossy());
         }
@@ -335,7 +335,7 @@ mod tests {
         };
         let mut keys = pairs("listeners=SASL_SSL://:1 zookeeper.connect=z");
         bitnami.complete(&mut keys).unwrap();
-        assert_eq!(keys["ssl.keystore.key"], "kafka.keystore.key");
+        assert!(keys["ssl.keystore.key"].ends_with("/certs:kafka.keystore.key}"));
         assert_eq!(keys["ssl.client.auth"], "none");
         assert!(keys["listener.name.sasl_ssl.plain.sasl.jaas.config"].ends_with(r#" user_a="1";"#));
         assert!(keys["zookeeper.ssl.truststore.location"].ends_with("zookeeper.truststore.jks"));

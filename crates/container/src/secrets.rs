@@ -19,6 +19,26 @@ pub fn set(keys: &mut Keys, key: impl Into<String>, value: &str) {
     keys.entry(key.into()).or_insert_with(|| literal(value));
 }
 
+/// Refers to a file through a config provider instead of copying its text, so that the node reloads it when it changes.
+pub fn set_from_file(keys: &mut Keys, key: &str, file: &Path) {
+    const PROVIDER: &str = "certfiles";
+    let class_key = format!("config.providers.{PROVIDER}.class");
+    if !keys.contains_key(&class_key) {
+        set(
+            keys,
+            class_key,
+            "org.apache.kafka.common.config.provider.DirectoryConfigProvider",
+        );
+        let providers = keys.entry("config.providers".into());
+        providers
+            .and_modify(|names| *names += &format!(",{PROVIDER}"))
+            .or_insert_with(|| PROVIDER.into());
+    }
+    let dir = file.parent().unwrap_or(file).display();
+    let name = file.file_name().unwrap_or_default().display();
+    set(keys, key, &format!("${{{PROVIDER}:{dir}:{name}}}"));
+}
+
 /// Replaces the keys that end in `.filename` and `.credentials` with Kafka's keys. Returns the warnings.
 pub fn resolve(keys: &mut Keys, dir: &Path) -> Result<Vec<String>, String> {
     let has_tls = listeners::all(keys).iter().any(Listener::has_tls);
@@ -47,6 +67,15 @@ pub fn resolve(keys: &mut Keys, dir: &Path) -> Result<Vec<String>, String> {
 mod tests {
     use super::*;
     use crate::variables::pairs;
+
+    #[test]
+    fn pem_files_are_referenced_through_a_config_provider() {
+        let mut keys = pairs("config.providers=env");
+        set_from_file(&mut keys, "a", Path::new("/certs/a.pem"));
+        set_from_file(&mut keys, "b", Path::new("/certs/a.key"));
+        assert_eq!(keys["config.providers"], "env,certfiles");
+        assert_eq!(keys["b"], "${certfiles:/certs:a.key}");
+    }
 
     #[test]
     fn secret_files_provide_stores_and_passwords() {

@@ -1,4 +1,4 @@
-//! Timers of groups and members, what groups want done outside, and the turn in which they say so.
+//! Timers of groups and members, the tasks that groups emit, and the turn that collects them.
 
 use std::time::Duration;
 
@@ -7,63 +7,63 @@ use milena_protocol::Str;
 
 pub(crate) type Turn<'a> = milena_coordinator::Turn<'a, Timer, StateTask>;
 
-/// What a share group wants of the share coordinator, for each of some partitions. The owner answers with
-/// [`crate::StatesTold`].
+/// A share group's request to the share coordinator, with one operation per partition. The owner responds with
+/// [`crate::StateTaskResults`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateTask {
     /// The partition of `__consumer_offsets` that the group is in.
     pub shard: i32,
-    pub asked: AskedStates,
+    pub asked: StateTaskId,
     pub group: Str,
-    pub partitions: Vec<(TopicIdPartition, StateWish)>,
+    pub partitions: Vec<(TopicIdPartition, StateOperation)>,
 }
 
-/// Names a [`StateTask`] in its answer.
+/// Identifies a [`StateTask`] in its results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct AskedStates {
+pub struct StateTaskId {
     pub epoch: Epoch,
     pub number: u64,
 }
 
-/// What is wanted of one partition.
+/// The operation on one partition's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StateWish {
+pub enum StateOperation {
     /// It begins at `start_offset`; −1 leaves that to the partition's leader.
     Initialize {
         state_epoch: i32,
         start_offset: i64,
     },
     Delete,
-    /// How far the group is, and how much there is to come.
+    /// Reads the group's start offset and lag.
     Look,
 }
 
 /// Names of timers: a group, and a member where it is one's.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// A member's session, or the time that a member that was told its id has to join.
+    /// A member's session timeout, or a pending member's deadline to join.
     Session(Str, Str),
-    /// The end of the time to join.
+    /// The JoinGroup deadline.
     Join(Str),
-    /// The end of the time to ask for the assignment.
+    /// The SyncGroup deadline.
     Sync(Str),
-    /// The time of a consumer group's member to give back what it is not to have.
+    /// A consumer group member's deadline to revoke partitions.
     Rebalance(Str, Str),
-    /// The time of a classic member of a consumer group to join again.
+    /// The deadline for a classic member of a consumer group to rejoin.
     ClassicJoin(Str, Str),
-    /// The time of a classic member of a consumer group to ask for its assignment.
+    /// The deadline for a classic member of a consumer group to send SyncGroup.
     ClassicSync(Str, Str),
-    /// The next look at what has expired.
+    /// The next check for expired offsets.
     Expire,
 }
 
-/// Whether a group may have a new target now: not before its assignment interval has passed since the last. `last`: in milliseconds
-/// since 1970; 0 means that the next is not to wait.
+/// Whether the assignment interval has passed since the last target. `last` is in milliseconds since 1970; 0 allows the
+/// next target immediately.
 pub(crate) fn may_assign(last: i64, interval_ms: i32, now: Now) -> bool {
     last == 0 || now.ms_after(last) >= i64::from(interval_ms)
 }
 
-/// A moment in the future; a negative span is none.
+/// A future instant. A negative delay is treated as zero.
 pub(crate) fn after_ms(now: Now, span_ms: i32) -> Instant {
     now.mono + Duration::from_millis(u64::try_from(span_ms).unwrap_or(0))
 }

@@ -43,6 +43,9 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
     };
     let log = Log::begin();
     warn_of_jmx();
+    for ignored in settings::system_properties().ignored {
+        warn!("{ignored}");
+    }
     match run(wanted, log) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
@@ -113,6 +116,7 @@ fn run(wanted: ServerArguments, log: Log) -> Result<(), String> {
             .set_override(text)
             .map_err(|error| error.to_string())?;
     }
+    let unresolved = properties.clone();
     settings::resolve(&mut properties)?;
     if let Some(path) = settings::system_properties().login_config {
         read_logins(&path)?.complete(&mut properties);
@@ -127,7 +131,7 @@ fn run(wanted: ServerArguments, log: Log) -> Result<(), String> {
             settings::look_beside(path, &mut start);
         }
         let (config, standing) = milena_node::zookeeper::enter(start)?;
-        return serve(config, Some(standing), log);
+        return serve(config, unresolved, Some(standing), log);
     }
     let (config, warnings) =
         NodeConfig::from_properties(&properties).map_err(|error| error.to_string())?;
@@ -137,10 +141,15 @@ fn run(wanted: ServerArguments, log: Log) -> Result<(), String> {
     if wanted.file.is_none() {
         format_if_new(&config)?;
     }
-    serve(config, None, log)
+    serve(config, unresolved, None, log)
 }
 
-fn serve(config: NodeConfig, standing: Option<Standing>, log: Log) -> Result<(), String> {
+fn serve(
+    config: NodeConfig,
+    unresolved: Properties,
+    standing: Option<Standing>,
+    log: Log,
+) -> Result<(), String> {
     let config = config.with_system_properties(settings::system_properties());
     let data = config.log_dirs()[0].display().to_string();
     let announce = log.announcer();
@@ -156,7 +165,7 @@ fn serve(config: NodeConfig, standing: Option<Standing>, log: Log) -> Result<(),
         // The other end lives until the node has stopped.
         let _ = keep.send(console);
     };
-    let served = milena_node::run_with(config, standing, ready, None, log.loggers);
+    let served = milena_node::run_with(config, unresolved, standing, ready, None, log.loggers);
     drop(kept);
     served.map_err(|error| error.to_string())
 }
@@ -177,7 +186,7 @@ fn start_console(config: &NodeConfig, ready: &Ready) -> Option<Console> {
 /// The JAAS file, where users and the node's own login may stand.
 fn read_logins(path: &Path) -> Result<JaasFile, String> {
     let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
-    let file = text.and_then(|text| JaasFile::parse(&text));
+    let file = text.and_then(|text| JaasFile::parse(&text).map_err(|error| error.to_string()));
     file.map_err(|why| format!("java.security.auth.login.config={}: {why}", path.display()))
 }
 

@@ -8,7 +8,9 @@ use crate::floors;
 /// Rows from the ground up; a crate stands in one of them.
 pub const ROWS: &[&[&str]] = &[
     &["base", "schema"],
-    &["protocol", "records", "disk", "config", "metrics", "quota"],
+    &[
+        "protocol", "records", "disk", "config", "metrics", "quota", "schemas",
+    ],
     &[
         "log",
         "raft",
@@ -18,11 +20,12 @@ pub const ROWS: &[&[&str]] = &[
         "tls",
         "zookeeper",
     ],
-    &["auth", "replica", "controller", "coordinator"],
+    &["auth", "replica", "balancer", "controller", "coordinator"],
     &["group", "share", "storage", "txn"],
     &["broker"],
     &["errands", "kerberos", "web"],
     &["node", "sim", "client"],
+    &["admin", "registry"],
     &["tools", "console"],
     &["container"],
     &["milena"],

@@ -25,7 +25,7 @@ pub(super) fn handle(
     let mut asked = Vec::new();
     let topics = request.topics.iter().enumerate().map(|(place, topic)| {
         let id = right
-            .and_then(|()| caller.need(Operation::Describe, Resource::Topic(&topic.name)))
+            .and_then(|()| caller.need_describe(&topic.name))
             .and_then(|()| {
                 let id = broker.view.topic_id(&topic.name);
                 id.ok_or(ErrorCode::UnknownTopicOrPartition)
@@ -95,8 +95,8 @@ impl Gather {
 
 fn records(dated: &Dated) -> ShareRecords {
     ShareRecords {
-        records: dated.pile.records,
-        first_offset: dated.pile.first.unwrap_or(-1),
+        records: dated.tally.records,
+        first_offset: dated.tally.first.unwrap_or(-1),
         first_timestamp: dated.first_made.map_or(-1, |made| made.0),
     }
 }

@@ -2,6 +2,7 @@
 
 mod access;
 mod browser;
+mod live;
 mod node;
 
 use std::collections::BTreeMap;

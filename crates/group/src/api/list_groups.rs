@@ -1,6 +1,8 @@
-//! ListGroups: all groups that this node coordinates. v4: by states. v5: by types.
+//! ListGroups: lists all groups that this node coordinates. v4: state filter. v5: type filter.
 //!
-//! A shard only names its groups. They are chosen, sorted and written aside, so that heartbeats do not wait for that.
+//! A shard only lists its groups. Filtering, sorting and encoding run off the mailbox to avoid delaying heartbeats.
+
+use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};
@@ -20,15 +22,19 @@ impl Request<GroupShard> for ListGroupsRequest {
     }
 }
 
-/// One shard that cannot answer makes the whole list an error: half a list would be taken for all of it.
+/// If one shard fails, the whole request fails, because a partial list would be mistaken for a complete one.
 fn answer(
     request: &ListGroupsRequest,
     parts: Vec<Result<Vec<ListedGroup>, ErrorCode>>,
 ) -> ListGroupsResponse {
     let mut response = ListGroupsResponse::default();
+    let (states, types) = (
+        filter(&request.states_filter),
+        filter(&request.types_filter),
+    );
     for part in parts {
         match part {
-            Ok(groups) => response.groups.extend(chosen(request, groups)),
+            Ok(groups) => response.groups.extend(chosen(groups, &states, &types)),
             Err(error) => response.error_code = error.code(),
         }
     }
@@ -38,16 +44,24 @@ fn answer(
     response
 }
 
-/// One shard's groups of the states and types that were asked for, in Kafka's order. Upper and lower case are the same; no filter
-/// means all.
-fn chosen(request: &ListGroupsRequest, mut groups: Vec<ListedGroup>) -> Vec<ListedGroup> {
-    let wanted = |filter: &[Str], value: &str| {
-        filter.is_empty() || filter.iter().any(|f| f.trim().eq_ignore_ascii_case(value))
+fn filter(names: &[Str]) -> BTreeSet<String> {
+    names
+        .iter()
+        .map(|name| name.trim().to_ascii_lowercase())
+        .collect()
+}
+
+/// Filters one shard's groups by state and type, in Kafka's order. Filters are case-insensitive; an empty filter
+/// matches all groups.
+fn chosen(
+    mut groups: Vec<ListedGroup>,
+    states: &BTreeSet<String>,
+    types: &BTreeSet<String>,
+) -> Vec<ListedGroup> {
+    let wanted = |filter: &BTreeSet<String>, value: &str| {
+        filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
     };
-    groups.retain(|group| {
-        wanted(&request.states_filter, &group.group_state)
-            && wanted(&request.types_filter, &group.group_type)
-    });
+    groups.retain(|group| wanted(states, &group.group_state) && wanted(types, &group.group_type));
     groups.sort_by_cached_key(|group| java::place(&group.group_id));
     groups
 }

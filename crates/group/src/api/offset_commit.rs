@@ -1,5 +1,5 @@
-//! OffsetCommit: topics that do not exist are refused before the group is asked. v7: group instance id. v9: GROUP_ID_NOT_FOUND
-//! for an unknown group. v10: topics by id.
+//! OffsetCommit. Unknown topics are rejected before the request reaches the group. v7: group instance id. v9:
+//! GROUP_ID_NOT_FOUND for an unknown group. v10: topic ids.
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Producer, Question, Request, RequestContext, Ticket};
@@ -12,6 +12,7 @@ use milena_protocol::offset_commit_response::{
 use milena_protocol::{OffsetCommitRequest, OffsetCommitResponse, Refuse};
 
 use crate::GroupCoordinator;
+use crate::api::merging::merge_topics;
 use crate::kind::Committing;
 use crate::offsets::commit::commit;
 use crate::shard::{Group, GroupShard, Write};
@@ -57,7 +58,7 @@ impl Request<GroupShard> for OffsetCommitRequest {
 pub(crate) struct Commit {
     pub(crate) request: OffsetCommitRequest,
     pub(crate) version: i16,
-    /// The producer whose transaction the offsets are part of: they wait for its end.
+    /// The producer, if the commit is transactional. The offsets stay pending until its transaction ends.
     pub(crate) producer: Option<Producer>,
 }
 
@@ -95,8 +96,7 @@ impl Question<GroupShard> for Commit {
 }
 
 impl Commit {
-    /// Whether the group takes offsets from this member. A good commit counts as a heartbeat, unless it comes from a
-    /// producer.
+    /// Checks that this member may commit. A valid commit acts as a heartbeat, unless it comes from a producer.
     fn admit(
         &self,
         commit: &Committing<'_>,
@@ -123,7 +123,7 @@ impl Commit {
     }
 }
 
-/// Leaves in the request what exists, with name and id, and returns the answer for the rest.
+/// Keeps the existing partitions in the request, with topic name and id filled in, and returns errors for the rest.
 pub(crate) fn split(
     request: &mut OffsetCommitRequest,
     version: i16,
@@ -182,27 +182,21 @@ fn refuse(
     });
 }
 
-/// What was refused first, then what the group answered; a topic that is in both stands once.
+/// Appends the group's results to the rejected partitions. A topic that is in both appears once.
 pub(crate) fn merge(
-    mut refused: Vec<OffsetCommitResponseTopic>,
+    refused: Vec<OffsetCommitResponseTopic>,
     answer: OffsetCommitResponse,
 ) -> OffsetCommitResponse {
     if refused.is_empty() {
         return answer;
     }
-    for topic in answer.topics {
-        let same = |t: &&mut OffsetCommitResponseTopic| {
-            t.name == topic.name && t.topic_id == topic.topic_id
-        };
-        match refused.iter_mut().find(same) {
-            Some(there) => there.partitions.extend(topic.partitions),
-            None => refused.push(topic),
-        }
-    }
-    OffsetCommitResponse {
-        topics: refused,
-        ..answer
-    }
+    let topics = merge_topics(
+        refused,
+        answer.topics,
+        |topic| (topic.name.clone(), topic.topic_id),
+        |first, other| first.partitions.extend(other.partitions),
+    );
+    OffsetCommitResponse { topics, ..answer }
 }
 
 fn partition_errors(

@@ -1,4 +1,4 @@
-//! OffsetDelete (KIP-496): partitions that do not exist are refused before the group is asked.
+//! OffsetDelete (KIP-496). Unknown partitions are rejected before the request reaches the group.
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Question, Request, RequestContext, Ticket};
@@ -9,6 +9,7 @@ use milena_protocol::offset_delete_response::{
 use milena_protocol::{OffsetDeleteRequest, OffsetDeleteResponse, Refuse};
 
 use crate::GroupCoordinator;
+use crate::api::merging::merge_topics;
 use crate::shard::{GroupShard, Write};
 use crate::topics::Topics;
 use crate::turn::Turn;
@@ -59,7 +60,7 @@ impl Question<GroupShard> for OffsetDeleteRequest {
     }
 }
 
-/// Leaves in the request what exists, and returns the answer for the rest.
+/// Keeps the existing partitions in the request and returns errors for the rest.
 fn split(request: &mut OffsetDeleteRequest, topics: &dyn Topics) -> Vec<OffsetDeleteResponseTopic> {
     let mut refused = Vec::new();
     request.topics.retain_mut(|topic| {
@@ -85,22 +86,19 @@ fn split(request: &mut OffsetDeleteRequest, topics: &dyn Topics) -> Vec<OffsetDe
     refused
 }
 
-/// What was refused first, then what the group answered.
+/// Appends the group's results to the rejected partitions.
 fn merge(
-    mut refused: Vec<OffsetDeleteResponseTopic>,
+    refused: Vec<OffsetDeleteResponseTopic>,
     answer: OffsetDeleteResponse,
 ) -> OffsetDeleteResponse {
     if refused.is_empty() {
         return answer;
     }
-    for topic in answer.topics {
-        match refused.iter_mut().find(|there| there.name == topic.name) {
-            Some(there) => there.partitions.extend(topic.partitions),
-            None => refused.push(topic),
-        }
-    }
-    OffsetDeleteResponse {
-        topics: refused,
-        ..answer
-    }
+    let topics = merge_topics(
+        refused,
+        answer.topics,
+        |topic| topic.name.clone(),
+        |first, other| first.partitions.extend(other.partitions),
+    );
+    OffsetDeleteResponse { topics, ..answer }
 }

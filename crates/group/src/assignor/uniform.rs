@@ -1,5 +1,5 @@
-//! `uniform` where all members subscribe to the same topics: everybody keeps what it has up to its share, and what is
-//! left over goes to those with less. Source: `UniformHomogeneousAssignmentBuilder`.
+//! The `uniform` assignor for homogeneous subscriptions. Each member keeps its partitions up to its quota, and the rest
+//! go to members below their quota. Source: `UniformHomogeneousAssignmentBuilder`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ struct Builder<'a> {
     topics: BTreeSet<Uuid>,
     /// Partitions in no member's target, or taken from a member that has too many; in the order in which they are given away.
     free: Vec<(Uuid, i32)>,
-    /// Members below their share, with what they lack.
+    /// The members below their quota, with the number of partitions that they lack.
     unfilled: Vec<(usize, usize)>,
     targets: Vec<Arc<Partitions>>,
     share: usize,
-    /// Members that are to have one more than the share.
+    /// The number of members that get one partition above the quota.
     extra: usize,
 }
 
@@ -66,7 +66,7 @@ impl<'a> Builder<'a> {
             let mut has_extra = self.extra > 0;
             quota += usize::from(has_extra);
             let target = self.keep(index, &mut quota);
-            // Those to come need not all get one more: leave it to one that has it already.
+            // Not all remaining members need an extra partition, so leave it to one that already has it.
             if quota > 0 && has_extra && order.len() - turn > self.extra {
                 quota -= 1;
                 has_extra = false;
@@ -79,7 +79,7 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// What a member keeps of its old target, as far as the quota goes; the rest is free.
+    /// Keeps the member's old target up to the quota and frees the rest.
     fn keep(&mut self, index: usize, quota: &mut usize) -> Arc<Partitions> {
         let old = &self.group.members[index].target;
         let topics: Vec<Uuid> = old.keys().copied().collect();

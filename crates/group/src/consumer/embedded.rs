@@ -16,27 +16,27 @@ use milena_protocol::{
 use crate::consumer::assignment::{Owned, Partitions};
 use crate::topics::Topics;
 
-/// The newest version; what is newer only appends.
+/// The latest known version. Later versions only append fields.
 const VERSION_MAX: i16 = 3;
 
-/// Why bytes that a member brought are of no use.
+/// The reason why a member's metadata cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unusable {
     Malformed,
-    /// What the assignor of the members keeps in the assignment would be lost.
+    /// The user data of the client-side assignor would be lost.
     CustomAssignor,
 }
 
-/// What a member subscribes to, and what it has.
+/// A member's subscription and owned partitions.
 pub(crate) struct Subscription {
     pub(crate) topics: BTreeSet<Str>,
-    /// Of topics that exist.
+    /// Only partitions of existing topics.
     pub(crate) owned: Vec<TopicPartitions>,
     pub(crate) rack_id: Option<Str>,
 }
 
 impl Subscription {
-    /// Copies what it keeps.
+    /// Copies the retained data out of the input.
     pub(crate) fn read(metadata: &Bytes, topics: &dyn Topics) -> Result<Subscription, Unusable> {
         let read: ConsumerProtocolSubscription = read(metadata)?;
         let owned = read.owned_partitions.into_iter().filter_map(|owned| {
@@ -77,7 +77,7 @@ pub(crate) fn read_assignment(
     Ok(partitions)
 }
 
-/// An assignment in the version of the subscription that it answers. Topics that are gone are left out.
+/// Encodes an assignment in the version of the member's subscription. Deleted topics are omitted.
 pub(crate) fn write_assignment(
     partitions: impl Iterator<Item = (Uuid, Vec<i32>)>,
     subscription: &Bytes,
@@ -97,13 +97,13 @@ pub(crate) fn write_assignment(
     encode_versioned(&assignment, version).map_err(|_| Unusable::Malformed)
 }
 
-/// What a member has, for [`write_assignment`].
+/// A member's owned partitions, for [`write_assignment`].
 pub(crate) fn of_owned(owned: &Owned) -> impl Iterator<Item = (Uuid, Vec<i32>)> + '_ {
     let topics = owned.iter();
     topics.map(|(id, partitions)| (*id, partitions.keys().copied().collect()))
 }
 
-/// What a member is to have, for [`write_assignment`].
+/// A member's target, for [`write_assignment`].
 pub(crate) fn of_target(target: &Partitions) -> impl Iterator<Item = (Uuid, Vec<i32>)> + '_ {
     let topics = target.iter();
     topics.map(|(id, partitions)| (*id, partitions.iter().copied().collect()))

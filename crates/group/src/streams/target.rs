@@ -1,4 +1,4 @@
-//! A new target assignment: what the assignor says, as records of what changes.
+//! Computes a new target assignment and writes records for the changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,13 +12,13 @@ use crate::streams::configure::Configured;
 use crate::streams::group::StreamsGroup;
 use crate::streams::member::StreamsMember;
 
-/// What the assignment is for.
+/// The inputs of the assignment.
 pub(crate) struct Targeting<'a> {
     pub(crate) group: &'a StreamsGroup,
     pub(crate) configured: &'a Configured,
     pub(crate) epoch: i32,
     pub(crate) standbys: usize,
-    /// How far each member's state is, by member.
+    /// The task offsets of each member.
     pub(crate) offsets: &'a BTreeMap<Str, BTreeMap<Task, i64>>,
     pub(crate) now: Now,
 }
@@ -68,7 +68,7 @@ impl Targeting<'_> {
         own
     }
 
-    /// While a topic is missing nobody has anything to do.
+    /// No tasks are assigned while a topic is missing.
     fn targets(&self, members: &BTreeMap<&Str, &StreamsMember>) -> Vec<TargetTasks> {
         if self.configured.trouble.is_some() {
             return vec![TargetTasks::default(); members.len()];

@@ -1,5 +1,5 @@
-//! A consumer group of 1,000 members and 10,000 partitions: what settling takes, and what the loss of one member does.
-//! Counts, not times: a rebalance writes about those alone whom it moves.
+//! A consumer group of 1,000 members and 10,000 partitions: the cost of converging, and the effect of losing one
+//! member. It checks counts, not times: a rebalance writes records only for the affected members.
 
 use std::collections::BTreeMap;
 
@@ -68,7 +68,7 @@ impl Large {
         }
     }
 
-    /// Everybody beats until everybody has its share; how many beats and records that took.
+    /// Sends heartbeats until every member has its assignment. Returns the number of heartbeats and records.
     fn settle(&mut self, partitions: usize) -> (usize, usize) {
         let before = (self.beats, self.records);
         for _ in 0..5 {
@@ -89,7 +89,7 @@ impl Large {
 }
 
 #[test]
-fn a_large_group_moves_those_alone_who_have_to() {
+fn a_large_group_moves_only_the_affected_members() {
     let config = GroupConfig::default();
     let mut large = Large {
         world: World::new(config, 1, 1),

@@ -9,14 +9,13 @@ use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Offset, Prng, Timest
 use milena_protocol::{AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest};
 use milena_protocol::{add_raft_voter_request, describe_quorum_request};
 use milena_raft::{
-    BOOTSTRAP_SNAPSHOT, Effect, Endpoint, Event, METADATA_TOPIC, QuorumState, Raft, RaftConfig,
-    RaftRequest, RaftResponse, ReplicaKey, SnapshotBuilder, SnapshotId, Unanswered, Voter,
-    VoterSet,
+    BOOTSTRAP_SNAPSHOT, Effect, Event, METADATA_TOPIC, QuorumState, Raft, RaftConfig, RaftRequest,
+    RaftResponse, ReplicaKey, SnapshotBuilder, SnapshotId, Unanswered, Voter, VoterSet,
 };
 use milena_testkit::Command;
 
 use crate::memory_log::{Disk, MemoryLog};
-use crate::words::{request_text, supports_reconfiguration};
+use crate::words::{endpoint, request_text, supports_reconfiguration};
 
 const LATENCY: Duration = Duration::from_millis(1);
 const STEPS_MAX: usize = 200_000;
@@ -59,6 +58,8 @@ pub struct World {
     moved: BTreeSet<i32>,
     /// Whether a connection to a dead node is refused, and not just unanswered.
     refuses: bool,
+    /// `controller.quorum.auto.join.voters.odd`.
+    keeps_odd: bool,
     /// Nodes that get a refused connection where others get no answer.
     refused: BTreeSet<i32>,
     /// How long a leader collects records, for nodes that start from now on.
@@ -73,14 +74,6 @@ pub struct World {
     /// The longest committed log that any replica had. Committed batches never change.
     committed: Vec<Bytes>,
     leaders: BTreeMap<Epoch, i32>,
-}
-
-fn endpoint(id: i32) -> Endpoint {
-    Endpoint {
-        name: "CONTROLLER".into(),
-        host: format!("n{id}"),
-        port: 9093,
-    }
 }
 
 fn directory(id: i32) -> Uuid {
@@ -103,6 +96,7 @@ impl World {
             held: BTreeSet::new(),
             moved: BTreeSet::new(),
             refuses: false,
+            keeps_odd: false,
             refused: BTreeSet::new(),
             linger: Duration::ZERO,
             disks: BTreeMap::new(),
@@ -143,6 +137,7 @@ impl World {
             "clean" => self.clean(command.word(0)),
             "resign" => self.resign(command.word(0)),
             "dynamic" => self.become_dynamic(command.word(0)),
+            "keep-odd" => self.keeps_odd = true,
             "refuse" => self.refuses = true,
             "refuse-to" => {
                 self.refused.insert(command.word(0));
@@ -248,6 +243,7 @@ impl World {
         }
         config.auto_join = auto_join;
         config.auto_join_voters_max = 3;
+        config.auto_join_voters_odd = self.keeps_odd;
         config.append_linger = self.linger;
         if !self.dynamic {
             config.static_voters = self.voters.clone();

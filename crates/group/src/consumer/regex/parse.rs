@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::iter::Peekable;
 use std::str::Chars;
 
-/// Counted repetition, at most.
+/// The maximum repetition count.
 const REPEAT_MAX: u32 = 1_000;
-/// Groups within groups, at most.
+/// The maximum nesting depth of groups.
 const DEPTH_MAX: usize = 100;
 
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ impl Parser<'_> {
         self.rest.next_if_eq(&wanted).is_some()
     }
 
-    /// Takes a text if it is next, whole.
+    /// Consumes the text if it comes next.
     fn eat_all(&mut self, wanted: &str) -> bool {
         let mut ahead = self.rest.clone();
         let there = wanted.chars().all(|c| ahead.next() == Some(c));
@@ -110,7 +110,7 @@ impl Parser<'_> {
         Ok(Node::Sequence(nodes))
     }
 
-    /// A repetition operator, if one is next. What is no count in braces is text.
+    /// Parses a repetition operator, if one is next. Braces that hold no count are literal text.
     fn repetition(&mut self) -> Result<Option<(u32, Option<u32>)>, String> {
         let simple = match self.rest.peek() {
             Some('*') => (0, None),
@@ -149,7 +149,7 @@ impl Parser<'_> {
         Ok(Some((min, max)))
     }
 
-    /// One thing that can be repeated, or none: flags are nothing.
+    /// Parses one repeatable atom. A flags group yields none.
     fn one(&mut self, nodes: &mut Vec<Node>) -> Result<(), String> {
         let Some(c) = self.rest.next() else {
             return Ok(());
@@ -183,7 +183,7 @@ impl Parser<'_> {
             if self.eat_all("P<") || self.eat('<') {
                 self.name()?;
             } else if self.flags()? {
-                // They hold until the group around them ends.
+                // Flags apply until the enclosing group ends.
                 return Ok(());
             }
         }
@@ -223,7 +223,7 @@ impl Parser<'_> {
             match self.rest.next() {
                 Some('i') => self.fold = on,
                 Some('s') => self.newline = on,
-                // Names have one line, and nobody asks which part was matched by what.
+                // Names have a single line, and captures are not used.
                 Some('m' | 'U') => {}
                 Some('-') if on => {
                     (on, any) = (false, false);
@@ -271,7 +271,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// `\d` and such; `\p{…}`. The backslash is gone.
+    /// Parses `\d` and similar classes, and `\p{…}`. The backslash has been consumed.
     fn class_escape(&mut self) -> Result<Option<u128>, String> {
         let Some(&c) = self.rest.peek() else {
             return Ok(None);
@@ -308,7 +308,7 @@ impl Parser<'_> {
         Ok(Some(if negated { !mask } else { mask }))
     }
 
-    /// A character by its escape. The backslash is gone.
+    /// Parses an escaped character. The backslash has been consumed.
     fn char_escape(&mut self) -> Result<char, String> {
         let invalid = || "invalid escape sequence".to_string();
         let c = self
@@ -355,11 +355,11 @@ impl Parser<'_> {
             }
             digits += 1;
         }
-        // What is no character by itself cannot match either.
+        // An invalid code point cannot match.
         Some(char::from_u32(code).unwrap_or('\u{fffd}')).filter(|_| code <= 0x0010_ffff)
     }
 
-    /// A class in brackets; the first is gone.
+    /// Parses a bracketed class. The opening bracket has been consumed.
     fn class(&mut self) -> Result<u128, String> {
         let negated = self.eat('^');
         let mut mask = 0;
@@ -445,7 +445,7 @@ impl Parser<'_> {
     }
 }
 
-/// Digits, without a sign and without a zero before others.
+/// Parses digits without a sign or leading zeros.
 fn number(chars: &mut Peekable<Chars<'_>>) -> Option<u32> {
     let first = chars.next_if(char::is_ascii_digit)?;
     let mut number = first.to_digit(10)?;
@@ -521,7 +521,7 @@ fn posix_mask(name: &str) -> Option<u128> {
     })
 }
 
-/// What of a general category or script is in ASCII.
+/// The ASCII part of a general category or script.
 fn unicode(name: &str) -> Option<u128> {
     let of = |text: &str| text.chars().map(bit).fold(0, |a, b| a | b);
     Some(match name {

@@ -1,0 +1,101 @@
+//! Replication throttles (KIP-73): their keys, and the replicas that a set of moves must throttle.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::TopicPartition;
+use crate::reassignments::{Assignment, Reassignments};
+
+/// Broker keys, in bytes per second.
+pub const LEADER_RATE: &str = "leader.replication.throttled.rate";
+pub const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
+pub const DIR_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+/// Topic keys: lists of `partition:broker`, or `*`.
+pub const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
+pub const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Move {
+    pub sources: BTreeSet<i32>,
+    pub destinations: BTreeSet<i32>,
+}
+
+pub type Moves = BTreeMap<TopicPartition, Move>;
+
+/// The ongoing moves, and those that a plan adds.
+pub fn moves(ongoing: &Reassignments, proposed: &Assignment, current: &Assignment) -> Moves {
+    let mut moves = Moves::new();
+    for (tp, ongoing) in ongoing {
+        let destinations: BTreeSet<i32> = ongoing.adding.iter().copied().collect();
+        let replicas = ongoing.replicas.iter().copied();
+        let sources = replicas.filter(|r| !destinations.contains(r)).collect();
+        moves.insert(
+            tp.clone(),
+            Move {
+                sources,
+                destinations,
+            },
+        );
+    }
+    for (tp, replicas) in proposed {
+        let sources = match moves.remove(tp) {
+            Some(known) => known.sources,
+            None => current.get(tp).into_iter().flatten().copied().collect(),
+        };
+        let new = replicas.iter().copied().filter(|r| !sources.contains(r));
+        let destinations = new.collect();
+        moves.insert(
+            tp.clone(),
+            Move {
+                sources,
+                destinations,
+            },
+        );
+    }
+    moves
+}
+
+/// The throttled replicas of each topic, as `partition:broker` pairs. `of` selects the sources or the targets.
+pub fn throttled(moves: &Moves, of: fn(&Move) -> &BTreeSet<i32>) -> BTreeMap<String, String> {
+    let mut topics: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for ((topic, partition), one) in moves {
+        let pairs = of(one).iter().map(|broker| format!("{partition}:{broker}"));
+        topics.entry(topic.clone()).or_default().extend(pairs);
+    }
+    let text = |pairs: BTreeSet<String>| pairs.into_iter().collect::<Vec<_>>().join(",");
+    topics
+        .into_iter()
+        .map(|(topic, pairs)| (topic, text(pairs)))
+        .collect()
+}
+
+/// Every broker with a source or target replica.
+pub fn brokers(moves: &Moves) -> BTreeSet<i32> {
+    let all = moves
+        .values()
+        .flat_map(|m| m.sources.iter().chain(&m.destinations));
+    all.copied().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reassignments::Reassignment;
+
+    #[test]
+    fn what_is_copied_is_throttled_at_both_ends() {
+        let tp = |p| ("t".to_owned(), p);
+        let ongoing = Reassignment {
+            replicas: vec![1, 2, 3],
+            adding: vec![3],
+            removing: vec![1],
+        };
+        let ongoing = Reassignments::from([(tp(0), ongoing)]);
+        let proposed = Assignment::from([(tp(0), vec![2, 4]), (tp(1), vec![2, 5])]);
+        let current = Assignment::from([(tp(1), vec![1, 2])]);
+        let moves = moves(&ongoing, &proposed, &current);
+        let leaders = throttled(&moves, |m| &m.sources);
+        assert_eq!(leaders["t"], "0:1,0:2,1:1,1:2");
+        assert_eq!(throttled(&moves, |m| &m.destinations)["t"], "0:4,1:5");
+        assert_eq!(brokers(&moves), BTreeSet::from([1, 2, 4, 5]));
+    }
+}

@@ -1,0 +1,276 @@
+//! Dead letters (KIP-1191): records that a group abandons are written to a topic of its choice. They stay in the state
+//! ARCHIVING until then, so retriable failures are retried, also by the next leader.
+
+mod records;
+mod target;
+
+use std::fmt;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use milena_base::{Epoch, ErrorCode, Now, Offset, TopicIdPartition};
+use milena_log::AppendOrigin;
+use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
+use milena_protocol::{ProduceRequest, ProduceResponse, Records};
+use milena_share::DeadLetter;
+use tracing::{error, warn};
+
+use super::leader::ShareLeader;
+use crate::events::coordinators::Append;
+use crate::events::mailbox::Post;
+use crate::events::reply::Outbox;
+use crate::events::share_state::ask_broker;
+use crate::waiting::parked::{Cause, Parked, Place};
+use records::{Packed, Packing, pack};
+use target::{Missing, Target};
+
+/// The backoff between attempts, as in Kafka.
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
+/// How long a write may wait for its replicas.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// The maximum number of dead letters in one batch.
+const RECORDS_MAX: i64 = 500;
+/// The last version of Produce that identifies topics by name.
+const PRODUCE_BY_NAME: i16 = 12;
+
+/// Writes the dead letters of a range of records.
+pub(super) struct DeadLetterWrite {
+    leader: Arc<ShareLeader>,
+    letter: DeadLetter,
+    /// The first offset whose dead letter is not written yet.
+    next: i64,
+    /// The last offset of the current attempt.
+    sent: i64,
+    records_max: i64,
+    copies: bool,
+    backoff: Duration,
+    /// The result of the last attempt.
+    outcome: Option<ErrorCode>,
+}
+
+impl fmt::Debug for DeadLetterWrite {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "dead letters of {}: {:?}", self.leader.of, self.letter)
+    }
+}
+
+impl Append for DeadLetterWrite {
+    fn dir(&self) -> Option<usize> {
+        Some(self.leader.hosted.dir())
+    }
+
+    fn carry_out(mut self: Box<Self>, now: Now, out: &mut Outbox) {
+        if self.leader.refusal().is_some() {
+            return; // the next leader finds them
+        }
+        match self.outcome.take() {
+            None => self.attempt(now, out),
+            Some(ErrorCode::None) => {
+                self.next = self.sent + 1;
+                self.backoff = BACKOFF_MIN;
+                // One oversized record must not cost the following ones their contents.
+                self.copies = true;
+                self.records_max = (2 * self.records_max).min(RECORDS_MAX);
+                if self.next > self.letter.last {
+                    self.leader.dead_letter_written(self.letter.clone(), out);
+                } else {
+                    self.attempt(now, out);
+                }
+            }
+            Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => {
+                self.make_smaller(now, out);
+            }
+            Some(code @ (ErrorCode::InvalidRecord | ErrorCode::InvalidTopicException)) => {
+                self.give_up(code.name(), out);
+            }
+            Some(_) => self.retry_later(now, out),
+        }
+    }
+}
+
+impl DeadLetterWrite {
+    pub fn begin(leader: &Arc<ShareLeader>, letter: DeadLetter, out: &mut Outbox) {
+        let write = DeadLetterWrite {
+            leader: leader.clone(),
+            next: letter.first,
+            sent: letter.first - 1,
+            letter,
+            records_max: RECORDS_MAX,
+            copies: true,
+            backoff: BACKOFF_MIN,
+            outcome: None,
+        };
+        out.posts.push(Post::Append(Box::new(write)));
+    }
+
+    fn attempt(mut self: Box<Self>, now: Now, out: &mut Outbox) {
+        let rules = self.leader.rules();
+        let view = &self.leader.waiting.partitions.view;
+        let partition = self.leader.of.partition;
+        let target = match Target::of(view, &rules.dead_letters, partition, now, out) {
+            Ok(target) => target,
+            Err(Missing::Never(why)) => return self.give_up(&why, out),
+            Err(Missing::Now) => return self.retry_later(now, out),
+        };
+        let packing = Packing {
+            copies: self.copies && rules.copies_dead,
+            records_max: self.records_max,
+            bytes_max: target.bytes_max,
+        };
+        let packed = match pack(&self.leader, &self.letter, self.next, &packing, now, out) {
+            Ok(packed) => packed,
+            Err(code) => {
+                warn!(partition = %self.leader.hosted.partition.name, offset = self.next,
+                    "Cannot read a record for its dead letter, and will retry: {}.", code.name());
+                return self.retry_later(now, out);
+            }
+        };
+        self.sent = packed.last;
+        if target.leader == view.node() {
+            self.append(&target, packed, now, out);
+        } else {
+            self.send(&target, packed, now, out);
+        }
+    }
+
+    fn append(self: Box<Self>, target: &Target, packed: Packed, now: Now, out: &mut Outbox) {
+        let waiting = self.leader.waiting.clone();
+        let appended = waiting.partitions.find(target.id).and_then(|hosted| {
+            let bytes_max = hosted.rules().check.message_bytes_max;
+            if packed.batch.len() > bytes_max {
+                return Err(ErrorCode::MessageTooLarge);
+            }
+            if hosted.is_compacted() {
+                return Err(ErrorCode::InvalidRecord); // dead letters may lack a key
+            }
+            let origin = AppendOrigin::Client;
+            let begun = waiting.partitions.begin_in(&hosted);
+            let appended = hosted
+                .partition
+                .append_as_leader(packed.batch, true, origin, now);
+            drop(begun);
+            let appended = waiting.appended(&hosted, appended, out);
+            let appended = appended.map_err(|(code, _)| code)?;
+            Ok((appended.leader_epoch, appended.end))
+        });
+        match appended {
+            Err(code) => self.go_on(code, out),
+            Ok((epoch, until)) => {
+                let deadline = now.mono + REPLICATION_TIMEOUT;
+                let replicating = Replicating {
+                    id: target.id,
+                    epoch,
+                    until,
+                    write: Mutex::new(Some(self)),
+                };
+                let causes = vec![Cause::Partition(target.id)];
+                waiting.park(replicating, None, causes, deadline, out);
+            }
+        }
+    }
+
+    fn send(self: Box<Self>, target: &Target, packed: Packed, now: Now, out: &mut Outbox) {
+        let records = Records::Bytes(packed.batch.to_bytes());
+        let request = ProduceRequest {
+            acks: -1,
+            timeout_ms: REPLICATION_TIMEOUT.as_millis() as i32,
+            topic_data: vec![TopicProduceData {
+                name: target.topic.clone(),
+                partition_data: vec![PartitionProduceData {
+                    index: target.id.partition,
+                    records: Some(records),
+                }],
+                ..TopicProduceData::default()
+            }],
+            ..ProduceRequest::default()
+        };
+        let deadline = now.mono + 2 * REPLICATION_TIMEOUT;
+        let then = move |answer: Result<ProduceResponse, _>, out: &mut Outbox| {
+            let code = answer.map_or(ErrorCode::NetworkException, |answer| {
+                let mut partitions = answer.responses.iter().flat_map(|t| &t.partition_responses);
+                let code = partitions.next().map(|partition| partition.error_code);
+                let code = code.and_then(ErrorCode::from_code);
+                code.unwrap_or(ErrorCode::UnknownServerError)
+            });
+            self.go_on(code, out);
+        };
+        ask_broker(target.leader, request, PRODUCE_BY_NAME, deadline, then, out);
+    }
+
+    fn go_on(mut self: Box<Self>, outcome: ErrorCode, out: &mut Outbox) {
+        self.outcome = Some(outcome);
+        out.posts.push(Post::Append(self));
+    }
+
+    /// Retries with a single record, and then without the record's contents.
+    fn make_smaller(mut self: Box<Self>, now: Now, out: &mut Outbox) {
+        if self.sent > self.next {
+            self.records_max = 1;
+        } else if self.copies && self.leader.rules().copies_dead {
+            warn!(group = %self.leader.of.group, partition = %self.leader.hosted.partition.name, offset = self.next,
+                "The record exceeds max.message.bytes of the dead-letter topic, so its dead letter has only headers.");
+            (self.records_max, self.copies) = (1, false);
+        } else {
+            return self.give_up("a dead letter is too large even without the record", out);
+        }
+        self.attempt(now, out);
+    }
+
+    fn retry_later(self: Box<Self>, now: Now, out: &mut Outbox) {
+        let (waiting, backoff) = (self.leader.waiting.clone(), self.backoff);
+        let mut write = self;
+        write.backoff = (2 * backoff).min(BACKOFF_MAX);
+        let again = Arc::new(Retry(Mutex::new(Some(write))));
+        waiting.leave(again, None, Vec::new(), now.mono + backoff, out);
+    }
+
+    /// Logs the offsets, so that an operator can still find the records in their own topic.
+    fn give_up(&self, why: &str, out: &mut Outbox) {
+        let (of, name) = (&self.leader.of, &self.leader.hosted.partition.name);
+        let (first, last) = (self.next, self.letter.last);
+        let counts = &self.leader.waiting.partitions.view.counts;
+        let records = (last + 1 - first).max(0) as u64;
+        counts.letters.lost(&of.group, records);
+        error!(group = %of.group, partition = %name, first, last, "Dead letters cannot be written: {why}");
+        self.leader.dead_letter_written(self.letter.clone(), out);
+    }
+}
+
+/// A write that waits for its next attempt.
+struct Retry(Mutex<Option<Box<DeadLetterWrite>>>);
+
+impl Parked for Retry {
+    fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
+        if place.expired && place.leave() {
+            let write = self.0.lock().expect("no panic while held").take();
+            out.posts.extend(write.map(|write| Post::Append(write)));
+        }
+    }
+}
+
+/// Dead letters that were appended locally and wait for replication.
+struct Replicating {
+    id: TopicIdPartition,
+    epoch: Epoch,
+    until: Offset,
+    write: Mutex<Option<Box<DeadLetterWrite>>>,
+}
+
+impl Parked for Replicating {
+    fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
+        let hosted = place.waiting.partitions.hosted(self.id);
+        let outcome = match hosted.map(|h| h.partition.replicated(self.until, self.epoch)) {
+            Some(Some(Ok(()))) => ErrorCode::None,
+            Some(Some(Err(code))) => code,
+            Some(None) if !place.expired => return,
+            _ => ErrorCode::RequestTimedOut,
+        };
+        if place.leave() {
+            let write = self.write.lock().expect("no panic while held").take();
+            if let Some(write) = write {
+                write.go_on(outcome, out);
+            }
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Builds dead letters: Kafka's headers and, if the group is configured for it, a copy of the original record.
+
+use std::collections::BTreeMap;
+
+use milena_base::{ErrorCode, Now, Offset};
+use milena_records::{Batch, BatchBuilder, Codec, Limits, NewRecord, Record, ValidBatch, batches};
+use milena_replica::{Isolation, PartitionRead, ReadFrom, ReadRefused};
+use milena_share::DeadLetter;
+use tracing::warn;
+
+use crate::events::reply::Outbox;
+use crate::shares::leader::ShareLeader;
+
+const TOPIC: &str = "__dlq.errors.topic";
+const PARTITION: &str = "__dlq.errors.partition";
+const OFFSET: &str = "__dlq.errors.offset";
+const GROUP: &str = "__dlq.errors.group";
+const DELIVERY_COUNT: &str = "__dlq.errors.delivery.count";
+const MESSAGE: &str = "__dlq.errors.message";
+
+/// Originals are read in pieces of this size.
+const READ_BYTES_MAX: u32 = 1 << 20;
+/// An upper bound of a record's size without its key, value and headers.
+const RECORD_BYTES: usize = 64;
+
+/// One batch of dead letters.
+pub(super) struct Packed {
+    pub batch: ValidBatch,
+    /// The offset of the last original.
+    pub last: i64,
+}
+
+/// The options and limits for one batch.
+pub(super) struct Packing {
+    pub copies: bool,
+    pub records_max: i64,
+    pub bytes_max: usize,
+}
+
+/// Packs as many dead letters from `first` on as fit, and at least one. Fails if the originals cannot be read now.
+pub(super) fn pack(
+    leader: &ShareLeader,
+    letter: &DeadLetter,
+    first: i64,
+    packing: &Packing,
+    now: Now,
+    out: &mut Outbox,
+) -> Result<Packed, ErrorCode> {
+    let last = letter.last.min(first + packing.records_max - 1);
+    let mut originals = Originals {
+        records: BTreeMap::new(),
+        last,
+        bytes: 0,
+    };
+    if packing.copies {
+        originals.read(leader, first, packing.bytes_max, out)?;
+    }
+    let mut builder = BatchBuilder::new(Codec::NONE);
+    let (mut bytes, mut packed) = (0, first - 1);
+    for offset in first..=originals.last {
+        let original = originals.records.get(&offset);
+        let about = about(leader, letter, offset);
+        let size = size(original, &about);
+        if bytes > 0 && bytes + size > packing.bytes_max {
+            break;
+        }
+        let own = original.iter().flat_map(|record| &record.headers);
+        let own = own.filter(|header| about.iter().all(|(key, _)| *key.as_bytes() != header.key));
+        let own = own.map(|header| (&header.key[..], header.value.as_deref()));
+        let about = about
+            .iter()
+            .map(|(key, value)| (key.as_bytes(), Some(value.as_bytes())));
+        let headers: Vec<_> = own.chain(about).collect();
+        let record = NewRecord {
+            timestamp: now.wall,
+            key: original.and_then(|record| record.key.as_deref()),
+            value: original.and_then(|record| record.value.as_deref()),
+            headers: &headers,
+        };
+        if builder.append(record).is_err() {
+            break; // beyond 2 GiB
+        }
+        (bytes, packed) = (bytes + size, offset);
+    }
+    Ok(Packed {
+        batch: builder.build(),
+        last: packed.max(first),
+    })
+}
+
+fn size(original: Option<&Record>, about: &[(&str, String)]) -> usize {
+    let about = about.iter().map(|(key, value)| key.len() + value.len() + 4);
+    let original = original.map_or(0, |record| record.size as usize);
+    RECORD_BYTES + original + about.sum::<usize>()
+}
+
+fn about<'a>(leader: &ShareLeader, letter: &DeadLetter, offset: i64) -> Vec<(&'a str, String)> {
+    let why = if letter.is_rejected {
+        "Offset rejected by client."
+    } else {
+        "Offset delivery count exceeded the threshold."
+    };
+    vec![
+        (TOPIC, leader.hosted.partition.name.topic.clone()),
+        (PARTITION, leader.of.partition.to_string()),
+        (OFFSET, offset.to_string()),
+        (GROUP, leader.of.group.to_string()),
+        (DELIVERY_COUNT, letter.deliveries.to_string()),
+        (MESSAGE, why.to_owned()),
+    ]
+}
+
+/// The original records of consecutive dead letters.
+struct Originals {
+    records: BTreeMap<i64, Record>,
+    /// The last offset that is covered. If a record up to here is missing, it is no longer in the log or is corrupt,
+    /// and its dead letter has only headers, as in Kafka.
+    last: i64,
+    bytes: usize,
+}
+
+impl Originals {
+    /// Reads one piece of the log from `first` on, and lowers `last` to the end of what was read.
+    fn read(
+        &mut self,
+        leader: &ShareLeader,
+        first: i64,
+        bytes_max: usize,
+        out: &mut Outbox,
+    ) -> Result<(), ErrorCode> {
+        let partition = &leader.hosted.partition;
+        let offsets = partition.offsets();
+        let from = first.max(offsets.log_start.0);
+        if from > self.last || from >= offsets.log_end.0 {
+            return Ok(());
+        }
+        let read = partition.read(PartitionRead {
+            offset: Offset(from),
+            bytes_max: READ_BYTES_MAX,
+            at_least_one: true,
+            current_leader_epoch: -1,
+            last_fetched_epoch: -1,
+            from: ReadFrom::Consumer(Isolation::ReadUncommitted),
+        });
+        let slice = match read {
+            Ok(read) => read.slice,
+            Err(ReadRefused::Code(code)) => return Err(code),
+            Err(ReadRefused::Fault(fault)) => {
+                leader.waiting.partitions.on_fault(fault, out);
+                return Err(ErrorCode::KafkaStorageError);
+            }
+        };
+        let Some(slice) = slice else {
+            // Either compaction removed the records, or the high watermark of a new leader has not reached them yet.
+            self.last = self.last.min(offsets.high_watermark.0 - 1);
+            return if self.last >= first {
+                Ok(())
+            } else {
+                Err(ErrorCode::OffsetNotAvailable)
+            };
+        };
+        let bytes = slice.read().map_err(|_| ErrorCode::KafkaStorageError)?;
+        let mut covered = None;
+        for batch in batches(bytes.into()).map_while(Result::ok) {
+            if !self.add(&batch, first, bytes_max) {
+                warn!(partition = %partition.name, offset = batch.header().base_offset().0,
+                    "A record batch is corrupt, so its dead letters may have only headers.");
+            }
+            covered = Some(batch.header().last_offset().0);
+            if covered >= Some(self.last) {
+                break;
+            }
+        }
+        let covered = covered.filter(|covered| *covered >= first);
+        self.last = self.last.min(covered.ok_or(ErrorCode::CorruptMessage)?);
+        Ok(())
+    }
+
+    /// Adds the records of a batch until there are enough for `bytes_max`. Returns false if the batch is corrupt.
+    fn add(&mut self, batch: &Batch, first: i64, bytes_max: usize) -> bool {
+        for record in batch.records(Limits::default()) {
+            let Ok(record) = record else {
+                return false;
+            };
+            let offset = record.offset.0;
+            if offset > self.last {
+                break;
+            }
+            if offset >= first {
+                self.bytes += record.size as usize;
+                self.records.insert(offset, record);
+                if self.bytes >= bytes_max {
+                    self.last = offset;
+                }
+            }
+        }
+        true
+    }
+}
