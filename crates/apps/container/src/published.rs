@@ -1,0 +1,62 @@
+//! Finds the host port that Docker publishes for this container, if a compose file mounts Docker's socket.
+
+use std::path::Path;
+use std::time::Duration;
+
+use milena_http_client::blocking::Client;
+use milena_http_client::{Options, Request, Url};
+use serde_json::Value;
+
+pub const SOCKET: &str = "/var/run/docker.sock";
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns `None` if the port is not published, or if Docker does not respond in time.
+pub fn port(socket: &Path, container: &str, port: &str) -> Option<String> {
+    let client = Client::new(Options {
+        unix_socket: Some(socket.to_owned()),
+        ..Options::default()
+    });
+    let url = Url::parse(&format!("http://docker/containers/{container}/json")).ok()?;
+    let response = client.ok()?.send(Request::get(url).timeout(TIMEOUT)).ok()?;
+    let body: Value = serde_json::from_slice(&response.bytes().ok()?).ok()?;
+    let ports = &body["NetworkSettings"]["Ports"][format!("{port}/tcp")];
+    let published = ports[0]["HostPort"].as_str()?;
+    (!published.is_empty()).then(|| published.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::os::unix::net::UnixListener;
+    use std::thread;
+
+    use super::*;
+
+    #[test]
+    fn one_question_is_asked_and_not_waited_for() {
+        let home = tempfile::tempdir().expect("a directory");
+        let path = home.path().join("docker.sock");
+        assert_eq!(port(&path, "c1", "9092"), None, "nobody is there");
+        let listener = UnixListener::bind(&path).expect("a socket");
+        let server = thread::spawn(move || {
+            let (mut stream, _) = listener.accept().expect("a question");
+            let mut asked = [0; 1024];
+            let count = stream.read(&mut asked).expect("a question");
+            let body =
+                r#"{"NetworkSettings":{"Ports":{"9092/tcp":[{"HostIp":"","HostPort":"32768"}]}}}"#;
+            let answer = format!("HTTP/1.0 200 OK\r\n\r\n{body}");
+            stream.write_all(answer.as_bytes()).expect("it is sent");
+            drop(stream);
+            // The second one is not answered.
+            let silent = listener.accept();
+            (
+                String::from_utf8_lossy(&asked[..count]).into_owned(),
+                silent,
+            )
+        });
+        assert_eq!(port(&path, "c1", "9092").as_deref(), Some("32768"));
+        assert_eq!(port(&path, "c1", "9092"), None, "nobody answers");
+        let (asked, _) = server.join().expect("it served");
+        assert!(asked.starts_with("GET /containers/c1/json "), "{asked}");
+    }
+}
