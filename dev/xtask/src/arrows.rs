@@ -41,7 +41,12 @@ const GROUPS: &[Group] = &[
     group(
         "apps",
         6,
-        &["client schemas", "admin registry", "console tools"],
+        &[
+            "client schemas",
+            "admin registry",
+            "console tools",
+            "container",
+        ],
     ),
     group("milena", 7, &["milena"]),
 ];
@@ -52,6 +57,7 @@ const EDGE_CRATES: &[&str] = &[
     "admin",
     "client",
     "console",
+    "container",
     "http-client",
     "kerberos",
     "milena",

@@ -15,7 +15,7 @@
 //! | `auth` | `client/zookeeper.rs` | the SASL login |
 //! | `tools` | `from_zookeeper.rs`, `back_to_zookeeper.rs`, `migration.rs` | the commands |
 //! | `tools` | `look_beside` in `settings.rs` | finds other brokers on the machine |
-//! | `milena` | the uses of [`ZooKeeperStart`], including the container's | choose this way to start |
+//! | `milena`, `container` | the uses of [`ZooKeeperStart`] | choose this way to start |
 //! | `config` | `zookeeper_guard.rs` | `zookeeper.*` options, which `KAFKA_OPTS` can set too |
 //! | `node-dirs` | `format/old.rs` | formats a directory of an old broker in place |
 //! | `broker` | `set_controllers` in `view/addresses.rs` | controller addresses from ZooKeeper |

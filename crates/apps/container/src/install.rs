@@ -1,0 +1,237 @@
+//! `milena install-tools`: links this binary under the names of Kafka's tools, and lays out the image and the Debian
+//! package.
+
+use std::ffi::OsString;
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::{PermissionsExt, chown, symlink};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use crate::{binary, file};
+
+const USAGE: &str = "USAGE: milena install-tools DIR\n       milena install-tools --image ROOT\n       milena install-tools --package ROOT\n";
+/// The tools that are scripts rather than links.
+const SCRIPTS: &[(&str, &str)] = &[
+    (
+        "kafka-server-start.sh",
+        include_str!("../../../../bin/kafka-server-start.sh"),
+    ),
+    (
+        "kafka-server-stop.sh",
+        include_str!("../../../../bin/kafka-server-stop.sh"),
+    ),
+];
+/// Where the scripts look for this binary in the source tree.
+const BUILT: &str = "$here/../target/release/milena";
+const PROGRAM: &str = "/usr/bin/milena";
+
+/// The directories in which the other images have the tools.
+const TOOL_DIRS: &[&str] = &["opt/kafka/bin", "opt/bitnami/kafka/bin", "usr/bin"];
+/// The start commands of those images.
+const STARTS: &[&str] = &[
+    "etc/kafka/docker/run",
+    "opt/bitnami/scripts/kafka/run.sh",
+    "run.sh",
+    "usr/bin/start-kafka.sh",
+];
+const START: &str = "#!/bin/sh\nexec /usr/bin/milena container \"$@\"\n";
+/// bitnami's entry point runs the command that follows it.
+const ENTRY_POINT: &str = "#!/bin/sh\nexec \"$@\"\n";
+const ZOOKEEPER: &str = "#!/bin/sh\nexec /usr/bin/milena container zookeeper \"$@\"\n";
+/// The other scripts of the image.
+const IMAGE_SCRIPTS: &[(&str, &str)] = &[
+    ("entrypoint.sh", ENTRY_POINT),
+    ("opt/bitnami/scripts/kafka/entrypoint.sh", ENTRY_POINT),
+    (
+        "etc/confluent/docker/bash-config",
+        include_str!("../scripts/bash-config"),
+    ),
+    (
+        "etc/confluent/docker/configure",
+        include_str!("../scripts/configure"),
+    ),
+    (
+        "etc/confluent/docker/ensure",
+        include_str!("../scripts/ensure"),
+    ),
+    (
+        "etc/confluent/docker/launch",
+        include_str!("../scripts/launch"),
+    ),
+    ("etc/confluent/docker/run", include_str!("../scripts/run")),
+    ("usr/bin/docker", include_str!("../scripts/docker")),
+    ("usr/bin/zookeeper-server-start", ZOOKEEPER),
+    ("usr/bin/zookeeper-server-start.sh", ZOOKEEPER),
+];
+/// Directories that the server writes to, as any user of group 0.
+const WRITABLE_DIRS: &[&str] = &[
+    "bitnami",
+    "bitnami/kafka",
+    "kafka",
+    "opt/bitnami/kafka/config",
+    "opt/kafka/config",
+    "var/lib/kafka/data",
+];
+const MOUNT_POINTS: &[&str] = &[
+    "docker-entrypoint-initdb.d",
+    "etc/kafka/secrets",
+    "mnt/shared/config",
+];
+const USER: u32 = 1000;
+
+/// The package's properties file has the defaults and a data directory.
+const PACKAGE_FILE: &str = "etc/kafka/server.properties";
+const PACKAGE_DATA: &str = "\n# The data directory. Format it before the first start: kafka-storage.sh format.\nlog.dirs=/var/lib/kafka/data\n";
+
+/// `defaults` is the configuration of a broker that starts without a properties file.
+pub fn start(args: &[OsString], defaults: &str) -> ExitCode {
+    let done = match args {
+        [dir] if !dir.to_string_lossy().starts_with('-') => install_into(Path::new(dir)),
+        [flag, root] if flag == "--image" => image(Path::new(root)),
+        [flag, root] if flag == "--package" => package(Path::new(root), defaults),
+        _ => {
+            milena_tools::err(USAGE);
+            return ExitCode::from(2);
+        }
+    };
+    match done {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            milena_tools::err(format_args!("milena install-tools: {error}\n"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn install_into(dir: &Path) -> Result<(), String> {
+    let own = binary::path()?;
+    let count = link_tools(dir, &own)?;
+    let shown = dir.display();
+    milena_tools::out(format_args!(
+        "{count} tools are in {shown}: add it to PATH\n"
+    ));
+    Ok(())
+}
+
+/// Links each tool with and without `.sh`. If one of the names belongs to another program, nothing is changed.
+fn link_tools(dir: &Path, program: &Path) -> Result<usize, String> {
+    let named = |name: &str| [name.to_owned(), format!("{name}.sh")];
+    let names: Vec<String> = milena_tools::NAMES.iter().flat_map(|n| named(n)).collect();
+    let scripts = SCRIPTS.iter().map(|(name, text)| {
+        let text = text.replace(BUILT, &program.display().to_string());
+        ((*name).to_owned(), text)
+    });
+    let scripts: Vec<(String, String)> = scripts.collect();
+    let foreign = names.iter().map(|name| dir.join(name));
+    let foreign = foreign.filter(|path| path.exists() && !is_link_to(path, program));
+    let foreign: Vec<String> = foreign.map(|path| path.display().to_string()).collect();
+    if let [first, rest @ ..] = &foreign[..] {
+        return Err(format!(
+            "{first} and {} more are not Milena's: choose another directory, or remove them",
+            rest.len()
+        ));
+    }
+    let describe = |path: &Path, error: io::Error| format!("{}: {error}", path.display());
+    fs::create_dir_all(dir).map_err(|error| describe(dir, error))?;
+    for name in &names {
+        let path = dir.join(name);
+        let _ = fs::remove_file(&path);
+        symlink(program, &path).map_err(|error| describe(&path, error))?;
+    }
+    for (name, text) in &scripts {
+        write_script(&dir.join(name), text)?;
+        let plain = dir.join(name.trim_end_matches(".sh"));
+        let _ = fs::remove_file(&plain);
+        symlink(name, &plain).map_err(|error| describe(&plain, error))?;
+    }
+    Ok(milena_tools::NAMES.len() + scripts.len())
+}
+
+fn is_link_to(path: &Path, program: &Path) -> bool {
+    let target = fs::read_link(path);
+    target.is_ok_and(|target| target == program || target.ends_with("milena"))
+}
+
+fn write_script(path: &Path, text: &str) -> Result<(), String> {
+    let written = fs::create_dir_all(path.parent().unwrap_or(path))
+        // A link at this path is replaced, not followed.
+        .inspect(|()| _ = fs::remove_file(path))
+        .and_then(|()| fs::write(path, text))
+        .and_then(|()| fs::set_permissions(path, Permissions::from_mode(0o755)));
+    written.map_err(|error| format!("{}: {error}", path.display()))
+}
+
+/// Installs everything that the image adds to its base system.
+fn image(root: &Path) -> Result<(), String> {
+    let program = Path::new(PROGRAM);
+    for dir in TOOL_DIRS {
+        link_tools(&root.join(dir), program)?;
+    }
+    for path in STARTS {
+        write_script(&root.join(path), START)?;
+    }
+    for (path, text) in IMAGE_SCRIPTS {
+        write_script(&root.join(path), text)?;
+    }
+    let server_file = Path::new(file::DIR).join(file::NAME);
+    for (path, target) in [
+        ("/usr/bin/cub", program),
+        (file::CONFLUENT_FILE, &server_file),
+    ] {
+        let link = root.join(path.trim_start_matches('/'));
+        let _ = fs::remove_file(&link);
+        symlink(target, &link).map_err(|error| format!("{}: {error}", link.display()))?;
+    }
+    let describe = |dir: &PathBuf, error: io::Error| format!("{}: {error}", dir.display());
+    for dir in MOUNT_POINTS.iter().map(|dir| root.join(dir)) {
+        fs::create_dir_all(&dir).map_err(|error| describe(&dir, error))?;
+    }
+    for dir in WRITABLE_DIRS.iter().map(|dir| root.join(dir)) {
+        let created = fs::create_dir_all(&dir)
+            .and_then(|()| chown(&dir, Some(USER), Some(0)))
+            .and_then(|()| fs::set_permissions(&dir, Permissions::from_mode(0o775)));
+        created.map_err(|error| describe(&dir, error))?;
+    }
+    Ok(())
+}
+
+/// Installs the Debian package's files, other than the binary, the unit and the maintainer scripts.
+fn package(root: &Path, defaults: &str) -> Result<(), String> {
+    link_tools(&root.join("usr/bin"), Path::new(PROGRAM))?;
+    let file = root.join(PACKAGE_FILE);
+    let text = [defaults, PACKAGE_DATA].concat();
+    let written =
+        fs::create_dir_all(file.parent().unwrap_or(root)).and_then(|()| fs::write(&file, text));
+    written.map_err(|error| format!("{}: {error}", file.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn foreign_tools_are_not_replaced() {
+        let home = tempfile::tempdir().unwrap();
+        let dir = home.path().join("bin");
+        let program = home.path().join("milena");
+        let count = link_tools(&dir, &program).unwrap();
+        assert_eq!(
+            fs::read_link(dir.join("kafka-topics.sh")).ok(),
+            Some(program.clone())
+        );
+        let start = fs::read_to_string(dir.join("kafka-server-start")).unwrap();
+        assert!(start.contains(&program.display().to_string()));
+        assert_eq!(
+            link_tools(&dir, &program),
+            Ok(count),
+            "a second run succeeds"
+        );
+        let other = dir.join("kafka-topics.sh");
+        fs::remove_file(&other)
+            .and_then(|()| fs::write(&other, "java"))
+            .unwrap();
+        assert!(link_tools(&dir, &program).is_err());
+        assert_eq!(fs::read_to_string(&other).ok().as_deref(), Some("java"));
+    }
+}

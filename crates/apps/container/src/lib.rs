@@ -1,0 +1,132 @@
+//! `milena container`: the entry point of the image. It turns a container's variables into a properties file, formats
+//! the data directory on first use, and replaces itself with the server.
+//!
+//! It accepts compose files that were written for wurstmeister/kafka, bitnami/kafka, confluentinc/cp-kafka and
+//! apache/kafka, and the start sequences of Testcontainers. A start has two stages: [`prepare`] runs as the container's
+//! user, usually root, and then restarts this program as the owner of the data directory, which does everything else.
+//! Only variables that are defined as commands are passed to a shell.
+#![forbid(unsafe_code)]
+
+mod binary;
+mod bitnami;
+mod bitnami_volume;
+mod commands;
+mod configure;
+pub mod cub;
+mod data_dir;
+mod defaults;
+mod detect;
+mod file;
+mod format;
+mod health;
+mod ignored;
+pub mod install;
+mod jaas;
+mod launch;
+mod listeners;
+mod log_levels;
+mod prepare;
+mod published;
+mod replication;
+mod secrets;
+mod topics;
+mod variables;
+mod zookeeper;
+
+use std::ffi::OsString;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Command, ExitCode};
+
+pub use binary::Binary;
+use variables::Environment;
+
+/// Runs `milena container ARGS`.
+pub fn start(binary: Binary, args: Vec<OsString>) -> ExitCode {
+    let mut environment: Environment = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .collect();
+    let args: Vec<_> = args.iter().map(|arg| arg.to_string_lossy()).collect();
+    let mut task: Vec<&str> = Vec::new();
+    for arg in &args {
+        // As in Confluent's image, an argument of the form NAME=value sets a variable.
+        match arg.split_once('=') {
+            Some((name, value)) => _ = environment.insert(name.to_owned(), value.to_owned()),
+            None => task.push(arg),
+        }
+    }
+    let result = match task[..] {
+        ["create-topics", address] => Ok(exit_code(topics::create(binary, &environment, address))),
+        ["health"] => health::check(binary).map(|()| ExitCode::SUCCESS),
+        ["zookeeper", .., file] => zookeeper::stand_in(Path::new(file)),
+        _ if !environment.contains_key(prepare::PREPARED) => prepare::restart(environment, &task),
+        _ => run(binary, &environment, &task),
+    };
+    result.unwrap_or_else(|error| {
+        milena_tools::err(format_args!("milena container: {error}\n"));
+        ExitCode::FAILURE
+    })
+}
+
+/// The second stage. If the server starts, this function does not return.
+fn run(binary: Binary, environment: &Environment, task: &[&str]) -> Result<ExitCode, String> {
+    let image = detect::image(environment)?;
+    match task {
+        // These three tasks are the steps of Confluent's image. The scripts continue with what users appended to them.
+        ["configure", script] => {
+            configure::write(image, environment)?;
+            Err(exec_script(script))
+        }
+        ["ensure", script] => Err(exec_script(script)),
+        ["launch"] => {
+            let file =
+                file::configured().map_or_else(|| configure::write(image, environment), Ok)?;
+            launch::serve(binary, image, environment, &file)
+        }
+        ["dry-run"] => {
+            let file = configure::write(image, environment)?;
+            let args = ["format", "--from-zookeeper", "--dry-run"];
+            Ok(exit_code(format::storage(binary, &args, &file)))
+        }
+        ["back-to-zookeeper", ..] => {
+            let file = configure::write(image, environment)?;
+            format::back_to_zookeeper(binary, task, &file).map(exit_code)
+        }
+        _ => {
+            if !task.is_empty() {
+                warn(&format!(
+                    "unknown arguments are ignored: {}",
+                    task.join(" ")
+                ));
+            }
+            let file = configure::write(image, environment)?;
+            launch::serve(binary, image, environment, &file)
+        }
+    }
+}
+
+/// Returns the lines of Apache Kafka's log that Testcontainers and scripts wait for. The server prints them when it is
+/// ready. There are none unless the entry point started the server.
+pub fn ready_lines(node: i32) -> Vec<String> {
+    if std::env::var_os(prepare::PREPARED).is_none() {
+        return Vec::new();
+    }
+    vec![
+        format!("[BrokerLifecycleManager id={node}] Transitioning from RECOVERY to RUNNING."),
+        format!("[KafkaServer id={node}] started (kafka.server.KafkaServer)"),
+        format!("[KafkaRaftServer nodeId={node}] Kafka Server started"),
+    ]
+}
+
+/// Replaces this process with a script. Returns only the error.
+fn exec_script(script: &str) -> String {
+    format!("{script}: {}", Command::new("bash").arg(script).exec())
+}
+
+fn exit_code(status: i32) -> ExitCode {
+    ExitCode::from(status.clamp(0, 255) as u8)
+}
+
+fn warn(text: &str) {
+    milena_tools::err(format_args!("milena container: warning: {text}\n"));
+}
