@@ -1,10 +1,11 @@
 //! DescribeCluster (KIP-700). v1: brokers or controllers. v2: fenced brokers too.
 
 use milena_base::ErrorCode;
-use milena_protocol::describe_cluster_response::DescribeClusterBroker;
+use milena_protocol::describe_cluster_response::{DescribeClusterBroker, LoadSample};
 use milena_protocol::{DescribeClusterRequest, DescribeClusterResponse};
 
 use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use crate::events::survey::SurveyEvent;
 use crate::view::View;
 use crate::view::settings::ListenerKind;
 
@@ -20,7 +21,7 @@ pub(super) fn handle(
     broker: &Broker,
     caller: &Caller,
     request: DescribeClusterRequest,
-    _: &mut Outbox,
+    out: &mut Outbox,
 ) -> Reply {
     let kind = broker.view.listener_kind(caller.listener);
     // As in Kafka a controller tells this only to those who may change the cluster.
@@ -57,6 +58,15 @@ pub(super) fn handle(
         cluster_id: broker.view.settings.cluster_id.to_owned().into(),
         ..DescribeClusterResponse::default()
     };
+    if request.include_load_history {
+        match load_history(broker, caller, &request.load_history_topic) {
+            Ok(samples) => response.load_history = samples,
+            Err(code) => {
+                return refuse(caller, code, "Not authorized to describe the load.".into());
+            }
+        }
+        out.post(SurveyEvent::HistoryWanted);
+    }
     let listener = broker.view.listener_name(caller.listener);
     match kind {
         ListenerKind::Broker => brokers(
@@ -75,6 +85,21 @@ pub(super) fn handle(
             };
     }
     caller.answer(&response)
+}
+
+/// The empty topic name stands for the whole broker.
+fn load_history(
+    broker: &Broker,
+    caller: &Caller,
+    topic: &str,
+) -> Result<Vec<LoadSample>, ErrorCode> {
+    if topic.is_empty() {
+        caller.need(Operation::Describe, Resource::Cluster)?;
+        Ok(broker.surveyed.load().of_broker(caller.now.mono))
+    } else {
+        caller.need(Operation::Describe, Resource::Topic(topic))?;
+        Ok(broker.surveyed.load().of_topic(topic, caller.now.mono))
+    }
 }
 
 fn refuse(caller: &Caller, code: ErrorCode, why: String) -> Reply {

@@ -8,6 +8,8 @@ use milena_base::Instant;
 
 /// The rate is that of the last day.
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+/// A shorter observation would extrapolate a single burst, or the time before retention first deletes a segment.
+const OBSERVED_MIN: Duration = Duration::from_secs(6 * 60 * 60);
 
 /// By the place of a log directory: its free bytes, the oldest look first.
 #[derive(Debug, Default)]
@@ -23,13 +25,14 @@ impl DiskCounts {
         looks.push_back((now, free_bytes));
     }
 
-    /// Days until the directory is full at the rate of the last day; infinite where it does not fill. `None`: nobody has looked twice.
+    /// Days until the directory is full at the rate of the last day; infinite if it is not filling. Returns `None` until
+    /// the directory has been observed for six hours.
     pub fn days_left(&self, dir: usize) -> Option<f64> {
         let all = self.0.lock().expect("no panic while held");
         let looks = all.get(&dir)?;
         let ((then, before), (now, free)) = (looks.front()?, looks.back()?);
         let days = now.since(*then).as_secs_f64() / DAY.as_secs_f64();
-        if days <= 0.0 {
+        if now.since(*then) < OBSERVED_MIN {
             return None;
         }
         match before.saturating_sub(*free) {
@@ -49,6 +52,8 @@ mod tests {
         let disks = DiskCounts::default();
         disks.saw(0, 1_000, hour(0));
         assert_eq!(disks.days_left(0), None);
+        disks.saw(0, 950, hour(1));
+        assert_eq!(disks.days_left(0), None, "an hour is too short");
         disks.saw(0, 900, hour(12));
         assert_eq!(disks.days_left(0), Some(4.5));
         assert_eq!(disks.days_left(1), None, "another directory");

@@ -3,9 +3,10 @@
 
 mod growth;
 mod history;
+pub(crate) mod load;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use milena_base::{Now, Timestamp};
@@ -15,6 +16,7 @@ use milena_protocol::offset_fetch_response::LagSample;
 
 pub use growth::Growth;
 use history::LagHistory;
+use load::LoadHistory;
 
 /// A partition by the name of its topic, as committed offsets call it.
 pub type Named = (Str, i32);
@@ -24,6 +26,7 @@ pub type Named = (Str, i32);
 pub struct Surveyed {
     newest: ArcSwapOption<Survey>,
     history: ArcSwap<LagHistory>,
+    load: Mutex<LoadHistory>,
 }
 
 impl Surveyed {
@@ -41,6 +44,10 @@ impl Surveyed {
         if let Some(longer) = self.history.load().with(places, now.mono) {
             self.history.store(Arc::new(longer));
         }
+    }
+
+    pub(crate) fn load(&self) -> MutexGuard<'_, LoadHistory> {
+        self.load.lock().expect("no panic while held")
     }
 
     pub(crate) fn forget_history(&self) {

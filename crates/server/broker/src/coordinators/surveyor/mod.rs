@@ -3,6 +3,7 @@
 //! of their partitions from those that lead them, Apache Kafka's brokers too; so a lag is never less than nothing.
 
 mod leaders;
+mod load;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use crate::events::mailbox::Mailbox;
 use crate::events::peers::PeerAnswer;
 use crate::events::reply::Outbox;
 use crate::events::survey::{SeenGroups, SurveyEvent};
+use crate::survey::load::{LoadHistory, SAMPLE_INTERVAL};
 use crate::survey::{Growth, Named, SharePlace, Survey};
 use leaders::{Calls, Said};
 
@@ -46,6 +48,7 @@ pub struct Surveyor {
     /// When the next survey begins; never where nobody wants one.
     next: Instant,
     next_shares: Instant,
+    next_load_sample: Instant,
     shares: Vec<SharePlace>,
     open_since: Option<Timestamp>,
     /// The groups of a survey that waits for the share coordinators, until this time.
@@ -78,6 +81,7 @@ impl Surveyor {
             last: None,
             next,
             next_shares: Instant::ZERO,
+            next_load_sample: next,
             shares: Vec::new(),
             open_since: None,
             held: None,
@@ -98,6 +102,20 @@ impl Surveyor {
         self.history_until = self.history_until.max(now.mono + HISTORY_WANTED_FOR);
         if self.next == Instant::NEVER {
             self.next = now.mono;
+        }
+        if self.next_load_sample == Instant::NEVER {
+            self.sample_load(now);
+        }
+    }
+
+    fn sample_load(&mut self, now: Now) {
+        if now.mono < self.history_until {
+            let reading = load::read(&self.broker, now.mono);
+            self.broker.surveyed.load().record(reading, now.mono);
+            self.next_load_sample = now.mono + SAMPLE_INTERVAL;
+        } else {
+            *self.broker.surveyed.load() = LoadHistory::default();
+            self.next_load_sample = Instant::NEVER;
         }
     }
 
@@ -328,6 +346,9 @@ impl Mailbox for Surveyor {
         if let Some((_, seen)) = self.held.take_if(|(until, _)| *until <= now.mono) {
             self.begin(*seen, now, out);
         }
+        if self.next_load_sample <= now.mono {
+            self.sample_load(now);
+        }
         if self.next <= now.mono {
             self.due(now, out);
         }
@@ -335,7 +356,7 @@ impl Mailbox for Surveyor {
 
     fn deadline(&self) -> Instant {
         let held = self.held.as_ref().map_or(Instant::NEVER, |held| held.0);
-        self.next.min(held)
+        self.next.min(held).min(self.next_load_sample)
     }
 
     fn is_finished(&self) -> bool {

@@ -1,0 +1,189 @@
+//! The load of this broker and of its topics over the last hour, for the console's charts. It is kept in memory only.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use milena_base::Instant;
+use milena_protocol::describe_cluster_response::LoadSample;
+
+pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
+/// One hour.
+const SAMPLES_MAX: usize = 360;
+/// The number of topics that have a history. Each takes up to 6 KiB.
+const TOPICS_MAX: usize = 2_000;
+
+/// Bytes in and bytes out since the broker started.
+pub(crate) type Totals = [u64; 2];
+
+/// The broker's counters at one moment.
+#[derive(Debug, Default)]
+pub(crate) struct Reading {
+    pub broker: Totals,
+    pub topics: BTreeMap<String, Totals>,
+    pub produce_requests: u64,
+    pub produce_p99_micros: i64,
+    pub under_replicated: i32,
+}
+
+#[derive(Debug)]
+struct Sample {
+    sequence: u32,
+    at: Instant,
+    rates: [f32; 2],
+    produce_p99_micros: i64,
+    under_replicated: i32,
+    /// Whether a topic with traffic was left out because of [`TOPICS_MAX`].
+    omits_topics: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct LoadHistory {
+    previous: Option<(Instant, Reading)>,
+    samples: VecDeque<Sample>,
+    /// The rates of each topic by sequence number. Intervals without traffic are not stored.
+    topics: BTreeMap<String, VecDeque<(u32, [f32; 2])>>,
+}
+
+impl LoadHistory {
+    /// Adds a sample for the interval since the previous reading.
+    pub fn record(&mut self, reading: Reading, now: Instant) {
+        if let Some((then, before)) = self.previous.take() {
+            self.add(&before, &reading, now.since(then), now);
+        }
+        self.previous = Some((now, reading));
+    }
+
+    fn add(&mut self, before: &Reading, after: &Reading, elapsed: Duration, now: Instant) {
+        let seconds = elapsed.as_secs_f32().max(0.001);
+        let rates = |from: &Totals, to: &Totals| {
+            [0, 1].map(|index| to[index].saturating_sub(from[index]) as f32 / seconds)
+        };
+        let sequence = self.samples.back().map_or(0, |last| last.sequence + 1);
+        if self.samples.len() == SAMPLES_MAX {
+            self.samples.pop_front();
+        }
+        let oldest = self.samples.front().map_or(0, |first| first.sequence);
+        self.topics.retain(|_, samples| {
+            samples.retain(|(sequence, _)| *sequence >= oldest);
+            !samples.is_empty()
+        });
+        let mut omits_topics = false;
+        for (topic, totals) in &after.topics {
+            let earlier = before.topics.get(topic).unwrap_or(&[0; 2]);
+            if earlier == totals {
+                continue;
+            }
+            if self.topics.len() < TOPICS_MAX || self.topics.contains_key(topic) {
+                let samples = self.topics.entry(topic.clone()).or_default();
+                samples.push_back((sequence, rates(earlier, totals)));
+            } else {
+                omits_topics = true;
+            }
+        }
+        let has_produced = after.produce_requests > before.produce_requests;
+        self.samples.push_back(Sample {
+            sequence,
+            at: now,
+            rates: rates(&before.broker, &after.broker),
+            produce_p99_micros: if has_produced {
+                after.produce_p99_micros
+            } else {
+                -1
+            },
+            under_replicated: after.under_replicated,
+            omits_topics,
+        });
+    }
+
+    /// The samples of the whole broker, oldest first.
+    pub fn of_broker(&self, now: Instant) -> Vec<LoadSample> {
+        let describe = |sample: &Sample| LoadSample {
+            produce_p99_micros: sample.produce_p99_micros,
+            under_replicated_partitions: sample.under_replicated,
+            ..throughput(sample, sample.rates, now)
+        };
+        self.samples.iter().map(describe).collect()
+    }
+
+    /// The throughput of one topic, oldest first. Intervals in which it is unknown are omitted.
+    pub fn of_topic(&self, topic: &str, now: Instant) -> Vec<LoadSample> {
+        let stored: BTreeMap<_, _> = self
+            .topics
+            .get(topic)
+            .into_iter()
+            .flatten()
+            .copied()
+            .collect();
+        let describe = |sample: &Sample| {
+            let idle = (!sample.omits_topics).then_some([0.0; 2]);
+            let rates = stored.get(&sample.sequence).copied().or(idle)?;
+            Some(throughput(sample, rates, now))
+        };
+        self.samples.iter().filter_map(describe).collect()
+    }
+}
+
+fn throughput(sample: &Sample, rates: [f32; 2], now: Instant) -> LoadSample {
+    LoadSample {
+        seconds_ago: now.since(sample.at).as_secs() as i32,
+        bytes_in_per_sec: rates[0].ceil() as i64,
+        bytes_out_per_sec: rates[1].ceil() as i64,
+        produce_p99_micros: -1,
+        under_replicated_partitions: -1,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(interval: u64) -> Instant {
+        Instant::from_millis(interval * 10_000)
+    }
+
+    fn reading(topics: usize, bytes: u64) -> Reading {
+        Reading {
+            broker: [bytes * topics as u64, 0],
+            topics: (0..topics)
+                .map(|n| (format!("t{n:04}"), [bytes, 0]))
+                .collect(),
+            ..Reading::default()
+        }
+    }
+
+    fn bytes_in(samples: &[LoadSample]) -> Vec<(i32, i64)> {
+        samples
+            .iter()
+            .map(|s| (s.seconds_ago, s.bytes_in_per_sec))
+            .collect()
+    }
+
+    #[test]
+    fn samples_are_rates_and_expire_after_an_hour() {
+        let mut history = LoadHistory::default();
+        for (interval, bytes) in [(0, 500), (1, 1500), (2, 1500)] {
+            history.record(reading(2, bytes), at(interval));
+        }
+        assert_eq!(bytes_in(&history.of_broker(at(2))), [(10, 200), (0, 0)]);
+        assert_eq!(
+            bytes_in(&history.of_topic("t0001", at(2))),
+            [(10, 100), (0, 0)]
+        );
+        for interval in 3..400 {
+            history.record(reading(2, 1500), at(interval));
+        }
+        assert_eq!(
+            (history.samples.len(), history.topics.len()),
+            (SAMPLES_MAX, 0)
+        );
+    }
+
+    #[test]
+    fn a_topic_beyond_the_limit_is_unknown_rather_than_idle() {
+        let mut history = LoadHistory::default();
+        history.record(reading(TOPICS_MAX + 1, 0), at(0));
+        history.record(reading(TOPICS_MAX + 1, 10), at(1));
+        assert_eq!(bytes_in(&history.of_topic("t0000", at(1))), [(0, 1)]);
+        assert_eq!(history.of_topic(&format!("t{TOPICS_MAX}"), at(1)), []);
+    }
+}
