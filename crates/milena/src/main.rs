@@ -106,7 +106,7 @@ fn help() -> String {
     let mut text = format!(
         "{}\n\n  milena                                       a broker with defaults: localhost:9092, data in ./{}\n  \
          milena {SERVER_START} server.properties [--override key=value]…\n  \
-         milena doctor                                what is wrong with a node or a cluster, and what mends it\n  \
+         milena doctor                                find problems of a node or a cluster, and how to fix them\n  \
          milena secure                                certificates, an admin and configurations for a secure cluster\n  \
          milena certs                                 which certificates nodes use, and when they end\n  \
          milena install-tools DIR                     the tools under Kafka's names\n  \

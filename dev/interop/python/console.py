@@ -132,7 +132,7 @@ def topics(browser):
     browser.type("value", "86400000")
     browser.sees("--add-config retention.ms=86400000")
     browser.click("Set")
-    browser.sees("retention.ms is 86400000 now.")
+    browser.sees("retention.ms was set to 86400000.")
     browser.picture("configuration")
     browser.check()
 
@@ -144,8 +144,8 @@ def records(browser):
         browser.type("headers", "source:console")
         browser.type("value", MARKUP if number == 1 else json.dumps({"order": number, "items": ["tea", "cup"]}))
         browser.picture("new-record")
-        browser.click("Write")
-        browser.sees("The record is at offset")
+        browser.click("Send")
+        browser.sees("The record was written at offset")
     browser.sees(MARKUP)
     browser.sees('"order": 2')
     if "harmed" in browser.run("return document.title"):
@@ -154,7 +154,7 @@ def records(browser):
     browser.type("value", "tea")
     browser.type("key", "CUSTOMER 2")
     browser.click("Show")
-    browser.sees("1 record of 3 that were read")
+    browser.sees("1 record found in 3 scanned")
     browser.check()
 
 
@@ -166,8 +166,8 @@ def live(browser):
         reader.sees("Partition\tOffset")
         browser.open("/topics/orders/new-record")
         browser.type("value", "just now")
-        browser.click("Write")
-        browser.sees("The record is at offset")
+        browser.click("Send")
+        browser.sees("The record was written at offset")
         reader.sees("just now")
         reader.picture("live")
     finally:
@@ -205,7 +205,7 @@ def deletion(browser):
 
 
 def many(browser):
-    for path, text in (("/topics", "10,000 topics"), ("/topics?sort=size&find=77", "Find"), ("/", "Brokers")):
+    for path, text in (("/topics", "10,000 topics"), ("/topics?sort=size&find=77", "Search"), ("/", "Brokers")):
         begun = time.monotonic()
         browser.open(path)
         browser.sees(text)

@@ -6,6 +6,7 @@
 
 pub mod configs;
 mod fetch;
+pub mod health;
 pub mod reassignments;
 pub mod snapshot;
 pub mod throttles;

@@ -1,5 +1,5 @@
-// The pages work without this script. It keeps command lines in step with their forms, copies them, shows times by the reader's clock, and
-// refreshes what changes by itself.
+// The pages work without this script. It updates command lines as their forms change, adds copy buttons, shows times in
+// the local time zone, and refreshes live sections.
 "use strict";
 
 const fields = /\{([^}]*)\}/g;
@@ -9,7 +9,7 @@ function quoted(value, name) {
   return /^[\w.\/:=,@%+-]+$/.test(value) ? value : "'" + value.replaceAll("'", "'\\''") + "'";
 }
 
-// As `fill` in parts/line.rs.
+// Mirrors `fill` in parts/line.rs.
 function fill(rest, value) {
   const optional = (_, part) => {
     const [, mark, name, more] = part.match(/^([?!])(\S+) (.*)$/s) ?? [];
@@ -49,20 +49,30 @@ function prepare(part) {
       time.textContent = own.toLocaleString();
     }
   }
-  // Browsers offer the clipboard to safe pages only.
+  // Browsers provide the clipboard only in secure contexts.
   if (navigator.clipboard) part.querySelectorAll(".line").forEach(copyButton);
 }
 
+// A section that could not be refreshed must not keep reporting a healthy state.
+function markOutdated(part) {
+  if (part.querySelector(".outdated")) return;
+  const warning = document.createElement("p");
+  warning.className = "trouble outdated";
+  warning.textContent = "This page could not be refreshed, so it may be outdated. Reload it to see why.";
+  part.querySelector(".well")?.remove();
+  part.prepend(warning);
+}
+
 async function refresh(part) {
-  const isRead = part.contains(document.activeElement) || !document.getSelection().isCollapsed;
-  if (document.hidden || isRead) return;
-  const answer = await fetch(location.href).catch(() => null);
-  if (!answer?.ok) return;
-  const page = new DOMParser().parseFromString(await answer.text(), "text/html");
-  const next = page.getElementById(part.id);
+  const isInUse = part.contains(document.activeElement) || !document.getSelection().isCollapsed;
+  if (document.hidden || isInUse) return;
+  const text = await fetch(location.href, { signal: AbortSignal.timeout(30000) }).then((response) => response.text()).catch(() => "");
+  const next = new DOMParser().parseFromString(text, "text/html").getElementById(part.id);
   if (next) {
     part.replaceChildren(...next.childNodes);
     prepare(part);
+  } else {
+    markOutdated(part);
   }
 }
 

@@ -1,4 +1,4 @@
-//! What several pages ask the cluster.
+//! Cluster queries that several pages share.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,23 +13,23 @@ use tokio::time::{sleep, timeout};
 
 use crate::trouble::Trouble;
 
-/// A broker that does not answer is not waited for any longer: the page has others to show.
+/// The timeout for one broker, after which the page shows the others.
 const BROKER_MAX: Duration = Duration::from_secs(4);
-/// With more partitions their rates are not worth the time.
+/// Rates are omitted for more partitions than this.
 const PARTITIONS_MAX: usize = 5000;
-/// A page does not wait longer for them, for example where a broker's disk is busy.
+/// The timeout for rates, which can be slow if a broker's disk is busy.
 const RATES_MAX: Duration = Duration::from_millis(500);
 const KNOWN_TRIES: usize = 4;
 const SEEN_TRIES: usize = 20;
 const KNOWN_PAUSE: Duration = Duration::from_millis(100);
 
-/// What each broker answers, or why it does not. The client has to know the cluster's nodes.
+/// Sends a request to each broker. The client must already know the cluster's nodes.
 pub async fn each_broker<R: Request>(
     client: &mut Client,
     brokers: impl IntoIterator<Item = i32>,
     request: &R,
 ) -> BTreeMap<i32, Result<R::Response, Error>> {
-    let silent = |broker| Error::NotKnown(format!("broker {broker} does not answer"));
+    let silent = |broker| Error::NotKnown(format!("broker {broker} does not respond"));
     let mut sent = Vec::new();
     for broker in brokers {
         let connection = timeout(BROKER_MAX, client.connection(Target::Node(broker))).await;
@@ -39,18 +39,18 @@ pub async fn each_broker<R: Request>(
             connection.and_then(|connection| connection.send(request)),
         ));
     }
-    let mut answers = BTreeMap::new();
+    let mut responses = BTreeMap::new();
     for (broker, pending) in sent {
-        let answer = match pending {
+        let response = match pending {
             Ok(pending) => pending.within(BROKER_MAX).response().await,
             Err(error) => Err(error),
         };
-        answers.insert(broker, answer);
+        responses.insert(broker, response);
     }
-    answers
+    responses
 }
 
-/// The log directories of each broker, or why it does not tell.
+/// The log directories of each broker, or the error.
 pub type Directories = BTreeMap<i32, Result<Vec<DescribeLogDirsResult>, Error>>;
 
 pub async fn directories(
@@ -58,21 +58,22 @@ pub async fn directories(
     brokers: impl IntoIterator<Item = i32>,
     request: &DescribeLogDirsRequest,
 ) -> Directories {
-    let answers = each_broker(client, brokers, request).await;
-    let told = answers.into_iter().map(|(broker, answer)| {
-        let results = answer.and_then(|answer| {
-            Error::check(answer.error_code, None)?;
-            Ok(answer.results)
+    let responses = each_broker(client, brokers, request).await;
+    let described = responses.into_iter().map(|(broker, response)| {
+        let results = response.and_then(|response| {
+            Error::check(response.error_code, None)?;
+            Ok(response.results)
         });
         (broker, results)
     });
-    told.collect()
+    described.collect()
 }
 
-/// A topic's name and the partition's number.
+/// A topic's name and a partition's index.
 pub type Partition = (Str, i32);
 
-/// Records a second and partition over the last minute. Partitions that don't tell are missing. The client has to know their leaders.
+/// Records per second in each partition over the last minute. Partitions that fail are omitted. The client must already
+/// know their leaders.
 pub async fn rates(client: &mut Client, partitions: Vec<Partition>) -> BTreeMap<Partition, f64> {
     if partitions.len() > PARTITIONS_MAX {
         return BTreeMap::new();
@@ -90,7 +91,7 @@ async fn look_up_rates(client: &mut Client, partitions: &[Partition]) -> BTreeMa
     let before = offsets(client, partitions, minute_ago).await;
     let before = before.unwrap_or_default();
     let rate = |(partition, end): (&Partition, &i64)| {
-        // Where no record is younger there is no offset.
+        // There is no offset if all records are older.
         let begin = before.get(partition).filter(|offset| **offset >= 0);
         let records = begin.map_or(0, |begin| end - begin);
         (partition.clone(), records as f64 / SECONDS as f64)
@@ -101,12 +102,12 @@ async fn look_up_rates(client: &mut Client, partitions: &[Partition]) -> BTreeMa
         .collect()
 }
 
-/// Which offset is asked for.
+/// The offset to look up.
 #[derive(Clone, Copy, Debug)]
 pub enum Time {
     Beginning,
     End,
-    /// The first record that is not older; −1 where there is none.
+    /// The first record at or after this time; −1 if there is none.
     At(i64),
 }
 
@@ -132,7 +133,7 @@ pub async fn offsets(
         .collect())
 }
 
-/// Waits until a change is known to the broker that shows it. That takes a moment after the controller has answered.
+/// Waits until a change is visible at the broker, which learns of it shortly after the controller's response.
 pub async fn seen(mut is_seen: impl AsyncFnMut() -> bool) {
     for _ in 0..SEEN_TRIES {
         if is_seen().await {
@@ -142,7 +143,7 @@ pub async fn seen(mut is_seen: impl AsyncFnMut() -> bool) {
     }
 }
 
-/// A topic's metadata. One that was made just now may not be known everywhere.
+/// A topic's metadata. It retries briefly, because a new topic may not have reached every broker yet.
 pub async fn topic(client: &mut Client, name: &str) -> Result<MetadataResponseTopic, Trouble> {
     let names = [Str::copy(name)];
     for _ in 0..KNOWN_TRIES {
@@ -164,6 +165,6 @@ pub async fn topic(client: &mut Client, name: &str) -> Result<MetadataResponseTo
         sleep(KNOWN_PAUSE).await;
     }
     Err(Trouble::not_there(format!(
-        "There is no topic {name}, or this user may not see it."
+        "Topic {name} does not exist, or you are not authorized to describe it."
     )))
 }

@@ -1,16 +1,19 @@
-//! `console` shows a cluster in the browser. It is a client of its own node and of the others, over their ordinary listeners, with the login of whoever
-//! looks at a page: so it may do no more than that user, and the audit log names them. It has no right of its own.
+//! The web console. It is an ordinary client of the cluster that logs in as the user who requests a page, so ACLs apply
+//! and the audit log names that user. It has no permissions of its own.
 //!
-//! Start at [`Console::start`], then read `site.rs`: what happens before a page sees a request.
+//! Start at [`Console::start`], then read `site.rs`, which handles a request before it reaches a page.
 //!
-//! # A new page
+//! # Adding a page
 //!
-//! A page is one file in `pages/` with a `PAGE`, and a line in the table of `pages/mod.rs`. It gets a [`Visit`]: the user's own client, what stands in the
-//! address, and the form that was sent. It returns markup, made of the parts in `parts/`: tables, forms, facts, and the command line that does the same.
-//! `maud` escapes whatever it is given. A page changes something only where `visit.form` is there: then the user has pressed a button on this site.
+//! A page is one file in `pages/` with a `PAGE` constant, and one entry in `pages/mod.rs`. It receives a `Visit`: the
+//! user's client, the path and query parameters, and the submitted form. It returns markup built from the components in
+//! `parts/`; `maud` escapes all text. A page may change something only if `visit.form` is set, which means that the
+//! form's token has been verified.
 #![forbid(unsafe_code)]
 
 mod ask;
+mod connector;
+mod load;
 mod pages;
 mod parts;
 mod proxy;
@@ -19,7 +22,6 @@ mod session;
 mod site;
 mod trouble;
 mod visit;
-mod way_in;
 
 use std::io;
 use std::sync::Arc;
@@ -28,13 +30,13 @@ use milena_auth::LocalBroker;
 use milena_config::NodeConfig;
 use milena_web::{Address, Options, Pairs, Server};
 
+use connector::Connector;
+pub use connector::Own;
 use proxy::Proxies;
 use session::Sessions;
 use site::Site;
-pub use way_in::Own;
-use way_in::WayIn;
 
-/// A running console. It ends when it is dropped.
+/// A running console. It stops when it is dropped.
 pub struct Console {
     _server: Server,
     /// The address for browsers. It is logged, so it includes a generated token but never a configured one.
@@ -42,7 +44,7 @@ pub struct Console {
 }
 
 impl Console {
-    /// Starts the console that `console.listener` asks for, if it does. `own` are the node's listeners, once they serve. The error says why there is none.
+    /// Starts the console if `console.listener` is set. `own` holds the node's listeners, which must be serving.
     pub fn start(
         config: &NodeConfig,
         own: &[Own],
@@ -63,25 +65,25 @@ impl Console {
         broker: Arc<dyn LocalBroker>,
     ) -> Result<Console, String> {
         let address: Address = listener.parse()?;
-        let way_in = WayIn::of(config, own, broker)?;
+        let connector = Connector::of(config, own, broker)?;
         let mut proxies = Proxies::of(config)?;
-        let taken = |error: io::Error| error.to_string();
-        let socket = address.bind().map_err(taken)?;
-        let bound = socket.local_addr().map_err(taken)?;
+        let describe = |error: io::Error| error.to_string();
+        let socket = address.bind().map_err(describe)?;
+        let bound = socket.local_addr().map_err(describe)?;
         let is_open = !bound.ip().to_canonical().is_loopback();
-        proxies.is_required = is_open && way_in.has_users() && !address.tls;
+        proxies.is_required = is_open && connector.has_users() && !address.tls;
         if proxies.is_required && !proxies.has_trusted() {
             return Err("passwords would cross the network in plain text: use https:// or a loopback address, or set \
                         console.proxies to a proxy that terminates TLS".into());
         }
-        let configured = configured_token(config, &way_in);
-        let needs_token = (is_open || proxies.is_published()) && !way_in.has_users();
+        let configured = configured_token(config, &connector);
+        let needs_token = (is_open || proxies.is_published()) && !connector.has_users();
         let generated = (needs_token && configured.is_none()).then(random::token);
-        let generated = generated.transpose().map_err(taken)?;
+        let generated = generated.transpose().map_err(describe)?;
         let mut options = Options::named("console");
         options.hosts = [hosts(&address, own), proxies.hosts.clone()].concat();
         if address.tls {
-            options.tls = Some(way_in.certificate(config)?);
+            options.tls = Some(connector.certificate(config)?);
         }
         let sessions = Sessions::new(configured.or(generated.as_deref()));
         let host = match address.host.as_str() {
@@ -99,9 +101,9 @@ impl Console {
             let token = Pairs(vec![("token".into(), token)]).encode();
             url += &format!("/login?{token}");
         }
-        let site = Arc::new(Site::new(way_in, sessions, proxies, port)?);
+        let site = Arc::new(Site::new(connector, sessions, proxies, port)?);
         let answer = move |request| site.clone().answer(request);
-        let server = Server::start(socket, options, Arc::new(answer)).map_err(taken)?;
+        let server = Server::start(socket, options, Arc::new(answer)).map_err(describe)?;
         Ok(Console {
             _server: server,
             url,
@@ -110,19 +112,19 @@ impl Console {
 }
 
 /// `console.token`, if it applies.
-fn configured_token<'a>(config: &'a NodeConfig, way_in: &WayIn) -> Option<&'a str> {
+fn configured_token<'a>(config: &'a NodeConfig, connector: &Connector) -> Option<&'a str> {
     let token = config.originals().get("console.token")?.trim();
     if token.is_empty() {
         return None;
     }
-    if way_in.has_users() {
+    if connector.has_users() {
         tracing::warn!("console.token is ignored: users log in with their passwords");
         return None;
     }
     Some(token)
 }
 
-/// The names under which browsers find this node.
+/// The host names that browsers may use for this node.
 fn hosts(address: &Address, own: &[Own]) -> Vec<String> {
     let advertised = own.iter().map(|own| own.advertised.host.clone());
     advertised.chain([address.host.clone()]).collect()

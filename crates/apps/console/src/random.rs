@@ -1,4 +1,4 @@
-//! What nobody can guess.
+//! Random tokens and seeds.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -12,7 +12,7 @@ fn bytes<const N: usize>() -> io::Result<[u8; N]> {
     Ok(bytes)
 }
 
-/// 144 bits, as text that can stand in an address.
+/// 144 bits, as URL-safe text.
 pub fn token() -> io::Result<String> {
     Ok(URL_SAFE_NO_PAD.encode(bytes::<18>()?))
 }

@@ -1,4 +1,4 @@
-//! Who is logged in. All of it is in memory: a restart ends every session.
+//! Login sessions. They are kept in memory, so a restart logs everyone out.
 
 use std::collections::VecDeque;
 use std::io;
@@ -11,28 +11,28 @@ use milena_web::Secret;
 
 use crate::random;
 
-/// A session ends when nobody has looked at a page for so long, or after a day's work.
+/// A session expires after this idle time, and at the latest after `AGE_MAX`.
 const IDLE_MAX: Duration = Duration::from_secs(60 * 60);
 const AGE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
-/// With one more, the one that was idle for longest ends.
+/// Beyond this limit, the least recently used session is evicted.
 const SESSIONS_MAX: usize = 200;
-/// What was done and is not shown yet.
+/// The limit for notices that have not been shown yet.
 const NOTICES_MAX: usize = 20;
 
 /// A user at a browser.
 #[derive(Clone)]
 pub struct Session {
-    /// The user's name; `None` where the cluster has no users.
+    /// The user's name; `None` if the cluster has no users.
     pub user: Option<String>,
     /// Set when the user logs out or the session expires. Responses that are still streaming check it.
     is_closed: Arc<AtomicBool>,
-    /// The user's way to the cluster, with the login.
+    /// The client configuration, including the user's credentials.
     pub config: ClientConfig,
-    /// Stands in each form of the session's pages. Another site can't know it.
+    /// The token in each of the session's forms, which other sites cannot know.
     pub form_token: String,
-    /// Whether somebody has logged in, and can log out.
+    /// Whether the user logged in and can therefore log out.
     pub ends: bool,
-    /// Sentences for the next page, by the key in its address.
+    /// Notices for the next page, by the key in its query.
     notices: Arc<Mutex<VecDeque<(String, String)>>>,
 }
 
@@ -55,8 +55,8 @@ impl Session {
         Arc::new(session)
     }
 
-    /// Keeps a sentence for the page that is shown next, and gives its key.
-    pub fn tell(&self, notice: String) -> String {
+    /// Stores a notice for the next page, and returns its key.
+    pub fn add_notice(&self, notice: String) -> String {
         let mut notices = lock(&self.notices);
         let key = random::seed().unwrap_or_default().to_string();
         notices.push_back((key.clone(), notice));
@@ -70,8 +70,8 @@ impl Session {
         self.is_closed.load(Ordering::Acquire)
     }
 
-    /// Gives the sentence once.
-    pub fn told(&self, key: &str) -> Option<String> {
+    /// Removes and returns a notice.
+    pub fn take_notice(&self, key: &str) -> Option<String> {
         let mut notices = lock(&self.notices);
         let at = notices.iter().position(|(own, _)| own == key)?;
         notices.remove(at).map(|(_, notice)| notice)
@@ -79,7 +79,7 @@ impl Session {
 }
 
 struct Open {
-    /// What the browser's cookie says.
+    /// The value of the browser's cookie.
     id: Secret,
     session: Arc<Session>,
     since: Instant,
@@ -94,7 +94,7 @@ impl Drop for Open {
 
 /// All sessions.
 pub struct Sessions {
-    /// What opens one where the cluster has no users.
+    /// The login token, if the cluster has no users.
     token: Option<Secret>,
     open: Mutex<Vec<Open>>,
 }
@@ -107,8 +107,8 @@ impl Sessions {
         }
     }
 
-    /// Whether a token is asked for, and not a user.
-    pub fn wants_token(&self) -> bool {
+    /// Whether the login requires a token instead of a user.
+    pub fn requires_token(&self) -> bool {
         self.token.is_some()
     }
 
@@ -116,7 +116,7 @@ impl Sessions {
         self.token.as_ref().is_some_and(|own| own.is(token))
     }
 
-    /// Opens a session, and gives the value of its cookie.
+    /// Opens a session, and returns the value of its cookie.
     pub fn begin(&self, session: Arc<Session>) -> io::Result<String> {
         let id = random::token()?;
         let now = Instant::now();
@@ -146,7 +146,7 @@ impl Sessions {
         self.current().retain(|open| !open.id.is(id));
     }
 
-    /// Those that have not ended by themselves.
+    /// The sessions that have not expired.
     fn current(&self) -> MutexGuard<'_, Vec<Open>> {
         let mut open = lock(&self.open);
         open.retain(|open| open.used.elapsed() < IDLE_MAX && open.since.elapsed() < AGE_MAX);

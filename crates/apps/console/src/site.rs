@@ -1,10 +1,11 @@
-//! Every request comes through here: files, the login, forms from foreign sites, then the page.
+//! Handles every request: static files, the login and cross-site checks come first, then the page.
 
 use std::sync::Arc;
 
 use maud::Markup;
 use milena_web::{Answer, Body, Pairs, Request, Response};
 
+use crate::connector::Connector;
 use crate::pages::{self, PAGES, login};
 use crate::parts::{Frame, Tools, trouble};
 use crate::proxy::Proxies;
@@ -12,47 +13,46 @@ use crate::random;
 use crate::session::{Session, Sessions};
 use crate::trouble::Trouble;
 use crate::visit::{Grow, Page, Shown, Visit, new_client};
-use crate::way_in::WayIn;
 
 const STYLE: &str = include_str!("../assets/console.css");
 const SCRIPT: &str = include_str!("../assets/console.js");
-/// A record of a megabyte takes three in a form.
+/// Percent-encoding can triple a record of one megabyte.
 const FORM_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Before a login.
+/// The limit for forms before a login.
 pub const LOGIN_BYTES_MAX: usize = 16 * 1024;
-/// Only our own files, and nobody may put a page of ours into theirs.
+/// Allows only the console's own resources, and forbids framing.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; \
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
 pub struct Site {
-    pub way_in: WayIn,
+    pub connector: Connector,
     pub sessions: Sessions,
     proxies: Proxies,
-    /// The session of everybody where nobody logs in.
-    everybody: Option<Arc<Session>>,
+    /// The shared session if no login is required.
+    anonymous: Option<Arc<Session>>,
     cookie: String,
 }
 
 impl Site {
     pub fn new(
-        way_in: WayIn,
+        connector: Connector,
         sessions: Sessions,
         proxies: Proxies,
         port: u16,
     ) -> Result<Site, String> {
-        let everybody = match way_in.has_users() || sessions.wants_token() {
+        let anonymous = match connector.has_users() || sessions.requires_token() {
             true => None,
             false => {
-                let config = way_in.anonymous().map_err(|error| error.to_string())?;
+                let config = connector.anonymous().map_err(|error| error.to_string())?;
                 let session = Session::new(None, config, false);
                 Some(session.map_err(|error| error.to_string())?)
             }
         };
         Ok(Site {
-            way_in,
+            connector,
             sessions,
             proxies,
-            everybody,
+            anonymous,
             // Browsers send a cookie to all ports of a host.
             cookie: format!("milena-console-{port}"),
         })
@@ -76,10 +76,10 @@ impl Site {
         let checked = check_method(&request, &self.proxies.hosts);
         let browser = match checked.and_then(|()| self.proxies.browser(&request)) {
             Ok(browser) => browser,
-            Err(refused) => return self.troubled(None, &refused),
+            Err(refused) => return self.error_page(None, &refused),
         };
         let session = self.session(&request).map(|session| {
-            session.forwarded(self.way_in.forwarding(browser, session.user.as_deref()))
+            session.forwarded(self.connector.forwarding(browser, session.user.as_deref()))
         });
         match (request.path(), session) {
             ("/login", _) => login::answer(self, request, browser).await,
@@ -97,7 +97,7 @@ impl Site {
     }
 
     fn session(&self, request: &Request) -> Option<Arc<Session>> {
-        match &self.everybody {
+        match &self.anonymous {
             Some(session) => Some(session.clone()),
             None => self.sessions.find(self.cookie_of(request)?),
         }
@@ -111,7 +111,7 @@ impl Site {
             .map(|(_, id)| id)
     }
 
-    /// Goes on with a new session.
+    /// Starts a session and redirects to `to`.
     pub fn enter(&self, request: &Request, session: Arc<Session>, to: &str) -> Response {
         match self.sessions.begin(session) {
             Ok(id) => Response::see_other(to).with("set-cookie", &self.cookie(request, &id, "")),
@@ -138,7 +138,7 @@ impl Site {
         format!("{name}={id}; Path=/; HttpOnly; SameSite=Lax{secure}{more}")
     }
 
-    /// The form of a button that was pressed on one of this session's pages.
+    /// Returns the submitted form after verifying the session's token.
     async fn form(
         &self,
         request: &mut Request,
@@ -152,8 +152,9 @@ impl Site {
         match milena_web::Secret::new(&session.form_token).is(token) {
             true => Ok(Some(form)),
             false => {
-                let why = "This form is from an earlier session, or from another site. Open the page again.";
-                Err(self.troubled(Some(session), &Trouble::new(403, why)))
+                let why =
+                    "This form belongs to an expired session or to another site. Reload the page.";
+                Err(self.error_page(Some(session), &Trouble::new(403, why)))
             }
         }
     }
@@ -165,17 +166,17 @@ impl Site {
         session: Arc<Session>,
     ) -> Response {
         let Some((page, names)) = pages::find(&request.parts()) else {
-            let why = format!("There is no page {}.", request.path());
-            return self.troubled(Some(&session), &Trouble::not_there(why));
+            let why = format!("Page {} was not found.", request.path());
+            return self.error_page(Some(&session), &Trouble::not_there(why));
         };
         let query = request.query();
-        let notice = query.get("done").and_then(|key| session.told(key));
+        let notice = query.get("done").and_then(|key| session.take_notice(key));
         let visit = Visit {
             client: new_client(&session),
             names,
             query,
             form,
-            tools: Tools::new(&self.way_in.address(), session.user.is_some()),
+            tools: Tools::new(&self.connector.address(), session.user.is_some()),
             session: session.clone(),
         };
         let shown = (page.show)(visit).await;
@@ -188,37 +189,37 @@ impl Site {
         match shown {
             Ok(Shown::Page(title, body)) => html(200, frame(&title).around(&body)),
             Ok(Shown::Growing(title, grow)) => {
-                // It can't stand in the page by chance.
+                // A random marker cannot occur in the page by accident.
                 let here = random::token().unwrap_or_default();
                 growing(&frame(&title).around(&maud::html! { (here) }), &here, grow)
             }
             Ok(Shown::Moved(to)) => Response::see_other(&to),
             Ok(Shown::Other(response)) => guarded(response),
-            Err(why) => self.troubled(Some(&session), &why),
+            Err(why) => self.error_page(Some(&session), &why),
         }
     }
 
-    fn troubled(&self, session: Option<&Session>, why: &Trouble) -> Response {
+    fn error_page(&self, session: Option<&Session>, why: &Trouble) -> Response {
         let frame = Frame {
             session,
             page: None,
-            title: "That did not work",
+            title: "Request failed",
             notice: None,
         };
         html(why.status, frame.around(&trouble(why)))
     }
 }
 
-/// Reads are for everybody; changes only for forms of our own pages.
+/// Allows reads from anywhere, and changes only from the console's own forms.
 fn check_method(request: &Request, hosts: &[String]) -> Result<(), Trouble> {
     match request.method() {
         "GET" | "HEAD" => Ok(()),
         "POST" if is_foreign(request, hosts) => Err(Trouble::new(
             403,
-            "This form is from another site, so nothing was done.",
+            "The form was rejected because it was sent from another site.",
         )),
         "POST" => Ok(()),
-        other => Err(Trouble::new(405, format!("{other} means nothing here."))),
+        other => Err(Trouble::new(405, format!("Method {other} is not allowed."))),
     }
 }
 
@@ -233,7 +234,7 @@ fn is_foreign(request: &Request, hosts: &[String]) -> bool {
     site != "same-origin" || !request.header("origin").is_none_or(is_own)
 }
 
-/// A page under the console's policy.
+/// An HTML response with the security headers.
 pub fn html(status: u16, page: Markup) -> Response {
     guarded(Response::new(
         status,
@@ -242,7 +243,7 @@ pub fn html(status: u16, page: Markup) -> Response {
     ))
 }
 
-/// A page that grows at this place of its frame.
+/// A streamed page whose content replaces the marker `here` in its frame.
 fn growing(frame: &Markup, here: &str, grow: Grow) -> Response {
     let (head, tail) = frame.0.split_once(here).unwrap_or((&frame.0, ""));
     let (head, tail) = (head.to_owned(), tail.to_owned());
@@ -262,7 +263,7 @@ fn guarded(response: Response) -> Response {
         .with("cross-origin-opener-policy", "same-origin")
 }
 
-/// The pages that the navigation names.
+/// The pages in the navigation bar.
 pub fn navigation() -> impl Iterator<Item = (&'static Page, &'static str)> {
     PAGES.iter().filter_map(|page| Some((*page, page.name?)))
 }

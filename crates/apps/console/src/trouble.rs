@@ -1,11 +1,11 @@
-//! Why a page can't be shown, or a button did not do what it says.
+//! The error of a page or a form.
 
 use std::fmt;
 
 use milena_base::ErrorCode;
 use milena_client::Error;
 
-/// One sentence for the user, with the HTTP status that fits.
+/// One sentence for the user, and its HTTP status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
     pub status: u16,
@@ -18,7 +18,7 @@ impl Trouble {
         Trouble { status, why }
     }
 
-    /// What the user has typed can't be meant.
+    /// Invalid input.
     pub fn wrong(why: impl Into<String>) -> Trouble {
         Trouble::new(400, why)
     }

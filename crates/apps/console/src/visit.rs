@@ -1,4 +1,4 @@
-//! What a page is given, and what it gives back.
+//! The input and output of a page.
 
 use std::io;
 use std::pin::Pin;
@@ -16,9 +16,9 @@ use crate::trouble::Trouble;
 
 /// A page of the console.
 pub struct Page {
-    /// `/topics/{}`: any name stands for the braces, and comes as one of `visit.names`.
+    /// `/topics/{}`: the braces match any segment, which is passed in `visit.names`.
     pub path: &'static str,
-    /// How it is called in the navigation; `None` for pages that others lead to.
+    /// The label in the navigation bar; `None` for pages that are only linked from others.
     pub name: Option<&'static str>,
     pub show: fn(Visit) -> Showing,
 }
@@ -29,48 +29,59 @@ pub type Showing = Pin<Box<dyn Future<Output = Result<Shown, Trouble>>>>;
 pub struct Visit {
     /// Connects when it is first used, with the user's login.
     pub client: Client,
-    /// What stands for the braces in the page's path.
+    /// The segments that matched the braces in the page's path.
     pub names: Vec<String>,
-    /// What stands behind the question mark.
+    /// The query parameters.
     pub query: Pairs,
-    /// The form, where the user has pressed a button of one of our pages.
+    /// The submitted form, whose token has been verified.
     pub form: Option<Pairs>,
-    /// Writes the command lines that do the same.
+    /// Writes the equivalent command lines.
     pub tools: Tools,
     pub session: Arc<Session>,
 }
 
 impl Visit {
-    /// A field of the form or, without one, of the address; empty where there is none.
+    /// A field of the form or, without a form, a query parameter; empty if it is absent.
     pub fn field(&self, name: &str) -> &str {
         let pairs = self.form.as_ref().unwrap_or(&self.query);
         pairs.get(name).unwrap_or_default().trim()
     }
 
-    /// Goes to another page, which says what was done.
+    /// Redirects to a page, which shows the notice.
     pub fn done(&self, notice: impl Into<String>, path: &str) -> Result<Shown, Trouble> {
-        let key = self.session.tell(notice.into());
+        let key = self.session.add_notice(notice.into());
         let mark = if path.contains('?') { '&' } else { '?' };
         Ok(Shown::Moved(format!("{path}{mark}done={key}")))
     }
+
+    /// Like [`Visit::done`], and appends a warning to the notice if there is one.
+    pub fn done_with_warning(
+        &self,
+        notice: &str,
+        warning: Option<String>,
+        path: &str,
+    ) -> Result<Shown, Trouble> {
+        let warning = warning.map(|warning| format!(" Warning: {warning}"));
+        self.done(format!("{notice}{}", warning.unwrap_or_default()), path)
+    }
 }
 
-/// A client of this user. A consumer or a producer needs one of its own.
+/// A new client with the user's login. Each consumer or producer needs a separate one.
 pub fn new_client(session: &Session) -> Client {
     let seed = random::seed().unwrap_or_default();
     Client::new(session.config.clone(), Prng::new(seed))
 }
 
-/// Sends the parts of a page as they come.
+/// Streams the content of a page.
 pub type Grow = Box<dyn FnOnce(Pieces) -> Pin<Box<dyn Future<Output = io::Result<()>>>>>;
 
-/// What the browser gets.
+/// The response of a page.
 pub enum Shown {
-    /// The title, and what stands below it.
+    /// A title and a body.
     Page(String, Markup),
-    /// The address of the next page.
+    /// A redirect.
     Moved(String),
-    /// The same, where the rest is made while it is sent. It ends when the page is closed.
+    /// A title and a streamed body. Streaming stops when the browser closes the page.
     Growing(String, Grow),
     /// Anything else, such as a file.
     Other(Response),

@@ -1,78 +1,220 @@
-//! `milena doctor` at nodes that are well, and at some that are not.
+//! `milena doctor` and the console's dashboard on real nodes: each problem is reported, and its remedy fixes it.
 
 use std::process::Command;
 
+use milena_base::Uuid;
+use milena_node_dirs::format::InitialControllers;
 use milena_records::Codec;
+use milena_testkit::free_ports;
 
-use crate::node::{Home, PATIENCE};
+use crate::cluster::{self, until};
+use crate::node::{Home, Node};
 use crate::replication::cluster::Cluster;
+use crate::replication::network::Network;
 use crate::tools::tool;
 use crate::transactional::{OLD, Producer, batch_at, now_ms};
 use crate::wire::{Wire, batch};
 
-/// What it says with these arguments, as `LEVEL SENTENCE`; and its exit status. How full the machine's disk is does not count.
-fn doctor(args: &[&str]) -> (Vec<String>, i32) {
+#[derive(Debug)]
+struct Finding {
+    /// The level and the message.
+    text: String,
+    remedy: String,
+}
+
+impl Finding {
+    /// Runs the commands in the remedy, in a node's directory.
+    fn apply(&self, home: &Home) {
+        let commands: Vec<&str> = self.remedy.split('`').skip(1).step_by(2).collect();
+        assert!(!commands.is_empty(), "{self:?}");
+        for command in commands {
+            let output = Command::new("sh")
+                .args(["-c", command])
+                .current_dir(home.path())
+                .output()
+                .unwrap();
+            assert!(output.status.success(), "{command}: {output:?}");
+        }
+    }
+}
+
+/// Returns the findings and the exit status. Findings about the test machine's disk space and limits are dropped.
+fn doctor(args: &[&str]) -> (Vec<Finding>, i32) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
     let output = command
         .args(["doctor", "--json"])
         .args(args)
         .output()
-        .expect("it runs");
-    let text = String::from_utf8(output.stdout).expect("text");
+        .unwrap();
     let json: serde_json::Value =
-        serde_json::from_str(&text).unwrap_or_else(|why| panic!("{why}: {text}"));
-    let findings = json["findings"].as_array().expect("a list");
-    let findings = findings
+        serde_json::from_slice(&output.stdout).unwrap_or_else(|why| panic!("{why}: {output:?}"));
+    let findings = json["findings"]
+        .as_array()
+        .unwrap()
         .iter()
-        .filter(|finding| finding["about"] != "disks" && finding["about"] != "files");
-    let said = findings.map(|finding| {
-        let word = |key: &str| finding[key].as_str().expect("text").to_owned();
-        format!("{} {}", word("level"), word("says"))
+        .filter(|finding| finding["about"] != "files");
+    let findings = findings.map(|finding| {
+        let field = |key: &str| finding[key].as_str().unwrap().to_owned();
+        Finding {
+            text: format!("{} {}", field("level"), field("says")),
+            remedy: field("remedy"),
+        }
     });
-    (said.collect(), output.status.code().expect("a status"))
+    let findings = findings.filter(|finding| !finding.text.contains("disk space is left"));
+    (findings.collect(), output.status.code().unwrap())
+}
+
+/// Waits until the findings begin with exactly these prefixes.
+fn expect(server: &str, prefixes: &[&str]) -> Vec<Finding> {
+    until(&format!("the doctor reports {prefixes:?}"), || {
+        let (findings, status) = doctor(&["--bootstrap-server", server]);
+        println!("{findings:?}");
+        let matches = findings
+            .iter()
+            .zip(prefixes)
+            .all(|(finding, prefix)| finding.text.starts_with(prefix));
+        assert!(
+            status == 1
+                || !findings
+                    .iter()
+                    .any(|finding| finding.text.starts_with("problem"))
+        );
+        (matches && findings.len() == prefixes.len()).then_some(findings)
+    })
+}
+
+/// Waits for one finding, whatever else is reported.
+fn expect_among(server: &str, prefix: &str) -> Finding {
+    until(prefix, || {
+        let (findings, _) = doctor(&["--bootstrap-server", server]);
+        println!("{findings:?}");
+        findings
+            .into_iter()
+            .find(|finding| finding.text.starts_with(prefix))
+    })
+}
+
+fn is_safe_to_stop(server: &str, node: &str) -> bool {
+    doctor(&["--bootstrap-server", server, "--safe-to-stop", node]).1 == 0
+}
+
+fn run(node: &Node, name: &str, args: &str) {
+    let (status, output, errors) = tool(node, name, &args.split(' ').collect::<Vec<_>>());
+    assert_eq!(status, 0, "{output}{errors}");
+}
+
+fn single_node() -> Home {
+    Home::new().with("share.coordinator.state.topic.replication.factor", "1")
+}
+
+fn properties_file(home: &Home) -> String {
+    home.path().join("server.properties").display().to_string()
 }
 
 #[test]
-fn a_node_that_is_well_has_no_problem_and_a_wrong_address_is_found() {
-    let home = Home::new().with("share.coordinator.state.topic.replication.factor", "1");
-    let node = home.start();
-    let server = ["--bootstrap-server", &node.address];
-    assert_eq!(doctor(&server).0, [""; 0]);
-    let file = home.path().join("server.properties").display().to_string();
-    assert_eq!(doctor(&[&file, server[0], server[1]]).0, [""; 0]);
-    node.stop();
-
-    // Nobody listens there, as for clients outside of a container.
-    let ports = milena_testkit::free_ports::<2>();
-    let listeners = format!(
-        "PLAINTEXT://127.0.0.1:{},CONTROLLER://127.0.0.1:{}",
-        ports[0], ports[1]
-    );
-    let home = home
-        .with("listeners", &listeners)
+fn a_wrong_address_and_an_excessive_replication_factor_are_found() {
+    let [port, controller] = free_ports();
+    let server = format!("127.0.0.1:{port}");
+    let home = single_node()
+        .with(
+            "listeners",
+            &format!("PLAINTEXT://{server},CONTROLLER://127.0.0.1:{controller}"),
+        )
         .with("advertised.listeners", "PLAINTEXT://127.0.0.2:1");
     let node = home.start();
-    let server = format!("127.0.0.1:{}", ports[0]);
-    let (said, status) = doctor(&["--bootstrap-server", &server]);
-    assert_eq!((said.len(), status), (1, 1), "{said:?}");
-    let expected =
-        "problem Broker 1 tells clients to go to 127.0.0.2:1, which can't be reached from here";
-    assert!(said[0].starts_with(expected), "{said:?}");
-    drop(node);
+    expect(
+        &server,
+        &["problem Broker 1 advertises 127.0.0.2:1, which is unreachable"],
+    );
+    node.stop();
+
+    let home = home
+        .with("advertised.listeners", &format!("PLAINTEXT://{server}"))
+        .with("default.replication.factor", "2");
+    let node = home.start();
+    let found = expect(
+        &server,
+        &["problem A replication factor exceeds the number of brokers (1)"],
+    );
+    assert!(found[0].remedy.contains("default.replication.factor=1"));
+    node.stop();
+
+    let home = home.with("default.replication.factor", "1");
+    let node = home.start();
+    // Brokers cap min.insync.replicas at the replication factor.
+    let mut wire = Wire::connect(&node.address);
+    wire.create_topic("t", 1, &[("min.insync.replicas", "2")]);
+    assert_eq!(
+        wire.produce("t", batch(&[b"x"], now_ms(), Codec::NONE), -1)
+            .error_code,
+        0
+    );
+    expect(&server, &[]);
+    assert!(doctor(&[&properties_file(&home)]).0.is_empty());
+    assert!(!is_safe_to_stop(&server, "1"));
 }
 
 #[test]
-fn hanging_transactions_and_records_of_the_future_are_found() {
-    let home = Home::new()
-        .with("transaction.partition.verification.enable", "false")
-        .with("share.coordinator.state.topic.replication.factor", "1");
+fn an_unformatted_log_directory_is_found_in_the_file() {
+    let home = single_node();
+    let dirs = format!(
+        "{},{}",
+        home.data().display(),
+        home.path().join("second").display()
+    );
+    let home = home.with("log.dirs", &dirs);
+    let node = home.start();
+    for topic in ["a", "b"] {
+        Wire::connect(&node.address).create_topic(topic, 2, &[]);
+    }
+    node.stop();
+    std::fs::remove_dir_all(home.path().join("second")).unwrap();
+    let (findings, status) = doctor(&[&properties_file(&home)]);
+    assert_eq!((findings.len(), status), (1, 1), "{findings:?}");
+    assert!(findings[0].text.contains("second is not formatted"));
+    findings[0].apply(&home);
+    assert!(doctor(&[&properties_file(&home)]).0.is_empty());
+    home.start().stop();
+}
+
+#[test]
+fn cordons_throttles_and_overridden_properties_are_found() {
+    let home = single_node().with("log.retention.ms", "86400000");
+    let node = home.start();
+    for (config, expected) in [
+        (
+            "--entity-name 1 --add-config cordoned.log.dirs=*",
+            "advice Broker 1 is cordoned",
+        ),
+        (
+            "--entity-name 1 --add-config leader.replication.throttled.rate=1000",
+            "advice A replication throttle is set on broker 1",
+        ),
+        (
+            "--entity-default --add-config log.retention.ms=1000000",
+            "advice log.retention.ms in the properties file",
+        ),
+    ] {
+        run(
+            &node,
+            "kafka-configs",
+            &format!("--alter --entity-type brokers {config}"),
+        );
+        expect(&node.address, &[expected])[0].apply(&home);
+        expect(&node.address, &[]);
+    }
+}
+
+#[test]
+fn hanging_transactions_and_future_timestamps_are_found() {
+    let home = single_node().with("transaction.partition.verification.enable", "false");
     let node = home.start();
     let mut wire = Wire::connect(&node.address);
     let late = [("message.timestamp.after.max.ms", "9223372036854775807")];
     wire.create_topic("t", 1, &late);
     wire.create_topic("open", 1, &late);
     let (hour, now) = (3_600_000, now_ms());
-    // A coordinator knows of the second one alone.
+    // Only the second transaction is known to a coordinator.
     for (name, topic, is_known) in [("hangs", "t", false), ("known", "open", true)] {
         let mut producer = Producer::start(&node, name, OLD, 60_000);
         if is_known {
@@ -81,41 +223,147 @@ fn hanging_transactions_and_records_of_the_future_are_found() {
         let records = batch_at(producer.id, producer.epoch, 0, "old", now - hour);
         assert_eq!(producer.produce(topic, records).error_code, 0);
     }
-    let (said, status) = doctor(&["--bootstrap-server", &node.address]);
-    assert_eq!((said.len(), status), (1, 1), "{said:?}");
-    assert!(
-        said[0].starts_with(
-            "problem 1 partition has a transaction that no coordinator will end (t-0)"
-        ),
-        "{said:?}"
-    );
+    expect(
+        &node.address,
+        &["problem 1 partition has a hanging transaction (t-0)"],
+    )[0]
+    .apply(&home);
+    expect(&node.address, &[]);
 
     wire.create_topic("ahead", 1, &late);
     let records = batch(&[b"x"], now + 9000 * hour, Codec::NONE);
     assert_eq!(wire.produce("ahead", records, 1).error_code, 0);
-    let (said, _) = doctor(&["--bootstrap-server", &node.address]);
-    assert!(
-        said[1].starts_with("problem 1 partition (ahead-0) has records from the future"),
-        "{said:?}"
+    expect(
+        &node.address,
+        &["problem 1 partition has records with future timestamps (ahead-0)"],
     );
 }
 
 #[test]
-fn a_broker_that_is_gone_is_named_with_what_it_leaves_behind() {
-    let mut cluster = Cluster::start();
-    let create = ["--create", "--topic", "t", "--replication-factor", "3"];
-    let (status, _, said) = tool(cluster.node(1), "kafka-topics", &create);
-    assert_eq!(status, 0, "{said}");
-    cluster.kill(3);
+fn dead_nodes_and_a_lost_quorum_are_found_by_the_doctor_and_the_console() {
+    let consoles = free_ports::<3>();
+    let mut cluster = Cluster::start_each(Network::Loopback, |home| {
+        let id: usize = home.properties.get("node.id").unwrap().parse().unwrap();
+        home.with(
+            "console.listener",
+            &format!("127.0.0.1:{}", consoles[id - 1]),
+        )
+    });
+    let dashboard = || crate::console::request(consoles[0], "GET /", "", "");
     let server = cluster.node(1).address.clone();
-    let says = |text: &str| {
-        let (said, status) = doctor(&["--bootstrap-server", &server]);
-        status == 1 && said.iter().any(|said| said.contains(text))
-    };
-    for text in [
-        "Broker 3 is part of the cluster and does not run",
-        "1 partition (t-0) has replicas that are not in sync",
-    ] {
-        cluster.homes[0].within(PATIENCE, text, || says(text));
+    cluster.client().create_topic("t", &[&[3, 2, 1]], 2);
+    expect(&server, &[]);
+    until("node 2 is safe to stop", || {
+        is_safe_to_stop(&server, "2").then_some(())
+    });
+
+    cluster.kill(3);
+    assert!(!is_safe_to_stop(&server, "2"));
+    let expected = [
+        "problem Controller 3 is offline",
+        "problem Broker 3 is fenced",
+        "problem 1 partition (t-0) has replicas that are not in sync",
+    ];
+    expect(&server, &expected);
+    assert!(dashboard().contains("Controller 3 is offline"));
+
+    cluster.kill(2);
+    let lost = "problem No active controller responds";
+    expect(
+        &server,
+        &[
+            lost,
+            "problem Broker 3 is fenced",
+            "problem Broker 2 does not respond",
+            expected[2],
+        ],
+    );
+    let page = dashboard();
+    assert!(
+        page.contains("No active controller responds") && !page.contains("No problems found"),
+        "{page}"
+    );
+
+    cluster.restart(2);
+    cluster.restart(3);
+    expect(
+        &server,
+        &["advice 1 partition (t-0) has a leader other than the preferred"],
+    )[0]
+    .apply(&cluster.homes[0]);
+    expect(&server, &[]);
+}
+
+#[test]
+fn a_throttled_reassignment_is_no_problem_until_its_target_stops() {
+    let mut cluster = Cluster::start();
+    let server = cluster.node(1).address.clone();
+    cluster.client().create_topic("t", &[&[1, 2]], 2);
+    let mut wire = Wire::connect(&server);
+    for _ in 0..20 {
+        let mut produce = || {
+            wire.produce("t", batch(&[&[0; 500_000]], now_ms(), Codec::NONE), 1)
+                .error_code
+        };
+        until("the batch is written", || (produce() == 0).then_some(()));
     }
+    let plan = cluster.homes[0].path().join("plan.json");
+    std::fs::write(
+        &plan,
+        r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,2,3]}]}"#,
+    )
+    .unwrap();
+    let plan = format!("--reassignment-json-file {}", plan.display());
+    run(
+        cluster.node(1),
+        "kafka-reassign-partitions",
+        &format!("--execute --throttle 1000 {plan}"),
+    );
+    expect(
+        &server,
+        &["advice 1 partition (t-0) has a reassignment in progress"],
+    );
+    cluster.stop(3);
+    expect_among(
+        &server,
+        "problem 1 partition (t-0) has a reassignment to broker 3, which is offline",
+    );
+    run(
+        cluster.node(1),
+        "kafka-reassign-partitions",
+        &format!("--cancel --preserve-throttles {plan}"),
+    );
+    let (offline, throttle) = (
+        "problem Controller 3 is offline",
+        "advice A replication throttle",
+    );
+    expect(&server, &[offline, "problem Broker 3 is fenced", throttle])[1].apply(&cluster.homes[0]);
+    expect(
+        &server,
+        &[offline, "problem A replication factor exceeds", throttle],
+    );
+}
+
+#[test]
+fn a_replaced_controller_becomes_a_voter_again_by_the_remedy() {
+    let (ports, cluster_id) = (free_ports::<3>(), Uuid([7; 16]).to_string());
+    let addresses = ports.map(|port| format!("127.0.0.1:{port}"));
+    let voters = [1, 2, 3].map(|id| format!("{id}@{}:{}", addresses[id - 1], Uuid([id as u8; 16])));
+    let homes = [1, 2, 3].map(|id| {
+        let home = cluster::home(id, "broker,controller", &ports)
+            .with("controller.quorum.bootstrap.servers", &addresses.join(","));
+        home.format_with(&cluster_id, InitialControllers::Listed(voters.join(",")));
+        home
+    });
+    let [first, _second, third] = homes
+        .each_ref()
+        .map(Home::spawn)
+        .map(|node| node.wait_ready());
+    third.stop();
+    std::fs::remove_dir_all(homes[2].data()).unwrap();
+    homes[2].format_with(&cluster_id, InitialControllers::None);
+    let _third = homes[2].start();
+    let replaced = "problem Controller 3 is running with a new metadata directory";
+    expect(&first.address, &[replaced])[0].apply(&homes[2]);
+    expect(&first.address, &[]);
 }

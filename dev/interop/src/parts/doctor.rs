@@ -87,7 +87,7 @@ fn troubles(cluster: &mut Cluster) -> Result<(), String> {
             }
         })
     };
-    let said = says(cluster, "2 brokers, ")?;
+    let said = says(cluster, "checked 2 brokers")?;
     // How full this machine's disk is does not matter here.
     let problem = said
         .lines()
@@ -97,8 +97,8 @@ fn troubles(cluster: &mut Cluster) -> Result<(), String> {
     }
     says(cluster, "The cluster has 1 controller")?;
     cluster.end(MILENA, End::Killed)?;
-    says(cluster, "Broker 2 is part of the cluster and does not run")?;
-    says(cluster, "1 partition (ring-0) has only one replica in sync")?;
+    says(cluster, "Broker 2 is fenced")?;
+    says(cluster, "1 partition (ring-0) has only one in-sync replica")?;
     println!(
         "  the doctor finds a lone controller, a broker that is gone, and what that leaves behind"
     );

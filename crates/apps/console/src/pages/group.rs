@@ -1,4 +1,4 @@
-//! One group: its members with their partitions, and how far it is behind in records and in time, now and in the last hour.
+//! One group: its members and their partitions, and its lag in records and in time, now and over the last hour.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,8 +25,8 @@ pub const PAGE: Page = Page {
 };
 
 /// The pages of a group, by the last part of their path.
-const TABS: [(&str, &str); 2] = [("", "Members and progress"), ("offsets", "Set offsets")];
-/// Of so many partitions the next record's time is read.
+const TABS: [(&str, &str); 2] = [("", "Members and lag"), ("offsets", "Reset offsets")];
+/// The number of partitions for which the time lag is determined.
 const READ_MAX: usize = 50;
 const READ_TIME: Duration = Duration::from_secs(1);
 
@@ -52,9 +52,9 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
             div id="now" data-fresh="5" {
                 (state(&group))
                 @if !group.members.is_empty() { h2 { "Members" } (members(&group.members)) }
-                h2 { "Progress" }
+                h2 { "Offsets" }
                 (progress(&group, &waiting))
-                h2 { "The last hour" }
+                h2 { "Last hour" }
                 (history(&lags.unwrap_or_default()))
             }
             (visit.tools.line("kafka-consumer-groups", "--describe --group {group}", &[("group", &id)]))
@@ -96,7 +96,7 @@ fn members(members: &[Member]) -> Markup {
     table(&columns, members.iter().map(row))
 }
 
-/// How long the next record of each partition has waited, in milliseconds, as far as it can be read in a moment.
+/// The age in milliseconds of each partition's next record, if it can be read within `READ_TIME`.
 async fn waiting(visit: &Visit, group: &Group) -> BTreeMap<TopicPartition, i64> {
     let is_behind = |(partition, (offset, _)): &(&TopicPartition, &(i64, i32))| {
         group.ends.get(*partition).is_some_and(|end| end > offset)
@@ -149,20 +149,24 @@ fn progress(group: &Group, waiting: &BTreeMap<TopicPartition, i64>) -> Markup {
         ]
     };
     let records: i64 = all.iter().filter_map(|partition| behind(partition)).sum();
+    let is_partial = group
+        .committed
+        .keys()
+        .any(|partition| behind(partition).is_none());
     let longest = waiting.values().max();
     let columns = [
         left("Topic"),
         right("Partition"),
-        right("Committed"),
-        right("End"),
-        right("Records behind"),
-        left("The next one waits for"),
-        left("Read by"),
+        right("Committed offset"),
+        right("End offset"),
+        right("Lag"),
+        left("Time lag"),
+        left("Consumer"),
     ];
     html! {
         p {
-            "The group is " (many(records as usize, "record")) " behind"
-            @if let Some(longest) = longest { ", and the next one has waited for " (span(*longest)) }
+            "Lag: " @if is_partial { "at least " } (many(records as usize, "record"))
+            @if let Some(longest) = longest { " (" (span(*longest)) ")" }
             "."
         }
         (table(&columns, all.into_iter().map(row)))
@@ -175,11 +179,11 @@ fn history(lags: &BTreeMap<i16, Lag>) -> Markup {
     };
     html! {
         @if lags.is_empty() {
-            p.soft { "The coordinator has noted no lag yet. A Milena node does so once a minute, an Apache Kafka broker never." }
+            p.soft { "No samples yet. Milena samples the lag once a minute; Apache Kafka does not." }
         } @else {
             div.charts {
-                (last_hour("Records behind", &values(|lag| lag.records), count))
-                (last_hour("Time behind", &values(|lag| i64::from(lag.seconds) * 1000), span))
+                (last_hour("Lag in records", &values(|lag| lag.records), count))
+                (last_hour("Time lag", &values(|lag| i64::from(lag.seconds) * 1000), span))
             }
         }
     }
@@ -194,7 +198,7 @@ fn deletion(visit: &Visit, id: &str) -> Markup {
     let fields = html! { (hidden("group", id)) (confirm(id)) };
     html! {
         h2 { "Delete" }
-        p.soft { "The group forgets how far it has read. No record is deleted." }
-        (form(visit, &path(&["groups", id]), Button::Destroys("Delete the group"), fields, line))
+        p.soft { "This deletes the group's committed offsets, but no records." }
+        (form(visit, &path(&["groups", id]), Button::Destroys("Delete group"), fields, line))
     }
 }

@@ -1,4 +1,4 @@
-//! Sets how far a group has read. What would change is shown first.
+//! Resets a group's offsets after showing a preview.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use milena_protocol::Str;
 use milena_web::path;
 
 use super::group::tabs;
-use super::records::wanted::time;
+use super::records::filter::time;
 use crate::ask::{self, Time};
 use crate::parts::{Button, choice, count, field, form, hidden, left, many, right, search, table};
 use crate::trouble::Trouble;
@@ -23,14 +23,14 @@ pub const PAGE: Page = Page {
 };
 
 const TO: [(&str, &str); 5] = [
-    ("earliest", "the oldest record"),
-    ("latest", "the end"),
-    ("time", "a time"),
-    ("offset", "an offset"),
-    ("shift", "so many records further, or back"),
+    ("earliest", "Earliest"),
+    ("latest", "Latest"),
+    ("time", "Time"),
+    ("offset", "Offset"),
+    ("shift", "Shift by"),
 ];
 
-/// Where the group stands, and where it is to stand.
+/// The current and the new offset of each partition.
 type Plan = BTreeMap<TopicPartition, (Option<i64>, i64)>;
 
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
@@ -51,16 +51,16 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let mut topics: Vec<&str> = committed.keys().map(|(topic, _)| &**topic).collect();
     topics.dedup();
     let fields = html! {
-        (field("Topic", "topic", visit.field("topic"), topics.first().copied().unwrap_or("its name")))
-        (choice("Go on from", "to", &TO, &to))
-        (field("Time, offset or number", "at", visit.field("at"), "2h, 1700, -10"))
+        (field("Topic", "topic", visit.field("topic"), topics.first().copied().unwrap_or("orders")))
+        (choice("Reset to", "to", &TO, &to))
+        (field("Time, offset or shift", "at", visit.field("at"), "2h, 1700, -10"))
     };
     Shown::page(
         group.clone(),
         html! {
             (tabs(&group, HERE))
-            p.soft { "Stop the group's members first. Without a topic, all are meant that the group has read." }
-            (search(&path(&["groups", &group, HERE]), "Show what would change", fields))
+            p.soft { "Stop the group's members first. If no topic is given, all topics with committed offsets are reset." }
+            (search(&path(&["groups", &group, HERE]), "Preview", fields))
             @if let Some(plan) = &plan { (shown(&visit, &group, plan)) }
         },
     )
@@ -81,7 +81,7 @@ async fn plan(
     let ends = ask::offsets(client, &partitions, Time::End).await?;
     let number = || -> Result<i64, Trouble> {
         at.parse()
-            .map_err(|_| Trouble::wrong(format!("{at:?} is no number.")))
+            .map_err(|_| Trouble::wrong(format!("{at:?} is not a number.")))
     };
     let wanted = match to {
         "earliest" => begins.clone(),
@@ -89,7 +89,7 @@ async fn plan(
         "time" => {
             let mut found =
                 ask::offsets(client, &partitions, Time::At(time(&at, now_millis())?)).await?;
-            // Where all records are older, it is the end.
+            // If all records are older, the end offset is used.
             found.retain(|_, offset| *offset >= 0);
             ends.clone().into_iter().chain(found).collect()
         }
@@ -111,7 +111,7 @@ async fn plan(
         }
         other => {
             return Err(Trouble::wrong(format!(
-                "{other:?} is no place to go on from."
+                "{other:?} is not a valid reset target."
             )));
         }
     };
@@ -123,7 +123,7 @@ async fn plan(
     Ok(wanted.into_iter().filter_map(within).collect())
 }
 
-/// All partitions of the topic or, without one, those that the group has read. The client knows their leaders then.
+/// All partitions of the topic or, without a topic, those with committed offsets. It also loads their leaders.
 async fn partitions(
     client: &mut Client,
     topic: &str,
@@ -141,7 +141,7 @@ async fn partitions(
     topics.dedup();
     if topics.is_empty() {
         return Err(Trouble::wrong(
-            "This group has not read anything yet: name a topic.",
+            "This group has no committed offsets. Enter a topic.",
         ));
     }
     client.metadata("describeTopics", Some(&topics)).await?;
@@ -162,8 +162,8 @@ fn shown(visit: &Visit, group: &str, plan: &Plan) -> Markup {
     let columns = [
         left("Topic"),
         right("Partition"),
-        right("Stands at"),
-        right("Would stand at"),
+        right("Current offset"),
+        right("New offset"),
         right("Change"),
     ];
     let (topic, to, at) = (visit.field("topic"), visit.field("to"), visit.field("at"));
@@ -194,20 +194,20 @@ fn shown(visit: &Visit, group: &str, plan: &Plan) -> Markup {
     );
     let fields = html! { (hidden("topic", topic)) (hidden("to", to)) (hidden("at", at)) };
     html! {
-        h2 { "What would change" }
+        h2 { "Preview" }
         (table(&columns, plan.iter().map(row)))
-        (form(visit, &path(&["groups", group, HERE]), Button::Destroys("Set these offsets"), fields, html! { div.line { code { (line) } } }))
+        (form(visit, &path(&["groups", group, HERE]), Button::Destroys("Reset offsets"), fields, html! { div.line { code { (line) } } }))
     }
 }
 
 async fn set(visit: &mut Visit, group: &str, plan: &Plan) -> Result<Shown, Trouble> {
-    // A broker refuses the offsets of a group with members by a code that says little.
+    // For a group with members, the broker would return an unhelpful error code.
     if let Ok(described) = groups::describe(&mut visit.client, group).await
         && !described.members.is_empty()
     {
         let members = many(described.members.len(), "member");
         return Err(Trouble::wrong(format!(
-            "Nothing was done: the group has {members}. Stop them first."
+            "The offsets were not reset because the group has {members}. Stop them first."
         )));
     }
     let offsets = plan
@@ -215,7 +215,7 @@ async fn set(visit: &mut Visit, group: &str, plan: &Plan) -> Result<Shown, Troub
         .map(|(partition, (_, after))| (partition.clone(), *after));
     groups::commit(&mut visit.client, group, &offsets.collect()).await?;
     let done = format!(
-        "The group goes on from there in {}.",
+        "The offsets of {} were reset.",
         many(plan.len(), "partition")
     );
     visit.done(done, &path(&["groups", group]))

@@ -1,4 +1,4 @@
-//! All groups that read topics, with how many records they are behind.
+//! Lists the consumer groups with their lag.
 
 use std::collections::BTreeMap;
 
@@ -20,26 +20,26 @@ pub const PAGE: Page = Page {
     show: |visit| Box::pin(show(visit)),
 };
 
-/// How far one group has read.
-struct Progress {
+pub struct Progress {
     topics: usize,
-    behind: i64,
+    /// In records. `None` if the end offset of a partition is unknown.
+    pub lag: Option<i64>,
 }
 
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let wanted = visit.field("find").to_lowercase();
     let from: usize = visit.field("from").parse().unwrap_or(0);
     let mut all = groups::list_all(&mut visit.client).await?;
-    // Share groups have a page of their own.
+    // Share groups have a separate page.
     all.retain(|group| group.group_type != "Share" && group.id.to_lowercase().contains(&wanted));
     let found = all.len();
     let shown: Vec<Listed> = all.into_iter().skip(from).take(ROWS_MAX).collect();
     let progress = progress(&mut visit.client, &shown).await;
-    let fields = field("Name", "find", visit.field("find"), "a part of it");
+    let fields = field("Name", "find", visit.field("find"), "contains");
     Shown::page(
         "Groups",
         html! {
-            (search(PAGE.path, "Find", fields))
+            (search(PAGE.path, "Search", fields))
             p { (many(found, "group")) "." }
             (rows(&shown, &progress))
             (other_pages(&visit.query, PAGE.path, from, found))
@@ -48,8 +48,8 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     )
 }
 
-/// What a user may not know is missing.
-async fn progress(client: &mut Client, shown: &[Listed]) -> BTreeMap<String, Progress> {
+/// Omits the groups that the user may not describe.
+pub async fn progress(client: &mut Client, shown: &[Listed]) -> BTreeMap<String, Progress> {
     if shown.is_empty() {
         return BTreeMap::new();
     }
@@ -70,14 +70,14 @@ async fn progress(client: &mut Client, shown: &[Listed]) -> BTreeMap<String, Pro
         Err(_) => BTreeMap::new(),
     };
     let of = |(id, own): (String, BTreeMap<TopicPartition, i64>)| {
-        let behind = own
+        let lags = own
             .iter()
-            .filter_map(|(partition, offset)| Some(ends.get(partition)? - offset));
+            .map(|(partition, offset)| Some((ends.get(partition)? - offset).max(0)));
         let mut topics: Vec<&Str> = own.keys().map(|(topic, _)| topic).collect();
         topics.dedup();
         let progress = Progress {
             topics: topics.len(),
-            behind: behind.map(|records| records.max(0)).sum(),
+            lag: lags.sum(),
         };
         (id, progress)
     };
@@ -93,7 +93,7 @@ fn rows(shown: &[Listed], progress: &BTreeMap<String, Progress>) -> Markup {
             html! { (group.group_type) },
             html! { (group.state) },
             number(own.map(|own| own.topics as i64)),
-            number(own.map(|own| own.behind)),
+            number(own.and_then(|own| own.lag)),
         ]
     };
     let columns = [
@@ -101,7 +101,7 @@ fn rows(shown: &[Listed], progress: &BTreeMap<String, Progress>) -> Markup {
         left("Protocol"),
         left("State"),
         right("Topics"),
-        right("Records behind"),
+        right("Lag"),
     ];
     table(&columns, shown.iter().map(row))
 }

@@ -1,4 +1,4 @@
-//! The login: a user of the cluster with a password or, where there are no users, the token of the start-up line.
+//! The login: a cluster user with a password or, if there are no users, a token.
 
 use std::net::IpAddr;
 
@@ -11,7 +11,7 @@ use crate::session::Session;
 use crate::site::{self, Site};
 use crate::trouble::Trouble;
 
-/// Sends somebody to the login, and then to where they wanted to go.
+/// Redirects to the login page, which later returns to the requested page.
 pub fn ask(request: &Request) -> Response {
     match request.path() {
         "/" => Response::see_other("/login"),
@@ -31,8 +31,8 @@ pub async fn answer(site: &Site, mut request: Request, browser: IpAddr) -> Respo
             Ok(form) => form,
             Err(refused) => return refused,
         },
-        // The start-up line's own address.
-        _ if site.sessions.wants_token() && query.get("token").is_some() => query,
+        // The URL in the startup line includes the token.
+        _ if site.sessions.requires_token() && query.get("token").is_some() => query,
         _ => return page(site, None),
     };
     match log_in(site, &shown, browser).await {
@@ -41,7 +41,7 @@ pub async fn answer(site: &Site, mut request: Request, browser: IpAddr) -> Respo
     }
 }
 
-/// Never another site.
+/// Prevents a redirect to another site.
 fn own_path(to: &str) -> &str {
     let is_own =
         to.starts_with('/') && !to.starts_with("//") && !to.contains(['\\', '\n', '\r', '\t']);
@@ -54,22 +54,22 @@ async fn log_in(
     browser: IpAddr,
 ) -> Result<std::sync::Arc<Session>, Trouble> {
     let field = |name| shown.get(name).unwrap_or_default();
-    let (user, config) = match site.way_in.has_users() {
+    let (user, config) = match site.connector.has_users() {
         true => {
             let user = field("user").trim();
-            let config = site.way_in.log_in(user, field("password"), browser).await;
+            let config = site
+                .connector
+                .log_in(user, field("password"), browser)
+                .await;
             let config = config.map_err(|error| match error {
-                Error::Login { .. } => Trouble::new(
-                    403,
-                    "The broker does not know this user with this password.",
-                ),
+                Error::Login { .. } => Trouble::new(403, "Invalid user name or password."),
                 other => other.into(),
             })?;
             (Some(user.to_owned()), config)
         }
-        false if site.sessions.opens(field("token").trim()) => (None, site.way_in.anonymous()?),
+        false if site.sessions.opens(field("token").trim()) => (None, site.connector.anonymous()?),
         false => {
-            return Err(Trouble::new(403, "The token is wrong."));
+            return Err(Trouble::new(403, "Invalid token."));
         }
     };
     Session::new(user, config, true)
@@ -80,7 +80,7 @@ fn page(site: &Site, why: Option<&Trouble>) -> Response {
     let body = html! {
         @if let Some(why) = why { (trouble(why)) }
         form.login method="post" {
-            @if site.way_in.has_users() { (user_fields()) } @else { (token_field()) }
+            @if site.connector.has_users() { (user_fields()) } @else { (token_field()) }
             button { "Log in" }
         }
     };
@@ -95,7 +95,7 @@ fn page(site: &Site, why: Option<&Trouble>) -> Response {
 
 fn user_fields() -> Markup {
     html! {
-        p { "These are the users of the cluster. You may do here what the user may do with any client." }
+        p { "Log in as a Kafka user. That user's ACLs apply." }
         label { "User" input name="user" autocomplete="username" autocapitalize="none" required autofocus; }
         label { "Password" input name="password" type="password" autocomplete="current-password" required; }
     }
@@ -113,7 +113,7 @@ mod tests {
     use super::own_path;
 
     #[test]
-    fn a_login_leads_to_no_other_site() {
+    fn a_login_never_redirects_to_another_site() {
         assert_eq!(own_path("/topics/a?b=c"), "/topics/a?b=c");
         for foreign in [
             "//evil.example",

@@ -1,29 +1,28 @@
-//! The pages, each in a file of its own. Those with a name stand in the navigation, in this order.
+//! The pages, one per file.
 
-mod cluster;
+mod acls;
+mod dashboard;
 mod group;
 mod group_offsets;
 mod groups;
 pub mod login;
 mod new_topic;
-mod problems;
 mod queue;
 mod queues;
 mod quotas;
+mod reassignments;
 mod records;
-mod rights;
 mod topic;
 mod topic_configuration;
 mod topic_deletion;
 mod topics;
 mod users;
-mod work;
 
 use crate::visit::Page;
 
-/// A new page gets a line here. Groups and queues stand behind topics; users, rights and quotas behind those; long work comes last.
+/// All pages. Those with a name appear in the navigation bar, in this order.
 pub const PAGES: &[&Page] = &[
-    &cluster::PAGE,
+    &dashboard::PAGE,
     &topics::PAGE,
     &new_topic::PAGE,
     &topic::PAGE,
@@ -38,12 +37,12 @@ pub const PAGES: &[&Page] = &[
     &queues::PAGE,
     &queue::PAGE,
     &users::PAGE,
-    &rights::PAGE,
+    &acls::PAGE,
     &quotas::PAGE,
-    &work::PAGE,
+    &reassignments::PAGE,
 ];
 
-/// The page at an address, and what stands for the braces in its path.
+/// The page at a path, and the segments that match its braces.
 pub fn find(parts: &[String]) -> Option<(&'static Page, Vec<String>)> {
     PAGES
         .iter()
@@ -51,15 +50,15 @@ pub fn find(parts: &[String]) -> Option<(&'static Page, Vec<String>)> {
 }
 
 fn names(path: &str, parts: &[String]) -> Option<Vec<String>> {
-    let wanted: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
-    let fits = |(wanted, part): (&&str, &String)| *wanted == "{}" || *wanted == part;
-    if wanted.len() != parts.len() || !wanted.iter().zip(parts).all(fits) {
+    let pattern: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
+    let fits = |(pattern, part): (&&str, &String)| *pattern == "{}" || *pattern == part;
+    if pattern.len() != parts.len() || !pattern.iter().zip(parts).all(fits) {
         return None;
     }
-    let named = wanted
+    let named = pattern
         .iter()
         .zip(parts)
-        .filter(|(wanted, _)| **wanted == "{}");
+        .filter(|(pattern, _)| **pattern == "{}");
     Some(named.map(|(_, part)| part.clone()).collect())
 }
 
@@ -68,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_gives_its_names() {
+    fn braces_match_one_segment() {
         let found = |path, asked: &str| {
             let parts: Vec<String> = asked.split(' ').map(str::to_owned).collect();
             names(path, &parts)

@@ -19,10 +19,10 @@ pub const PAGE: Page = Page {
 
 const LINE: &str = "--create --topic {topic}[ --partitions {partitions}][ --replication-factor {replicas}][ --config cleanup.policy={cleanup}]";
 const CLEANUPS: [(&str, &str); 4] = [
-    ("", "as the brokers' configuration says"),
-    ("delete", "after a time"),
-    ("compact", "once there is a newer one with the same key"),
-    ("compact,delete", "both"),
+    ("", "broker default"),
+    ("delete", "delete"),
+    ("compact", "compact"),
+    ("compact,delete", "compact and delete"),
 ];
 
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
@@ -31,9 +31,9 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     }
     let fields = html! {
         (field("Name", "topic", "", "orders"))
-        (field("Partitions", "partitions", "", "as the brokers say"))
-        (field("Replicas", "replicas", "", "as the brokers say"))
-        (choice("Records are deleted", "cleanup", &CLEANUPS, ""))
+        (field("Partitions", "partitions", "", "broker default"))
+        (field("Replication factor", "replicas", "", "broker default"))
+        (choice("Cleanup policy", "cleanup", &CLEANUPS, ""))
     };
     let line = visit.tools.line("kafka-topics", LINE, &[]);
     Shown::page(
@@ -76,12 +76,12 @@ async fn create(visit: &mut Visit) -> Result<Shown, Trouble> {
     )
 }
 
-/// −1 leaves it to the brokers.
+/// An empty field yields −1, which selects the broker's default.
 fn number<N: std::str::FromStr + From<i8>>(visit: &Visit, name: &str) -> Result<N, Trouble> {
     match visit.field(name) {
         "" => Ok(N::from(-1)),
         text => text
             .parse()
-            .map_err(|_| Trouble::wrong(format!("{text} is no number of {name}."))),
+            .map_err(|_| Trouble::wrong(format!("{text} is not a valid number of {name}."))),
     }
 }

@@ -1,4 +1,4 @@
-//! One share group: what it has left to do in each partition, and how old the oldest of that is.
+//! One share group: its backlog in each partition, and the age of the oldest record.
 
 use maud::{Markup, html};
 use milena_client::now_millis;
@@ -18,12 +18,12 @@ pub const PAGE: Page = Page {
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let id = visit.names[0].clone();
     let all = backlog(&mut visit.client, &id).await?;
-    let rows = all.iter().map(|((topic, partition), told)| {
+    let rows = all.iter().map(|((topic, partition), backlog)| {
         let mut cells = vec![
             html! { a href=(path(&["topics", topic])) { (topic) } },
             html! { (partition) },
         ];
-        cells.extend(piles(told.as_ref()));
+        cells.extend(piles(backlog.as_ref()));
         cells
     });
     let columns = [
@@ -46,15 +46,15 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
                 (table(&columns, rows))
             }
             p.soft {
-                "Ready records go to the next member that asks. Locked ones are with a member, delayed ones wait for their time, and dead ones were given up."
+                "Ready records are available for delivery, and locked records are acquired by a member. Delayed records are not due yet. Dead records were rejected or reached the delivery limit."
             }
             (line)
         },
     )
 }
 
-fn piles(told: Option<&Backlog>) -> Vec<Markup> {
-    let Some(told) = told else {
+fn piles(backlog: Option<&Backlog>) -> Vec<Markup> {
+    let Some(backlog) = backlog else {
         // An Apache Kafka broker leads the partition.
         return vec![html! { "–" }; 4];
     };
@@ -67,7 +67,7 @@ fn piles(told: Option<&Backlog>) -> Vec<Markup> {
             @if let Some(age) = age.filter(|_| pile.records > 0) { div.soft { "oldest: " (age) } }
         }
     };
-    [told.ready, told.locked, told.delayed, told.dead]
+    [backlog.ready, backlog.locked, backlog.delayed, backlog.dead]
         .map(cell)
         .into()
 }

@@ -1,4 +1,4 @@
-//! Share groups, which are queues: what is ready, locked, delayed and dead.
+//! Lists the share groups (queues) with their ready, locked, delayed and dead records.
 
 use maud::{Markup, html};
 use milena_client::groups::{self, Listed};
@@ -15,7 +15,7 @@ pub const PAGE: Page = Page {
     show: |visit| Box::pin(show(visit)),
 };
 
-/// Of more groups the records are not counted: each takes some requests.
+/// Records are counted for only this many groups, because each takes several requests.
 const COUNTED_MAX: usize = 20;
 
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
@@ -31,8 +31,8 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
             true => backlog(&mut visit.client, &group.id).await.ok(),
             false => None,
         };
-        let told = counted.map(|own| sums(own.values().flatten()));
-        rows.push(row(group, told));
+        let totals = counted.map(|own| sums(own.values().flatten()));
+        rows.push(row(group, totals));
     }
     let columns = [
         left("Share group"),
@@ -45,8 +45,8 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     Shown::page(
         "Queues",
         html! {
-            (search(PAGE.path, "Find", field("Name", "find", visit.field("find"), "a part of it")))
-            p { (many(found, "share group")) ". Each record goes to one member of a share group." }
+            (search(PAGE.path, "Search", field("Name", "find", visit.field("find"), "contains")))
+            p { (many(found, "share group")) ". Each record is delivered to one member of a share group." }
             (table(&columns, rows))
             (other_pages(&visit.query, PAGE.path, from, found))
             (visit.tools.line("kafka-share-groups", "--list --state", &[]))
@@ -62,12 +62,12 @@ fn sums<'a>(all: impl Iterator<Item = &'a Backlog>) -> [i64; 4] {
     })
 }
 
-fn row(group: &Listed, told: Option<[i64; 4]>) -> Vec<Markup> {
+fn row(group: &Listed, totals: Option<[i64; 4]>) -> Vec<Markup> {
     let mut cells = vec![
         html! { a href=(path(&["queues", &group.id])) { (group.id) } },
         html! { (group.state) },
     ];
-    let number = |at: usize| html! { (told.map_or("–".into(), |told| count(told[at]))) };
+    let number = |at: usize| html! { (totals.map_or("–".into(), |totals| count(totals[at]))) };
     cells.extend((0..4).map(number));
     cells
 }

@@ -1,4 +1,4 @@
-//! How much users, clients and addresses may use.
+//! Lists and sets the quotas of users, client ids and IP addresses.
 
 use maud::{Markup, html};
 use milena_client::{Client, Error, Target, users};
@@ -16,21 +16,21 @@ pub const PAGE: Page = Page {
     show: |visit| Box::pin(show(visit)),
 };
 
-/// Kafka's keys, with what they limit.
+/// Kafka's keys, with their labels.
 const KEYS: [(&str, &str); 5] = [
-    ("producer_byte_rate", "bytes a second to each broker"),
-    ("consumer_byte_rate", "bytes a second from each broker"),
-    ("request_percentage", "percent of a thread's time"),
-    ("controller_mutation_rate", "changes of topics a second"),
-    ("connection_creation_rate", "new connections a second"),
+    ("producer_byte_rate", "Produce bytes/s per broker"),
+    ("consumer_byte_rate", "Fetch bytes/s per broker"),
+    ("request_percentage", "Request time (% of a thread)"),
+    ("controller_mutation_rate", "Partition mutations/s"),
+    ("connection_creation_rate", "New connections/s"),
 ];
-/// The types of entities, as requests, the form and the command name them.
+/// The entity types, as named in requests, in the form and on the command line.
 const ENTITIES: [(&str, &str, &str); 3] = [
     ("user", "User", "users"),
     ("client-id", "Client id", "clients"),
-    ("ip", "Address", "ips"),
+    ("ip", "IP address", "ips"),
 ];
-/// Stands for all that have no quota of their own.
+/// Selects the default entity.
 const DEFAULT: &str = "*";
 
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
@@ -39,9 +39,9 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     }
     let all = describe(&mut visit.client).await?;
     let fields = html! {
-        @for (name, label, _) in ENTITIES { (field(label, name, visit.field(name), "* for all others")) }
-        (choice("Limits", "key", &KEYS, visit.field("key")))
-        (field("Value", "value", "", "empty: no limit"))
+        @for (name, label, _) in ENTITIES { (field(label, name, visit.field(name), "* for the default")) }
+        (choice("Quota", "key", &KEYS, visit.field("key")))
+        (field("Value", "value", "", "empty to remove"))
     };
     let entities = ENTITIES
         .map(|(name, _, kind)| format!("[?{name} --entity-type {kind} --entity-name {{{name}}} ]"));
@@ -55,10 +55,10 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     Shown::page(
         "Quotas",
         html! {
-            p { (many(all.len(), "rule")) ". The most exact one counts: user and client id together, then the user, then the client id." }
+            p { (many(all.len(), "quota")) ". The most specific one applies: user and client id together, then the user, then the client id." }
             (rows(&all))
             h2 { "Set a quota" }
-            p.soft { "Here * stands for all that have no quota of their own; in the command it is --entity-default instead of a name." }
+            p.soft { "* sets the default for entities without their own quota. On the command line, use --entity-default instead of a name." }
             (form(&visit, PAGE.path, Button::Does("Set"), fields, line))
         },
     )
@@ -86,7 +86,7 @@ fn rows(all: &[EntryData]) -> Markup {
         let name = |kind: &str| {
             let own = entry.entity.iter().find(|part| *part.entity_type == *kind);
             own.map_or("", |part| {
-                part.entity_name.as_deref().unwrap_or("all others")
+                part.entity_name.as_deref().unwrap_or("(default)")
             })
         };
         let mut cells = Vec::from(ENTITIES.map(|(kind, _, _)| html! { (name(kind)) }));
@@ -100,9 +100,9 @@ fn rows(all: &[EntryData]) -> Markup {
     let columns = [
         left("User"),
         left("Client id"),
-        left("Address"),
+        left("IP address"),
         right("Limit"),
-        left("Of"),
+        left("Quota"),
     ];
     table(&columns, each.map(row))
 }
@@ -115,7 +115,7 @@ async fn set(visit: &mut Visit) -> Result<Shown, Trouble> {
         .collect();
     if given.is_empty() {
         return Err(Trouble::wrong(
-            "Nothing was done: name a user, a client id or an address.",
+            "Enter a user, a client id or an IP address.",
         ));
     }
     let entity: Vec<(&'static str, &str)> = given
@@ -130,17 +130,17 @@ async fn set(visit: &mut Visit) -> Result<Shown, Trouble> {
     if value.is_empty() {
         users::alter_quotas(&mut visit.client, &entity, &[], std::slice::from_ref(&key)).await?;
         seen(&mut visit.client, &before).await;
-        return visit.done(format!("There is no {key} for them any more."), PAGE.path);
+        return visit.done(format!("The quota {key} was removed."), PAGE.path);
     }
     let number: f64 = value
         .parse()
-        .map_err(|_| Trouble::wrong(format!("{value} is no number.")))?;
+        .map_err(|_| Trouble::wrong(format!("{value} is not a number.")))?;
     users::alter_quotas(&mut visit.client, &entity, &[(key.clone(), number)], &[]).await?;
     seen(&mut visit.client, &before).await;
-    visit.done(format!("{key} is {value} for them now."), PAGE.path)
+    visit.done(format!("The quota {key} was set to {value}."), PAGE.path)
 }
 
-/// Waits until the quotas are others than before; the same value may have been set again.
+/// Waits until the quotas have changed, or until a timeout, because the same value may have been set again.
 async fn seen(client: &mut Client, before: &[EntryData]) {
     ask::seen(async || describe(client).await.is_ok_and(|all| all != before)).await;
 }

@@ -1,4 +1,4 @@
-//! One topic: its partitions, with replicas, offsets and sizes; more partitions.
+//! One topic: its throughput, its partitions with replicas, offsets and sizes, and a form that adds partitions.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +13,7 @@ use milena_web::path;
 
 use super::topics::shown_rate;
 use crate::ask::{self, Partition, Time};
+use crate::load::{Load, STEP_SECONDS};
 use crate::parts::{self, Button, bytes, count, field, form, hidden, left, right, table};
 use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit};
@@ -25,9 +26,9 @@ pub const PAGE: Page = Page {
 
 /// The pages of a topic, by the last part of their path.
 const TABS: [(&str, &str); 5] = [
-    ("", "Partitions"),
+    ("", "Overview"),
     ("records", "Records"),
-    ("new-record", "New record"),
+    ("new-record", "Produce"),
     ("configuration", "Configuration"),
     ("deletion", "Delete"),
 ];
@@ -37,9 +38,9 @@ pub fn tabs(topic: &str, here: &str) -> Markup {
     parts::tabs("This topic", &["topics", topic], &TABS, here)
 }
 
-/// What is known of the partitions beside their metadata.
+/// Details of the partitions beyond their metadata.
 #[derive(Default)]
-struct Known {
+struct Details {
     sizes: BTreeMap<i32, i64>,
     begins: BTreeMap<Partition, i64>,
     ends: BTreeMap<Partition, i64>,
@@ -55,11 +56,14 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     topic
         .partitions
         .sort_by_key(|partition| partition.partition_index);
-    let known = look_up(&mut visit.client, &topic).await;
+    let details = look_up(&mut visit.client, &topic).await;
+    // Former leaders hold a part of the history, so all brokers are queried.
+    let brokers: Vec<i32> = visit.client.nodes().keys().copied().collect();
+    let load = Load::fetch(&mut visit.client, &brokers, Some(&name)).await;
     let all = topic.partitions.len().to_string();
     let fields = html! {
         (hidden("topic", &name))
-        (field("Partitions in all", "partitions", &all, "a number"))
+        (field("Total partitions", "partitions", &all, "a number"))
     };
     let line = visit.tools.line(
         "kafka-topics",
@@ -70,15 +74,20 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
         name.clone(),
         html! {
             (tabs(&name, ""))
-            (partitions(&topic, &known))
-            h2 { "More partitions" }
-            p.soft { "There can never be fewer again, and records with the same key go to other partitions from then on." }
+            div id="now" data-fresh=(STEP_SECONDS) {
+                (parts::throughput(&load))
+                @for omission in load.omissions() { p.soft { (omission) } }
+            }
+            h2 { "Partitions" }
+            (partitions(&topic, &details))
+            h2 { "Add partitions" }
+            p.soft { "Partitions cannot be removed. Adding some changes which partition each key maps to." }
             (form(&visit, &path(&["topics", &name]), Button::Does("Add"), fields, line))
         },
     )
 }
 
-async fn look_up(client: &mut Client, topic: &MetadataResponseTopic) -> Known {
+async fn look_up(client: &mut Client, topic: &MetadataResponseTopic) -> Details {
     let name = topic.name.clone().unwrap_or_default();
     let partitions: Vec<i32> = topic.partitions.iter().map(|p| p.partition_index).collect();
     let request = DescribeLogDirsRequest {
@@ -89,7 +98,7 @@ async fn look_up(client: &mut Client, topic: &MetadataResponseTopic) -> Known {
     };
     let brokers: Vec<i32> = client.nodes().keys().copied().collect();
     let directories = ask::directories(client, brokers, &request).await;
-    let mut known = Known::default();
+    let mut details = Details::default();
     for own in directories
         .values()
         .flatten()
@@ -97,23 +106,23 @@ async fn look_up(client: &mut Client, topic: &MetadataResponseTopic) -> Known {
         .flat_map(|dir| &dir.topics)
     {
         for partition in &own.partitions {
-            let size = known.sizes.entry(partition.partition_index).or_default();
+            let size = details.sizes.entry(partition.partition_index).or_default();
             *size = partition.partition_size.max(*size);
         }
     }
     let all: Vec<Partition> = partitions.into_iter().map(|p| (name.clone(), p)).collect();
-    // What a user may not know stays open.
-    known.begins = ask::offsets(client, &all, Time::Beginning)
+    // Values that the user may not read are left blank.
+    details.begins = ask::offsets(client, &all, Time::Beginning)
         .await
         .unwrap_or_default();
-    known.ends = ask::offsets(client, &all, Time::End)
+    details.ends = ask::offsets(client, &all, Time::End)
         .await
         .unwrap_or_default();
-    known.rates = ask::rates(client, all).await;
-    known
+    details.rates = ask::rates(client, all).await;
+    details
 }
 
-fn partitions(topic: &MetadataResponseTopic, known: &Known) -> Markup {
+fn partitions(topic: &MetadataResponseTopic, details: &Details) -> Markup {
     let name = topic.name.clone().unwrap_or_default();
     let number = |number: Option<&i64>| html! { (number.map_or("–".into(), |n| count(*n))) };
     let row = |partition: &MetadataResponsePartition| {
@@ -122,10 +131,10 @@ fn partitions(topic: &MetadataResponseTopic, known: &Known) -> Markup {
             html! { (partition.partition_index) },
             html! { @if partition.leader_id < 0 { span.bad { "none" } } @else { (partition.leader_id) } },
             html! { @for replica in &partition.replica_nodes { (replica_state(*replica, partition)) " " } },
-            html! { (known.sizes.get(&own.1).map_or("–".into(), |size| bytes(*size))) },
-            number(known.begins.get(&own)),
-            number(known.ends.get(&own)),
-            html! { (shown_rate(known.rates.get(&own).copied())) },
+            html! { (details.sizes.get(&own.1).map_or("–".into(), |size| bytes(*size))) },
+            number(details.begins.get(&own)),
+            number(details.ends.get(&own)),
+            html! { (shown_rate(details.rates.get(&own).copied())) },
         ]
     };
     let columns = [
@@ -133,9 +142,9 @@ fn partitions(topic: &MetadataResponseTopic, known: &Known) -> Markup {
         left("Leader"),
         left("Replicas"),
         right("Size"),
-        right("First offset"),
+        right("Start offset"),
         right("End offset"),
-        right("Records a second"),
+        right("Records/s"),
     ];
     table(&columns, topic.partitions.iter().map(row))
 }
@@ -149,7 +158,7 @@ async fn grow(visit: &mut Visit, name: &str) -> Result<Shown, Trouble> {
     let wanted = visit.field("partitions");
     let count: i32 = wanted
         .parse()
-        .map_err(|_| Trouble::wrong(format!("{wanted} is no number of partitions.")))?;
+        .map_err(|_| Trouble::wrong(format!("{wanted} is not a valid number of partitions.")))?;
     let request = CreatePartitionsRequest {
         topics: vec![CreatePartitionsTopic {
             name: Str::copy(name),
@@ -173,7 +182,7 @@ async fn grow(visit: &mut Visit, name: &str) -> Result<Shown, Trouble> {
         .change("createPartitions", ErrorCode::InvalidPartitions, grow)
         .await?;
     visit.done(
-        format!("The topic {name} has {count} partitions now."),
+        format!("The topic {name} now has {count} partitions."),
         &path(&["topics", name]),
     )
 }

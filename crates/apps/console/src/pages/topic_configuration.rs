@@ -1,4 +1,4 @@
-//! A topic's configuration: each key with its value and where that comes from; a change of one key.
+//! A topic's configuration: the value and source of each key, and forms that change one.
 
 use maud::{Markup, html};
 use milena_client::{Client, Error, Target};
@@ -67,7 +67,7 @@ async fn describe(
         Error::check(result.error_code, result.error_message.as_deref())?;
         configs.extend(result.configs);
     }
-    // The topic's own first.
+    // Topic overrides come first.
     configs
         .sort_by(|a, b| (a.config_source != OWN, &a.name).cmp(&(b.config_source != OWN, &b.name)));
     Ok(configs)
@@ -76,8 +76,8 @@ async fn describe(
 fn source(config: &DescribeConfigsResourceResult) -> &'static str {
     match config.config_source {
         OWN => "this topic",
-        2 => "one broker's configuration",
-        3 => "all brokers' configuration",
+        2 => "dynamic broker config",
+        3 => "dynamic cluster config",
         4 => "server.properties",
         _ => "default",
     }
@@ -102,7 +102,12 @@ fn keys(topic: &str, configs: &[DescribeConfigsResourceResult]) -> Markup {
             html! { span.soft { (config.documentation.as_deref().unwrap_or_default()) } },
         ]
     };
-    let columns = [left("Key"), left("Value"), left("From"), left("Meaning")];
+    let columns = [
+        left("Key"),
+        left("Value"),
+        left("Source"),
+        left("Description"),
+    ];
     table(&columns, configs.iter().map(row))
 }
 
@@ -131,7 +136,7 @@ fn change(visit: &Visit, topic: &str, config: &DescribeConfigsResourceResult) ->
             (form(
                 visit,
                 &page,
-                Button::Does("Back to what the brokers say"),
+                Button::Does("Reset to default"),
                 html! { (names) (hidden("reset", "yes")) },
                 visit.tools.line("kafka-configs", reset, &values),
             ))
@@ -169,8 +174,8 @@ async fn alter(visit: &mut Visit, topic: &str) -> Result<Shown, Trouble> {
     };
     visit.client.retry("incrementalAlterConfigs", alter).await?;
     let done = match resets {
-        true => format!("{key} is what the brokers say again."),
-        false => format!("{key} is {value} now."),
+        true => format!("{key} was reset to the default."),
+        false => format!("{key} was set to {value}."),
     };
     visit.done(done, &path(&["topics", topic, HERE]))
 }

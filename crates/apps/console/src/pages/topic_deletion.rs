@@ -1,4 +1,4 @@
-//! Deletes a topic, once its name was typed.
+//! Deletes a topic after the user has typed its name.
 
 use maud::html;
 use milena_base::ErrorCode;
@@ -36,8 +36,8 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
         name.clone(),
         html! {
             (tabs(&name, HERE))
-            p { "All records of " (many(topic.partitions.len(), "partition")) " will be gone for good." }
-            (form(&visit, &path(&["topics", &name, HERE]), Button::Destroys("Delete the topic"), fields, line))
+            p { "All records in " (many(topic.partitions.len(), "partition")) " will be permanently deleted." }
+            (form(&visit, &path(&["topics", &name, HERE]), Button::Destroys("Delete topic"), fields, line))
         },
     )
 }

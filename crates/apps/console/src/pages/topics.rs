@@ -1,4 +1,4 @@
-//! All topics: found by a part of their name, with what they take and how fast they grow.
+//! Lists and searches topics, with their size and record rate.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ struct Topic {
     name: Str,
     partitions: usize,
     replicas: usize,
-    /// Of one replica of each partition.
+    /// The size of one replica of each partition.
     bytes: i64,
     leaderless: usize,
     behind: usize,
@@ -70,14 +70,14 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
         .flat_map(|t| (0..t.partitions as i32).map(|p| (t.name.clone(), p)));
     let rates = ask::rates(&mut visit.client, partitions.collect()).await;
     let fields = html! {
-        (field("Name", "find", visit.field("find"), "a part of it"))
+        (field("Name", "find", visit.field("find"), "contains"))
         (choice("Sort by", "sort", &SORTS, &sort))
-        (switch("Internal topics, too", "internal", internal))
+        (switch("Include internal topics", "internal", internal))
     };
     Shown::page(
         "Topics",
         html! {
-            (search(PAGE.path, "Find", fields))
+            (search(PAGE.path, "Search", fields))
             p { (many(found, "topic")) ". " a href="/new-topic" { "Create a topic" } }
             (topics_table(&shown, &rates))
             (other_pages(&visit.query, PAGE.path, from, found))
@@ -145,7 +145,7 @@ fn topics_table(topics: &[Topic], rates: &BTreeMap<Partition, f64>) -> Markup {
             html! { (shown_rate(rate)) },
             html! {
                 @if topic.leaderless > 0 { span.bad { (many(topic.leaderless, "partition")) " without a leader" } }
-                @else if topic.behind > 0 { (many(topic.behind, "partition")) " not on all brokers" }
+                @else if topic.behind > 0 { (many(topic.behind, "partition")) " with replicas not in sync" }
                 @else { "in sync" }
             },
         ]
@@ -155,13 +155,13 @@ fn topics_table(topics: &[Topic], rates: &BTreeMap<Partition, f64>) -> Markup {
         right("Partitions"),
         right("Replicas"),
         right("Size"),
-        right("Records a second"),
+        right("Records/s"),
         left("State"),
     ];
     table(&columns, topics.iter().map(row))
 }
 
-/// Of the last minute.
+/// Formats a rate over the last minute.
 pub fn shown_rate(rate: Option<f64>) -> String {
     match rate {
         None => "–".into(),

@@ -1,6 +1,7 @@
-//! The users that log in by SCRAM: their mechanisms, new passwords, and how they go.
+//! Lists SCRAM users, sets their passwords and deletes them.
 
 use maud::{Markup, html};
+use milena_auth::scram_name_warning;
 use milena_base::ScramMechanism;
 use milena_client::users::{self, Credentials};
 use milena_web::Pairs;
@@ -17,7 +18,7 @@ pub const PAGE: Page = Page {
     show: |visit| Box::pin(show(visit)),
 };
 
-/// What Kafka's tools take where nobody says otherwise.
+/// The default of Kafka's tools.
 const ITERATIONS: i32 = ScramMechanism::ITERATIONS_MIN;
 const MECHANISMS: [(&str, &str); 2] = [
     ("SCRAM-SHA-512", "SCRAM-SHA-512"),
@@ -38,7 +39,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
         "Users",
         html! {
             p {
-                (many(all.len(), "user")) " with a SCRAM password. Others may log in by the broker's own configuration, by certificates or tokens."
+                (many(all.len(), "user")) " with SCRAM credentials. Users from the broker's configuration, certificates and tokens are not listed."
             }
             (rows(&all))
             h2 { "Set a password" }
@@ -48,8 +49,8 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     )
 }
 
-fn mechanisms(told: &Credentials) -> String {
-    let Ok(infos) = &told.1 else {
+fn mechanisms(credentials: &Credentials) -> String {
+    let Ok(infos) = &credentials.1 else {
         return "–".into();
     };
     let names = infos
@@ -62,18 +63,18 @@ fn mechanisms(told: &Credentials) -> String {
 }
 
 fn rows(all: &[Credentials]) -> Markup {
-    let row = |told: &Credentials| {
-        let query = Pairs(vec![("user".into(), told.0.clone())]).encode();
+    let row = |credentials: &Credentials| {
+        let query = Pairs(vec![("user".into(), credentials.0.clone())]).encode();
         vec![
-            html! { a href={ (PAGE.path) "?" (query) } { (told.0) } },
-            html! { (mechanisms(told)) },
+            html! { a href={ (PAGE.path) "?" (query) } { (credentials.0) } },
+            html! { (mechanisms(credentials)) },
         ]
     };
     table(&[left("User"), left("Mechanisms")], all.iter().map(row))
 }
 
 fn password(visit: &Visit, user: &str) -> Markup {
-    // The line names no password: it would stay in the shell's history.
+    // The command omits the password, which would remain in the shell's history.
     let secret = "[password=PASSWORD]";
     let values = [
         ("user", user),
@@ -82,7 +83,7 @@ fn password(visit: &Visit, user: &str) -> Markup {
     ];
     let rest = "--alter --entity-type users --entity-name {user} --add-config {mechanism}={secret}";
     let fields = html! {
-        (field("User", "user", user, "its name"))
+        (field("User", "user", user, "alice"))
         label { "Password" input name="password" type="password" autocomplete="new-password" required; }
         (choice("Mechanism", "mechanism", &MECHANISMS, MECHANISMS[0].0))
         (hidden("secret", secret))
@@ -90,7 +91,7 @@ fn password(visit: &Visit, user: &str) -> Markup {
     form(
         visit,
         PAGE.path,
-        Button::Does("Set the password"),
+        Button::Does("Set password"),
         fields,
         visit.tools.line("kafka-configs", rest, &values),
     )
@@ -103,7 +104,7 @@ fn deletion(visit: &Visit, user: &str) -> Markup {
     form(
         visit,
         PAGE.path,
-        Button::Destroys("Delete the user"),
+        Button::Destroys("Delete user"),
         fields,
         line,
     )
@@ -111,28 +112,21 @@ fn deletion(visit: &Visit, user: &str) -> Markup {
 
 async fn set_password(visit: &mut Visit) -> Result<Shown, Trouble> {
     let user = visit.field("user").to_owned();
-    // Spaces at its ends belong to a password.
+    // Leading and trailing spaces are part of a password.
     let form = visit.form.as_ref();
     let password = form
         .and_then(|form| form.get("password"))
         .unwrap_or_default()
         .to_owned();
     if user.is_empty() || password.is_empty() {
-        return Err(Trouble::wrong(
-            "Nothing was done: a user and a password are needed.",
-        ));
+        return Err(Trouble::wrong("A user name and a password are required."));
     }
     let mechanism = ScramMechanism::from_name(visit.field("mechanism"))
-        .ok_or_else(|| Trouble::wrong("There is no such mechanism."))?;
+        .ok_or_else(|| Trouble::wrong("The mechanism is unknown."))?;
     let set = [(mechanism, ITERATIONS, password)];
     users::alter_credentials(&mut visit.client, &user, &set, &[]).await?;
-    visit.done(
-        format!(
-            "{user} logs in with the new password by {}.",
-            mechanism.name()
-        ),
-        PAGE.path,
-    )
+    let notice = format!("The {} password of {user} was set.", mechanism.name());
+    visit.done_with_warning(&notice, scram_name_warning(&user), PAGE.path)
 }
 
 async fn delete(visit: &mut Visit) -> Result<Shown, Trouble> {
@@ -141,11 +135,14 @@ async fn delete(visit: &mut Visit) -> Result<Shown, Trouble> {
     let found = users::credentials(&mut visit.client, std::slice::from_ref(&user)).await?;
     let infos = found
         .into_iter()
-        .filter_map(|(_, told)| told.ok())
+        .filter_map(|(_, credentials)| credentials.ok())
         .flatten();
     let own: Vec<ScramMechanism> = infos
         .filter_map(|(id, _)| ScramMechanism::from_id(id))
         .collect();
     users::alter_credentials(&mut visit.client, &user, &[], &own).await?;
-    visit.done(format!("{user} can't log in any more."), PAGE.path)
+    visit.done(
+        format!("The SCRAM credentials of {user} were deleted."),
+        PAGE.path,
+    )
 }

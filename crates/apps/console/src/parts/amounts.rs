@@ -1,4 +1,4 @@
-//! Numbers and times as people read them.
+//! Formats numbers and times for display.
 
 use maud::{Markup, html};
 
@@ -37,7 +37,7 @@ pub fn many(number: usize, one: &str) -> String {
     format!("{} {one}{ending}", count(number as i64))
 }
 
-/// A span of time by its largest unit: `3 minutes`.
+/// A duration in its largest unit: `3 minutes`.
 pub fn span(millis: i64) -> String {
     const UNITS: [(i64, &str); 4] = [
         (86_400_000, "day"),
@@ -51,20 +51,7 @@ pub fn span(millis: i64) -> String {
     })
 }
 
-/// The first names of a list, and how many more there are.
-pub fn names(names: &[String]) -> String {
-    const SHOWN: usize = 3;
-    match names.len() {
-        0..=SHOWN => names.join(", "),
-        all => format!(
-            "{} and {} more",
-            names[..SHOWN].join(", "),
-            count((all - SHOWN) as i64)
-        ),
-    }
-}
-
-/// A time in milliseconds since 1970, in UTC; the page's script turns it into the reader's own.
+/// A time in milliseconds since 1970, in UTC; the page's script converts it to local time.
 pub fn time(millis: i64) -> Markup {
     let text = utc(millis);
     html! { time datetime=(text) { (text.replace('T', " ").replace('Z', " UTC")) } }
@@ -79,7 +66,7 @@ pub fn utc(millis: i64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hours:02}:{minutes:02}:{seconds:02}.{millis:03}Z")
 }
 
-/// Days since 1970 as a date. Inside, years begin in March, so that a leap day is the last one.
+/// Converts days since 1970 to a date. Internally, years begin in March so that the leap day comes last.
 fn civil(days: i64) -> (i64, i64, i64) {
     let days = days + 719_468;
     let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
@@ -96,10 +83,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn amounts_are_short() {
-        let said = [0, 999, 1000, 1_500_000, 20 << 30, i64::MAX].map(bytes);
+    fn amounts_are_abbreviated() {
+        let formatted = [0, 999, 1000, 1_500_000, 20 << 30, i64::MAX].map(bytes);
         assert_eq!(
-            said,
+            formatted,
             ["0 B", "999 B", "1.0 KiB", "1.4 MiB", "20 GiB", "8192 PiB"]
         );
         assert_eq!(
@@ -114,15 +101,10 @@ mod tests {
             [0, 59_999, 60_000, 90_000_000].map(span),
             ["less than a second", "59 seconds", "1 minute", "1 day"]
         );
-        let list: Vec<String> = ["a", "b", "c", "d", "e"].map(str::to_owned).into();
-        assert_eq!(
-            (names(&list[..3]), names(&list)),
-            ("a, b, c".into(), "a, b, c and 2 more".into())
-        );
     }
 
     #[test]
-    fn dates_are_the_calendars() {
+    fn dates_follow_the_calendar() {
         assert_eq!(utc(951_782_400_123), "2000-02-29T00:00:00.123Z");
         assert_eq!(utc(-1), "1969-12-31T23:59:59.999Z");
     }

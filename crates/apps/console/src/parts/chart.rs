@@ -1,4 +1,4 @@
-//! A number over the last hour, with a bar for each minute.
+//! A bar chart of the last hour, with one bar per minute.
 
 use maud::{Markup, html};
 
@@ -7,10 +7,10 @@ const HEIGHT: f64 = 100.0;
 /// A minute with the value 0 differs from a minute without a value.
 const HEIGHT_MIN: f64 = 2.0;
 
-/// `values` are by how many minutes ago they were; `words` writes one with its unit.
-pub fn last_hour(title: &str, values: &[(i16, i64)], words: fn(i64) -> String) -> Markup {
+/// `values` are pairs of minutes ago and value. `format` writes a value with its unit.
+pub fn last_hour(title: &str, values: &[(i16, i64)], format: fn(i64) -> String) -> Markup {
     let most = values.iter().map(|(_, value)| *value).max().unwrap_or(0);
-    let summary = format!("{title}: at most {}", words(most));
+    let summary = format!("{title}: peak {}", format(most));
     let height = |value: i64| {
         (HEIGHT * value as f64 / most.max(1) as f64)
             .round()
@@ -22,11 +22,11 @@ pub fn last_hour(title: &str, values: &[(i16, i64)], words: fn(i64) -> String) -
             svg viewBox={ "0 0 " (MINUTES + 1) " " (HEIGHT) } preserveAspectRatio="none" role="img" aria-label=(summary) {
                 @for &(ago, value) in values {
                     rect x=(MINUTES.saturating_sub(ago)) y=(HEIGHT - height(value)) width="0.8" height=(height(value)) {
-                        title { (ago) " min ago: " (words(value)) }
+                        title { (ago) " min ago: " (format(value)) }
                     }
                 }
             }
-            div.soft { span { "an hour ago" } span { "now" } }
+            div.soft { span { "60 min ago" } span { "now" } }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Forms. Each has the session's token, so that no other site can send it.
+//! Forms. Each carries the session's token, which prevents cross-site request forgery.
 
 use maud::{Markup, html};
 
@@ -7,35 +7,36 @@ use crate::visit::Visit;
 
 const CONFIRM: &str = "confirm";
 
-/// What a form's button says.
+/// The label of a form's button.
 pub enum Button {
     Does(&'static str),
-    /// What can't be taken back: it is red.
+    /// An irreversible action, shown in red.
     Destroys(&'static str),
 }
 
-/// A form that changes something. It is sent to the page at `path`, which finds it as `visit.form`. `line` is the command that does the same.
+/// A form that changes something. The page at `path` receives it as `visit.form`. `line` is the
+/// equivalent command.
 pub fn form(visit: &Visit, path: &str, button: Button, fields: Markup, line: Markup) -> Markup {
-    let (class, says) = match button {
-        Button::Does(says) => (None, says),
-        Button::Destroys(says) => (Some("destroys"), says),
+    let (class, label) = match button {
+        Button::Does(label) => (None, label),
+        Button::Destroys(label) => (Some("destroys"), label),
     };
     html! {
         form method="post" action=(path) class=[class] {
             input type="hidden" name="form-token" value=(visit.session.form_token);
             (fields)
-            button { (says) }
+            button { (label) }
             (line)
         }
     }
 }
 
-/// Fields that ask for something and change nothing: they come back in the address.
+/// A form that changes nothing. Its fields become query parameters.
 pub fn search(path: &str, button: &str, fields: Markup) -> Markup {
     html! { form role="search" action=(path) { (fields) button { (button) } } }
 }
 
-/// What a form sends without asking.
+/// A hidden field.
 pub fn hidden(name: &str, value: &str) -> Markup {
     html! { input type="hidden" name=(name) value=(value); }
 }
@@ -44,13 +45,13 @@ pub fn field(label: &str, name: &str, value: &str, hint: &str) -> Markup {
     html! { label { (label) input name=(name) value=(value) placeholder=(hint) autocomplete="off" autocapitalize="none" spellcheck="false"; } }
 }
 
-/// Several lines.
+/// A multi-line field.
 pub fn long_field(label: &str, name: &str, value: &str, hint: &str) -> Markup {
     // A browser drops the first line break.
     html! { label.long { (label) textarea name=(name) rows="5" placeholder=(hint) spellcheck="false" { "\n" (value) } } }
 }
 
-/// Values, and how they are called.
+/// A drop-down list. `options` are pairs of value and label.
 pub fn choice(label: &str, name: &str, options: &[(&str, &str)], chosen: &str) -> Markup {
     html! {
         label {
@@ -62,22 +63,22 @@ pub fn choice(label: &str, name: &str, options: &[(&str, &str)], chosen: &str) -
     }
 }
 
-/// Its value is `on` or empty.
+/// A checkbox. Its value is `on` or empty.
 pub fn switch(label: &str, name: &str, is_on: bool) -> Markup {
     html! { label.switch { input type="checkbox" name=(name) checked[is_on]; (label) } }
 }
 
-/// Asks for the name of what will be gone.
+/// A field in which the user must type the name of the object to delete.
 pub fn confirm(name: &str) -> Markup {
     html! { label { span { "Type " b { (name) } " to confirm" } input name=(CONFIRM) required autocomplete="off" autocapitalize="none" spellcheck="false"; } }
 }
 
-/// Whether the name was typed.
+/// Fails unless the user typed the name.
 pub fn check_confirmed(visit: &Visit, name: &str) -> Result<(), Trouble> {
     match visit.field(CONFIRM) == name.trim() {
         true => Ok(()),
         false => Err(Trouble::wrong(format!(
-            "Nothing was done: to confirm it, type {name}."
+            "Nothing was deleted. Type {name} to confirm."
         ))),
     }
 }

@@ -1,4 +1,4 @@
-//! What stands around every page: the navigation, who is logged in, what was just done.
+//! The layout around every page: the navigation, the current user, and the result of the last action.
 
 use maud::{DOCTYPE, Markup, html};
 
@@ -7,7 +7,6 @@ use crate::site::navigation;
 use crate::trouble::Trouble;
 use crate::visit::Page;
 
-/// What a page's frame has to know.
 pub struct Frame<'a> {
     pub session: Option<&'a Session>,
     pub page: Option<&'a Page>,
@@ -30,7 +29,7 @@ impl Frame<'_> {
                     script src="/console.js" defer {}
                 }
                 body {
-                    a.skip href="#main" { "Skip the navigation" }
+                    a.skip href="#main" { "Skip to content" }
                     @if let Some(session) = self.session { (self.header(session)) }
                     main id="main" {
                         h1 { (self.title) }
@@ -44,10 +43,11 @@ impl Frame<'_> {
 
     fn header(&self, session: &Session) -> Markup {
         let path = self.page.map_or("", |page| page.path);
-        // The pages of one topic belong to the topics.
+        // A topic's pages highlight the entry for topics.
         let is_here = |own: &str| own == path || own != "/" && path.starts_with(own);
         html! {
             header {
+                span.brand { b { "Milena" } " " span.soft { (env!("CARGO_PKG_VERSION")) } }
                 nav aria-label="Pages" {
                     @for (page, name) in navigation() {
                         a href=(page.path) aria-current=[is_here(page.path).then_some("page")] { (name) }
@@ -65,7 +65,7 @@ impl Frame<'_> {
     }
 }
 
-/// Why something did not work.
+/// An error message.
 pub fn trouble(why: &Trouble) -> Markup {
     html! { p.trouble role="alert" { (why.why) } }
 }

@@ -1,13 +1,13 @@
-//! Command lines that do what a button does.
+//! The command lines that are equivalent to the console's forms.
 
 use std::fmt::Write;
 
 use maud::{Markup, html};
 
-/// Writes the lines of Kafka's tools for this cluster.
+/// Writes command lines of Kafka's tools for this cluster.
 #[derive(Clone, Debug)]
 pub struct Tools {
-    /// What every line has: the cluster's address, and a file with the login where one is needed.
+    /// The options of every line: the cluster's address, and a client properties file if a login is required.
     connection: String,
 }
 
@@ -23,9 +23,10 @@ impl Tools {
         }
     }
 
-    /// A line as text. In `rest`, `{topic}` is the value of that name, quoted for a shell, and what stands in brackets is left out where a value in
-    /// it is empty: `--topic {topic}[ --config {config}]`. `[?key …]` stands only where there is a key, `[!key …]` only where there is none. A value with
-    /// commas is kept together by `{value*}`, as kafka-configs wants it.
+    /// Returns a command line as text. In the template `rest`, `{topic}` is replaced with that value, quoted for a
+    /// shell. A part in brackets is omitted if one of its values is empty: `--topic {topic}[ --config {config}]`.
+    /// `[?key …]` is included only if `key` is set, and `[!key …]` only if it is not. `{value*}` encloses a value that
+    /// contains commas in brackets, as kafka-configs requires.
     pub fn text(&self, tool: &str, rest: &str, values: &[(&str, &str)]) -> String {
         let value = |name: &str| {
             let bare = name.trim_end_matches('*');
@@ -39,7 +40,7 @@ impl Tools {
         format!("{} {}", self.start(tool), fill(rest, &value))
     }
 
-    /// The same on a page. Within a form the line follows the form's fields, by their names.
+    /// Returns a command line as markup. Inside a form, it is updated from the fields with the same names.
     pub fn line(&self, tool: &str, rest: &str, values: &[(&str, &str)]) -> Markup {
         let start = self.start(tool);
         html! {
@@ -47,6 +48,11 @@ impl Tools {
                 code data-start=(start) data-rest=(rest) { (self.text(tool, rest, values)) }
             }
         }
+    }
+
+    /// Returns the command line in the remedy of a health check.
+    pub fn remedy(&self, tool: &str, arguments: &str) -> String {
+        milena_admin::health::command_line(&format!("{tool}.sh"), &self.connection, arguments)
     }
 
     fn start(&self, tool: &str) -> String {
@@ -73,9 +79,9 @@ fn fill(rest: &str, value: &dyn Fn(&str) -> String) -> String {
     text
 }
 
-/// What remains of a part in brackets.
+/// Evaluates a part in brackets.
 fn optional<'a>(part: &'a str, value: &dyn Fn(&str) -> String) -> &'a str {
-    let (wants, rest) = match part.split_once(' ') {
+    let (is_included, rest) = match part.split_once(' ') {
         Some((condition, rest)) if condition.starts_with('?') => {
             (!value(&condition[1..]).is_empty(), rest)
         }
@@ -84,7 +90,7 @@ fn optional<'a>(part: &'a str, value: &dyn Fn(&str) -> String) -> &'a str {
         }
         _ => (fields(part).all(|name| !value(name).is_empty()), part),
     };
-    if wants { rest } else { "" }
+    if is_included { rest } else { "" }
 }
 
 fn fields(part: &str) -> impl Iterator<Item = &str> {
@@ -92,7 +98,7 @@ fn fields(part: &str) -> impl Iterator<Item = &str> {
     pieces.filter_map(|piece| piece.split_once('}').map(|(name, _)| name))
 }
 
-/// As one word of a shell. What is not there yet stands in capitals.
+/// Quotes a value for a shell. An empty value becomes an upper-case placeholder.
 fn quoted(value: &str, name: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "_./:=,@%+-".contains(c);
     match value {
@@ -112,7 +118,7 @@ mod tests {
         let text = |rest, values: &[(&str, &str)]| {
             let line = tools.text("kafka-topics", rest, values);
             line.strip_prefix("kafka-topics.sh --bootstrap-server h:9092 ")
-                .expect("it begins so")
+                .expect("the prefix is present")
                 .to_owned()
         };
         let create = "--create --topic {topic}[ --config {config}]";

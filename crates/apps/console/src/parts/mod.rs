@@ -1,4 +1,4 @@
-//! What pages are made of. Each part is markup in which everything is escaped.
+//! The components that pages are built from. All of them escape their input.
 
 mod amounts;
 mod chart;
@@ -7,8 +7,9 @@ mod frame;
 mod line;
 mod table;
 mod tabs;
+mod timeline;
 
-pub use amounts::{bytes, count, many, names, span, time, utc};
+pub use amounts::{bytes, count, many, span, time, utc};
 pub use chart::last_hour;
 pub use form::{
     Button, check_confirmed, choice, confirm, field, form, hidden, long_field, search, switch,
@@ -17,3 +18,4 @@ pub use frame::{Frame, trouble};
 pub use line::Tools;
 pub use table::{ROWS_MAX, left, other_pages, right, table};
 pub use tabs::tabs;
+pub use timeline::{Series, byte_rate, throughput, timeline};

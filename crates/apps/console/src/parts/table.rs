@@ -1,4 +1,4 @@
-//! Tables that scroll on a phone, and continue on other pages.
+//! Tables that scroll on narrow screens, and pagination.
 
 use maud::{Markup, html};
 use milena_web::Pairs;
@@ -6,14 +6,14 @@ use milena_web::Pairs;
 /// Rows on one page of a long table.
 pub const ROWS_MAX: usize = 100;
 
-/// A column's head, and whether it has numbers.
+/// A column's heading, and whether it is numeric.
 pub struct Column(&'static str, bool);
 
 pub fn left(head: &'static str) -> Column {
     Column(head, false)
 }
 
-/// Numbers stand at the right.
+/// A right-aligned column for numbers.
 pub fn right(head: &'static str) -> Column {
     Column(head, true)
 }
@@ -40,7 +40,7 @@ pub fn table(columns: &[Column], rows: impl IntoIterator<Item = Vec<Markup>>) ->
     }
 }
 
-/// Links to the rows before and after these. The page finds the first row's number in its field `from`.
+/// Links to the previous and next page. The query parameter `from` holds the index of the first row.
 pub fn other_pages(query: &Pairs, path: &str, from: usize, found: usize) -> Markup {
     let at = |from: usize| {
         let mut query = query.clone();
@@ -50,8 +50,8 @@ pub fn other_pages(query: &Pairs, path: &str, from: usize, found: usize) -> Mark
     };
     html! {
         p {
-            @if from > 0 { a rel="prev" href=(at(from.saturating_sub(ROWS_MAX))) { "Back" } " " }
-            @if from.saturating_add(ROWS_MAX) < found { a rel="next" href=(at(from + ROWS_MAX)) { "The next " (ROWS_MAX.min(found - from - ROWS_MAX)) } }
+            @if from > 0 { a rel="prev" href=(at(from.saturating_sub(ROWS_MAX))) { "Previous" } " " }
+            @if from.saturating_add(ROWS_MAX) < found { a rel="next" href=(at(from + ROWS_MAX)) { "Next " (ROWS_MAX.min(found - from - ROWS_MAX)) } }
         }
     }
 }

@@ -1,9 +1,9 @@
-//! Links between the pages of one thing, such as a topic.
+//! Links between the pages of one object, such as a topic.
 
 use maud::{Markup, html};
 use milena_web::path;
 
-/// `thing` is the path of the first page, and each of `all` has the rest of its path and its name.
+/// `thing` is the path of the first page, and `all` holds the path suffix and label of each page.
 pub fn tabs(label: &str, thing: &[&str], all: &[(&str, &str)], here: &str) -> Markup {
     let address = |part: &str| match part {
         "" => path(thing),

@@ -1,4 +1,4 @@
-//! Who gets in, at which listener, and from which address.
+//! Access control: logins, the choice of listener, and client addresses.
 
 use crate::browser::Browser;
 use crate::node::Node;

@@ -1,4 +1,4 @@
-//! As much of a browser as the pages need: cookies, forms, and going where it is sent.
+//! A minimal browser: cookies, forms and redirects.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// Empty where there is none.
+    /// Empty if the header is absent.
     pub fn header(&self, name: &str) -> String {
         let mut lines = self.head.lines().filter_map(|line| line.split_once(": "));
         let own = lines.find(|(own, _)| own.eq_ignore_ascii_case(name));
@@ -27,7 +27,7 @@ impl Answer {
     }
 }
 
-/// The address behind a link with this text.
+/// The target of the link with this text.
 pub fn link(page: &str, text: &str) -> Option<String> {
     let before = &page[..page.find(&format!(">{text}</a>"))?];
     let address = before.rsplit_once("href=\"")?.1.split('"').next()?;
@@ -86,7 +86,7 @@ impl Browser {
         answer
     }
 
-    /// Goes where it is sent.
+    /// Follows redirects.
     pub fn get(&self, path: &str) -> Answer {
         let answer = self.ask("GET", path, &self.address, "", "");
         match answer.status {
@@ -99,7 +99,7 @@ impl Browser {
         self.ask("POST", path, &self.address, headers, body)
     }
 
-    /// What stands in the forms of this session.
+    /// The session's form token.
     pub fn token(&self) -> String {
         let page = self.get("/new-topic").text;
         let token = page.split("name=\"form-token\" value=\"").nth(1);
@@ -109,7 +109,7 @@ impl Browser {
             .to_owned()
     }
 
-    /// Fills a form, and goes where that leads.
+    /// Submits a form and follows the redirect.
     pub fn fill(&self, path: &str, fields: &[(&str, &str)]) -> Answer {
         let fields = fields
             .iter()
@@ -125,7 +125,7 @@ impl Browser {
         }
     }
 
-    /// The same for a form of a page behind the login.
+    /// Like `fill`, with the session's form token.
     pub fn send(&self, path: &str, fields: &[(&str, &str)]) -> Answer {
         let token = self.token();
         self.fill(path, &[fields, &[("form-token", &token)]].concat())

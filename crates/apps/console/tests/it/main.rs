@@ -1,7 +1,8 @@
-//! What a browser gets from the console of a real node: logins, rights, foreign sites, and records with markup in them.
+//! The console of a real node over HTTP: logins, ACLs, cross-site requests, and records that contain markup.
 
 mod access;
 mod browser;
+mod dashboard;
 mod live;
 mod node;
 
@@ -17,7 +18,7 @@ use node::Node;
 const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=node password=node-pw \
                      user_node=node-pw user_alice=\"a\\\"lice\\\\pw\";";
 
-/// A node whose users log in. Only `node` may do something.
+/// A node that requires a login. Only the user `node` has permissions.
 fn with_users() -> Node {
     with_users_and(&[])
 }
@@ -80,7 +81,7 @@ fn a_local_browser_needs_no_login_at_a_cluster_without_users() {
     let alter = [("key", "retention.ms"), ("value", "86400000")];
     let altered = browser.send("/topics/orders/configuration", &alter);
     assert!(
-        altered.text.contains("retention.ms is 86400000 now."),
+        altered.text.contains("retention.ms was set to 86400000."),
         "{}",
         altered.text
     );
@@ -92,13 +93,13 @@ fn a_local_browser_needs_no_login_at_a_cluster_without_users() {
     assert!(!reset.text.contains("<b>this topic</b>"), "{}", reset.text);
     let grown = browser.send("/topics/orders", &[("partitions", "4")]);
     assert!(
-        grown.text.contains("has 4 partitions now"),
+        grown.text.contains("now has 4 partitions"),
         "{}",
         grown.text
     );
 
     let kept = browser.send("/topics/orders/deletion", &[("confirm", "order")]);
-    assert!(kept.text.contains("Nothing was done"), "{}", kept.text);
+    assert!(kept.text.contains("Nothing was deleted"), "{}", kept.text);
     let gone = browser.send("/topics/orders/deletion", &[("confirm", "orders")]);
     assert!(
         gone.text.contains("The topic orders was deleted."),
@@ -121,8 +122,9 @@ fn records_are_text_and_never_markup() {
         let fields = [("key", "k"), ("value", &value), ("headers", headers)];
         let sent = browser.send("/topics/t/new-record", &fields);
         assert!(
-            sent.text
-                .contains(&format!("The record is at offset {number} of partition")),
+            sent.text.contains(&format!(
+                "The record was written at offset {number} of partition"
+            )),
             "{}",
             sent.text
         );
@@ -141,8 +143,8 @@ fn records_are_text_and_never_markup() {
         "{}",
         newest.text
     );
-    // The rest is one link further.
-    let further = browser::link(&newest.text, "Go on from here").expect("there are more");
+    // The rest is on the next page.
+    let further = browser::link(&newest.text, "Continue").expect("there are more");
     assert!(places(&browser.get(&further).text)[2].is_some());
 
     let from = |query: &str| browser.get(&format!("/topics/t/records?{query}")).text;
@@ -152,12 +154,12 @@ fn records_are_text_and_never_markup() {
     );
     let searched = from("value=ALERT(1)%3C/script%3E%22%27%26amp;+42&header=from:+%3Cb");
     assert!(
-        searched.contains("1 record of 60 that were read")
+        searched.contains("1 record found in 60 scanned")
             && searched.contains(&format!("{escaped} 42<")),
         "{searched}"
     );
-    assert!(from("from=offset&at=58&value=nothing").contains("0 records of 2 that were read"));
-    assert!(from("from=time&at=1h&key=K").contains("50 records of 50"));
+    assert!(from("from=offset&at=58&value=nothing").contains("0 records found in 2 scanned"));
+    assert!(from("from=time&at=1h&key=K").contains("50 records found in 50"));
 
     let file = browser.get("/topics/t/records.jsonl?value=+59");
     assert!(file.header("content-disposition").contains("t.jsonl"));
@@ -174,7 +176,7 @@ fn records_are_text_and_never_markup() {
 }
 
 #[test]
-fn a_groups_offsets_are_set_once_the_change_was_shown() {
+fn a_groups_offsets_are_reset_after_a_preview() {
     let node = Node::start(&[("offsets.topic.replication.factor", "1")]);
     let browser = Browser::new(&node.console());
     browser.send("/new-topic", &[("topic", "t"), ("partitions", "1")]);
@@ -182,23 +184,19 @@ fn a_groups_offsets_are_set_once_the_change_was_shown() {
         browser.send("/topics/t/new-record", &[("value", "v")]);
     }
     let plan = browser.get("/groups/readers/offsets?topic=t&to=offset&at=2");
-    assert!(plan.text.contains("Would stand at"), "{}", plan.text);
+    assert!(plan.text.contains("New offset"), "{}", plan.text);
     assert!(!browser.get("/groups").text.contains("readers"));
 
     let offset = [("topic", "t"), ("to", "offset"), ("at", "2")];
     let set = browser.send("/groups/readers/offsets", &offset);
-    let behind = "The group is 3 records behind, and the next one has waited for";
+    let behind = "Lag: 3 records (";
     assert!(set.text.contains(behind), "{}", set.text);
     let listed = browser.get("/groups?find=READ").text;
     assert!(listed.contains("href=\"/groups/readers\""), "{listed}");
 
-    // Beyond the end is the end.
+    // A shift is clamped to the end offset.
     let shift = browser.send("/groups/readers/offsets", &[("to", "shift"), ("at", "9")]);
-    assert!(
-        shift.text.contains("is 0 records behind."),
-        "{}",
-        shift.text
-    );
+    assert!(shift.text.contains("Lag: 0 records."), "{}", shift.text);
     let wrong = browser.get("/groups/readers/offsets?to=time&at=soon");
     assert_eq!(wrong.status, 400);
     let gone = browser.send("/groups/readers", &[("confirm", "readers")]);
@@ -210,7 +208,7 @@ fn a_groups_offsets_are_set_once_the_change_was_shown() {
 }
 
 #[test]
-fn a_queue_tells_what_its_members_have() {
+fn a_queue_shows_its_locked_records() {
     let node = Node::start(&[
         ("offsets.topic.replication.factor", "1"),
         ("share.coordinator.state.topic.replication.factor", "1"),
@@ -227,7 +225,7 @@ fn a_queue_tells_what_its_members_have() {
     assert!(queue.contains("oldest: "), "{queue}");
 }
 
-/// A worker takes a record, and is gone without a word: the record stays locked.
+/// A worker acquires a record and disappears, so the record stays locked.
 async fn take_one(address: &str, make: impl Fn()) {
     let properties = [("bootstrap.servers", address), ("group.id", "workers")];
     let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned()));
@@ -237,7 +235,7 @@ async fn take_one(address: &str, make: impl Fn()) {
     let client = Client::new(client, Prng::new(1));
     let mut worker = ShareConsumer::new(client, config, vec!["jobs".into()]);
     for _ in 0..200 {
-        // A new group begins at the end: what came before it is not for it.
+        // A new group starts at the end and skips earlier records.
         make();
         let taken = worker.poll(Duration::from_millis(200)).await;
         if !taken.expect("it may").is_empty() {
@@ -248,7 +246,7 @@ async fn take_one(address: &str, make: impl Fn()) {
 }
 
 #[test]
-fn foreign_sites_change_nothing() {
+fn cross_site_requests_are_rejected() {
     let node = Node::start(&[]);
     let browser = Browser::new(&node.console());
     let token = browser.token();
@@ -265,7 +263,7 @@ fn foreign_sites_change_nothing() {
 }
 
 #[test]
-fn everybody_acts_with_their_own_rights() {
+fn each_user_is_limited_by_their_acls() {
     let node = with_users();
     let browser = Browser::new(&node.console());
     let asked = browser.post("/topics", "", "");
@@ -277,7 +275,7 @@ fn everybody_acts_with_their_own_rights() {
         browser
             .get("/topics")
             .text
-            .contains("These are the users of the cluster.")
+            .contains("Log in as a Kafka user.")
     );
     let log_in = |browser: &Browser, user: &str, password: &str| {
         let page = browser.fill(
@@ -288,19 +286,14 @@ fn everybody_acts_with_their_own_rights() {
     };
     let (status, text) = log_in(&browser, "alice", "wrong");
     assert!(
-        status == 403 && text.contains("does not know this user"),
+        status == 403 && text.contains("Invalid user name or password"),
         "{text}"
     );
 
     assert_eq!(log_in(&browser, "alice", "a\"lice\\pw").0, 200);
     let refused = browser.send("/new-topic", &[("topic", "orders")]);
     assert_eq!(refused.status, 403, "{}", refused.text);
-    assert!(
-        browser
-            .get("/")
-            .text
-            .contains("may not see the controllers")
-    );
+    assert!(browser.get("/").text.contains("Not checked: quorum"));
 
     let other = Browser::new(&node.console());
     assert_eq!(log_in(&other, "node", "node-pw").0, 200);
@@ -327,7 +320,7 @@ fn everybody_acts_with_their_own_rights() {
 }
 
 #[test]
-fn users_get_passwords_rights_and_quotas() {
+fn users_get_passwords_acls_and_quotas() {
     let node = with_users();
     let browser = Browser::new(&node.console());
     browser.fill("/login?to=/", &[("user", "node"), ("password", "node-pw")]);
@@ -338,16 +331,12 @@ fn users_get_passwords_rights_and_quotas() {
         ("mechanism", "SCRAM-SHA-256"),
     ];
     let set = browser.send("/users", &password);
-    assert!(
-        set.text.contains("bob logs in with the new password"),
-        "{}",
-        set.text
-    );
+    assert!(set.text.contains("password of bob was set"), "{}", set.text);
     assert!(!set.text.contains(" a b "));
 
     let ask = "/rights?who=bob&operation=READ&kind=TOPIC&name=orders";
     let no = browser.get(ask).text;
-    assert!(no.contains("<b>No</b>: no ACL allows it"), "{no}");
+    assert!(no.contains("<b>Denied</b>: no ACL allows it"), "{no}");
     let acl = [
         ("principal", "User:bob"),
         ("permission", "allow"),
@@ -361,7 +350,7 @@ fn users_get_passwords_rights_and_quotas() {
     assert!(added.text.contains("The ACL was added."), "{}", added.text);
     let yes = browser.get(ask).text;
     assert!(
-        yes.contains("<b>Yes</b>") && yes.contains("resourceName=ord,"),
+        yes.contains("<b>Allowed</b>") && yes.contains("resourceName=ord,"),
         "{yes}"
     );
     let same = [
@@ -371,7 +360,7 @@ fn users_get_passwords_rights_and_quotas() {
         ("host", "*"),
     ];
     browser.send("/rights", &same);
-    assert!(browser.get(ask).text.contains("<b>No</b>"));
+    assert!(browser.get(ask).text.contains("<b>Denied</b>"));
 
     let quota = [
         ("user", "bob"),
@@ -386,7 +375,7 @@ fn users_get_passwords_rights_and_quotas() {
         browser
             .get("/work")
             .text
-            .contains("Nothing is being moved.")
+            .contains("No reassignment is in progress.")
     );
 
     let kept = browser.send("/users", &[("user", "bob"), ("delete", "yes")]);
@@ -397,7 +386,32 @@ fn users_get_passwords_rights_and_quotas() {
 }
 
 #[test]
-fn beyond_this_machine_a_login_is_wanted() {
+fn ineffective_user_names_and_patterns_produce_a_warning() {
+    let node = with_users();
+    let browser = Browser::new(&node.console());
+    browser.fill("/login?to=/", &[("user", "node"), ("password", "node-pw")]);
+    let user = [
+        ("user", "zoë"),
+        ("password", "pw"),
+        ("mechanism", "SCRAM-SHA-256"),
+    ];
+    let page = browser.send("/users", &user).text;
+    assert!(page.contains("SCRAM user names must be ASCII"), "{page}");
+    let acl = [
+        ("principal", "User:bob"),
+        ("permission", "allow"),
+        ("operation", "READ"),
+        ("kind", "TOPIC"),
+        ("name", "ord*"),
+        ("pattern", "literal"),
+        ("host", "*"),
+    ];
+    let page = browser.send("/rights", &acl).text;
+    assert!(page.contains("is not a wildcard"), "{page}");
+}
+
+#[test]
+fn a_public_listener_requires_a_login() {
     let node = Node::start(&[("console.listener", "0.0.0.0:0")]);
     let url = node.console();
     let (address, entrance) = url.split_once("/login").expect("it has a token");

@@ -36,7 +36,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a node with these keys beside the usual ones.
+    /// Starts a node with these additional properties.
     pub fn start(keys: &[(&str, &str)]) -> Node {
         let dir = milena_testkit::temp_dir();
         let mut properties = Properties::parse(PROPERTIES.as_bytes()).expect("they are in order");
@@ -58,7 +58,7 @@ impl Node {
         let (stop, stopped) = oneshot::channel();
         let (say, told) = channel();
         let thread = std::thread::spawn(move || {
-            let ready = move |ready: &Ready| say.send(ready.clone()).expect("somebody waits");
+            let ready = move |ready: &Ready| say.send(ready.clone()).expect("the test is waiting");
             let loggers = Loggers::new("error".into(), Box::new(|_| {}));
             milena_node::run(config, ready, Some(stopped), loggers).expect("it ran");
         });
@@ -92,12 +92,12 @@ impl Node {
             .expect("it has started")
     }
 
-    /// Where its clients connect.
+    /// The address for clients.
     pub fn address(&self) -> String {
         self.own[0].local.to_string()
     }
 
-    /// Starts another one.
+    /// Starts another console.
     pub fn try_console(&self, listener: &str) -> Result<Console, String> {
         let mut properties = self.properties.clone();
         properties.set("console.listener", listener.to_owned());

@@ -1,28 +1,27 @@
-//! The machine that a node is to run on, as far as its properties file leads there.
+//! Checks the local machine against a node's properties file: limits, log directories and host names.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
+use milena_admin::health::{DiskUsage, Report};
 use milena_config::NodeConfig;
 use milena_disk::{Disk, OsDisk};
+use milena_node_dirs::format::{Ensemble, FormatRequest, verify};
 use rustix::process::{Resource, getrlimit};
 use tokio::net::lookup_host;
 use tokio::time::{Instant, timeout_at};
 
-use super::looks::disks::Rooms;
-use super::report::Report;
-
-/// Logs, connections and everything else share this number.
+/// Log segments and connections share the limit of open files.
 const FILES_MIN: u64 = 10_000;
 
-/// Whether a server has the log directories of the file.
+/// Whether a server is running on the log directories of the properties file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Server {
     Stopped,
-    /// With this process id.
-    Runs(u32),
+    /// Holds the process id.
+    Running(u32),
 }
 
 impl Server {
@@ -35,11 +34,11 @@ impl Server {
             let inode = fs::metadata(dir.join(".lock")).ok()?.ino();
             holder(&locks, inode)
         });
-        holder.map_or(Server::Stopped, Server::Runs)
+        holder.map_or(Server::Stopped, Server::Running)
     }
 }
 
-/// Who has locked a file, in the words of `/proc/locks`: `1: POSIX  ADVISORY  WRITE 4711 fe:01:1234 0 EOF`.
+/// The process that has locked a file, from a line of `/proc/locks`: `1: POSIX  ADVISORY  WRITE 4711 fe:01:1234 0 EOF`.
 fn holder(locks: &str, inode: u64) -> Option<u32> {
     let inode = format!(":{inode}");
     locks.lines().find_map(|line| {
@@ -50,27 +49,28 @@ fn holder(locks: &str, inode: u64) -> Option<u32> {
     })
 }
 
-pub fn look(config: &NodeConfig, server: Server, report: &mut Report) {
+pub fn check(path: &str, config: &NodeConfig, server: Server, report: &mut Report) {
     open_files(server, report);
     if server == Server::Stopped {
-        // One that runs tells the rest itself.
-        directories(config, report);
+        // A running server is checked through its cluster instead.
+        directories(path, config, report);
         names(config, report);
     }
     in_a_container(config, report);
 }
 
-/// The limit of the server that runs, or of one that would be started from here.
+/// Checks the limit of the running server, or of one that would be started from this shell.
 fn open_files(server: Server, report: &mut Report) {
-    let (whose, limit) = match server {
+    let (subject, limit) = match server {
         Server::Stopped => (
-            "A server that is started from here",
+            "A server started from this shell",
             getrlimit(Resource::Nofile).maximum,
         ),
-        Server::Runs(pid) => match fs::read_to_string(format!("/proc/{pid}/limits")) {
+        Server::Running(pid) => match fs::read_to_string(format!("/proc/{pid}/limits")) {
             Ok(limits) => ("The server", hard_limit(&limits)),
             Err(error) => {
-                return report.unseen("files", format!("the limits of process {pid}: {error}"));
+                return report
+                    .not_checked("files", format!("the limits of process {pid}: {error}"));
             }
         },
     };
@@ -79,12 +79,15 @@ fn open_files(server: Server, report: &mut Report) {
     };
     report.advice(
         "files",
-        format!("{whose} may open {limit} files: connections beyond {} are refused.", limit / 2),
-        "Raise it to 100000: LimitNOFILE= in the unit of systemd, ulimits: nofile: in a compose file, or `ulimit -n`.",
+        format!(
+            "{subject} can open only {limit} files, so it accepts at most {} connections.",
+            limit / 2
+        ),
+        "Raise it to 100000: LimitNOFILE in systemd, ulimits.nofile in Compose, or `ulimit -n`.",
     );
 }
 
-/// `Max open files            1024                 4096                 files`; `None` for no limit.
+/// Parses `Max open files            1024                 4096                 files`; `None` for no limit.
 fn hard_limit(limits: &str) -> Option<u64> {
     let line = limits
         .lines()
@@ -92,34 +95,72 @@ fn hard_limit(limits: &str) -> Option<u64> {
     line.split_whitespace().nth(1)?.parse().ok()
 }
 
-fn directories(config: &NodeConfig, report: &mut Report) {
-    let mut rooms = Rooms::default();
-    for dir in config.log_dirs() {
-        if let Ok(space) = OsDisk.space(dir) {
-            rooms.add(&dir.display().to_string(), space.free, space.total);
+fn directories(path: &str, config: &NodeConfig, report: &mut Report) {
+    let request = FormatRequest::new(config, "");
+    let mut usage = DiskUsage::default();
+    for dir in request.directories() {
+        if let Ok(space) = OsDisk.space(&dir) {
+            usage.add(&dir.display().to_string(), space.free, space.total);
         }
     }
-    rooms.tell(report);
-    let dir = config.metadata_log_dir();
-    if !exists(&dir.join("meta.properties")) {
-        let tool = crate::say::command("kafka-storage");
+    usage.report(report);
+    let ensemble = match Ensemble::load(&OsDisk, &request.directories()) {
+        Ok(ensemble) => ensemble,
+        Err(fault) => return report.not_checked("disks", fault),
+    };
+    if let Err(mismatch) = verify(&ensemble, None, Some(request.node)) {
+        let message = format!("The log directories do not belong to this node. {mismatch}");
         report.problem(
             "disks",
-            format!("{} is not formatted: the server does not start.", dir.display()),
-            format!("For a new cluster of this node alone run `{tool} format --standalone -t $({tool} random-uuid) -c FILE`. Is the disk mounted, if there was one?"),
+            message,
+            "Correct node.id or log.dirs, or mount the right disks.",
+        );
+    }
+    let tool = crate::say::command("kafka-storage");
+    let remedy = match ensemble.cluster_id() {
+        Some(id) => format!(
+            "If the disk is new, run `{tool} format --ignore-formatted{} -t {id} -c {path}`.",
+            quorum_flag(config)
+        ),
+        None => format!(
+            "To create a single-node cluster, run `{tool} format --standalone -t $({tool} random-uuid) -c {path}`."
+        ),
+    };
+    for dir in &ensemble.empty {
+        let effect = if dir == config.metadata_log_dir() {
+            "the server cannot start"
+        } else {
+            "if it held replicas, the server refuses to start"
+        };
+        let message = format!("{} is not formatted: {effect}.", dir.display());
+        report.problem(
+            "disks",
+            message,
+            format!("Check that its disk is mounted. {remedy}"),
         );
     }
 }
 
-/// What can't be looked at counts as there.
-fn exists(path: &Path) -> bool {
-    path.try_exists().unwrap_or(true)
+/// Formatting a controller of a dynamic quorum requires a choice of initial controllers.
+fn quorum_flag(config: &NodeConfig) -> &'static str {
+    let has = |key: &str| {
+        config
+            .originals()
+            .get(key)
+            .filter(|value| !value.trim().is_empty())
+    };
+    let is_controller = has("process.roles").is_some_and(|roles| roles.contains("controller"));
+    if is_controller && has("controller.quorum.voters").is_none() {
+        " --no-initial-controllers"
+    } else {
+        ""
+    }
 }
 
-/// For all names together.
+/// The timeout for all DNS lookups together.
 const LOOKUPS_MAX: Duration = Duration::from_millis(700);
 
-/// Names that nobody would find.
+/// Reports advertised host names that do not resolve.
 fn names(config: &NodeConfig, report: &mut Report) {
     let deadline = Instant::now() + LOOKUPS_MAX;
     for endpoint in config.advertised_broker_listeners() {
@@ -130,16 +171,16 @@ fn names(config: &NodeConfig, report: &mut Report) {
         let look_up = async { timeout_at(deadline, lookup_host((host, endpoint.port))).await };
         match milena_client::run(look_up) {
             Ok(Ok(_)) => {}
-            Err(_) => report.unseen("addresses", format!("no name server answers in time for {host}")),
+            Err(_) => report.not_checked("addresses", format!("the DNS lookup of {host} timed out")),
             Ok(Err(_)) => report.problem(
             "addresses",
-            format!("advertised.listeners has {endpoint}, and no name server that this machine asks knows {host}."),
-            "Name an address that clients can look up.",
+            format!("advertised.listeners contains {endpoint}, but {host} does not resolve on this machine."),
+            "Use a host name that clients can resolve.",
         ),}
     }
 }
 
-/// Clients are told an address that counts inside alone.
+/// Without `advertised.listeners`, a broker advertises an address that is valid only inside its container.
 fn in_a_container(config: &NodeConfig, report: &mut Report) {
     let is_container = ["/.dockerenv", "/run/.containerenv"]
         .iter()
@@ -148,8 +189,8 @@ fn in_a_container(config: &NodeConfig, report: &mut Report) {
     if is_container && listeners.iter().any(|endpoint| endpoint.host == "0.0.0.0") {
         report.advice(
             "addresses",
-            "This is a container, and clients are told the address at which they arrive in it: those outside may not reach it.",
-            "Set advertised.listeners to the address and port that are published, for example PLAINTEXT://localhost:9092.",
+            "The broker advertises its address inside this container, which outside clients may not reach.",
+            "Set advertised.listeners to the published address and port, for example PLAINTEXT://localhost:9092.",
         );
     }
 }
@@ -159,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_system_tells_who_runs_and_what_it_may_open() {
+    fn locks_and_limits_are_parsed() {
         let locks = "1: FLOCK  ADVISORY  WRITE 17 fe:01:5 0 EOF\n2: POSIX  ADVISORY  WRITE 4711 fe:01:1234 0 EOF\n";
         assert_eq!(holder(locks, 1234), Some(4711));
         assert_eq!(holder(locks, 234), None);

@@ -1,54 +1,59 @@
-//! `milena doctor`: looks at what goes wrong in practice, and says in sentences what mends it.
+//! `milena doctor` finds common problems of a node or a cluster, and prints how to fix them.
 //!
-//! [`cluster::look`] asks all nodes at once; each file in `looks` then decides about one thing, without asking anybody. A properties file adds the
-//! machine it is on.
+//! [`cluster::inspect`] queries all nodes concurrently. [`milena_admin::health`] and the files in `checks` then evaluate
+//! the results. A properties file adds checks of that file and of the local machine.
 
-mod broker;
+mod checks;
 mod cluster;
-mod looks;
 mod machine;
 mod metrics;
+mod probe;
 mod report;
 
 use std::path::Path;
-use std::time::Duration;
 
+use milena_admin::health::{self, Level, Report, counted};
 use milena_client::Error;
 use milena_config::{NodeConfig, SecurityProtocol};
-use tokio::time::Instant;
 
 use crate::connect::{self, Properties};
-use crate::options::{Arg, BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch};
-use crate::say::{Stop, err, out};
+use crate::options::{
+    Arg, BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value,
+};
+use crate::say::{self, Stop, err, out};
 use crate::settings;
-use cluster::Client;
-use looks::ports::here;
+use checks::ports::local_host;
+use cluster::Settings;
 use machine::Server;
-use report::{Report, counted};
 
-/// All together, also where nodes are silent.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// Where a server without a properties file listens.
+/// The address of a server that was started without a properties file.
 const DEFAULT_SERVER: &str = "localhost:9092";
-/// The exit status where nothing could be looked at.
-const NOT_LOOKED: i32 = 2;
+/// The exit status for an invalid command line or an unreadable file.
+const INVALID_INPUT: i32 = 2;
 
 pub const SPEC: Spec = Spec {
-    about: "Looks at what goes wrong in practice, and says what mends it: `milena doctor server.properties` looks at a node's file, its machine and its \
-            cluster, `milena doctor --bootstrap-server host:port` at a cluster, and `milena doctor` at localhost:9092. It takes 3 seconds at most, and changes \
-            nothing. The exit status is 0 where nothing is wrong, 1 where there is a problem, and 2 where the command line or the file can't be read.",
+    about: "Finds common problems and prints how to fix them. `milena doctor server.properties` checks a node's file, its \
+            machine and its cluster; `milena doctor --bootstrap-server host:port` checks a cluster; `milena doctor` \
+            checks localhost:9092. It changes nothing. The exit status is 0 if no problem was found, 1 if there is a \
+            problem, and 2 if the command line or the file is invalid.",
     flags: &[
         HELP,
         Flag {
-            help: "Look at the cluster of these brokers, host:port[,host:port…].",
+            help: "Check the cluster of these brokers, host:port[,host:port…].",
             ..BOOTSTRAP_SERVER
         },
         COMMAND_CONFIG,
         switch("json", "Print JSON for scripts."),
+        value(
+            "safe-to-stop",
+            "Integer: node id",
+            "Check only whether this node can be stopped without making a partition or the quorum unavailable. The \
+             exit status is 0 if it can, and 1 if it cannot or if that is unknown.",
+        ),
     ],
 };
 
-/// Runs the command to its end and returns its exit status.
+/// Runs the command and returns its exit status.
 pub fn main(args: &[String]) -> i32 {
     match run(args) {
         Ok(status) | Err(Stop::Status(status)) => status,
@@ -58,7 +63,7 @@ pub fn main(args: &[String]) -> i32 {
         }
         Err(Stop::Message(why)) => {
             err(format_args!("{why}\n"));
-            NOT_LOOKED
+            INVALID_INPUT
         }
     }
 }
@@ -68,41 +73,72 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     if options.has("help") {
         return Err(Stop::Usage(SPEC.about.into()));
     }
-    let deadline = Instant::now() + PATIENCE;
+    let node: Option<i32> = options.number("safe-to-stop")?;
     let mut report = Report::default();
     let server = options.value("bootstrap-server")?.map(str::to_owned);
     let server = match (file(args)?, server) {
         (Some(path), server) => {
-            let found = of_file(path, &options, &mut report)?;
+            let found = check_file(path, &options, &mut report)?;
             server.or(found)
         }
         (None, server) => Some(server.unwrap_or_else(|| DEFAULT_SERVER.to_owned())),
     };
-    let mut looked_at = "the file and this machine".to_owned();
-    if let Some(server) = server {
-        let mut properties = command_config(&options)?;
-        properties.insert("bootstrap.servers".into(), server);
-        properties
-            .entry("client.id".into())
-            .or_insert_with(|| "milena-doctor".into());
-        let client = Client::new(properties).map_err(|error| error.to_string())?;
-        looked_at = of_cluster(client, deadline, &mut report);
+    let settings = server
+        .map(|server| client_settings(server, &options))
+        .transpose()?;
+    let (conclusion, has_passed) = if let Some(node) = node {
+        if let Some(settings) = settings {
+            report = check_stop(&settings, node);
+        } else {
+            report.not_checked("cluster", "its address is unknown");
+        }
+        let verdict = if report.is_healthy() {
+            "safe"
+        } else {
+            "NOT safe"
+        };
+        (
+            format!("It is {verdict} to stop node {node}."),
+            report.is_healthy(),
+        )
+    } else {
+        let config_file = options.value("command-config")?;
+        let scope = match settings {
+            Some(settings) => check_cluster(settings, config_file, &mut report),
+            None => "checked the file and this machine".to_owned(),
+        };
+        (
+            format!("{} ({scope}).", report.summary()),
+            report.count(Level::Problem) == 0,
+        )
+    };
+    if options.has("json") {
+        out(format_args!("{}\n", report::json(&report)));
+    } else {
+        out(report::text(&report, &conclusion));
     }
-    match options.has("json") {
-        true => out(report.json()),
-        false => out(report.text(&looked_at)),
-    }
-    Ok(report.status())
+    Ok(i32::from(!has_passed))
 }
 
-/// The argument that is no flag, and no flag's value.
+fn client_settings(server: String, options: &Options) -> Result<Settings, String> {
+    let mut properties = command_config(options)?;
+    properties.insert("bootstrap.servers".into(), server);
+    properties
+        .entry("client.id".into())
+        .or_insert_with(|| "milena-doctor".into());
+    Settings::new(properties).map_err(|error| error.to_string())
+}
+
+/// Returns the positional argument.
 fn file(args: &[String]) -> Result<Option<&str>, String> {
     let mut found = None;
     let mut args = args.iter();
     while let Some(arg) = args.next() {
         let Some(flag) = arg.strip_prefix('-') else {
             if let Some(first) = found.replace(arg.as_str()) {
-                return Err(format!("One file at a time: {first} or {arg}"));
+                return Err(format!(
+                    "Only one file can be checked, but both {first} and {arg} were given."
+                ));
             }
             continue;
         };
@@ -122,8 +158,12 @@ fn command_config(options: &Options) -> Result<Properties, String> {
     }
 }
 
-/// Looks at a file and its machine. Where the node runs, it is the way to its cluster.
-fn of_file(path: &str, options: &Options, report: &mut Report) -> Result<Option<String>, String> {
+/// Checks a file and the local machine. If the node is running, returns its address.
+fn check_file(
+    path: &str,
+    options: &Options,
+    report: &mut Report,
+) -> Result<Option<String>, String> {
     let properties = settings::load(Path::new(path))?;
     let has = |key: &str| {
         properties
@@ -131,9 +171,9 @@ fn of_file(path: &str, options: &Options, report: &mut Report) -> Result<Option<
             .is_some_and(|value| !value.trim().is_empty())
     };
     if has("zookeeper.connect") && !has("process.roles") {
-        report.unseen(
+        report.not_checked(
             "properties",
-            "the node finds its cluster by a ZooKeeper, which decides about some of its keys",
+            "the node uses ZooKeeper, which determines some of its settings",
         );
         return Ok(options
             .value("bootstrap-server")?
@@ -154,26 +194,26 @@ fn of_file(path: &str, options: &Options, report: &mut Report) -> Result<Option<
         }
     };
     let server = Server::of(&config);
-    looks::properties::look(&config, &warnings, report);
-    looks::ports::look(&config, server, report);
-    machine::look(&config, server, report);
-    looks::certificates::of_file(&config, report);
+    checks::properties::check(&config, &warnings, report);
+    checks::ports::check(&config, server, report);
+    machine::check(path, &config, server, report);
+    checks::certificates::of_file(&config, report);
     if server == Server::Stopped {
-        report.unseen("cluster", format!("the server of {path} does not run"));
+        report.not_checked("cluster", format!("the server of {path} is not running"));
         return Ok(None);
     }
-    let entrance = entrance(&config, &command_config(options)?);
-    if entrance.is_none() {
-        report.unseen(
+    let client_listener = client_listener(&config, &command_config(options)?);
+    if client_listener.is_none() {
+        report.not_checked(
             "cluster",
-            "name a listener for clients by --bootstrap-server, and its login by --command-config",
+            "pass a client listener with --bootstrap-server, and its security settings with --command-config",
         );
     }
-    Ok(entrance)
+    Ok(client_listener)
 }
 
 /// The listener that a client with these properties can use.
-fn entrance(config: &NodeConfig, client: &Properties) -> Option<String> {
+fn client_listener(config: &NodeConfig, client: &Properties) -> Option<String> {
     let protocol = client
         .get("security.protocol")
         .map_or("PLAINTEXT", |name| name.trim());
@@ -181,54 +221,59 @@ fn entrance(config: &NodeConfig, client: &Properties) -> Option<String> {
     let mut listeners = config.listeners().iter();
     let listener = listeners
         .find(|listener| !listener.controller && listener.endpoint.protocol == protocol)?;
-    let (host, port) = (here(&listener.endpoint.host), listener.endpoint.port);
+    let (host, port) = (local_host(&listener.endpoint.host), listener.endpoint.port);
     Some(milena_client::Address::new(host, port).to_string())
 }
 
-/// What was looked at, in words.
-fn of_cluster(client: Client, deadline: Instant, report: &mut Report) -> String {
-    let servers: Vec<String> = client
-        .config
-        .bootstrap
-        .iter()
-        .map(ToString::to_string)
-        .collect();
-    let servers = servers.join(", ");
-    let begun = std::time::Instant::now();
-    let seen = crate::progress::run(cluster::look(client, deadline));
-    match seen {
-        Ok(cluster) => {
-            looks::at_cluster(&cluster, report);
-            let (brokers, topics) = (cluster.brokers.len(), cluster.topics.len());
-            format!(
-                "{}, {}, looked at in {:.1} s",
-                counted(brokers, "broker", "brokers"),
-                counted(topics, "topic", "topics"),
-                begun.elapsed().as_secs_f32()
-            )
-        }
+/// Returns a phrase that describes what was checked.
+fn check_cluster(settings: Settings, config_file: Option<&str>, report: &mut Report) -> String {
+    let servers = health::abbreviated(&settings.config.bootstrap);
+    let started = std::time::Instant::now();
+    let cluster = match crate::progress::run(cluster::inspect(settings)) {
+        Ok(cluster) => cluster,
         Err(error) => {
-            report.problem(
-                "cluster",
-                format!(
-                    "No way into the cluster: {}.",
-                    error.to_string().trim_end_matches('.')
-                ),
-                remedy(&error),
-            );
-            format!("looked for {servers}")
+            unreachable(&error, report);
+            return format!("tried {servers}");
         }
-    }
+    };
+    let command = |tool: &str, arguments: &str| {
+        let login = config_file
+            .map(|path| format!(" --command-config {path}"))
+            .unwrap_or_default();
+        let options = format!("--bootstrap-server {}{login}", cluster.bootstrap);
+        health::command_line(&say::command(tool), &options, arguments)
+    };
+    checks::of_cluster(&cluster, &command, report);
+    format!(
+        "checked {} and {} in {:.1} s",
+        counted(cluster.snapshot.brokers.len(), "broker", "brokers"),
+        counted(cluster.snapshot.topics.len(), "topic", "topics"),
+        started.elapsed().as_secs_f32()
+    )
 }
 
-fn remedy(error: &Error) -> &'static str {
-    match error {
+fn check_stop(settings: &Settings, node: i32) -> Report {
+    let mut report = Report::default();
+    match crate::progress::run(cluster::snapshot(settings)) {
+        Ok((_, snapshot)) => health::safe_to_stop(&snapshot, node, &mut report),
+        Err(error) => unreachable(&error, &mut report),
+    }
+    report
+}
+
+fn unreachable(error: &Error, report: &mut Report) {
+    let remedy = match error {
         Error::Connect { .. } => {
-            "Start the server, or correct the address. In a container `localhost` is the container itself."
+            "Start the server, or correct the address. In a container, `localhost` is the container itself."
         }
         Error::Login { .. } | Error::Tls { .. } | Error::Config(_) => {
-            "Give the client's keys by --command-config."
+            "Pass the client's security settings with --command-config."
         }
-        _ => "Read the log of the server.",
-    }
+        _ => "Check the server's log.",
+    };
+    let message = format!(
+        "Cannot connect to the cluster: {}.",
+        error.to_string().trim_end_matches('.')
+    );
+    report.problem("cluster", message, remedy);
 }

@@ -1,4 +1,4 @@
-//! Records as a file: one line of JSON each for those that a search finds, or the bytes of one key or value.
+//! Downloads: the results of a search as JSON lines, or the bytes of one key or value.
 
 use std::io;
 
@@ -8,8 +8,8 @@ use milena_client::consumer::ConsumerRecord;
 use milena_web::{Body, Response};
 use serde_json::{Value, json};
 
+use super::filter::{From, RecordFilter};
 use super::search::Search;
-use super::wanted::{From, RecordFilter};
 use crate::ask;
 use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit};
@@ -23,25 +23,23 @@ pub const PAGE: Page = Page {
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let name = visit.names[0].clone();
     let topic = ask::topic(&mut visit.client, &name).await?;
-    let mut wanted = RecordFilter::of(&visit)?;
+    let mut filter = RecordFilter::of(&visit)?;
     let part = visit.field("part").to_owned();
     if !part.is_empty() {
         let offset = visit.field("offset");
-        wanted.from = From::Offset(
+        filter.from = From::Offset(
             offset
                 .parse()
-                .map_err(|_| Trouble::wrong(format!("{offset:?} is no offset.")))?,
+                .map_err(|_| Trouble::wrong(format!("{offset:?} is not a valid offset.")))?,
         );
     }
-    let from = wanted.from.clone();
-    let mut search = Search::begin(visit.client, visit.session, &topic, wanted).await?;
+    let from = filter.from.clone();
+    let mut search = Search::begin(visit.client, visit.session, &topic, filter).await?;
     if !part.is_empty() {
         return one(&mut search, &name, &part, &from).await;
     }
     if from == From::Live {
-        return Err(Trouble::wrong(
-            "A file has an end, and live records have none.",
-        ));
+        return Err(Trouble::wrong("A live view cannot be downloaded."));
     }
     let lines = Body::made(|pieces| async move {
         while let Ok(record) = search
@@ -59,9 +57,9 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
 
 /// The key or value of the record at an offset.
 async fn one(search: &mut Search, topic: &str, part: &str, from: &From) -> Result<Shown, Trouble> {
-    let gone = || Trouble::not_there("This record is not there any more.");
+    let gone = || Trouble::not_there("This record no longer exists.");
     let record = search.next().await?.map_err(|_| gone())?;
-    // Where it was deleted, the search finds a later one.
+    // If it was deleted, the search finds a later one.
     if *from != From::Offset(record.offset) {
         return Err(gone());
     }
@@ -75,7 +73,7 @@ async fn one(search: &mut Search, topic: &str, part: &str, from: &From) -> Resul
     Ok(Shown::Other(named(response, &file)))
 }
 
-/// Topics have no letters in their names that a header could not have.
+/// Topic names contain only characters that are valid in an HTTP header.
 fn named(response: Response, file: &str) -> Response {
     response.with(
         "content-disposition",

@@ -1,12 +1,12 @@
-//! The records of a topic: from an offset, a time or the end, live, and searched. They stand on the page as they are found; the search ends when the
+//! Browses and searches the records of a topic. Results are streamed as they are found, and the search stops when the
 //! page is closed.
 
 pub mod file;
+pub mod filter;
 pub mod produce;
 pub mod reader;
+mod render;
 mod search;
-mod shown;
-pub mod wanted;
 
 use std::io;
 
@@ -19,9 +19,9 @@ use crate::ask;
 use crate::parts::{Tools, bytes, choice, count, field, many, search as search_form, trouble};
 use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit};
+use filter::{FROM, RecordFilter};
+use render::{FORMS, Form};
 use search::{End, Search};
-use shown::{FORMS, Form};
-use wanted::{FROM, RecordFilter};
 
 const HERE: &str = "records";
 pub const PAGE: Page = Page {
@@ -38,15 +38,15 @@ const TABLE_END: &str = "</tbody></table></div>";
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let name = visit.names[0].clone();
     let topic = ask::topic(&mut visit.client, &name).await?;
-    let wanted = RecordFilter::of(&visit)?;
+    let filter = RecordFilter::of(&visit)?;
     let form = Form::of(visit.field("as"));
     let head = html! {
         (tabs(&name, HERE))
         (fields(&visit, &name, &topic))
-        (line(&visit.tools, &name, &wanted))
+        (line(&visit.tools, &name, &filter))
     };
     let (query, title) = (visit.query.clone(), name.clone());
-    let search = Search::begin(visit.client, visit.session, &topic, wanted).await?;
+    let search = Search::begin(visit.client, visit.session, &topic, filter).await?;
     let grow = move |pieces: Pieces| -> std::pin::Pin<Box<dyn Future<Output = io::Result<()>>>> {
         Box::pin(async move {
             pieces.send(head.into_string()).await?;
@@ -68,7 +68,7 @@ async fn found(
         match search.next().await {
             Ok(Ok(record)) => {
                 pieces
-                    .send(shown::row(topic, &record, form).into_string())
+                    .send(render::row(topic, &record, form).into_string())
                     .await?
             }
             Ok(Err(end)) => break Ok(end),
@@ -95,20 +95,20 @@ fn fields(visit: &Visit, name: &str, topic: &MetadataResponseTopic) -> Markup {
     );
     let page = path(&["topics", name, HERE]);
     let fields = html! {
-        (choice("From", "from", &FROM, visit.field("from")))
+        (choice("Start at", "from", &FROM, visit.field("from")))
         (field("Offset or time", "at", visit.field("at"), "17, 15m, 2026-12-24 18:00"))
         (choice("Partition", "partition", &partitions, visit.field("partition")))
-        (field("Key has", "key", visit.field("key"), ""))
-        (field("Value has", "value", visit.field("value"), ""))
-        (field("Header has", "header", visit.field("header"), "name: value"))
-        (choice("Shown as", "as", &FORMS, visit.field("as")))
+        (field("Key contains", "key", visit.field("key"), ""))
+        (field("Value contains", "value", visit.field("value"), ""))
+        (field("Header contains", "header", visit.field("header"), "name: value"))
+        (choice("Format", "as", &FORMS, visit.field("as")))
     };
     search_form(&page, "Show", fields)
 }
 
-fn line(tools: &Tools, topic: &str, wanted: &RecordFilter) -> Markup {
-    let (partition, offset) = wanted.single_start();
-    let beginning = if wanted.is_from_the_beginning() {
+fn line(tools: &Tools, topic: &str, filter: &RecordFilter) -> Markup {
+    let (partition, offset) = filter.single_start();
+    let beginning = if filter.is_from_the_beginning() {
         "yes"
     } else {
         ""
@@ -123,9 +123,9 @@ fn line(tools: &Tools, topic: &str, wanted: &RecordFilter) -> Markup {
     tools.line("kafka-console-consumer", rest, &values)
 }
 
-/// How far the search has come, and how it goes on.
+/// The progress of the search, and a link that continues it.
 fn summary(search: &Search, end: End, topic: &str, query: &Pairs) -> Markup {
-    let went = &search.went;
+    let scanned = &search.scanned;
     let further = search.further().map(|(from, at)| {
         let mut query = query.clone();
         query
@@ -140,14 +140,14 @@ fn summary(search: &Search, end: End, topic: &str, query: &Pairs) -> Markup {
     same.0.retain(|(name, _)| name != "done");
     html! {
         p role="status" {
-            (many(went.found, "record")) " of " (count(went.records as i64)) " that were read (" (bytes(went.bytes as i64)) "). "
+            (many(scanned.found, "record")) " found in " (count(scanned.records as i64)) " scanned (" (bytes(scanned.bytes as i64)) "). "
             @match end {
-                End::All => "There are no more.",
-                End::Enough => "There may be more.",
-                End::Limit => "The search has come to its limit.",
+                End::All => "There are no more records.",
+                End::Enough => "There may be more records.",
+                End::Limit => "The search reached its limit.",
             }
-            @if let (Some(further), End::Enough | End::Limit) = (further, end) { " " a href=(further) { "Go on from here" } }
+            @if let (Some(further), End::Enough | End::Limit) = (further, end) { " " a href=(further) { "Continue" } }
         }
-        @if went.found > 0 { p { a href={ (path(&["topics", topic, "records.jsonl"])) "?" (same.encode()) } download { "Download them" } } }
+        @if scanned.found > 0 { p { a href={ (path(&["topics", topic, "records.jsonl"])) "?" (same.encode()) } download { "Download" } } }
     }
 }

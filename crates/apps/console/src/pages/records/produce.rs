@@ -1,4 +1,4 @@
-//! Writes one record.
+//! Produces one record.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
         (field("Key", "key", "", "none"))
         (field("Headers", "headers", "", "source:console,try:1"))
         (long_field("Value", "value", "", ""))
-        (switch("No value: where old records are compacted, this deletes the key", "null", false))
+        (switch("Null value (a tombstone, which deletes the key in a compacted topic)", "null", false))
     };
     let line = visit
         .tools
@@ -47,7 +47,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
         name.clone(),
         html! {
             (tabs(&name, HERE))
-            (form(&visit, &path(&["topics", &name, HERE]), Button::Does("Write"), fields, line))
+            (form(&visit, &path(&["topics", &name, HERE]), Button::Does("Send"), fields, line))
         },
     )
 }
@@ -55,7 +55,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
 async fn produce(visit: &Visit, topic: &str) -> Result<Shown, Trouble> {
     let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
     let form = visit.form.as_ref();
-    // Spaces at its ends belong to a value, and browsers send line breaks as two characters.
+    // Leading and trailing spaces are part of a value. Browsers send line breaks as CRLF.
     let value = form
         .and_then(|form| form.get("value"))
         .unwrap_or_default()
@@ -88,10 +88,10 @@ async fn produce(visit: &Visit, topic: &str) -> Result<Shown, Trouble> {
     let written = producer.take_written();
     let written = written
         .first()
-        .ok_or_else(|| Trouble::new(502, "The broker did not say where the record is."))?;
+        .ok_or_else(|| Trouble::new(502, "The broker did not return the record's offset."))?;
     let (partition, offset) = (written.partition, written.base_offset);
     visit.done(
-        format!("The record is at offset {offset} of partition {partition}."),
+        format!("The record was written at offset {offset} of partition {partition}."),
         &path(&["topics", topic, "records"]),
     )
 }
@@ -108,6 +108,6 @@ fn headers(text: &str) -> Result<Vec<(Str, Option<Bytes>)>, Trouble> {
     let pairs = text.split(',').filter(|pair| !pair.trim().is_empty());
     let headers: Option<Vec<_>> = pairs.map(header).collect();
     headers.ok_or_else(|| {
-        Trouble::wrong("Headers are written as name:value, with commas between them.")
+        Trouble::wrong("Headers must have the form name:value, separated by commas.")
     })
 }

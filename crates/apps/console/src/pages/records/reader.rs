@@ -1,4 +1,4 @@
-//! Reads partitions from their starts to their ends.
+//! Reads partitions between given start and end offsets.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,19 +11,19 @@ use crate::ask::Partition;
 use crate::session::Session;
 use crate::visit::new_client;
 
-/// A page must not take more memory than this for what it reads ahead.
+/// These settings bound the memory that a page uses for prefetching.
 const PROPERTIES: [(&str, &str); 4] = [
     ("fetch.max.bytes", "4194304"),
     ("max.partition.fetch.bytes", "1048576"),
     ("fetch.max.wait.ms", "200"),
     ("auto.offset.reset", "earliest"),
 ];
-/// How often it is looked whether there is nothing more.
+/// How often the reader checks whether it has reached the end.
 const LOOK: Duration = Duration::from_millis(50);
 
 pub struct Reader {
     consumer: Consumer,
-    /// Offsets after the last wanted ones; none for reading on and on.
+    /// The exclusive end offsets; `None` to read indefinitely.
     ends: Option<BTreeMap<Partition, i64>>,
 }
 
@@ -42,7 +42,7 @@ impl Reader {
         Ok(Reader { consumer, ends })
     }
 
-    /// The next record; `None` at the ends, or when the time has come.
+    /// The next record; `None` at the end offsets or at the deadline.
     pub async fn next(&mut self, until: Instant) -> Result<Option<ConsumerRecord>, Error> {
         loop {
             if self.is_at_end() || Instant::now() >= until {

@@ -1,4 +1,5 @@
-//! A search through the records of a topic, forwards, or backwards from the end. It has a limit in records, bytes and time.
+//! A search through the records of a topic, forwards, or backwards from the end. It is limited
+//! in records, bytes and time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -9,22 +10,22 @@ use milena_client::consumer::ConsumerRecord;
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use tokio::time::Instant;
 
+use super::filter::{From, RecordFilter};
 use super::reader::Reader;
-use super::wanted::{From, RecordFilter};
 use crate::ask::{Partition, Time, offsets};
 use crate::session::Session;
 use crate::trouble::Trouble;
 
-/// Records on a page.
+/// The number of records per page.
 const FOUND_MAX: usize = 50;
 /// Bytes of keys, values and headers.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
 const TIME_MAX: Duration = Duration::from_secs(20);
-/// A live page ends by itself after a while: somebody may have forgotten it.
+/// A live view times out, because the user may have left it open.
 const LIVE_MAX: Duration = Duration::from_secs(30 * 60);
-/// A search backwards begins with so many records of each partition, and takes four times as many each time.
+/// A backward search starts with this many records per partition, and quadruples that for each window.
 const WINDOW: i64 = FOUND_MAX as i64;
-/// Others are served between so many records.
+/// The search yields to other requests after this many records.
 const AT_ONCE: usize = 256;
 
 /// Why a search has ended.
@@ -35,9 +36,9 @@ pub enum End {
     Limit,
 }
 
-/// What was read so far.
+/// The amount scanned so far.
 #[derive(Debug, Default)]
-pub struct Went {
+pub struct Scanned {
     pub records: usize,
     pub bytes: usize,
     pub found: usize,
@@ -45,27 +46,27 @@ pub struct Went {
 
 pub struct Search {
     session: Arc<Session>,
-    wanted: RecordFilter,
+    filter: RecordFilter,
     begins: BTreeMap<Partition, i64>,
-    /// Forwards: offsets of the next records. Backwards: those after the next ones.
+    /// The offsets of the next records; in a backward search, the offsets after them.
     at: BTreeMap<Partition, i64>,
-    way: Way,
+    way: Direction,
     until: Instant,
-    pub went: Went,
+    pub scanned: Scanned,
 }
 
-enum Way {
+enum Direction {
     Forwards(Box<Reader>),
     Backwards {
         window: i64,
-        /// What was found in the last window, newest first.
+        /// The matches in the last window, newest first.
         ready: BTreeMap<Partition, VecDeque<ConsumerRecord>>,
-        /// Where the next window ends.
+        /// The end offsets of the next window.
         highs: BTreeMap<Partition, i64>,
     },
 }
 
-/// Where each partition is begun.
+/// The start offset of each partition.
 async fn starts(
     client: &mut Client,
     from: &From,
@@ -95,7 +96,7 @@ async fn starts(
         From::Time(time) => {
             let partitions: Vec<Partition> = ends.keys().cloned().collect();
             let found = offsets(client, &partitions, Time::At(*time)).await?;
-            // Where all records are older, there is nothing to see.
+            // If all records are older, the partition has no match.
             let start = |(p, end): (&Partition, &i64)| match found.get(p) {
                 Some(offset) if *offset >= 0 => (p.clone(), *offset),
                 _ => (p.clone(), *end),
@@ -111,11 +112,11 @@ impl Search {
         mut client: Client,
         session: Arc<Session>,
         topic: &MetadataResponseTopic,
-        wanted: RecordFilter,
+        filter: RecordFilter,
     ) -> Result<Search, Trouble> {
         let name = topic.name.clone().unwrap_or_default();
         let partitions = topic.partitions.iter().map(|p| p.partition_index);
-        let partitions = partitions.filter(|p| wanted.partition.is_none_or(|own| own == *p));
+        let partitions = partitions.filter(|p| filter.partition.is_none_or(|own| own == *p));
         let partitions: Vec<Partition> = partitions.map(|p| (name.clone(), p)).collect();
         if partitions.is_empty() {
             return Err(Trouble::not_there(format!(
@@ -124,48 +125,48 @@ impl Search {
         }
         let begins = offsets(&mut client, &partitions, Time::Beginning).await?;
         let ends = offsets(&mut client, &partitions, Time::End).await?;
-        let at = starts(&mut client, &wanted.from, &begins, &ends).await?;
-        let is_live = wanted.from == From::Live;
-        let way = match wanted.from {
-            From::Newest(_) => Way::Backwards {
+        let at = starts(&mut client, &filter.from, &begins, &ends).await?;
+        let is_live = filter.from == From::Live;
+        let way = match filter.from {
+            From::Newest(_) => Direction::Backwards {
                 window: WINDOW,
                 ready: BTreeMap::new(),
                 highs: at.clone(),
             },
             _ => {
                 let reader = Reader::new(&session, &at, (!is_live).then_some(ends))?;
-                Way::Forwards(Box::new(reader))
+                Direction::Forwards(Box::new(reader))
             }
         };
         Ok(Search {
             session,
-            wanted,
+            filter,
             begins,
             at,
             way,
             until: Instant::now() + if is_live { LIVE_MAX } else { TIME_MAX },
-            went: Went::default(),
+            scanned: Scanned::default(),
         })
     }
 
-    /// The next record that fits, or why there is none.
+    /// The next matching record, or the reason why the search ended.
     pub async fn next(&mut self) -> Result<Result<ConsumerRecord, End>, Trouble> {
-        if self.went.found >= FOUND_MAX && self.wanted.from != From::Live {
+        if self.scanned.found >= FOUND_MAX && self.filter.from != From::Live {
             return Ok(Err(End::Enough));
         }
         let found = match &self.way {
-            Way::Forwards(_) => self.next_forwards().await?,
-            Way::Backwards { .. } => self.next_backwards().await?,
+            Direction::Forwards(_) => self.next_forwards().await?,
+            Direction::Backwards { .. } => self.next_backwards().await?,
         };
         // A live view must not show records that arrive after its user has logged out.
         if self.session.is_closed() {
             return Ok(Err(End::Limit));
         }
         if let Ok(record) = &found {
-            self.went.found += 1;
+            self.scanned.found += 1;
             let (own, is_back) = (
                 (record.topic.clone(), record.partition),
-                matches!(self.way, Way::Backwards { .. }),
+                matches!(self.way, Direction::Backwards { .. }),
             );
             self.at.insert(
                 own,
@@ -179,9 +180,9 @@ impl Search {
         Ok(found)
     }
 
-    /// Where a search that has not come to its end goes on: the fields `from` and `at` of the page.
+    /// The parameters `from` and `at` that continue an unfinished search.
     pub fn further(&self) -> Option<(&'static str, String)> {
-        let from = match self.wanted.from {
+        let from = match self.filter.from {
             From::Live => return None,
             From::Newest(_) => "newest",
             _ => "offset",
@@ -195,7 +196,7 @@ impl Search {
 
     fn is_over_limit(&self) -> bool {
         Instant::now() >= self.until
-            || self.went.bytes > BYTES_MAX && self.wanted.from != From::Live
+            || self.scanned.bytes > BYTES_MAX && self.filter.from != From::Live
     }
 
     async fn next_forwards(&mut self) -> Result<Result<ConsumerRecord, End>, Trouble> {
@@ -203,7 +204,7 @@ impl Search {
             if self.is_over_limit() {
                 return Ok(Err(End::Limit));
             }
-            let Way::Forwards(reader) = &mut self.way else {
+            let Direction::Forwards(reader) = &mut self.way else {
                 return Ok(Err(End::All));
             };
             let (next, is_at_end) = (reader.next(self.until).await?, reader.is_at_end());
@@ -221,7 +222,7 @@ impl Search {
 
     async fn next_backwards(&mut self) -> Result<Result<ConsumerRecord, End>, Trouble> {
         loop {
-            let Way::Backwards { ready, highs, .. } = &mut self.way else {
+            let Direction::Backwards { ready, highs, .. } = &mut self.way else {
                 return Ok(Err(End::All));
             };
             let time = |(_, found): &(&Partition, &mut VecDeque<ConsumerRecord>)| {
@@ -234,7 +235,7 @@ impl Search {
             if let Some(record) = newest.and_then(|(_, found)| found.pop_front()) {
                 return Ok(Ok(record));
             }
-            // Whoever goes on does so before what was read.
+            // A continued search starts before the records that were read.
             self.at.clone_from(highs);
             if highs.iter().all(|(partition, high)| {
                 self.begins.get(partition).is_none_or(|begin| high <= begin)
@@ -250,7 +251,7 @@ impl Search {
 
     /// Reads the records before the last window.
     async fn read_window(&mut self) -> Result<(), Trouble> {
-        let Way::Backwards { window, highs, .. } = &self.way else {
+        let Direction::Backwards { window, highs, .. } = &self.way else {
             return Ok(());
         };
         let (window, ends) = (*window, highs.clone());
@@ -275,11 +276,11 @@ impl Search {
                 newest.truncate(FOUND_MAX);
             }
         }
-        // Whoever goes on would miss what was not read. The first window counts even so, or nobody would get any further.
+        // A continued search would skip the unread records. The first window is kept anyway to ensure progress.
         if window > WINDOW && !reader.is_at_end() {
             return Ok(());
         }
-        if let Way::Backwards {
+        if let Direction::Backwards {
             window,
             ready,
             highs,
@@ -290,16 +291,16 @@ impl Search {
         Ok(())
     }
 
-    /// Counts a record, and says whether it is wanted.
+    /// Counts a record, and returns whether it matches.
     async fn fits(&mut self, record: &ConsumerRecord) -> bool {
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         let headers = record.headers.iter();
         let headers =
             headers.map(|header| header.key.len() + header.value.as_deref().map_or(0, <[u8]>::len));
-        self.went.records += 1;
-        self.went.bytes +=
+        self.scanned.records += 1;
+        self.scanned.bytes +=
             key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len) + headers.sum::<usize>();
-        if self.went.records.is_multiple_of(AT_ONCE) {
+        if self.scanned.records.is_multiple_of(AT_ONCE) {
             tokio::task::yield_now().await;
         }
         let in_headers = || {
@@ -308,17 +309,17 @@ impl Search {
                 let value = header.value.as_deref().unwrap_or_default();
                 has(
                     &[&header.key[..], b": ", value].concat(),
-                    &self.wanted.header,
+                    &self.filter.header,
                 )
             })
         };
-        has(key.unwrap_or_default(), &self.wanted.key)
-            && has(value.unwrap_or_default(), &self.wanted.value)
-            && (self.wanted.header.is_empty() || in_headers())
+        has(key.unwrap_or_default(), &self.filter.key)
+            && has(value.unwrap_or_default(), &self.filter.value)
+            && (self.filter.header.is_empty() || in_headers())
     }
 }
 
-/// Whether bytes have a text in them, in large or small letters.
+/// Whether the bytes contain the text, ignoring case.
 fn has(bytes: &[u8], text: &str) -> bool {
     let text = text.as_bytes();
     text.is_empty()

@@ -1,4 +1,4 @@
-//! What takes long: partitions that move to other brokers or directories, with how far they are and when they will be done.
+//! Replicas that are moving to other brokers or log directories, with their progress and estimated time remaining.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,17 +24,17 @@ use crate::visit::{Page, Shown, Visit};
 
 pub const PAGE: Page = Page {
     path: "/work",
-    name: Some("Long work"),
+    name: Some("Reassignments"),
     show: |visit| Box::pin(show(visit)),
 };
 
 /// The speed of a copy is measured over this time.
 const MEASURED: Duration = Duration::from_millis(700);
 
-/// A replica that is being copied: the broker, the partition, and whether it goes to another directory of the same broker.
+/// A replica that is being copied: the broker, the partition, and whether it moves between directories of that broker.
 type Copied = (i32, Partition, bool);
 
-/// Bytes that are there, and bytes that there will be.
+/// The bytes copied so far, and the total.
 type Progress = BTreeMap<Copied, (i64, i64)>;
 
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
@@ -53,16 +53,16 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     };
     let line = visit.tools.text("kafka-reassign-partitions", "--list", &[]);
     Shown::page(
-        "Long work",
+        "Reassignments",
         html! {
             div id="now" data-fresh="5" {
-                @if moves.is_empty() && after.is_empty() { p.well { "Nothing is being moved." } }
+                @if moves.is_empty() && after.is_empty() { p.well { "No reassignment is in progress." } }
                 @else {
                     p { (many(after.len(), "replica")) " being copied." }
                     (copies(&before, &after))
                 }
             }
-            @if !moves.is_empty() { h2 { "Moves to other brokers" } (rows(&visit, &moves)) }
+            @if !moves.is_empty() { h2 { "Partition reassignments" } (rows(&visit, &moves)) }
             div.line { code { (line) } }
         },
     )
@@ -88,25 +88,25 @@ async fn reassignments(client: &mut Client) -> Result<Moves, Error> {
     Ok(moves)
 }
 
-/// How much of each copy is there, by the sizes that the brokers tell.
+/// The progress of each copy, from the replica sizes that the brokers report.
 async fn progress(client: &mut Client, moves: &Moves) -> Progress {
     let brokers: Vec<i32> = client.nodes().keys().copied().collect();
     let directories = ask::directories(client, brokers, &DescribeLogDirsRequest::default()).await;
     let mut whole: BTreeMap<Partition, i64> = BTreeMap::new();
-    for (_, partition, told) in replicas(&directories) {
+    for (_, partition, reported) in replicas(&directories) {
         let size = whole.entry(partition).or_default();
-        *size = told.partition_size.max(*size);
+        *size = reported.partition_size.max(*size);
     }
     let mut progress = Progress::new();
-    for (broker, partition, told) in replicas(&directories) {
+    for (broker, partition, reported) in replicas(&directories) {
         let comes = moves
             .get(&partition)
             .is_some_and(|own| own.adding_replicas.contains(&broker));
-        if told.is_future_key || comes {
+        if reported.is_future_key || comes {
             let all = whole[&partition];
             progress.insert(
-                (broker, partition, told.is_future_key),
-                (told.partition_size, all),
+                (broker, partition, reported.is_future_key),
+                (reported.partition_size, all),
             );
         }
     }
@@ -116,10 +116,10 @@ async fn progress(client: &mut Client, moves: &Moves) -> Progress {
 fn replicas(
     directories: &Directories,
 ) -> impl Iterator<Item = (i32, Partition, &DescribeLogDirsPartition)> {
-    let told = directories
+    let reported = directories
         .iter()
-        .filter_map(|(broker, told)| Some((*broker, told.as_ref().ok()?)));
-    let topics = told.flat_map(|(broker, dirs)| {
+        .filter_map(|(broker, reported)| Some((*broker, reported.as_ref().ok()?)));
+    let topics = reported.flat_map(|(broker, dirs)| {
         dirs.iter()
             .flat_map(move |dir| dir.topics.iter().map(move |topic| (broker, topic)))
     });
@@ -149,7 +149,7 @@ fn copies(before: &Progress, after: &Progress) -> Markup {
         left("Partition"),
         left("To"),
         left("Copied"),
-        left("Done in about"),
+        left("Time remaining"),
     ];
     table(&columns, after.iter().map(row))
 }
@@ -172,7 +172,7 @@ fn rows(visit: &Visit, moves: &Moves) -> Markup {
             form(
                 visit,
                 PAGE.path,
-                Button::Destroys("Leave it where it was"),
+                Button::Destroys("Cancel"),
                 fields,
                 html! {},
             ),
@@ -181,8 +181,8 @@ fn rows(visit: &Visit, moves: &Moves) -> Markup {
     let columns = [
         left("Topic"),
         right("Partition"),
-        left("Comes to brokers"),
-        left("Leaves brokers"),
+        left("Adding replicas"),
+        left("Removing replicas"),
         left(""),
     ];
     table(&columns, moves.iter().map(row))
@@ -195,7 +195,7 @@ async fn cancel(visit: &mut Visit) -> Result<Shown, Trouble> {
     );
     let partition_index = partition
         .parse()
-        .map_err(|_| Trouble::wrong(format!("{partition} is no partition.")))?;
+        .map_err(|_| Trouble::wrong(format!("{partition} is not a partition number.")))?;
     let request = AlterPartitionReassignmentsRequest {
         timeout_ms: visit.client.config().request_timeout.as_millis() as i32,
         topics: vec![ReassignableTopic {
@@ -211,8 +211,8 @@ async fn cancel(visit: &mut Visit) -> Result<Shown, Trouble> {
         let connection = client.connection(Target::Controller).await?;
         let answer = connection.call(&request).await?;
         Error::check(answer.error_code, answer.error_message.as_deref())?;
-        let mut told = answer.responses.iter().flat_map(|topic| &topic.partitions);
-        told.try_for_each(|own| Error::check(own.error_code, own.error_message.as_deref()))
+        let mut reported = answer.responses.iter().flat_map(|topic| &topic.partitions);
+        reported.try_for_each(|own| Error::check(own.error_code, own.error_message.as_deref()))
     };
     let made = ErrorCode::NoReassignmentInProgress;
     visit
@@ -220,7 +220,7 @@ async fn cancel(visit: &mut Visit) -> Result<Shown, Trouble> {
         .change("alterPartitionReassignments", made, cancel)
         .await?;
     visit.done(
-        format!("{topic}-{partition} stays where it was."),
+        format!("The reassignment of {topic}-{partition} was canceled."),
         PAGE.path,
     )
 }

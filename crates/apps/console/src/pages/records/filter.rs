@@ -1,4 +1,4 @@
-//! Which records somebody wants to see.
+//! Parses the start position and the filters of a record search.
 
 use milena_client::now_millis;
 
@@ -6,11 +6,11 @@ use crate::trouble::Trouble;
 use crate::visit::Visit;
 
 pub const FROM: [(&str, &str); 5] = [
-    ("newest", "the newest on"),
-    ("oldest", "the oldest on"),
-    ("offset", "an offset"),
-    ("time", "a time"),
-    ("live", "now on, live"),
+    ("newest", "Newest"),
+    ("oldest", "Oldest"),
+    ("offset", "Offset"),
+    ("time", "Time"),
+    ("live", "Live"),
 ];
 const DAY_MS: i64 = 86_400_000;
 
@@ -21,15 +21,15 @@ pub enum From {
     Newest(Vec<(i32, i64)>),
     Oldest,
     Offset(i64),
-    /// Offsets of single partitions, where a search goes on.
+    /// Offsets of single partitions, at which a search continues.
     Offsets(Vec<(i32, i64)>),
     /// Milliseconds since 1970.
     Time(i64),
-    /// From the end on, until the page is closed.
+    /// From the end, until the page is closed.
     Live,
 }
 
-/// What is looked for. Empty texts fit everything.
+/// The search criteria. An empty text matches everything.
 #[derive(Clone, Debug)]
 pub struct RecordFilter {
     pub from: From,
@@ -45,7 +45,7 @@ impl RecordFilter {
             "" => None,
             text => Some(
                 text.parse()
-                    .map_err(|_| Trouble::wrong(format!("{text} is no partition.")))?,
+                    .map_err(|_| Trouble::wrong(format!("{text} is not a partition number.")))?,
             ),
         };
         let text = |name| visit.field(name).to_owned();
@@ -62,7 +62,7 @@ impl RecordFilter {
         self.partition.is_none() && !matches!(self.from, From::Live)
     }
 
-    /// What the console consumer is told, where it can be.
+    /// The partition and offset for the console consumer, if the start can be expressed that way.
     pub fn single_start(&self) -> (String, String) {
         let Some(partition) = self.partition else {
             return Default::default();
@@ -86,7 +86,7 @@ fn from(from: &str, at: &str, now: i64) -> Result<From, Trouble> {
         "offset" if at.contains(':') => From::Offsets(offsets(at)?),
         "offset" => From::Offset(
             at.parse()
-                .map_err(|_| Trouble::wrong(format!("{at:?} is no offset.")))?,
+                .map_err(|_| Trouble::wrong(format!("{at:?} is not a valid offset.")))?,
         ),
         "time" => From::Time(time(at, now)?),
         _ if at.contains(':') => From::Newest(offsets(at)?),
@@ -101,13 +101,14 @@ fn offsets(text: &str) -> Result<Vec<(i32, i64)>, Trouble> {
         Some((partition.parse().ok()?, offset.parse().ok()?))
     };
     let pairs: Option<Vec<_>> = text.split(',').map(pair).collect();
-    pairs.ok_or_else(|| Trouble::wrong(format!("{text:?} has no offset for each partition.")))
+    pairs
+        .ok_or_else(|| Trouble::wrong(format!("{text:?} is not a list of partition:offset pairs.")))
 }
 
-/// Milliseconds since 1970 of `15m`, `2026-12-24 18:00:05`, or such a number.
+/// Parses `15m`, `2026-12-24 18:00:05` or a timestamp into milliseconds since 1970.
 pub fn time(text: &str, now: i64) -> Result<i64, Trouble> {
     read_time(text, now).ok_or_else(|| {
-        Trouble::wrong(format!("{text:?} is no time: write 15m, 2h or 3d for so long ago, or a date in UTC as 2026-12-24 18:00."))
+        Trouble::wrong(format!("{text:?} is not a valid time. Enter an age such as 15m, 2h or 3d, or a UTC date such as 2026-12-24 18:00."))
     })
 }
 
@@ -146,7 +147,7 @@ fn read_time(text: &str, now: i64) -> Option<i64> {
     fits.then(|| days(year, month, day) * DAY_MS + seconds * 1000)
 }
 
-/// Days since 1970 of a date. Inside, years begin in March.
+/// Converts a date to days since 1970. Internally, years begin in March.
 fn days(year: i64, month: i64, day: i64) -> i64 {
     let year = if month <= 2 { year - 1 } else { year };
     let month = (month + 9) % 12;
@@ -159,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_as_people_write_them() {
+    fn ages_and_dates_are_parsed() {
         let now = 1_000_000_000_000;
         for (text, millis) in [
             ("15m", now - 900_000),
@@ -184,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_begins_where_it_is_told() {
+    fn start_positions_are_parsed() {
         let read = |kind, at| from(kind, at, 0).ok();
         assert_eq!(read("", ""), Some(From::Newest(vec![])));
         assert_eq!(read("offset", "17"), Some(From::Offset(17)));

@@ -1,4 +1,4 @@
-//! How the console reaches its node: by which listener, and how a user logs in there. It is the way that any client would take.
+//! Chooses the listener through which the console connects to its node, and logs users in there like any client.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -17,20 +17,20 @@ const MODULES: &str = "org.apache.kafka.common.security";
 /// The console's own name among listeners, for keys such as `listener.name.console.ssl.keystore.location`.
 const CONSOLE: &str = "console";
 
-/// A listener of this node that serves.
+/// A listener of this node that is serving.
 #[derive(Clone, Debug)]
 pub struct Own {
     /// In upper case.
     pub name: String,
-    /// What clients are told.
+    /// The advertised address.
     pub advertised: Address,
-    /// Where this process reaches it.
+    /// The address at which this process reaches it.
     pub local: Address,
 }
 
 impl Own {
-    /// A listener by its name, with host and port that clients are told, and those that it is bound to.
-    pub fn new(name: &str, told: &(String, u16), bound: (&str, u16)) -> Own {
+    /// Takes a listener's name, its advertised address and its bound address.
+    pub fn new(name: &str, advertised: &(String, u16), bound: (&str, u16)) -> Own {
         let host = match bound.0 {
             "" | "0.0.0.0" => "127.0.0.1",
             "::" => "::1",
@@ -38,7 +38,7 @@ impl Own {
         };
         Own {
             name: name.to_uppercase(),
-            advertised: Address::new(told.0.clone(), told.1),
+            advertised: Address::new(advertised.0.clone(), advertised.1),
             local: Address::new(host, bound.1),
         }
     }
@@ -59,13 +59,13 @@ impl Route {
         let name = &own.name;
         if protocol.has_sasl() && !has_passwords(config, name) {
             return Err(format!(
-                "users of listener {name} have no passwords: the console needs a listener with SCRAM or PLAIN"
+                "listener {name} has no password mechanism: the console needs a listener with SCRAM or PLAIN"
             ));
         }
         let client_auth = config.at_listener(name, "ssl.client.auth");
         if protocol == SecurityProtocol::Ssl && client_auth.as_deref() == Some("required") {
             return Err(format!(
-                "users of listener {name} have certificates and no passwords: the console needs a listener with SCRAM or PLAIN"
+                "listener {name} authenticates with certificates only: the console needs a listener with SCRAM or PLAIN"
             ));
         }
         Ok(Route {
@@ -78,29 +78,29 @@ impl Route {
 
     fn client(&self, properties: &BTreeMap<String, String>) -> Result<ClientConfig, Error> {
         let mut config = ClientConfig::new(properties)?;
-        let (told, here) = (self.own.advertised.clone(), self.own.local.clone());
-        config.detours.insert(told, here);
+        let (advertised, here) = (self.own.advertised.clone(), self.own.local.clone());
+        config.detours.insert(advertised, here);
         Ok(config)
     }
 }
 
 /// The listeners that the console uses.
-pub struct WayIn {
+pub struct Connector {
     /// In order of preference, and never empty. Either all have users, or there is only one.
     routes: Vec<Route>,
     broker: Arc<dyn LocalBroker>,
 }
 
-impl WayIn {
+impl Connector {
     pub fn of(
         config: &NodeConfig,
         own: &[Own],
         broker: Arc<dyn LocalBroker>,
-    ) -> Result<WayIn, String> {
+    ) -> Result<Connector, String> {
         let routes = candidates(config, own)?.into_iter();
         let routes = routes.map(|own| Route::new(config, own));
         let routes = routes.collect::<Result<_, _>>()?;
-        Ok(WayIn { routes, broker })
+        Ok(Connector { routes, broker })
     }
 
     /// Returns the first listener that reaches every broker. Brokers come and go, so this is decided at each login.
@@ -112,17 +112,17 @@ impl WayIn {
         reaching.unwrap_or(&self.routes[0])
     }
 
-    /// Whether somebody has to log in.
+    /// Whether users must log in.
     pub fn has_users(&self) -> bool {
         self.routes[0].protocol.has_sasl()
     }
 
-    /// What tools are told as `--bootstrap-server`.
+    /// The `--bootstrap-server` value for command lines.
     pub fn address(&self) -> String {
         self.route().own.advertised.to_string()
     }
 
-    /// How anybody connects where there are no users.
+    /// The client configuration if there are no users.
     pub fn anonymous(&self) -> Result<ClientConfig, Error> {
         let route = self.route();
         route.client(&route.properties)
@@ -172,7 +172,7 @@ impl WayIn {
         Ok(config)
     }
 
-    /// The certificate that browsers are shown: the console's own, or that of the listener.
+    /// The certificate presented to browsers: the console's own, or that of the listener.
     pub fn certificate(&self, config: &NodeConfig) -> Result<CurrentTls, String> {
         let has_own = |key: &&str| {
             let own = format!("listener.name.{CONSOLE}.{key}");
@@ -221,7 +221,7 @@ fn candidates<'a>(config: &NodeConfig, own: &'a [Own]) -> Result<Vec<&'a Own>, S
     }
     let is_plain = |own: &&Own| protocol(config, own) == SecurityProtocol::Plaintext;
     let best = all.max_by_key(|own| (has_users(own), is_plain(own), is_inter_broker(own)));
-    let best = best.ok_or("the console needs a broker, and this node is a controller")?;
+    let best = best.ok_or("the console needs a broker, but this node is only a controller")?;
     Ok(vec![best])
 }
 
@@ -246,12 +246,12 @@ fn properties(
         ("bootstrap.servers".into(), own.advertised.to_string()),
         ("client.id".into(), "milena-console".into()),
         ("security.protocol".into(), protocol.name().into()),
-        // Somebody waits before a page.
+        // A user is waiting for the page.
         ("request.timeout.ms".into(), "15000".into()),
         ("default.api.timeout.ms".into(), "15000".into()),
         ("socket.connection.setup.timeout.ms".into(), "3000".into()),
     ]);
-    // Whom this node trusts, the console trusts. It shows no certificate, since that would be the server's name.
+    // The console uses the node's truststore. It presents no certificate, which would authenticate it as the server.
     for key in TLS_STORES.iter().filter(|key| key.contains("truststore")) {
         if let Some(value) = config.at_listener(&own.name, key) {
             properties.insert((*key).into(), value);
@@ -260,7 +260,7 @@ fn properties(
     properties
 }
 
-/// As a value in a JAAS line.
+/// Quotes a value for a JAAS configuration.
 fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }

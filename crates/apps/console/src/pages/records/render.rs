@@ -1,4 +1,4 @@
-//! How a record looks: as text, JSON or hex. Whatever is in it is text on the page.
+//! Renders a record as text, JSON or hex. Its content is always escaped.
 
 use std::fmt::Write;
 
@@ -9,18 +9,18 @@ use milena_web::{Pairs, path};
 use crate::parts::{bytes, time};
 
 pub const FORMS: [(&str, &str); 4] = [
-    ("", "what it is"),
+    ("", "auto"),
     ("text", "text"),
     ("json", "JSON"),
     ("hex", "hex"),
 ];
-/// More of a value can be downloaded.
+/// Longer values are truncated, and can be downloaded in full.
 const TEXT_MAX: usize = 8 * 1024;
 const HEX_MAX: usize = 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
-    /// By what the bytes are.
+    /// Detected from the content.
     Any,
     Text,
     Json,
@@ -61,7 +61,7 @@ pub fn row(topic: &str, record: &ConsumerRecord, form: Form) -> Markup {
     }
 }
 
-/// A key or value, and where the whole of it can be had.
+/// A key or value, with a download link if it is truncated.
 fn part(
     topic: &str,
     record: &ConsumerRecord,
@@ -83,12 +83,12 @@ fn part(
                 ("offset".into(), record.offset.to_string()),
                 ("part".into(), name.into()),
             ]);
-            a href={ (path(&["topics", topic, "records.jsonl"])) "?" (query.encode()) } download { "All " (bytes(content.len() as i64)) }
+            a href={ (path(&["topics", topic, "records.jsonl"])) "?" (query.encode()) } download { "Download " (bytes(content.len() as i64)) }
         }
     }
 }
 
-/// Bytes as a person reads them, cut where they are long.
+/// Formats bytes for display, and truncates long content.
 fn text(content: &[u8], form: Form) -> String {
     let cut = &content[..content.len().min(TEXT_MAX)];
     let plain = || String::from_utf8_lossy(cut).into_owned();
@@ -103,7 +103,7 @@ fn text(content: &[u8], form: Form) -> String {
     }
 }
 
-/// Whether it is UTF-8 without control characters. A cut may go through a character.
+/// Whether it is UTF-8 without control characters. Truncation may have split the last character.
 fn is_text(content: &[u8], is_cut: bool) -> bool {
     let valid = match std::str::from_utf8(content) {
         Ok(text) => text,
@@ -115,7 +115,7 @@ fn is_text(content: &[u8], is_cut: bool) -> bool {
     !valid.contains(|c: char| c.is_control() && !"\n\r\t".contains(c))
 }
 
-/// A JSON object or list with a line for each entry. Only spaces change: numbers stay as precise as they are.
+/// Pretty-prints a JSON object or array. Only whitespace changes, so numbers keep their precision.
 fn indented(content: &[u8]) -> Option<String> {
     if content.len() > TEXT_MAX || !matches!(content.trim_ascii_start().first(), Some(b'{' | b'['))
     {
@@ -167,7 +167,7 @@ fn indented(content: &[u8]) -> Option<String> {
     Some(text)
 }
 
-/// As `hexdump -C` writes it.
+/// The format of `hexdump -C`.
 fn hex(content: &[u8]) -> String {
     let mut text = String::new();
     for (at, line) in content[..content.len().min(HEX_MAX)].chunks(16).enumerate() {
@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_shown_as_what_they_are() {
+    fn the_format_is_detected_from_the_content() {
         let any = |content: &[u8]| text(content, Form::Any);
         assert_eq!(any(b"a\tb"), "a\tb");
         let json = br#"{"a" : [1.10,{ },[ ]] , "b\"{,":12345678901234567890123}"#;

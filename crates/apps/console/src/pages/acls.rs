@@ -1,11 +1,11 @@
-//! The ACLs: who may do what, and why.
+//! Lists, adds and removes ACLs, and evaluates them for a given access.
 
 use std::sync::Arc;
 
 use maud::{Markup, html};
 use milena_auth::{
     AccessRequest, Authorizer, AuthorizerOptions, Operation, Principal, Resource,
-    StandardAuthorizer,
+    StandardAuthorizer, pattern_warning,
 };
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_base::{ErrorCode, Instant, Uuid};
@@ -26,7 +26,7 @@ use crate::visit::{Page, Shown, Visit};
 
 pub const PAGE: Page = Page {
     path: "/rights",
-    name: Some("Rights"),
+    name: Some("ACLs"),
     show: |visit| Box::pin(show(visit)),
 };
 
@@ -63,8 +63,8 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     }
     let acls = match describe(&mut visit.client).await {
         Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
-            let body = html! { p { "Everybody may do everything here: the brokers have no authorizer. It is turned on by " code { "authorizer.class.name" } "." } };
-            return Shown::page("Rights", body);
+            let body = html! { p { "The brokers have no authorizer, so every operation is allowed. To enable ACLs, set " code { "authorizer.class.name" } "." } };
+            return Shown::page("ACLs", body);
         }
         acls => acls?,
     };
@@ -81,12 +81,13 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let from: usize = visit.field("from").parse().unwrap_or(0);
     let shown = found.iter().skip(from).take(ROWS_MAX);
     Shown::page(
-        "Rights",
+        "ACLs",
         html! {
+            h2 { "Check access" }
             (question(&visit))
             @if let Some(verdict) = verdict { (verdict) }
-            h2 { "ACLs" }
-            (search(PAGE.path, "Find", field("Principal or resource", "find", visit.field("find"), "a part of the name")))
+            h2 { "All ACLs" }
+            (search(PAGE.path, "Search", field("Principal or resource", "find", visit.field("find"), "contains")))
             p { (many(found.len(), "ACL")) "." }
             (rows(&visit, shown.copied()))
             (other_pages(&visit.query, PAGE.path, from, found.len()))
@@ -146,33 +147,35 @@ fn operations() -> Vec<(&'static str, &'static str)> {
 
 fn question(visit: &Visit) -> Markup {
     let fields = html! {
-        (field("May this user", "who", visit.field("who"), "alice"))
-        (choice("do this", "operation", &operations(), visit.field("operation")))
-        (choice("with the", "kind", &kinds(), visit.field("kind")))
-        (field("of the name", "name", visit.field("name"), "orders"))
-        (field("from the address", "host", visit.field("host"), "127.0.0.1"))
+        (field("User", "who", visit.field("who"), "alice"))
+        (choice("Operation", "operation", &operations(), visit.field("operation")))
+        (choice("Resource type", "kind", &kinds(), visit.field("kind")))
+        (field("Resource name", "name", visit.field("name"), "orders"))
+        (field("Host", "host", visit.field("host"), "127.0.0.1"))
     };
-    search(PAGE.path, "Ask", fields)
+    search(PAGE.path, "Check", fields)
 }
 
-/// Decides by the brokers' own rules, over the ACLs as they are now.
+/// Evaluates the current ACLs with the brokers' authorizer.
 fn verdict(visit: &Visit, acls: &[AccessControlEntryRecord]) -> Result<Markup, Trouble> {
     let who = visit.field("who").to_owned();
     let principal = match who.contains(':') {
-        true => Principal::parse(&who).ok_or_else(|| Trouble::wrong("That is no principal."))?,
+        true => {
+            Principal::parse(&who).ok_or_else(|| Trouble::wrong("The principal is invalid."))?
+        }
         false => Principal::user(&who),
     };
     let operation = OPERATIONS
         .into_iter()
         .find(|operation| name_of(*operation) == visit.field("operation"))
-        .ok_or_else(|| Trouble::wrong("There is no such operation."))?;
+        .ok_or_else(|| Trouble::wrong("The operation is unknown."))?;
     let host = match visit.field("host") {
         "" => "127.0.0.1",
         host => host,
     };
     let host = host
         .parse()
-        .map_err(|_| Trouble::wrong(format!("{host} is no address.")))?;
+        .map_err(|_| Trouble::wrong(format!("{host} is not an IP address.")))?;
     let name = visit.field("name").to_owned();
     let resource = match ResourceType::from_name(visit.field("kind")) {
         Some(ResourceType::Topic) => Resource::Topic(&name),
@@ -198,13 +201,13 @@ fn verdict(visit: &Visit, acls: &[AccessControlEntryRecord]) -> Result<Markup, T
         now: Instant::ZERO,
     };
     let reason = match authorizer.reason(&asked).as_str() {
-        // Brokers tell nobody who their super users are.
-        "DefaultDeny" => "no ACL allows it, and super.users may have others".to_owned(),
+        // Brokers do not reveal their super users.
+        "DefaultDeny" => "no ACL allows it (super.users are not considered)".to_owned(),
         acl => acl.to_owned(),
     };
     Ok(html! {
         p class=(if allowed { "well" } else { "trouble" }) role="status" {
-            b { (if allowed { "Yes" } else { "No" }) } ": " (reason) "."
+            b { (if allowed { "Allowed" } else { "Denied" }) } ": " (reason) "."
         }
     })
 }
@@ -217,7 +220,7 @@ fn rows<'a>(visit: &Visit, acls: impl Iterator<Item = &'a AccessControlEntryReco
         let is_prefix = acl.pattern_type == PatternType::Prefixed.code();
         vec![
             html! { (acl.principal) },
-            html! { @if allows { "may" } @else { span.bad { "may not" } } },
+            html! { @if allows { "Allow" } @else { span.bad { "Deny" } } },
             html! { (operation) },
             html! { (kind) " " b { (acl.resource_name) } @if is_prefix { "…" } },
             html! { (acl.host) },
@@ -226,10 +229,10 @@ fn rows<'a>(visit: &Visit, acls: impl Iterator<Item = &'a AccessControlEntryReco
     };
     let columns = [
         left("Principal"),
-        left(""),
+        left("Permission"),
         left("Operation"),
         left("Resource"),
-        left("From"),
+        left("Host"),
         left(""),
     ];
     table(&columns, acls.map(row))
@@ -257,19 +260,16 @@ fn removal(visit: &Visit, acl: &AccessControlEntryRecord) -> Markup {
 }
 
 fn addition(visit: &Visit) -> Markup {
-    let permissions = [("allow", "may"), ("deny", "may not")];
-    let patterns = [
-        ("literal", "of exactly this name"),
-        ("prefixed", "whose names begin so"),
-    ];
+    let permissions = [("allow", "Allow"), ("deny", "Deny")];
+    let patterns = [("literal", "Literal"), ("prefixed", "Prefixed")];
     let fields = html! {
         (field("Principal", "principal", "", "User:alice"))
-        (choice("", "permission", &permissions, "allow"))
+        (choice("Permission", "permission", &permissions, "allow"))
         (choice("Operation", "operation", &operations(), "READ"))
-        (choice("Resource", "kind", &kinds(), "TOPIC"))
+        (choice("Resource type", "kind", &kinds(), "TOPIC"))
         (field("Name", "name", "", "* for all"))
-        (choice("", "pattern", &patterns, "literal"))
-        (field("From", "host", "*", "an address, or * for all"))
+        (choice("Pattern type", "pattern", &patterns, "literal"))
+        (field("Host", "host", "*", "an address, or * for all"))
     };
     let rest = "--add --{permission}-principal {principal} --operation {operation} --{permission}-host {host} --resource-pattern-type {pattern} --topic {name}";
     let values = [
@@ -280,14 +280,14 @@ fn addition(visit: &Visit) -> Markup {
     ];
     let line = html! {
         (visit.tools.line("kafka-acls", rest, &values))
-        p.soft { "For other resources than topics the command has --group, --cluster, --transactional-id and so on." }
+        p.soft { "For other resource types, replace --topic with --group, --cluster or --transactional-id." }
     };
     form(visit, PAGE.path, Button::Does("Add"), fields, line)
 }
 
 async fn add(visit: &mut Visit) -> Result<Shown, Trouble> {
     let known = |name: &str, code: Option<i8>| {
-        code.ok_or_else(|| Trouble::wrong(format!("Nothing was done: {name:?} is not known.")))
+        code.ok_or_else(|| Trouble::wrong(format!("{name:?} is not a valid choice.")))
     };
     let kind = visit.field("kind");
     let name = match ResourceType::from_name(kind) {
@@ -298,7 +298,7 @@ async fn add(visit: &mut Visit) -> Result<Shown, Trouble> {
     let permission = visit.field("permission");
     let pattern = visit.field("pattern");
     let principal = Principal::parse(visit.field("principal"))
-        .ok_or_else(|| Trouble::wrong("Nothing was done: a principal is written as User:alice."))?;
+        .ok_or_else(|| Trouble::wrong("A principal must have the form User:alice."))?;
     let creation = AclCreation {
         resource_type: known(kind, ResourceType::from_name(kind).map(ResourceType::code))?,
         resource_name: Str::copy(name),
@@ -317,6 +317,8 @@ async fn add(visit: &mut Visit) -> Result<Shown, Trouble> {
             Permission::from_name(permission).map(Permission::code),
         )?,
     };
+    let warning =
+        PatternType::from_name(pattern).and_then(|pattern| pattern_warning(pattern, name));
     let request = CreateAclsRequest {
         creations: vec![creation.clone()],
     };
@@ -337,14 +339,14 @@ async fn add(visit: &mut Visit) -> Result<Shown, Trouble> {
             .is_ok_and(|all| all.iter().any(is_it))
     })
     .await;
-    visit.done("The ACL was added.", PAGE.path)
+    visit.done_with_warning("The ACL was added.", warning, PAGE.path)
 }
 
 async fn remove(visit: &mut Visit) -> Result<Shown, Trouble> {
     let codes = visit.field("remove").split(' ').map(str::parse::<i8>);
     let codes: Vec<i8> = codes.filter_map(Result::ok).collect();
     let [kind, pattern, operation, permission] = codes[..] else {
-        return Err(Trouble::wrong("Nothing was done: this is no ACL."));
+        return Err(Trouble::wrong("The form does not describe an ACL."));
     };
     let before = describe(&mut visit.client).await?.len();
     let text = |name| Some(Str::copy(visit.field(name)));

@@ -1,25 +1,25 @@
-//! Properties without effect: misspelt ones, those of parts that are not here, and those that another one overrules.
+//! Properties that have no effect because they are misspelled, do not apply to Milena, or are overridden.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_config::{ConfigSource, NodeConfig, Scope, Support, Warning, keys};
 
 use crate::doctor::cluster::Cluster;
-use crate::doctor::report::{Report, some};
+use milena_admin::health::{CommandLine, Report, abbreviated};
 
 const ABOUT: &str = "properties";
 const UNKNOWN: &str = " is not a known configuration key and is ignored";
 
-/// Looks at a properties file that is good enough for a start.
-pub fn look(config: &NodeConfig, warnings: &[Warning], report: &mut Report) {
+/// Checks a properties file that has no fatal error.
+pub fn check(config: &NodeConfig, warnings: &[Warning], report: &mut Report) {
     for Warning(warning) in warnings {
         let Some(key) = warning.strip_suffix(UNKNOWN) else {
-            report.advice(ABOUT, format!("{warning}."), "Correct it, or take it out.");
+            report.advice(ABOUT, format!("{warning}."), "Correct or remove it.");
             continue;
         };
         let remedy = match nearest(key) {
-            Some(near) => format!("Is {near} meant?"),
-            None => "Correct it, or take it out.".to_owned(),
+            Some(near) => format!("Did you mean {near}?"),
+            None => "Correct or remove it.".to_owned(),
         };
         report.advice(
             ABOUT,
@@ -40,21 +40,21 @@ pub fn look(config: &NodeConfig, warnings: &[Warning], report: &mut Report) {
         let has = if inert.len() == 1 { "has" } else { "have" };
         report.advice(
             ABOUT,
-            format!("{} {has} no effect here: this server works without what Apache Kafka sets by that.", some(inert)),
-            "They can stay for the way back to Apache Kafka.",
+            format!("{} {has} no effect: Milena does not use this part of Apache Kafka's configuration.", abbreviated(inert)),
+            "Remove the keys, unless you may switch back to Apache Kafka.",
         );
     }
-    for (weak, strong) in outranked(set) {
+    for (weak, strong) in shadowed(set) {
         report.advice(
             ABOUT,
-            format!("{weak} has no effect, since {strong} is set, too."),
-            "Take out one of them.",
+            format!("{weak} has no effect because {strong} is also set."),
+            "Remove one of them.",
         );
     }
 }
 
-/// Keys for the same thing, such as log.retention.ms and log.retention.hours: the weaker ones, each with the one that counts.
-fn outranked(set: &BTreeMap<String, String>) -> BTreeSet<(&'static str, &'static str)> {
+/// Finds synonyms that are both set, such as `log.retention.hours` and `log.retention.ms`. The second of each pair applies.
+fn shadowed(set: &BTreeMap<String, String>) -> BTreeSet<(&'static str, &'static str)> {
     let mut found = BTreeSet::new();
     for key in keys(Scope::Broker).iter() {
         let given = key
@@ -69,7 +69,7 @@ fn outranked(set: &BTreeMap<String, String>) -> BTreeSet<(&'static str, &'static
     found
 }
 
-/// The key that differs least, if it differs by two letters at most.
+/// The most similar known key, if its edit distance is at most two.
 fn nearest(key: &str) -> Option<&'static str> {
     let all = keys(Scope::Broker)
         .iter()
@@ -78,7 +78,7 @@ fn nearest(key: &str) -> Option<&'static str> {
     (distance <= 2).then_some(name)
 }
 
-/// How many letters have to be changed, added or taken away.
+/// The Levenshtein distance.
 fn distance(one: &str, other: &str) -> usize {
     let mut row: Vec<usize> = (0..=other.len()).collect();
     for (at, a) in one.bytes().enumerate() {
@@ -93,40 +93,41 @@ fn distance(one: &str, other: &str) -> usize {
     row[other.len()]
 }
 
-/// Values of properties files that dynamic configs overrule, which an edit of the file does not change.
-pub fn overruled(cluster: &Cluster, report: &mut Report) {
-    let mut found: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-    for broker in &cluster.brokers {
-        let configs = broker
-            .told
-            .as_ref()
-            .ok()
-            .and_then(|told| told.configs.as_ref().ok());
-        for (name, config) in configs.iter().flat_map(|configs| &configs.0) {
-            let is_dynamic = [
-                ConfigSource::DynamicBroker,
-                ConfigSource::DynamicDefaultBroker,
-            ]
-            .iter()
-            .any(|source| source.id() == config.config_source);
-            let of_file = config
-                .synonyms
-                .iter()
-                .find(|synonym| synonym.source == ConfigSource::StaticBroker.id());
+/// Reports values in properties files that a dynamic config overrides.
+pub fn overridden(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
+    let mut found: BTreeMap<(&str, bool), Vec<i32>> = BTreeMap::new();
+    for broker in cluster.snapshot.brokers.values() {
+        for (name, config) in broker.configs.iter().flat_map(|configs| &configs.0) {
+            let is_default = config.config_source == ConfigSource::DynamicDefaultBroker.id();
+            let is_dynamic = is_default || config.config_source == ConfigSource::DynamicBroker.id();
+            let mut synonyms = config.synonyms.iter();
+            let in_file =
+                synonyms.find(|synonym| synonym.source == ConfigSource::StaticBroker.id());
             if is_dynamic
                 && !config.is_sensitive
-                && of_file.is_some_and(|of_file| of_file.value != config.value)
+                && in_file.is_some_and(|in_file| in_file.value != config.value)
             {
-                found.entry(name.clone()).or_default().push(broker.id);
+                found.entry((name, is_default)).or_default().push(broker.id);
             }
         }
     }
-    let tool = crate::say::command("kafka-configs");
-    for (key, brokers) in found {
+    for ((key, is_default), brokers) in found {
+        let entity = if is_default {
+            "--entity-default".to_owned()
+        } else {
+            format!("--entity-name {}", brokers[0])
+        };
+        let delete = command(
+            "kafka-configs",
+            &format!("--alter --entity-type brokers {entity} --delete-config {key}"),
+        );
         report.advice(
             ABOUT,
-            format!("{key} in the properties file of broker {} has no effect: a dynamic config says something else.", some(&brokers)),
-            format!("`{tool} --alter --entity-type brokers --entity-name {} --delete-config {key}` lets the file count (--entity-default, where it is set for all).", brokers[0]),
+            format!(
+                "{key} in the properties file of broker {} is overridden by a dynamic config.",
+                abbreviated(&brokers)
+            ),
+            format!("To apply the file's value, run `{delete}`."),
         );
     }
 }
@@ -138,25 +139,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn misspelt_and_overruled_keys_are_named() {
+    fn misspelled_and_overridden_keys_are_reported() {
         let text = "process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=C\ncontroller.quorum.bootstrap.servers=localhost:1\n\
                     listener.security.protocol.map=C:PLAINTEXT,PLAINTEXT:PLAINTEXT\nlisteners=PLAINTEXT://a:1,C://a:2\n\
                     log.retention.hour=1\nlog.retention.ms=5\nlog.retention.hours=7\nsomething.else=1\n";
         let properties = Properties::parse(text.as_bytes()).unwrap();
         let (config, warnings) = NodeConfig::from_properties(&properties).unwrap();
         let mut report = Report::default();
-        look(&config, &warnings, &mut report);
-        let said: Vec<String> = report
+        check(&config, &warnings, &mut report);
+        let messages: Vec<String> = report
             .findings
             .iter()
-            .map(|f| format!("{} {}", f.says, f.remedy))
+            .map(|f| format!("{} {}", f.message, f.remedy))
             .collect();
         assert_eq!(
-            said,
+            messages,
             [
-                "log.retention.hour has no effect: there is no such key. Is log.retention.hours meant?",
-                "something.else has no effect: there is no such key. Correct it, or take it out.",
-                "log.retention.hours has no effect, since log.retention.ms is set, too. Take out one of them.",
+                "log.retention.hour has no effect: there is no such key. Did you mean log.retention.hours?",
+                "something.else has no effect: there is no such key. Correct or remove it.",
+                "log.retention.hours has no effect because log.retention.ms is also set. Remove one of them.",
             ]
         );
     }

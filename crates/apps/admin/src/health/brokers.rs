@@ -1,0 +1,118 @@
+//! Brokers that are fenced or unreachable, and advertised addresses that lead to the wrong broker.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_client::Error;
+
+use super::{CommandLine, Report, abbreviated, counted, quorum};
+use crate::Snapshot;
+use crate::snapshot::Broker;
+
+const ABOUT: &str = "addresses";
+const OWN_ADDRESS: &str =
+    "Give each broker its own address in advertised.listeners, and restart them.";
+
+/// The fenced brokers. Those that hold replicas are found even if the cluster does not list fenced brokers.
+pub(super) fn offline(snapshot: &Snapshot) -> BTreeSet<i32> {
+    let assigned = snapshot
+        .partitions()
+        .flat_map(|(_, _, partition)| &partition.replicas);
+    let known = snapshot.brokers.keys().chain(assigned).copied();
+    known
+        .filter(|id| {
+            snapshot
+                .brokers
+                .get(id)
+                .is_none_or(|broker| broker.is_fenced)
+        })
+        .collect()
+}
+
+pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
+    for id in offline(snapshot) {
+        fenced(snapshot, id, command, report);
+    }
+    let mut by_address: BTreeMap<String, Vec<i32>> = BTreeMap::new();
+    for broker in snapshot.live_brokers() {
+        let (id, address) = (broker.id, &broker.address);
+        by_address.entry(address.to_string()).or_default().push(id);
+        match (&broker.reached, &broker.configs) {
+            (Err(error), _) => unreachable(snapshot, broker, error, report),
+            (_, Err(error)) if error.to_string().contains("Unexpected broker id") => report
+                .problem(
+                    ABOUT,
+                    format!("Broker {id} advertises {address}, but another broker responds there."),
+                    OWN_ADDRESS,
+                ),
+            (_, Err(error)) => report.not_checked("properties", error),
+            _ => {}
+        }
+    }
+    for (address, ids) in by_address.into_iter().filter(|(_, ids)| ids.len() > 1) {
+        report.problem(
+            ABOUT,
+            format!("Brokers {} all advertise {address}.", abbreviated(ids)),
+            OWN_ADDRESS,
+        );
+    }
+}
+
+fn fenced(snapshot: &Snapshot, id: i32, command: CommandLine<'_>, report: &mut Report) {
+    let hosted = snapshot
+        .partitions()
+        .filter(|(_, _, partition)| partition.replicas.contains(&id));
+    let replicas = hosted.count();
+    let removal = if replicas == 0 {
+        format!(
+            "run `{}`",
+            command("kafka-cluster", &format!("unregister --id {id}"))
+        )
+    } else {
+        format!(
+            "reassign its {} and unregister it",
+            counted(replicas, "replica", "replicas")
+        )
+    };
+    report.problem(
+        ABOUT,
+        format!("Broker {id} is fenced: it is not running, or it cannot reach the controllers."),
+        format!(
+            "Start it, or check its log if it is running. If it is permanently lost, {removal}."
+        ),
+    );
+}
+
+fn unreachable(snapshot: &Snapshot, broker: &Broker, error: &Error, report: &mut Report) {
+    let (id, address) = (broker.id, &broker.address);
+    let Error::Connect { why, .. } = error else {
+        let remedy = "Check the broker's log, and the security settings of the client and of the broker's listener.";
+        return report.problem(
+            ABOUT,
+            format!("The connection to broker {id} failed: {error}."),
+            remedy,
+        );
+    };
+    let reason = why.split(" (os error").next().unwrap_or(why);
+    // Only a controller can fence a broker, so without a quorum a dead broker remains listed as live.
+    if quorum::is_unavailable(snapshot) {
+        let message = format!("Broker {id} does not respond at {address} ({reason}).");
+        return report.problem(
+            ABOUT,
+            message,
+            "Start it, or check its log if it is running.",
+        );
+    }
+    let advertise = "advertised.listeners to an address that clients can reach, and restart it.";
+    let remedy = if snapshot.brokers.len() == 1 {
+        format!(
+            "Set {advertise} A broker behind NAT or a published container port cannot detect that address."
+        )
+    } else {
+        format!(
+            "Start it if it has just stopped. Otherwise check for a firewall, or set its {advertise}"
+        )
+    };
+    let message =
+        format!("Broker {id} advertises {address}, which is unreachable from here ({reason}).");
+    report.problem(ABOUT, message, remedy);
+}

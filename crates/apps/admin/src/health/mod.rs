@@ -1,0 +1,51 @@
+//! The health checks that the doctor and the console share. Each file checks one subject in a [`Snapshot`] and sends no
+//! request.
+//!
+//! A check whose input is missing records that in [`Report::unchecked`], so it is never mistaken for a passed check.
+
+mod brokers;
+mod disks;
+mod quorum;
+mod reassignments;
+mod replication;
+mod report;
+mod safe_to_stop;
+#[cfg(test)]
+mod tests;
+
+pub use disks::{DISK_REMEDY, DiskUsage};
+pub use quorum::{VoterStatus, voter_status};
+pub use replication::under_replicated;
+pub use report::{Finding, Level, Report, Unchecked, abbreviated, counted};
+pub use safe_to_stop::safe_to_stop;
+
+use crate::Snapshot;
+
+/// Writes the command line for a Kafka tool, given its name (`kafka-topics`) and its arguments. It adds the options
+/// that connect to the cluster.
+pub type CommandLine<'a> = &'a dyn Fn(&str, &str) -> String;
+
+/// Joins a program, its connection options and the arguments from a remedy in the order that the program accepts.
+pub fn command_line(program: &str, options: &str, arguments: &str) -> String {
+    const CONFIG: &str = " --command-config";
+    if arguments.starts_with("unregister") {
+        format!("{program} {arguments} {options}")
+    } else if arguments.starts_with(CONFIG.trim_start()) {
+        // The remedy names its own file.
+        format!(
+            "{program} {} {arguments}",
+            options.split(CONFIG).next().unwrap_or(options)
+        )
+    } else {
+        format!("{program} {options} {arguments}")
+    }
+}
+
+/// Runs all checks. The quorum comes first because its loss explains most other findings.
+pub fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
+    quorum::check(snapshot, command, report);
+    brokers::check(snapshot, command, report);
+    replication::check(snapshot, command, report);
+    reassignments::check(snapshot, command, report);
+    disks::check(snapshot, command, report);
+}

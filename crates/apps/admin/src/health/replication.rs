@@ -1,0 +1,231 @@
+//! Partitions without enough in-sync replicas, unsuitable replication factors, and leader imbalance.
+
+use std::collections::BTreeSet;
+
+use super::report::partitions_have;
+use super::{CommandLine, Report, abbreviated, brokers, counted, quorum};
+use crate::snapshot::Partition;
+use crate::{Fetched, Snapshot};
+
+const ABOUT: &str = "replication";
+/// The default of Kafka's `leader.imbalance.per.broker.percentage`.
+const IMBALANCE_PERCENT_MAX: usize = 10;
+
+/// A key that sets a replication factor, the internal topic that it applies to, and what depends on it.
+const FACTORS: [(&str, &str, &str); 4] = [
+    (
+        "offsets.topic.replication.factor",
+        "__consumer_offsets",
+        "consumer groups",
+    ),
+    (
+        "transaction.state.log.replication.factor",
+        "__transaction_state",
+        "transactions",
+    ),
+    (
+        "share.coordinator.state.topic.replication.factor",
+        "__share_group_state",
+        "share groups",
+    ),
+    (
+        "default.replication.factor",
+        "",
+        "topics with the default replication factor",
+    ),
+];
+
+pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
+    if quorum::is_unavailable(snapshot) {
+        report.not_checked(
+            ABOUT,
+            "leaders and in-sync replicas are not updated without an active controller",
+        );
+    }
+    incomplete_topics(snapshot, report);
+    factors(snapshot, report);
+    partitions(snapshot, report);
+    single_replicas(snapshot, report);
+    leader_imbalance(snapshot, command, report);
+}
+
+/// Reports topics whose partitions are missing from the snapshot. Metadata omits the topics that the principal may not
+/// describe, but they appear in the log directories.
+pub(super) fn incomplete_topics(snapshot: &Snapshot, report: &mut Report) {
+    let stored = snapshot
+        .stored_replicas()
+        .map(|(_, _, replica)| replica.partition.0.as_str());
+    let is_hidden =
+        |name: &&str| !snapshot.topics.contains_key(*name) && *name != "__cluster_metadata";
+    let hidden: BTreeSet<&str> = stored.filter(is_hidden).collect();
+    if !hidden.is_empty() {
+        let topics = counted(hidden.len(), "topic", "topics");
+        report.not_checked(
+            ABOUT,
+            format!("{topics} that this user may not describe, or just created or deleted"),
+        );
+    }
+    let failed = snapshot
+        .topics
+        .iter()
+        .filter(|(_, topic)| topic.error.is_some());
+    let failed: Vec<&String> = failed.map(|(name, _)| name).collect();
+    if !failed.is_empty() {
+        report.not_checked(
+            ABOUT,
+            format!("the metadata of {} has an error", abbreviated(failed)),
+        );
+    }
+}
+
+/// Whether a replica is out of sync. Replicas that a reassignment is adding are not expected to be in sync.
+pub fn under_replicated(
+    snapshot: &Snapshot,
+    topic: &str,
+    index: i32,
+    partition: &Partition,
+) -> bool {
+    let is_adding = |id: &i32| {
+        let all = snapshot.reassignments.as_ref().ok();
+        let ongoing = all.and_then(|all| all.get(&(topic.to_owned(), index)));
+        ongoing.is_some_and(|ongoing| ongoing.adding.contains(id))
+    };
+    partition
+        .replicas
+        .iter()
+        .any(|id| !partition.isr.contains(id) && !is_adding(id))
+}
+
+/// The number of in-sync replicas that a write with `acks=all` needs. Brokers cap it at the replication factor.
+pub(super) fn required_isr(
+    snapshot: &Snapshot,
+    topic: &str,
+    partition: &Partition,
+) -> Fetched<usize> {
+    Ok(snapshot.topics[topic]
+        .min_insync_replicas()?
+        .min(partition.replicas.len()))
+}
+
+fn factors(snapshot: &Snapshot, report: &mut Report) {
+    let brokers = snapshot.live_brokers().count() + brokers::offline(snapshot).len();
+    let too_high = FACTORS.iter().filter(|(key, topic, _)| {
+        let mut configs = snapshot.brokers.values().flat_map(|broker| &broker.configs);
+        !snapshot.topics.contains_key(*topic)
+            && configs.any(|configs| configs.number(key) > Some(brokers as i64))
+    });
+    let (settings, features): (Vec<String>, Vec<&str>) = too_high
+        .map(|(key, _, feature)| (format!("{key}={brokers}"), *feature))
+        .unzip();
+    if !settings.is_empty() {
+        report.problem(
+            ABOUT,
+            format!(
+                "A replication factor exceeds the number of brokers ({brokers}), so these cannot be used: {}.",
+                features.join(", ")
+            ),
+            format!("Add brokers, or set {} on every broker and restart it.", settings.join(", ")),
+        );
+    }
+}
+
+/// Reports each partition once, under its most severe state.
+fn partitions(snapshot: &Snapshot, report: &mut Report) {
+    let [mut leaderless, mut under_min_isr, mut single, mut lagging] = [const { Vec::new() }; 4];
+    for (topic, index, partition) in snapshot.partitions() {
+        if partition.leader.is_none() {
+            leaderless.push(format!("{topic}-{index}"));
+        } else if partition.isr.len() < partition.replicas.len() {
+            let required = required_isr(snapshot, topic, partition).unwrap_or_else(|error| {
+                report.not_checked(ABOUT, format!("min.insync.replicas: {error}"));
+                0
+            });
+            let state = if partition.isr.len() < required {
+                &mut under_min_isr
+            } else if !under_replicated(snapshot, topic, index, partition) {
+                continue;
+            } else if partition.isr.len() == 1 {
+                &mut single
+            } else {
+                &mut lagging
+            };
+            state.push(format!("{topic}-{index}"));
+        }
+    }
+    let offline = brokers::offline(snapshot);
+    let remedy = if offline.is_empty() {
+        "A restarted broker catches up by itself. If this persists, check the logs, disks and network of the brokers \
+         that are out of sync."
+            .to_owned()
+    } else {
+        format!("Start broker {}.", abbreviated(offline))
+    };
+    for (names, state) in [
+        (leaderless, "no leader: reads and writes fail"),
+        (
+            under_min_isr,
+            "fewer in-sync replicas than min.insync.replicas: writes with acks=all are rejected",
+        ),
+        (
+            single,
+            "only one in-sync replica: records are lost if its disk fails",
+        ),
+        (lagging, "replicas that are not in sync"),
+    ] {
+        if !names.is_empty() {
+            report.problem(
+                ABOUT,
+                format!("{} {state}.", partitions_have(&names)),
+                &remedy,
+            );
+        }
+    }
+}
+
+fn single_replicas(snapshot: &Snapshot, report: &mut Report) {
+    let single = snapshot
+        .partitions()
+        .filter(|(_, _, partition)| partition.replicas.len() == 1);
+    let topics: BTreeSet<&str> = single.map(|(topic, _, _)| topic).collect();
+    if snapshot.brokers.len() > 1 && !topics.is_empty() {
+        report.advice(
+            ABOUT,
+            format!(
+                "{} replication factor 1 ({}): the records are unavailable while their broker is down, and lost if \
+                 its disk fails.",
+                counted(topics.len(), "topic has", "topics have"),
+                abbreviated(topics)
+            ),
+            "Add replicas with a reassignment, and set default.replication.factor for new topics.",
+        );
+    }
+}
+
+fn leader_imbalance(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
+    let displaced = snapshot.partitions().filter(|(_, _, partition)| {
+        let preferred = partition
+            .replicas
+            .first()
+            .filter(|id| partition.isr.contains(id));
+        preferred
+            .zip(partition.leader)
+            .is_some_and(|(preferred, leader)| *preferred != leader)
+    });
+    let names: Vec<String> = displaced
+        .map(|(topic, index, _)| format!("{topic}-{index}"))
+        .collect();
+    if names.len() * 100 > snapshot.partitions().count() * IMBALANCE_PERCENT_MAX {
+        let elect = command(
+            "kafka-leader-election",
+            "--election-type preferred --all-topic-partitions",
+        );
+        report.advice(
+            ABOUT,
+            format!(
+                "{} a leader other than the preferred replica, so the load may be uneven.",
+                partitions_have(&names)
+            ),
+            format!("Wait for the automatic leader rebalance, or run `{elect}`."),
+        );
+    }
+}

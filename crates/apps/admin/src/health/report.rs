@@ -1,0 +1,130 @@
+//! The result of health checks: the findings, and the checks that could not be run.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Level {
+    /// Clients are affected now, or will be soon.
+    Problem,
+    /// A risk, or a state that an operator should know about.
+    Advice,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    pub level: Level,
+    /// The name of the check.
+    pub about: &'static str,
+    pub message: String,
+    /// How to fix it. Command lines are enclosed in backticks.
+    pub remedy: String,
+}
+
+/// A check that could not be run, or only in part.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unchecked {
+    pub about: &'static str,
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Report {
+    pub findings: Vec<Finding>,
+    pub unchecked: Vec<Unchecked>,
+}
+
+impl Report {
+    pub fn problem(
+        &mut self,
+        about: &'static str,
+        message: impl Into<String>,
+        remedy: impl Into<String>,
+    ) {
+        self.add(Level::Problem, about, message.into(), remedy.into());
+    }
+
+    pub fn advice(
+        &mut self,
+        about: &'static str,
+        message: impl Into<String>,
+        remedy: impl Into<String>,
+    ) {
+        self.add(Level::Advice, about, message.into(), remedy.into());
+    }
+
+    fn add(&mut self, level: Level, about: &'static str, message: String, remedy: String) {
+        self.findings.push(Finding {
+            level,
+            about,
+            message,
+            remedy,
+        });
+    }
+
+    /// Records that a check could not be run. A repeated reason is recorded once.
+    pub fn not_checked(&mut self, about: &'static str, reason: impl ToString) {
+        let reason = reason.to_string().trim_end_matches('.').to_owned();
+        let unchecked = Unchecked { about, reason };
+        if !self.unchecked.contains(&unchecked) {
+            self.unchecked.push(unchecked);
+        }
+    }
+
+    pub fn count(&self, level: Level) -> usize {
+        self.findings
+            .iter()
+            .filter(|finding| finding.level == level)
+            .count()
+    }
+
+    /// The findings, with the problems first.
+    pub fn by_level(&self) -> Vec<&Finding> {
+        let mut sorted: Vec<&Finding> = self.findings.iter().collect();
+        sorted.sort_by_key(|finding| finding.level);
+        sorted
+    }
+
+    /// Whether every check was run and none found a problem.
+    pub fn is_healthy(&self) -> bool {
+        self.count(Level::Problem) == 0 && self.unchecked.is_empty()
+    }
+
+    /// One phrase, such as `2 problems, 1 recommendation`.
+    pub fn summary(&self) -> String {
+        let mut summary = match self.count(Level::Problem) {
+            0 if self.unchecked.is_empty() => "No problems found".to_owned(),
+            0 => "No problems found by the checks that could be run".to_owned(),
+            problems => counted(problems, "problem", "problems"),
+        };
+        let advice = self.count(Level::Advice);
+        if advice > 0 {
+            summary += &format!(", {}", counted(advice, "recommendation", "recommendations"));
+        }
+        summary
+    }
+}
+
+/// `1 broker`, `2 brokers`.
+pub fn counted(count: usize, one: &str, many: &str) -> String {
+    format!("{count} {}", if count == 1 { one } else { many })
+}
+
+/// The first few names, and the number of the others.
+pub fn abbreviated<T: ToString>(names: impl IntoIterator<Item = T>) -> String {
+    const SHOWN: usize = 3;
+    let names: Vec<String> = names.into_iter().map(|name| name.to_string()).collect();
+    if names.len() > SHOWN + 1 {
+        format!(
+            "{} and {} more",
+            names[..SHOWN].join(", "),
+            names.len() - SHOWN
+        )
+    } else {
+        names.join(", ")
+    }
+}
+
+/// `1 partition (t-0) has`, `2 partitions (t-0, t-1) have`.
+pub(super) fn partitions_have(names: &[String]) -> String {
+    let verb = if names.len() == 1 { "has" } else { "have" };
+    let count = counted(names.len(), "partition", "partitions");
+    format!("{count} ({}) {verb}", abbreviated(names))
+}

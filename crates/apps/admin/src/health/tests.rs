@@ -1,0 +1,245 @@
+use std::collections::BTreeMap;
+
+use milena_base::{ErrorCode, Uuid};
+use milena_client::{Address, Error};
+use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
+
+use super::*;
+use crate::configs::Configs;
+use crate::reassignments::Reassignment;
+use crate::snapshot::{Broker, LogDir, Partition, Quorum, ReplicaState, StoredReplica, Topic};
+
+const NOW_MS: i64 = 1_700_000_000_000;
+const ALL: &[i32] = &[1, 2, 3];
+
+fn config(key: &str, value: &'static str) -> Configs {
+    let entry = DescribeConfigsResourceResult {
+        value: Some(value.into()),
+        ..Default::default()
+    };
+    Configs(BTreeMap::from([(key.to_owned(), entry)]))
+}
+
+/// Healthy nodes that are both brokers and controllers.
+fn cluster(nodes: i32) -> Snapshot {
+    let dir = LogDir {
+        path: "/data".into(),
+        total_bytes: Some(100 << 30),
+        usable_bytes: Some(50 << 30),
+        ..LogDir::default()
+    };
+    let broker = |id| Broker {
+        id,
+        address: Address::new(format!("kafka{id}"), 9092),
+        rack: None,
+        is_fenced: false,
+        reached: Ok(()),
+        configs: Ok(Configs::default()),
+        log_dirs: Ok(vec![dir.clone()]),
+    };
+    let voter = |replica_id| ReplicaState {
+        replica_id,
+        replica_directory_id: Uuid([1; 16]),
+        last_fetch_timestamp: NOW_MS,
+        last_caught_up_timestamp: NOW_MS,
+        ..Default::default()
+    };
+    Snapshot {
+        cluster_id: "c".into(),
+        taken_ms: NOW_MS,
+        brokers: (1..=nodes).map(|id| (id, broker(id))).collect(),
+        lists_fenced_brokers: true,
+        topics: BTreeMap::new(),
+        default_configs: Ok(Configs::default()),
+        reassignments: Ok(BTreeMap::new()),
+        quorum: Ok(Quorum {
+            leader: 1,
+            voters: (1..=nodes).map(voter).collect(),
+            ..Quorum::default()
+        }),
+        features: BTreeMap::new(),
+    }
+}
+
+/// Adds a topic with one partition, led by its first in-sync replica.
+fn add_topic(
+    snapshot: &mut Snapshot,
+    name: &str,
+    replicas: &[i32],
+    isr: &[i32],
+    min_isr: &'static str,
+) {
+    let partition = Partition {
+        leader: isr.first().copied(),
+        replicas: replicas.into(),
+        isr: isr.into(),
+        offline_replicas: Vec::new(),
+    };
+    let topic = Topic {
+        is_internal: false,
+        error: None,
+        partitions: BTreeMap::from([(0, partition)]),
+        configs: Ok(config("min.insync.replicas", min_isr)),
+    };
+    snapshot.topics.insert(name.into(), topic);
+}
+
+fn broker(snapshot: &mut Snapshot, id: i32) -> &mut Broker {
+    snapshot.brokers.get_mut(&id).unwrap()
+}
+
+fn dir(snapshot: &mut Snapshot, id: i32) -> &mut LogDir {
+    &mut broker(snapshot, id).log_dirs.as_mut().unwrap()[0]
+}
+
+fn checked(snapshot: &Snapshot) -> Report {
+    let mut report = Report::default();
+    check(
+        snapshot,
+        &|tool, arguments| format!("{tool} {arguments}"),
+        &mut report,
+    );
+    report
+}
+
+fn stopping(snapshot: &Snapshot, node: i32) -> Report {
+    let mut report = Report::default();
+    safe_to_stop(snapshot, node, &mut report);
+    report
+}
+
+#[track_caller]
+fn assert_findings(report: &Report, prefixes: &[&str]) {
+    let matches = |(finding, prefix): (&Finding, &&str)| finding.message.starts_with(prefix);
+    let all_match = report.findings.iter().zip(prefixes).all(matches);
+    assert!(
+        all_match && report.findings.len() == prefixes.len(),
+        "{report:#?}"
+    );
+}
+
+#[test]
+fn a_missing_part_is_never_healthy() {
+    assert!(checked(&cluster(3)).is_healthy());
+    fn denied<T>() -> Result<T, Error> {
+        Err(Error::refused(ErrorCode::ClusterAuthorizationFailed, None))
+    }
+    let losses: [fn(&mut Snapshot); 6] = [
+        |s| s.quorum = denied(),
+        |s| s.reassignments = denied(),
+        |s| broker(s, 1).log_dirs = denied(),
+        |s| broker(s, 1).configs = denied(),
+        |s| dir(s, 1).total_bytes = None,
+        |s| dir(s, 1).replicas.push(StoredReplica::default()),
+    ];
+    for lose in losses {
+        let mut snapshot = cluster(3);
+        lose(&mut snapshot);
+        let report = checked(&snapshot);
+        assert_findings(&report, &[]);
+        assert!(!report.is_healthy());
+        assert_ne!(report.summary(), "No problems found");
+    }
+}
+
+#[test]
+fn each_partition_is_reported_under_its_most_severe_state() {
+    let mut snapshot = cluster(3);
+    add_topic(&mut snapshot, "a", ALL, &[], "1");
+    add_topic(&mut snapshot, "b", ALL, &[1], "2");
+    add_topic(&mut snapshot, "c", ALL, &[1], "1");
+    add_topic(&mut snapshot, "d", ALL, &[1, 2], "2");
+    add_topic(&mut snapshot, "capped", &[1, 2], &[1, 2], "3");
+    let expected = [
+        "1 partition (a-0) has no leader",
+        "1 partition (b-0) has fewer in-sync replicas",
+        "1 partition (c-0) has only one in-sync replica",
+        "1 partition (d-0) has replicas that are not in sync",
+    ];
+    assert_findings(&checked(&snapshot), &expected);
+}
+
+#[test]
+fn a_reassignment_is_a_problem_only_if_its_target_is_offline() {
+    let mut snapshot = cluster(3);
+    add_topic(&mut snapshot, "t", ALL, &[1, 2], "2");
+    let ongoing = Reassignment {
+        replicas: ALL.into(),
+        adding: vec![3],
+        removing: Vec::new(),
+    };
+    snapshot.reassignments = Ok(BTreeMap::from([(("t".into(), 0), ongoing)]));
+    assert!(checked(&snapshot).is_healthy());
+    broker(&mut snapshot, 3).is_fenced = true;
+    let expected = [
+        "Broker 3 is fenced",
+        "1 partition (t-0) has a reassignment to broker 3",
+    ];
+    assert_findings(&checked(&snapshot), &expected);
+}
+
+#[test]
+fn voters_are_lagging_offline_or_replaced() {
+    assert_findings(&checked(&cluster(2)), &["The cluster has 2 controllers"]);
+    let mut snapshot = cluster(3);
+    let quorum = snapshot.quorum.as_mut().unwrap();
+    let replacement = ReplicaState {
+        replica_directory_id: Uuid([2; 16]),
+        ..quorum.voters[2].clone()
+    };
+    quorum.voters[2].last_caught_up_timestamp = -1;
+    assert_findings(&checked(&snapshot), &["Controller 3 has not caught up"]);
+    snapshot.quorum.as_mut().unwrap().voters[2].last_fetch_timestamp = -1;
+    assert_findings(&checked(&snapshot), &["Controller 3 is offline"]);
+    snapshot
+        .quorum
+        .as_mut()
+        .unwrap()
+        .observers
+        .push(replacement);
+    assert_findings(
+        &checked(&snapshot),
+        &["Controller 3 is running with a new metadata directory"],
+    );
+}
+
+#[test]
+fn disks_addresses_and_replication_factors_are_checked() {
+    let mut snapshot = cluster(3);
+    dir(&mut snapshot, 1).error = Some(Error::refused(ErrorCode::KafkaStorageError, None));
+    dir(&mut snapshot, 2).usable_bytes = Some(2 << 30);
+    dir(&mut snapshot, 3).usable_bytes = Some(10 << 30);
+    broker(&mut snapshot, 2).address = Address::new("kafka1", 9092);
+    broker(&mut snapshot, 3).configs = Ok(config("offsets.topic.replication.factor", "4"));
+    let expected = [
+        "Brokers 1, 2 all advertise kafka1:9092",
+        "A replication factor exceeds the number of brokers (3)",
+        "The log directory /data of broker 1 is offline",
+        "Almost no disk space is left in /data of broker 2 (2.0 GiB, 2 % free)",
+        "Little disk space is left in /data of broker 3",
+    ];
+    assert_findings(&checked(&snapshot), &expected);
+}
+
+#[test]
+fn a_node_is_safe_to_stop_only_if_partitions_and_quorum_survive() {
+    let mut snapshot = cluster(3);
+    add_topic(&mut snapshot, "t", ALL, ALL, "2");
+    assert!(stopping(&snapshot, 1).is_healthy());
+    assert!(!stopping(&snapshot, 9).is_healthy(), "an unknown node");
+    // Node 3 has died, and the controller has not noticed yet.
+    broker(&mut snapshot, 3).reached = Err(Error::NotKnown("refused".into()));
+    add_topic(&mut snapshot, "single", &[1], &[1], "2");
+    let expected = [
+        "Without node 1, the quorum would have 1 available controller and needs 2",
+        "1 partition (single-0) has no other in-sync replica",
+        "1 partition (t-0) has too few other in-sync replicas",
+    ];
+    assert_findings(&stopping(&snapshot, 1), &expected);
+}
+
+#[test]
+fn long_lists_are_abbreviated() {
+    assert_eq!(abbreviated([1, 2, 3, 4]), "1, 2, 3, 4");
+    assert_eq!(abbreviated(1..=9), "1, 2, 3 and 6 more");
+}

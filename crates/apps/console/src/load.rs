@@ -1,0 +1,123 @@
+//! The load of the last hour. Each Milena broker samples its own, and returns it in an extension of DescribeCluster.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use milena_client::{Client, Error};
+use milena_protocol::describe_cluster_response::LoadSample;
+use milena_protocol::{DescribeClusterRequest, Str};
+use tokio::time::Instant;
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The brokers' sampling interval.
+pub const STEP_SECONDS: i32 = 10;
+const HOUR_SECONDS: i32 = 3600;
+
+/// The samples of each broker, oldest first.
+#[derive(Debug, Default)]
+pub struct Load(BTreeMap<i32, Result<Vec<LoadSample>, Error>>);
+
+impl Load {
+    /// Fetches the load of whole brokers, or of one topic on them. The client must already know the brokers.
+    pub async fn fetch(client: &mut Client, brokers: &[i32], topic: Option<&str>) -> Load {
+        let request = DescribeClusterRequest {
+            include_load_history: true,
+            load_history_topic: Str::copy(topic.unwrap_or_default()),
+            ..Default::default()
+        };
+        let connections = client.connections(brokers, Instant::now() + TIMEOUT).await;
+        let sent: Vec<_> = connections
+            .into_iter()
+            .map(|(id, connection)| {
+                (
+                    id,
+                    connection.and_then(|connection| connection.send(&request)),
+                )
+            })
+            .collect();
+        let (mut load, deadline) = (Load::default(), Instant::now() + TIMEOUT);
+        for (id, pending) in sent {
+            let samples = async {
+                let response = pending?
+                    .within(deadline - Instant::now())
+                    .response()
+                    .await?;
+                Error::check(response.error_code, response.error_message.as_deref())?;
+                Ok(response.load_history)
+            };
+            load.0.insert(id, samples.await);
+        }
+        load
+    }
+
+    pub fn latest(&self, broker: i32) -> Option<&LoadSample> {
+        self.0.get(&broker)?.as_ref().ok()?.last()
+    }
+
+    /// Combines the brokers' values for each step, as pairs of seconds ago and value, newest first. A step is omitted
+    /// if no broker has a value for it.
+    pub fn series(
+        &self,
+        value: fn(&LoadSample) -> i64,
+        combine: fn(i64, i64) -> i64,
+    ) -> Vec<(i32, i64)> {
+        let point = |ago: i32| {
+            // Brokers sample at different moments. A sample covers the interval that ends at it.
+            let values = self.0.values().flatten().filter_map(|samples| {
+                let older = samples.partition_point(|sample| sample.seconds_ago >= ago);
+                let sample = samples[..older].last()?;
+                (sample.seconds_ago < ago + 2 * STEP_SECONDS).then(|| value(sample))
+            });
+            Some((ago, values.filter(|value| *value >= 0).reduce(combine)?))
+        };
+        (0..HOUR_SECONDS)
+            .step_by(STEP_SECONDS as usize)
+            .filter_map(point)
+            .collect()
+    }
+
+    /// Explains which brokers the series omit, if any.
+    pub fn omissions(&self) -> Vec<String> {
+        let mut by_reason: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (id, samples) in &self.0 {
+            let reason = match samples {
+                Ok(samples) if !samples.is_empty() => continue,
+                Ok(_) => {
+                    "No samples yet. Milena takes one every ten seconds; Apache Kafka takes none."
+                        .to_owned()
+                }
+                Err(error) => error.to_string(),
+            };
+            by_reason.entry(reason).or_default().push(id.to_string());
+        }
+        let describe = |(reason, ids): (String, Vec<String>)| {
+            format!("Broker {} is not included. {reason}", ids.join(", "))
+        };
+        by_reason.into_iter().map(describe).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn brokers_that_sample_at_different_moments_are_added_up() {
+        let samples = |all: &[(i32, i64)]| {
+            let sample = |&(seconds_ago, bytes_in_per_sec): &(i32, i64)| LoadSample {
+                seconds_ago,
+                bytes_in_per_sec,
+                ..Default::default()
+            };
+            Ok(all.iter().map(sample).collect())
+        };
+        let load = Load(BTreeMap::from([
+            (1, samples(&[(21, 1), (11, 2), (1, 3)])),
+            (2, samples(&[(20, 10), (9, 20)])),
+            (3, samples(&[])),
+        ]));
+        let series = load.series(|sample| sample.bytes_in_per_sec, i64::saturating_add);
+        assert_eq!(series, [(0, 23), (10, 12), (20, 11)]);
+        assert!(load.omissions()[0].starts_with("Broker 3 is not included."));
+    }
+}

@@ -1,0 +1,303 @@
+//! The first page: the cluster's health, its load over the last hour, and its brokers and controllers.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use maud::{Markup, html};
+use milena_admin::Snapshot;
+use milena_admin::health::{self, Level, Report, VoterStatus};
+use milena_admin::snapshot::{Broker, LogDir, Quorum, ReplicaState};
+use milena_client::{Client, Error, groups};
+use tokio::time::timeout;
+
+use crate::load::{Load, STEP_SECONDS};
+use crate::parts::{Series, byte_rate, bytes, count, left, right, table, throughput, timeline};
+use crate::trouble::Trouble;
+use crate::visit::{Page, Shown, Visit, new_client};
+
+pub const PAGE: Page = Page {
+    path: "/",
+    name: Some("Dashboard"),
+    show: |visit| Box::pin(show(visit)),
+};
+
+const TIMEOUT: Duration = Duration::from_secs(4);
+/// The number of groups whose lag is compared, and the number that the chart shows.
+const GROUPS_COMPARED_MAX: usize = 1000;
+const GROUPS_SHOWN: usize = 3;
+
+#[derive(Default)]
+struct Lags {
+    /// The groups with the largest lag, each with pairs of seconds ago and records.
+    largest: Vec<(String, Vec<(i32, i64)>)>,
+    /// The number of groups whose lag was not determined.
+    omitted: usize,
+}
+
+async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+    let mut group_client = new_client(&visit.session);
+    let (snapshot, lags) = tokio::join!(
+        Snapshot::take(&mut visit.client, TIMEOUT),
+        timeout(TIMEOUT, lags(&mut group_client))
+    );
+    let lags =
+        lags.unwrap_or_else(|_| Err(Error::NotKnown("a broker did not respond in time".into())));
+    let mut report = Report::default();
+    let details = match &snapshot {
+        Ok(snapshot) => {
+            health::check(
+                snapshot,
+                &|tool, arguments| visit.tools.remedy(tool, arguments),
+                &mut report,
+            );
+            let live: Vec<i32> = snapshot.live_brokers().map(|broker| broker.id).collect();
+            details(
+                snapshot,
+                &Load::fetch(&mut visit.client, &live, None).await,
+                &lags,
+            )
+        }
+        Err(error) => {
+            report.problem(
+                "cluster",
+                format!("No broker responds: {error}"),
+                "Check this node's log.",
+            );
+            html! {}
+        }
+    };
+    Shown::page(
+        "Dashboard",
+        html! { div id="now" data-fresh=(STEP_SECONDS) { (findings(&report)) (details) } },
+    )
+}
+
+async fn lags(client: &mut Client) -> Result<Lags, Error> {
+    let mut all = groups::list_all(client).await?;
+    all.retain(|group| group.group_type != "Share");
+    let progress =
+        super::groups::progress(client, &all[..all.len().min(GROUPS_COMPARED_MAX)]).await;
+    let mut known: Vec<(String, i64)> = progress
+        .into_iter()
+        .filter_map(|(id, progress)| Some((id, progress.lag?)))
+        .collect();
+    known.sort_by_key(|(_, lag)| Reverse(*lag));
+    let mut lags = Lags {
+        largest: Vec::new(),
+        omitted: all.len().saturating_sub(known.len()),
+    };
+    for (id, lag) in known.into_iter().take(GROUPS_SHOWN) {
+        let history = groups::lag_history(client, &id).await.unwrap_or_default();
+        let earlier = history
+            .into_iter()
+            .filter(|(minutes_ago, _)| *minutes_ago > 0);
+        let earlier = earlier.map(|(minutes_ago, lag)| (i32::from(minutes_ago) * 60, lag.records));
+        lags.largest
+            .push((id, [(0, lag)].into_iter().chain(earlier).collect()));
+    }
+    Ok(lags)
+}
+
+fn findings(report: &Report) -> Markup {
+    html! {
+        @if report.is_healthy() { p.well { (report.summary()) "." } }
+        ul.problems {
+            @for finding in report.by_level() {
+                li.advice[finding.level == Level::Advice] {
+                    b { (finding.message) } " "
+                    @for (index, part) in finding.remedy.split('`').enumerate() {
+                        @if index % 2 == 1 { code { (part) } } @else { (part) }
+                    }
+                }
+            }
+            @for check in &report.unchecked { li.advice { b { "Not checked: " (check.about) "." } " " (check.reason) "." } }
+        }
+    }
+}
+
+fn details(snapshot: &Snapshot, load: &Load, lags: &Result<Lags, Error>) -> Markup {
+    html! {
+        (totals(snapshot))
+        (charts(load, lags))
+        h2 { "Brokers" }
+        (brokers(snapshot, load))
+        h2 { "Controllers" }
+        @match &snapshot.quorum {
+            Ok(quorum) => (controllers(quorum)),
+            Err(error) => p.soft { "The state of the controllers is unknown: " (error) },
+        }
+        p.soft {
+            "Cluster id " (snapshot.cluster_id) ". " code { "milena doctor" }
+            " also checks certificates, clocks, transactions and more."
+        }
+    }
+}
+
+fn totals(snapshot: &Snapshot) -> Markup {
+    let online = snapshot
+        .live_brokers()
+        .filter(|broker| broker.reached.is_ok())
+        .count();
+    let under_replicated = snapshot.partitions().filter(|(topic, index, partition)| {
+        health::under_replicated(snapshot, topic, *index, partition)
+    });
+    let is_complete = snapshot
+        .brokers
+        .values()
+        .all(|broker| broker.log_dirs.is_ok());
+    let stored: u64 = snapshot
+        .stored_replicas()
+        .map(|(_, _, replica)| replica.bytes)
+        .sum();
+    // Without the quorum, the in-sync replicas may be outdated.
+    let if_known = |is_known: bool, value: String| if is_known { value } else { "–".to_owned() };
+    let tiles = [
+        (
+            "Brokers online",
+            format!("{online} of {}", snapshot.brokers.len()),
+        ),
+        ("Topics", count(snapshot.topics.len() as i64)),
+        ("Partitions", count(snapshot.partitions().count() as i64)),
+        (
+            "Under-replicated",
+            if_known(
+                snapshot.quorum.is_ok(),
+                count(under_replicated.count() as i64),
+            ),
+        ),
+        ("Stored", if_known(is_complete, bytes(stored as i64))),
+    ];
+    html! { dl.tiles { @for (name, value) in tiles { div { dt { (name) } dd { (value) } } } } }
+}
+
+fn latency(micros: i64) -> String {
+    if micros < 0 {
+        "–".into()
+    } else {
+        format!("{:.1} ms", micros as f64 / 1000.0)
+    }
+}
+
+fn charts(load: &Load, lags: &Result<Lags, Error>) -> Markup {
+    let one = |name, points| {
+        [Series {
+            name,
+            points,
+            step_seconds: STEP_SECONDS,
+        }]
+    };
+    let p99 = one(
+        "Slowest broker",
+        load.series(|sample| sample.produce_p99_micros, i64::max),
+    );
+    let under_replicated = load.series(
+        |sample| sample.under_replicated_partitions.into(),
+        i64::saturating_add,
+    );
+    let largest = lags.iter().flat_map(|lags| &lags.largest);
+    let largest: Vec<Series<'_>> = largest
+        .map(|(name, points)| Series {
+            name,
+            points: points.clone(),
+            step_seconds: 60,
+        })
+        .collect();
+    html! {
+        div.charts.grid {
+            (throughput(load))
+            (timeline("Produce latency (p99)", &p99, latency))
+            (timeline("Under-replicated partitions", &one("Partitions", under_replicated), count))
+            (timeline("Largest consumer lags (records)", &largest, count))
+        }
+        @for omission in load.omissions() { p.soft { (omission) } }
+        @match lags {
+            Ok(Lags { omitted: 0, .. }) => {},
+            Ok(lags) => p.soft { "Groups whose lag was not determined: " (lags.omitted) "." },
+            Err(error) => p.soft { "The consumer lags are unknown: " (error) },
+        }
+    }
+}
+
+fn brokers(snapshot: &Snapshot, load: &Load) -> Markup {
+    let (mut leaders, mut replicas) = (BTreeMap::<i32, i64>::new(), BTreeMap::<i32, i64>::new());
+    for (_, _, partition) in snapshot.partitions() {
+        *leaders.entry(partition.leader.unwrap_or(-1)).or_default() += 1;
+        for id in &partition.replicas {
+            *replicas.entry(*id).or_default() += 1;
+        }
+    }
+    let row = |broker: &Broker| {
+        let (id, sample) = (broker.id, load.latest(broker.id));
+        let text = |value: Option<String>| html! { (value.unwrap_or("–".into())) };
+        vec![
+            html! { (id) },
+            html! { (broker.address) @if let Some(rack) = &broker.rack { " " span.soft { (rack) } } },
+            broker_state(broker),
+            html! { (count(leaders.get(&id).copied().unwrap_or(0))) },
+            html! { (count(replicas.get(&id).copied().unwrap_or(0))) },
+            text(sample.map(|sample| byte_rate(sample.bytes_in_per_sec))),
+            text(sample.map(|sample| byte_rate(sample.bytes_out_per_sec))),
+            text(sample.map(|sample| latency(sample.produce_p99_micros))),
+            html! { @if let Ok(dirs) = &broker.log_dirs { @for dir in dirs { (disk(dir)) } } @else { "–" } },
+        ]
+    };
+    let columns = [
+        left("Broker"),
+        left("Address"),
+        left("State"),
+        right("Leaders"),
+        right("Replicas"),
+        right("Bytes in"),
+        right("Bytes out"),
+        right("Produce p99"),
+        left("Disks"),
+    ];
+    table(&columns, snapshot.brokers.values().map(row))
+}
+
+fn broker_state(broker: &Broker) -> Markup {
+    html! {
+        @if broker.is_fenced { span.bad { "fenced" } }
+        @else if broker.reached.is_err() { span.bad { "unreachable" } }
+        @else if broker.is_cordoned() { "cordoned" }
+        @else { "online" }
+    }
+}
+
+fn disk(dir: &LogDir) -> Markup {
+    html! {
+        div.disk title=(dir.path) {
+            @if dir.error.is_some() { span.bad { "offline" } " " (dir.path) }
+            @else if let Some((total, free)) = dir.total_bytes.zip(dir.usable_bytes) {
+                meter min="0" max=(total) high=(total / 100 * 85) optimum="0" value=(total.saturating_sub(free)) { }
+                " " (bytes(free as i64)) " free"
+            }
+            @else { (dir.path) }
+            @if dir.is_cordoned { " " span.soft { "cordoned" } }
+        }
+    }
+}
+
+fn controllers(quorum: &Quorum) -> Markup {
+    let row = |voter: &ReplicaState| {
+        let state = match health::voter_status(quorum, voter) {
+            VoterStatus::Leader => html! { "leader" },
+            VoterStatus::Follower => html! { "follower" },
+            VoterStatus::Lagging => html! { span.bad { "lagging" } },
+            VoterStatus::Offline => html! { span.bad { "offline" } },
+            VoterStatus::Replaced => html! { span.bad { "replaced, not voting" } },
+        };
+        let lag = (voter.log_end_offset >= 0)
+            .then(|| (quorum.high_watermark - voter.log_end_offset).max(0));
+        vec![
+            html! { (voter.replica_id) },
+            state,
+            html! { (lag.map_or("–".into(), count)) },
+        ]
+    };
+    table(
+        &[left("Controller"), left("State"), right("Lag")],
+        quorum.voters.iter().map(row),
+    )
+}

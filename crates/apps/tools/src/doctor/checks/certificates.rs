@@ -1,0 +1,113 @@
+//! Certificates that have expired or will expire soon.
+
+use milena_client::now_millis;
+use milena_config::NodeConfig;
+use milena_tls::Certificate;
+
+use crate::doctor::cluster::Cluster;
+use milena_admin::health::Report;
+
+const ABOUT: &str = "certificates";
+const DAY_SECONDS: i64 = 86_400;
+const PROBLEM_DAYS: i64 = 7;
+const ADVICE_DAYS: i64 = 30;
+
+pub fn check(cluster: &Cluster, report: &mut Report) {
+    let now = cluster.snapshot.taken_ms / 1000;
+    for (id, probe) in &cluster.probes {
+        if let Err(reason) = &probe.listeners {
+            report.not_checked(ABOUT, reason);
+        }
+        for probed in probe.listeners.iter().flatten() {
+            let listener = format!("{} of broker {id}", probed.listener.name);
+            match &probed.certificates {
+                Some(Ok(certificates)) => certificates
+                    .iter()
+                    .for_each(|one| check_validity(&listener, one, now, report)),
+                Some(Err(reason)) => report.not_checked(ABOUT, format!("{listener}: {reason}")),
+                None => {}
+            }
+        }
+    }
+}
+
+/// `listener` is a description such as `SSL of broker 1`.
+fn check_validity(listener: &str, certificate: &Certificate, now: i64, report: &mut Report) {
+    let Certificate {
+        subject, end_date, ..
+    } = certificate;
+    let days = (certificate.ends - now).div_euclid(DAY_SECONDS);
+    let remedy = "Put a new certificate into the keystore. Then set ssl.keystore.location again with kafka-configs, or restart the broker.";
+    if certificate.ends < now {
+        report.problem(ABOUT, format!("The certificate {subject} of listener {listener} expired on {end_date}: clients reject it."), remedy);
+    } else if certificate.begins > now {
+        let message = format!(
+            "The certificate {subject} of listener {listener} is not valid yet: clients reject it."
+        );
+        report.problem(
+            ABOUT,
+            message,
+            "Check the clock of this machine and the certificate's start date.",
+        );
+    } else if days < ADVICE_DAYS {
+        let message = format!(
+            "The certificate {subject} of listener {listener} expires in {days} days, on {end_date}."
+        );
+        if days < PROBLEM_DAYS {
+            report.problem(ABOUT, message, remedy);
+        } else {
+            report.advice(ABOUT, message, remedy);
+        }
+    }
+}
+
+/// Checks the certificates in the keystores that a properties file names.
+pub fn of_file(config: &NodeConfig, report: &mut Report) {
+    let now = now_millis() / 1000;
+    for (endpoint, certificates) in crate::certs::of_config(config) {
+        let listener = &endpoint.listener;
+        match certificates {
+            Ok(certificates) => certificates
+                .iter()
+                .for_each(|one| check_validity(listener, one, now, report)),
+            Err(why) => report.problem(
+                ABOUT,
+                format!("Listener {listener} has no readable certificate: {why}."),
+                "Correct its ssl.keystore settings.",
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use milena_admin::health::Level;
+
+    #[test]
+    fn a_certificate_becomes_a_problem_before_it_expires() {
+        let certificate = Certificate {
+            subject: "CN=kafka".into(),
+            issuer: "CN=ca".into(),
+            names: ["DNS:a".to_owned()].into(),
+            begins: DAY_SECONDS,
+            ends: 100 * DAY_SECONDS,
+            end_date: "1970-04-11".into(),
+        };
+        let level = |day: i64| {
+            let mut report = Report::default();
+            check_validity(
+                "SSL of broker 1",
+                &certificate,
+                day * DAY_SECONDS,
+                &mut report,
+            );
+            report.findings.pop().map(|finding| finding.level)
+        };
+        let (problem, advice) = (Some(Level::Problem), Some(Level::Advice));
+        assert_eq!(
+            [0, 2, 80, 95, 101].map(level),
+            [problem, None, advice, problem, problem]
+        );
+    }
+}

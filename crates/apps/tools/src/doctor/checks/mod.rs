@@ -1,0 +1,80 @@
+//! The checks that only the doctor runs, one per file. They need more than a snapshot: a properties file, the local
+//! machine, or a probe of each broker. The others are in [`milena_admin::health`].
+
+pub mod addresses;
+pub mod certificates;
+mod clocks;
+mod disks;
+mod files;
+mod groups;
+pub mod ports;
+pub mod properties;
+mod timestamps;
+pub mod transactions;
+
+use std::collections::BTreeMap;
+
+use milena_admin::health::{self, CommandLine, Report, abbreviated};
+
+use super::cluster::Cluster;
+use super::probe::Partial;
+
+/// Runs all checks of a running cluster.
+pub fn of_cluster(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
+    health::check(&cluster.snapshot, command, report);
+    addresses::check(cluster, report);
+    clocks::check(cluster, report);
+    disks::check(cluster, report);
+    certificates::check(cluster, report);
+    transactions::check(cluster, command, report);
+    timestamps::check(cluster, report);
+    files::check(cluster, report);
+    groups::check(cluster, report);
+    properties::overridden(cluster, command, report);
+    missing_metrics(cluster, report);
+}
+
+/// Some checks need Milena's metrics endpoint, which Apache Kafka does not have.
+fn missing_metrics(cluster: &Cluster, report: &mut Report) {
+    let mut by_reason: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+    for (id, probe) in &cluster.probes {
+        if let Err(reason) = &probe.metrics {
+            by_reason.entry(reason).or_default().push(*id);
+        }
+    }
+    for (reason, brokers) in by_reason {
+        let brokers = abbreviated(brokers);
+        report.not_checked(
+            "metrics",
+            format!("clock, open files, disk growth and rebalances of broker {brokers}: {reason}"),
+        );
+    }
+}
+
+/// Returns the results that succeeded, and reports the others as not checked.
+fn successes<'a, T>(
+    about: &'static str,
+    results: &'a Partial<T>,
+    report: &mut Report,
+) -> Vec<&'a T> {
+    let errors = results
+        .iter()
+        .flatten()
+        .filter_map(|result| result.as_ref().err());
+    for reason in errors.chain(results.as_ref().err()) {
+        report.not_checked(about, reason);
+    }
+    results.iter().flatten().flatten().collect()
+}
+
+/// The messages of a check's findings.
+#[cfg(test)]
+fn messages(check: fn(&Cluster, &mut Report), cluster: &Cluster) -> Vec<String> {
+    let mut report = Report::default();
+    check(cluster, &mut report);
+    report
+        .findings
+        .into_iter()
+        .map(|finding| finding.message)
+        .collect()
+}
