@@ -53,7 +53,8 @@ pub fn check(config: &NodeConfig, warnings: &[Warning], report: &mut Report) {
     }
 }
 
-/// Finds synonyms that are both set, such as `log.retention.hours` and `log.retention.ms`. The second of each pair applies.
+/// Finds synonyms that are both set, such as `log.retention.hours` and `log.retention.ms`. The second of each
+/// pair applies.
 fn shadowed(set: &BTreeMap<String, String>) -> BTreeSet<(&'static str, &'static str)> {
     let mut found = BTreeSet::new();
     for key in keys(Scope::Broker).iter() {
