@@ -16,6 +16,7 @@ const NO_EFFECT_THERE: &[&str] = &[
     "crates/server/broker/tests/it/memory.rs",
     "crates/apps/client/",
     "crates/foundation/config/",
+    "crates/cluster/zk-migration/src/properties/",
     "crates/cluster/controller/tests/transcripts/configs.txt",
     "crates/cluster/controller/tests/transcripts/one_node.txt",
     "dev/interop/",
