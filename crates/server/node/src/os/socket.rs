@@ -21,9 +21,9 @@ pub struct SocketOptions {
     /// `socket.listen.backlog.size`.
     pub backlog: Option<i32>,
     /// `socket.send.buffer.bytes`; −1 is the system's.
-    send_bytes: Option<usize>,
+    pub send_bytes: Option<usize>,
     /// `socket.receive.buffer.bytes`; −1 is the system's.
-    receive_bytes: Option<usize>,
+    pub receive_bytes: Option<usize>,
 }
 
 impl SocketOptions {
