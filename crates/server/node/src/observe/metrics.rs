@@ -151,9 +151,9 @@ impl Site {
             thread::yield_cores();
             let show = |sink: &mut dyn Sink| {
                 if hides_names {
-                    edge.show_metrics(only, &mut Unnamed(sink));
+                    show_metrics(&edge, only, &mut Unnamed(sink));
                 } else {
-                    edge.show_metrics(only, sink);
+                    show_metrics(&edge, only, sink);
                 }
             };
             if !beans.is_empty() {
@@ -169,58 +169,56 @@ impl Site {
     }
 }
 
-impl Edge {
-    /// Shows every number of this node but those that `metrics.exclude` names; with names in `only` no others.
-    pub fn show_metrics(&self, only: Vec<String>, sink: &mut dyn Sink) {
-        self.broker.view.counts.machine.set(self.machine());
-        let layers = self.broker.view.layers();
-        let choice = Choice {
-            only,
-            except: layers.current().list("metrics.exclude").to_vec(),
-        };
-        if metrics::wants_survey(|name| choice.takes(name)) {
-            self.survey_groups();
-        }
-        let mut chosen = Chosen {
-            choice: &choice,
-            to: sink,
-        };
-        metrics::collect(&self.broker, self.clock.now(), &mut chosen);
+/// Shows every number of this node but those that `metrics.exclude` names; with names in `only` no others.
+pub fn show_metrics(edge: &Edge, only: Vec<String>, sink: &mut dyn Sink) {
+    edge.broker.view.counts.machine.set(machine(edge));
+    let layers = edge.broker.view.layers();
+    let choice = Choice {
+        only,
+        except: layers.current().list("metrics.exclude").to_vec(),
+    };
+    if metrics::wants_survey(|name| choice.takes(name)) {
+        survey_groups(edge);
     }
+    let mut chosen = Chosen {
+        choice: &choice,
+        to: sink,
+    };
+    metrics::collect(&edge.broker, edge.clock.now(), &mut chosen);
+}
 
-    /// Has the groups surveyed now and for the next minutes. Only the first who asks waits for it, and not long.
-    fn survey_groups(&self) {
-        let end = self.clock.now().mono + SURVEY_MAX;
-        self.post(SurveyEvent::Wanted.into());
-        while self.broker.surveyed.newest().is_none() && self.clock.now().mono < end {
-            std::thread::sleep(SURVEY_PAUSE);
-        }
+/// Has the groups surveyed now and for the next minutes. Only the first who asks waits for it, and not long.
+fn survey_groups(edge: &Edge) {
+    let end = edge.clock.now().mono + SURVEY_MAX;
+    edge.post(SurveyEvent::Wanted.into());
+    while edge.broker.surveyed.newest().is_none() && edge.clock.now().mono < end {
+        std::thread::sleep(SURVEY_PAUSE);
     }
+}
 
-    fn machine(&self) -> Machine {
-        let (view, now) = (&self.broker.view, self.clock.now());
-        let until = Mark {
-            at: now.mono,
-            computed: process::threads_on_core(NETWORK_THREADS),
-            executed: view.counts.requests.busy(),
-            listeners: self.connections.traffic(view.settings.listeners.len()),
-        };
-        let from = self.last_minute.begin(&until);
-        let time = until.at.since(from.at);
-        let idle = |busy: fn(&Mark) -> Duration| {
-            let busy = busy(&until).saturating_sub(busy(&from));
-            idle(busy, time, cores().max(NETWORK_THREADS_MIN))
-        };
-        let mut started = now.wall;
-        started.0 -= now.mono.as_millis() as i64;
-        Machine {
-            network_idle: idle(|mark| mark.computed),
-            handlers_idle: idle(|mark| mark.executed),
-            listeners_before: (time, from.listeners),
-            listeners: until.listeners,
-            requests_queued: self.aside.waiting(),
-            request_memory: self.request_memory.seen(),
-            process: process::look(started),
-        }
+fn machine(edge: &Edge) -> Machine {
+    let (view, now) = (&edge.broker.view, edge.clock.now());
+    let until = Mark {
+        at: now.mono,
+        computed: process::threads_on_core(NETWORK_THREADS),
+        executed: view.counts.requests.busy(),
+        listeners: edge.connections.traffic(view.settings.listeners.len()),
+    };
+    let from = edge.last_minute.begin(&until);
+    let time = until.at.since(from.at);
+    let idle = |busy: fn(&Mark) -> Duration| {
+        let busy = busy(&until).saturating_sub(busy(&from));
+        idle(busy, time, cores().max(NETWORK_THREADS_MIN))
+    };
+    let mut started = now.wall;
+    started.0 -= now.mono.as_millis() as i64;
+    Machine {
+        network_idle: idle(|mark| mark.computed),
+        handlers_idle: idle(|mark| mark.executed),
+        listeners_before: (time, from.listeners),
+        listeners: until.listeners,
+        requests_queued: edge.aside.waiting(),
+        request_memory: edge.request_memory.seen(),
+        process: process::look(started),
     }
 }

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 
 use crate::edge::Edge;
+use crate::observe::metrics::show_metrics;
 use settings::Settings;
 
 /// Where the collector is away, it is tried again after this time, until the next push is due.
@@ -66,7 +67,7 @@ type Requests = VecDeque<Bytes>;
 fn collect(edge: &Edge, settings: &Settings, started: Timestamp) -> Requests {
     let now = edge.clock.now();
     let mut export = Export::new(&settings.resource, started, now.wall);
-    edge.show_metrics(Vec::new(), &mut export);
+    show_metrics(edge, Vec::new(), &mut export);
     let (requests, left_out) = export.end();
     if left_out > 0 {
         warn!(
