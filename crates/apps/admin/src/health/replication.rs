@@ -44,6 +44,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
     }
     incomplete_topics(snapshot, report);
     factors(snapshot, report);
+    lowered_factors(snapshot, report);
     partitions(snapshot, report);
     single_replicas(snapshot, report);
     leader_imbalance(snapshot, command, report);
@@ -125,6 +126,28 @@ fn factors(snapshot: &Snapshot, report: &mut Report) {
                 features.join(", ")
             ),
             format!("Add brokers, or set {} on every broker and restart it.", settings.join(", ")),
+        );
+    }
+}
+
+/// Internal topics that would be created with one replica although more brokers have joined. The container lowers these
+/// factors for a single node. [`single_replicas`] reports the topics that already exist.
+fn lowered_factors(snapshot: &Snapshot, report: &mut Report) {
+    let brokers = snapshot.live_brokers().count();
+    let lowered = FACTORS.iter().filter(|(key, topic, _)| {
+        let mut configs = snapshot.brokers.values().flat_map(|broker| &broker.configs);
+        !topic.is_empty()
+            && !snapshot.topics.contains_key(*topic)
+            && configs.any(|configs| configs.number(key) == Some(1))
+    });
+    let settings: Vec<String> = lowered
+        .map(|(key, ..)| format!("{key}={}", brokers.min(3)))
+        .collect();
+    if brokers > 1 && !settings.is_empty() {
+        report.advice(
+            ABOUT,
+            format!("Internal topics will be created with one replica, although the cluster has {brokers} brokers."),
+            format!("Set {} on every broker and restart it.", settings.join(", ")),
         );
     }
 }

@@ -222,6 +222,18 @@ fn disks_addresses_and_replication_factors_are_checked() {
 }
 
 #[test]
+fn a_lowered_factor_is_reported_once_more_brokers_join() {
+    for (brokers, expected) in [
+        (1, &[][..]),
+        (3, &["Internal topics will be created with one replica"]),
+    ] {
+        let mut snapshot = cluster(brokers);
+        broker(&mut snapshot, 1).configs = Ok(config("offsets.topic.replication.factor", "1"));
+        assert_findings(&checked(&snapshot), expected);
+    }
+}
+
+#[test]
 fn a_node_is_safe_to_stop_only_if_partitions_and_quorum_survive() {
     let mut snapshot = cluster(3);
     add_topic(&mut snapshot, "t", ALL, ALL, "2");
