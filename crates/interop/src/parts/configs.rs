@@ -81,6 +81,10 @@ impl Questions {
 const OWN: &[&str] = &[
     "allow.everyone.if.no.acl.found",
     "super.users",
+    "balancer.broker.lost.ms",
+    "balancer.mode",
+    "balancer.settle.ms",
+    "balancer.throttle.bytes.per.second",
     "controller.quorum.auto.join.voters.max",
     "log.dir.reserve.bytes",
     "console.hosts",
