@@ -99,8 +99,10 @@ pub(crate) fn rules(settings: &TopicSettings, partition: i32, me: BrokerId) -> T
 
 /// Whether a topic's list of throttled replicas names this one: `partition:broker`, or `*` for all.
 fn names(list: &[String], partition: i32, broker: BrokerId) -> bool {
-    let wanted = format!("{partition}:{broker}");
-    list.iter().any(|item| item == "*" || *item == wanted)
+    // Kafka compares numbers, so `07:1` is the same replica as `7:1`.
+    let is_it = |(p, b): (&str, &str)| p.parse() == Ok(partition) && b.parse() == Ok(broker.0);
+    list.iter()
+        .any(|item| item == "*" || item.split_once(':').is_some_and(is_it))
 }
 
 fn codec(configured: CompressionType) -> Option<Codec> {
@@ -213,5 +215,6 @@ mod tests {
         let list = ["0:1".to_owned(), "1:12".to_owned()];
         assert!(names(&list, 0, BrokerId(1)) && !names(&list, 1, BrokerId(1)));
         assert!(names(&["*".to_owned()], 7, BrokerId(3)));
+        assert!(names(&["007:03".to_owned()], 7, BrokerId(3)));
     }
 }
