@@ -11,8 +11,9 @@ use milena_protocol::describe_log_dirs_response::DescribeLogDirsResult;
 use milena_protocol::describe_quorum_request::{PartitionData, TopicData};
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_protocol::{
-    ApiKey, DescribeClusterResponse, DescribeConfigsRequest, DescribeLogDirsRequest,
-    DescribeQuorumRequest, ListPartitionReassignmentsRequest, MetadataResponse, Request, Str,
+    ApiKey, DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest,
+    DescribeLogDirsRequest, DescribeQuorumRequest, ListPartitionReassignmentsRequest,
+    MetadataResponse, Request, Str,
 };
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant};
@@ -25,6 +26,7 @@ use crate::snapshot::{
 
 /// The first version of DescribeCluster that lists fenced brokers.
 const FENCED_BROKERS_SINCE: i16 = 2;
+const BROKER_ENDPOINTS: i8 = 1;
 
 impl Snapshot {
     /// Fetches the state of a cluster through its brokers. Each of the two rounds of requests takes at most `timeout`.
@@ -33,7 +35,9 @@ impl Snapshot {
     /// If no broker returns the list of brokers and topics. Every other failure is recorded in the snapshot.
     pub async fn take(client: &mut Client, timeout: Duration) -> Result<Snapshot, Error> {
         let (entry, cluster, metadata) = client
-            .retry_within("describeCluster", timeout, enter)
+            .retry_within("describeCluster", timeout, async |client: &mut Client| {
+                enter(client, timeout).await
+            })
             .await?;
         let deadline = Instant::now() + timeout;
         // Responses come in order, so requests that wait for a controller must not share the connection yet.
@@ -73,12 +77,17 @@ fn lists_fenced_brokers(connection: &Connection) -> bool {
 
 async fn enter(
     client: &mut Client,
+    timeout: Duration,
 ) -> Result<(Arc<Connection>, DescribeClusterResponse, MetadataResponse), Error> {
     let entry = client.connection(Target::Any).await?;
-    let cluster = client
-        .describe_cluster(lists_fenced_brokers(&entry))
-        .await?;
-    // This comes second because it leaves only live brokers in the client's list of nodes.
+    let request = DescribeClusterRequest {
+        endpoint_type: BROKER_ENDPOINTS,
+        include_fenced_brokers: lists_fenced_brokers(&entry),
+        ..Default::default()
+    };
+    // If this broker is frozen, the connection is closed in time to try another broker.
+    let cluster = call(&entry, &request, Instant::now() + timeout / 2).await?;
+    Error::check(cluster.error_code, cluster.error_message.as_deref())?;
     let metadata = client.metadata_once(None, false).await?;
     Ok((entry, cluster, metadata))
 }

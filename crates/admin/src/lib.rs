@@ -1,9 +1,10 @@
 //! `admin` holds the cluster administration that the tools, the doctor and the console share. It uses only Kafka's own
 //! APIs, so it also works on Apache Kafka and on mixed clusters. It prints nothing and parses no command line.
 //!
-//! Start at [`Snapshot::take`].
+//! Start at [`Snapshot::take`]. [`balance`] moves replicas according to the planner in crate `balancer`.
 #![forbid(unsafe_code)]
 
+pub mod balance;
 pub mod configs;
 mod fetch;
 pub mod reassignments;

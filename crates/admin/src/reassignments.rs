@@ -10,13 +10,16 @@ use milena_protocol::alter_partition_reassignments_request::{
 use milena_protocol::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
+use milena_protocol::elect_leaders_request::TopicPartitions;
 use milena_protocol::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
 use milena_protocol::{
-    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest,
+    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, ElectLeadersRequest,
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, Str,
 };
 
 use crate::{Replica, TopicPartition};
+
+const PREFERRED_ELECTION: i8 = 0;
 
 /// A reassignment in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -210,4 +213,36 @@ pub async fn move_dirs(
         }
     }
     Ok(started)
+}
+
+/// Hands partitions to their preferred replicas. A partition whose preferred replica is not in sync keeps its leader.
+pub async fn elect_preferred_leaders(
+    client: &mut Client,
+    partitions: &[TopicPartition],
+) -> Result<(), Error> {
+    if partitions.is_empty() {
+        return Ok(());
+    }
+    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+    for (topic, index) in partitions {
+        topics.entry(topic).or_default().push(*index);
+    }
+    let topic = |(name, partitions)| TopicPartitions {
+        topic: Str::copy(name),
+        partitions,
+    };
+    let request = ElectLeadersRequest {
+        election_type: PREFERRED_ELECTION,
+        topic_partitions: Some(topics.into_iter().map(topic).collect()),
+        timeout_ms: timeout_ms(client),
+    };
+    let attempt = async |client: &mut Client| {
+        let response = client
+            .connection(Target::Controller)
+            .await?
+            .call(&request)
+            .await?;
+        Error::check(response.error_code, None)
+    };
+    client.retry("electLeaders", attempt).await
 }

@@ -1,0 +1,457 @@
+//! Removes a broker from the cluster: cordons it, drains it, removes it from the quorum, and unregisters it once it
+//! has stopped. Each step follows from the cluster's state, so an interrupted decommission continues where it was.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use milena_balancer::Impossible;
+use milena_base::{BrokerId, ErrorCode};
+use milena_client::{Client, Error, Target};
+use milena_protocol::{
+    RemoveRaftVoterRequest, Str, UnregisterBrokerRequest, UnregisterControllerRequest,
+};
+use tokio::time::Instant;
+
+use super::cancel::{Cancelled, cancel_moves};
+use super::marks::{self, DRAINING, is_draining, own_config};
+use super::{Event, Failure, Goal, OUTAGE_MAX, Proposal, State, execute, propose};
+use crate::configs::{Change, Resource, alter_one};
+use crate::snapshot::{Broker, Quorum, ReplicaState};
+use crate::throttles::DIR_RATE;
+
+const CORDON: &str = "cordoned.log.dirs";
+/// The level of `metadata.version` 4.3-IV0.
+const CORDONS_SINCE: i16 = 30;
+/// A voter that has not fetched for this long does not count towards a majority.
+const VOTER_SILENCE_MS_MAX: i64 = 10_000;
+/// The controller learns of a cordon with the next heartbeat, and can place a new topic on the broker until then.
+const CONFIRMATION_TIME: Duration = Duration::from_secs(3);
+/// Replicas of a deleted topic leave the log directories within this time.
+const DELETION_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// How far the decommission of a broker has come.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Standing {
+    pub is_registered: bool,
+    pub is_running: bool,
+    /// Only a running broker reports its cordon.
+    pub is_cordoned: bool,
+    pub replicas: usize,
+    pub is_voter: bool,
+    /// A topic in the log directories that this principal cannot see, and whose replicas are therefore not counted.
+    pub hidden_topic: Option<String>,
+}
+
+impl Standing {
+    pub fn of(state: &State, broker: i32) -> Result<Standing, Failure> {
+        let registered = state.snapshot.brokers.get(&broker);
+        let is_adding = |key, replicas: &[i32]| {
+            let partition = state.snapshot.partition(key);
+            replicas.contains(&broker)
+                && partition.is_none_or(|partition| !partition.replicas.contains(&broker))
+        };
+        // The controller's list of reassignments is newer than the broker's metadata.
+        let added = state
+            .ongoing
+            .iter()
+            .filter(|(key, ongoing)| is_adding(*key, &ongoing.replicas))
+            .count();
+        Ok(Standing {
+            is_registered: registered.is_some(),
+            is_running: state.snapshot.is_live(broker),
+            is_cordoned: registered.is_some_and(is_draining),
+            replicas: state.partitions_on(broker).count() + added,
+            is_voter: voter(quorum(state)?, broker).is_some(),
+            hidden_topic: hidden_topic(state, broker),
+        })
+    }
+
+    /// The standing as text for the operator.
+    pub fn describe(&self, broker: i32) -> String {
+        let state = match (self.is_registered, self.is_running, self.is_cordoned) {
+            (false, ..) => "is not registered",
+            (true, false, _) => "is not running",
+            (true, true, false) => "is running and not cordoned",
+            (true, true, true) => "is cordoned",
+        };
+        let voter = if self.is_voter {
+            ", and it is a voter of the metadata quorum"
+        } else {
+            ""
+        };
+        let verdict = match &self.hidden_topic {
+            Some(topic) => format!(
+                " Topic {topic} is not counted, because this principal may not describe it."
+            ),
+            None if self.is_safe_to_stop() && self.is_running => " It is safe to stop.".into(),
+            None => String::new(),
+        };
+        format!(
+            "Broker {broker} {state}. Its replica count is {}{voter}.{verdict}",
+            self.replicas
+        )
+    }
+
+    pub fn is_safe_to_stop(&self) -> bool {
+        self.replicas == 0 && !self.is_voter && self.hidden_topic.is_none()
+    }
+}
+
+/// If the broker cannot list its replicas, any hidden topic on another broker could have one there too.
+fn hidden_topic(state: &State, broker: i32) -> Option<String> {
+    let snapshot = &state.snapshot;
+    let is_listed = snapshot
+        .brokers
+        .get(&broker)
+        .is_some_and(|broker| broker.log_dirs.is_ok());
+    let stored = snapshot
+        .stored_replicas()
+        .filter(|(id, ..)| *id == broker || !is_listed);
+    let mut topics = stored.map(|(.., replica)| &replica.partition.0);
+    topics
+        .find(|topic| !snapshot.topics.contains_key(*topic))
+        .cloned()
+}
+
+fn quorum(state: &State) -> Result<&Quorum, Failure> {
+    let quorum = state.snapshot.quorum.as_ref();
+    quorum.map_err(|error| Failure::incomplete("the metadata quorum", error))
+}
+
+fn voter(quorum: &Quorum, node: i32) -> Option<&ReplicaState> {
+    quorum.voters.iter().find(|voter| voter.replica_id == node)
+}
+
+fn check_quorum(state: &State, node: i32) -> Result<(), Failure> {
+    let quorum = quorum(state)?;
+    if voter(quorum, node).is_none() {
+        return Ok(());
+    }
+    if quorum.voters.len() == 1 {
+        return Err(Failure::LastVoter(node));
+    }
+    if state.snapshot.feature("kraft.version") == 0 {
+        return Err(Failure::StaticVoter(node));
+    }
+    // The timestamps are all from the leader's clock.
+    let now = quorum
+        .voters
+        .iter()
+        .map(|voter| voter.last_fetch_timestamp)
+        .max()
+        .unwrap_or(0);
+    let is_running = |voter: &&ReplicaState| {
+        let is_fenced = state
+            .snapshot
+            .brokers
+            .get(&voter.replica_id)
+            .is_some_and(|broker| broker.is_fenced);
+        voter.replica_id == quorum.leader
+            || !is_fenced && now - voter.last_fetch_timestamp <= VOTER_SILENCE_MS_MAX
+    };
+    let remaining = quorum
+        .voters
+        .iter()
+        .filter(|voter| voter.replica_id != node);
+    if remaining.filter(is_running).count() * 2 < quorum.voters.len() {
+        return Err(Failure::NoMajority(node));
+    }
+    Ok(())
+}
+
+/// Plans the drain, or names what makes the decommission impossible. It changes nothing.
+pub fn check(state: &State, broker: i32, throttle: Option<u64>) -> Result<Proposal, Failure> {
+    let standing = Standing::of(state, broker)?;
+    if !standing.is_registered && standing.replicas == 0 && state.snapshot.lists_fenced_brokers {
+        return Err(Impossible::UnknownBroker(BrokerId(broker)).into());
+    }
+    check_quorum(state, broker)?;
+    if state.snapshot.live_brokers().all(|live| live.id == broker) {
+        return Err(Failure::LastBroker(broker));
+    }
+    let mut proposal = propose(state, &Goal::Drain(broker), throttle)?;
+    let cordon = state
+        .snapshot
+        .brokers
+        .get(&broker)
+        .and_then(|broker| own_config(broker, CORDON));
+    if state.snapshot.feature("metadata.version") < CORDONS_SINCE {
+        let note = "This metadata.version has no cordons. New topics can use the broker until it has stopped, and are moved away again.";
+        proposal.notes.push(note.into());
+    } else if let Some(dirs) = cordon.filter(|dirs| !dirs.is_empty() && !standing.is_cordoned) {
+        proposal.notes.push(format!(
+            "{CORDON}={dirs} is replaced by *. Set it again if you cancel the decommission."
+        ));
+    }
+    Ok(proposal)
+}
+
+/// Decommissions a broker. If it is running and `waits_for_stop` is false, this returns when it is safe to stop it.
+pub async fn run(
+    client: &mut Client,
+    broker: i32,
+    throttle: Option<u64>,
+    waits_for_stop: bool,
+    report: &mut dyn FnMut(Event),
+) -> Result<(), Failure> {
+    let mut state = State::fetch(client).await?;
+    let began = Instant::now();
+    while let Some(topic) = hidden_topic(&state, broker) {
+        if began.elapsed() >= DELETION_TIME_MAX {
+            return Err(Failure::HiddenTopic(topic));
+        }
+        state = state.next(client).await?;
+    }
+    check(&state, broker, throttle)?;
+    let mut removal = Removal {
+        broker,
+        throttle,
+        waits_for_stop,
+        done: BTreeSet::new(),
+        changed_at: Instant::now(),
+    };
+    let mut last_success = Instant::now();
+    loop {
+        match removal.step(client, &state, report).await {
+            Ok(true) => return Ok(()),
+            Ok(false) => last_success = Instant::now(),
+            Err(failure) if failure.is_transient() && last_success.elapsed() < OUTAGE_MAX => {}
+            Err(failure) => return Err(failure),
+        }
+        state = state.next(client).await?;
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    SetCordon,
+    SeeCordon,
+    Drain,
+    LeaveQuorum,
+    Announce,
+    Unregister,
+}
+
+struct Removal {
+    broker: i32,
+    throttle: Option<u64>,
+    waits_for_stop: bool,
+    done: BTreeSet<Step>,
+    /// When the last step that changed the cluster ended.
+    changed_at: Instant,
+}
+
+impl Removal {
+    fn complete(&mut self, step: Step) -> Result<bool, Failure> {
+        self.done.insert(step);
+        self.changed_at = Instant::now();
+        Ok(false)
+    }
+
+    /// Takes the next step, and returns whether the decommission has ended.
+    async fn step(
+        &mut self,
+        client: &mut Client,
+        state: &State,
+        report: &mut dyn FnMut(Event),
+    ) -> Result<bool, Failure> {
+        let (id, standing) = (self.broker, Standing::of(state, self.broker)?);
+        let reachable = state
+            .snapshot
+            .brokers
+            .get(&id)
+            .filter(|broker| broker.log_dirs.is_ok() && broker.configs.is_ok());
+        if standing.is_cordoned {
+            self.done.insert(Step::SeeCordon);
+        } else if let Some(broker) = reachable {
+            if self.done.contains(&Step::SeeCordon) {
+                return Err(Failure::Cancelled);
+            }
+            if !self.done.contains(&Step::SetCordon) {
+                cordon(client, state, broker, report).await?;
+                return self.complete(Step::SetCordon);
+            }
+        }
+        if standing.replicas > 0 || !self.done.contains(&Step::Drain) {
+            if self.done.remove(&Step::Announce) {
+                report(Event::Note(format!(
+                    "Broker {id} has received new replicas. Do not stop it yet."
+                )));
+            }
+            execute(client, &Goal::Drain(id), self.throttle, report).await?;
+            report(Event::Drained(id));
+            return self.complete(Step::Drain);
+        }
+        if let Some(voter) = voter(quorum(state)?, id) {
+            if self.done.contains(&Step::LeaveQuorum) {
+                // The leader can still list the voter until the removal is committed.
+                return if self.changed_at.elapsed() < CONFIRMATION_TIME {
+                    Ok(false)
+                } else {
+                    Err(Failure::Rejoined(id))
+                };
+            }
+            check_quorum(state, id)?;
+            remove_voter(client, state, voter).await?;
+            report(Event::RemovedFromQuorum(id));
+            return self.complete(Step::LeaveQuorum);
+        }
+        if let Some(topic) = standing
+            .hidden_topic
+            .filter(|_| !self.done.contains(&Step::Announce))
+        {
+            return if self.changed_at.elapsed() < DELETION_TIME_MAX {
+                Ok(false)
+            } else {
+                Err(Failure::HiddenTopic(topic))
+            };
+        }
+        if self.done.contains(&Step::Unregister) {
+            return Ok(true);
+        }
+        if !standing.is_running {
+            unregister(client, id).await?;
+            report(Event::Unregistered(id));
+            // One more snapshot shows whether a topic was placed on the broker at the last moment.
+            return self.complete(Step::Unregister);
+        }
+        if self.changed_at.elapsed() >= CONFIRMATION_TIME && self.done.insert(Step::Announce) {
+            report(Event::SafeToStop(id));
+            return Ok(!self.waits_for_stop);
+        }
+        Ok(false)
+    }
+}
+
+/// Without cordons, a mark at least keeps our own balancing away from the broker.
+async fn cordon(
+    client: &mut Client,
+    state: &State,
+    broker: &Broker,
+    report: &mut dyn FnMut(Event),
+) -> Result<(), Error> {
+    let resource = Resource::Broker(broker.id);
+    if state.snapshot.feature("metadata.version") >= CORDONS_SINCE {
+        alter_one(client, resource, CORDON, Change::Set("*".into())).await?;
+        report(Event::Cordoned(broker.id));
+    } else if own_config(broker, DIR_RATE).is_none() {
+        alter_one(
+            client,
+            resource,
+            DIR_RATE,
+            Change::Set(marks::DRAINING.into()),
+        )
+        .await?;
+    }
+    Ok(())
+}
+
+async fn remove_voter(
+    client: &mut Client,
+    state: &State,
+    voter: &ReplicaState,
+) -> Result<(), Error> {
+    let request = RemoveRaftVoterRequest {
+        cluster_id: Some(Str::copy(&state.snapshot.cluster_id)),
+        voter_id: voter.replica_id,
+        voter_directory_id: voter.replica_directory_id,
+    };
+    let attempt = async |client: &mut Client| {
+        let response = client
+            .connection(Target::Controller)
+            .await?
+            .call(&request)
+            .await?;
+        Error::check(response.error_code, response.error_message.as_deref())
+    };
+    ignoring(
+        ErrorCode::VoterNotFound,
+        client.retry("removeRaftVoter", attempt).await,
+    )
+}
+
+/// A node that was also a controller has a second registration, which only newer clusters can remove.
+async fn unregister(client: &mut Client, id: i32) -> Result<(), Error> {
+    let controller = async |client: &mut Client| {
+        let request = UnregisterControllerRequest { controller_id: id };
+        let response = client
+            .connection(Target::Controller)
+            .await?
+            .call(&request)
+            .await?;
+        Error::check(response.error_code, response.error_message.as_deref())
+    };
+    let result = client.retry("unregisterController", controller).await;
+    if !matches!(result, Err(Error::Unsupported { .. })) {
+        ignoring(
+            ErrorCode::UnsupportedVersion,
+            ignoring(ErrorCode::ControllerIdNotRegistered, result),
+        )?;
+    }
+    let broker = async |client: &mut Client| {
+        let request = UnregisterBrokerRequest { broker_id: id };
+        let response = client
+            .connection(Target::Controller)
+            .await?
+            .call(&request)
+            .await?;
+        Error::check(response.error_code, response.error_message.as_deref())
+    };
+    ignoring(
+        ErrorCode::BrokerIdNotRegistered,
+        client.retry("unregisterBroker", broker).await,
+    )
+}
+
+fn ignoring(code: ErrorCode, result: Result<(), Error>) -> Result<(), Error> {
+    result.or_else(|error| {
+        if error.code() == Some(code) {
+            Ok(())
+        } else {
+            Err(error)
+        }
+    })
+}
+
+/// Lifts the cordon and cancels our moves away from the broker. Replicas that have left it do not return.
+pub async fn cancel(client: &mut Client, id: i32) -> Result<Cancelled, Failure> {
+    let state = State::fetch(client).await?;
+    let broker = state.snapshot.brokers.get(&id);
+    if broker.is_none()
+        && state.partitions_on(id).next().is_none()
+        && state.snapshot.lists_fenced_brokers
+    {
+        return Err(Impossible::UnknownBroker(BrokerId(id)).into());
+    }
+    let mut notes = Vec::new();
+    if let Some(broker) = broker.filter(|broker| broker.configs.is_ok()) {
+        let ours = [(CORDON, "*"), (DIR_RATE, DRAINING)].into_iter();
+        for (key, _) in ours.filter(|(key, value)| own_config(broker, key) == Some(*value)) {
+            alter_one(client, Resource::Broker(id), key, Change::Delete).await?;
+            notes.push(format!("Broker {id} accepts replicas again."));
+        }
+        if notes.is_empty() && broker.is_cordoned() {
+            notes.push(format!(
+                "Broker {id} stays cordoned, because a decommission did not set its {CORDON}."
+            ));
+        }
+    } else {
+        notes.push(format!("Broker {id} is not reachable, so a cordon cannot be lifted. Cancel again when it is running."));
+    }
+    let mut cancelled = cancel_moves(client, Some(id)).await?;
+    let observers = state
+        .snapshot
+        .quorum
+        .iter()
+        .flat_map(|quorum| &quorum.observers);
+    let roles = broker.and_then(|broker| broker.configs.as_ref().ok()?.value("process.roles"));
+    if roles.is_some_and(|roles| roles.contains("controller"))
+        && observers.into_iter().any(|node| node.replica_id == id)
+    {
+        notes.push(format!(
+            "Node {id} is not a voter. Use add-controller if it should be one."
+        ));
+    }
+    cancelled.notes.extend(notes);
+    Ok(cancelled)
+}

@@ -1,0 +1,360 @@
+//! Throttles our moves, and marks them as ours.
+//!
+//! Kafka does not record which client started a reassignment, and it rejects or hides unknown config keys. But it
+//! parses the numbers in throttle configs and stores their spelling, so we write ours with leading zeros:
+//!
+//! | Config | Value | Meaning |
+//! |---|---|---|
+//! | a topic's throttled replicas | `07:3` | we move partition 7, and broker 3 takes part |
+//! | a topic's throttled leader replicas | `007:3` | we move this replica to another log directory |
+//! | the cluster-wide rates | `01000`, `001000`, `0001000` | 1000 bytes per second; the zeros are the [`Owner`] |
+//! | a broker's rate for log directories | `09223372036854775807` | unlimited; the broker is drained without a cordon |
+//!
+//! A mark is thus written and removed together with its throttle, and never collides with the operator's own entries.
+//! The rates are cluster-wide defaults because only a running broker accepts changes to its own configs, and because
+//! a rate that the operator set for one broker then takes precedence.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_client::{Client, Error};
+
+use super::State;
+use crate::configs::{self, Change, Changes, Level, Resource};
+use crate::reassignments::Reassignment;
+use crate::snapshot::Broker;
+use crate::throttles::{DIR_RATE, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS};
+use crate::{Replica, TopicPartition};
+
+const RATES: [&str; 3] = [LEADER_RATE, FOLLOWER_RATE, DIR_RATE];
+const LISTS: [&str; 2] = [LEADER_REPLICAS, FOLLOWER_REPLICAS];
+pub(super) const DRAINING: &str = "09223372036854775807";
+
+/// What set the rates. The value is the number of leading zeros.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Owner {
+    Command = 1,
+    Automatic = 2,
+    /// A cancellation is in progress. Every execution that sees this stops.
+    Cancellation = 3,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    BetweenBrokers = 1,
+    BetweenDirs = 2,
+}
+
+/// One of our entries in a topic's list of throttled replicas.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Mark {
+    partition: TopicPartition,
+    kind: Kind,
+    key: &'static str,
+    broker: i32,
+}
+
+pub(super) type Marks = BTreeSet<Mark>;
+
+/// The number of leading zeros that a number does not need, and its value.
+fn split_zeros(text: &str) -> Option<(usize, u64)> {
+    let value: u64 = text
+        .parse()
+        .ok()
+        .filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()))?;
+    Some((text.len() - value.to_string().len(), value))
+}
+
+impl Mark {
+    fn parse(topic: &str, key: &'static str, item: &str) -> Option<Mark> {
+        let (partition, broker) = item.split_once(':')?;
+        let (zeros, index) = split_zeros(partition)?;
+        let kinds = [Kind::BetweenBrokers, Kind::BetweenDirs];
+        let mark = Mark {
+            partition: (topic.to_owned(), index.try_into().ok()?),
+            kind: kinds.into_iter().find(|kind| *kind as usize == zeros)?,
+            key,
+            broker: broker.parse().ok()?,
+        };
+        (mark.item() == item).then_some(mark)
+    }
+
+    fn item(&self) -> String {
+        format!(
+            "{}{}:{}",
+            "0".repeat(self.kind as usize),
+            self.partition.1,
+            self.broker
+        )
+    }
+}
+
+impl State {
+    fn throttled_replicas(&self, topic: &str, key: &str) -> impl Iterator<Item = &str> + use<'_> {
+        let configs = self
+            .snapshot
+            .topics
+            .get(topic)
+            .and_then(|topic| topic.configs.as_ref().ok());
+        let list = configs
+            .and_then(|configs| configs.value(key))
+            .unwrap_or_default();
+        list.split(',')
+            .map(str::trim)
+            .filter(|item| !item.is_empty())
+    }
+
+    /// The operator's `*` throttles every replica already, and Kafka allows no other entry beside it.
+    fn accepts_marks(&self, topic: &str, key: &str) -> bool {
+        self.throttled_replicas(topic, key).next() != Some("*")
+    }
+
+    /// Whether moves of this topic can be recognized as ours.
+    pub(super) fn can_mark(&self, topic: &str) -> bool {
+        LISTS.iter().any(|key| self.accepts_marks(topic, key))
+    }
+
+    fn marks_in(&self, topic: &str) -> impl Iterator<Item = Mark> {
+        LISTS.into_iter().flat_map(move |key| {
+            let items = self.throttled_replicas(topic, key);
+            items.filter_map(move |item| Mark::parse(topic, key, item))
+        })
+    }
+
+    /// All marks in the cluster.
+    pub(super) fn marks(&self) -> Marks {
+        self.snapshot
+            .topics
+            .keys()
+            .flat_map(|topic| self.marks_in(topic))
+            .collect()
+    }
+
+    /// Any replica can become the leader during a move, but only the new ones are throttled as followers.
+    pub(super) fn marks_for(
+        &self,
+        partition: &TopicPartition,
+        reassignment: &Reassignment,
+    ) -> Marks {
+        let lists = [
+            (LEADER_REPLICAS, &reassignment.replicas),
+            (FOLLOWER_REPLICAS, &reassignment.adding),
+        ];
+        let lists = lists
+            .into_iter()
+            .filter(|(key, _)| self.accepts_marks(&partition.0, key));
+        let marks = lists.flat_map(|(key, brokers)| {
+            brokers.iter().map(move |broker| Mark {
+                partition: partition.clone(),
+                kind: Kind::BetweenBrokers,
+                key,
+                broker: *broker,
+            })
+        });
+        marks.collect()
+    }
+
+    pub(super) fn mark_for_dir_move(&self, (broker, topic, index): &Replica) -> Option<Mark> {
+        self.accepts_marks(topic, LEADER_REPLICAS).then(|| Mark {
+            partition: (topic.clone(), *index),
+            kind: Kind::BetweenDirs,
+            key: LEADER_REPLICAS,
+            broker: *broker,
+        })
+    }
+
+    /// The reassignments whose marks name exactly their replicas. If another client has changed the target, they no
+    /// longer match.
+    pub(super) fn our_reassignments(&self) -> BTreeMap<&TopicPartition, &Reassignment> {
+        let mut present: BTreeMap<TopicPartition, Marks> = BTreeMap::new();
+        for mark in self
+            .marks()
+            .into_iter()
+            .filter(|mark| mark.kind == Kind::BetweenBrokers)
+        {
+            present
+                .entry(mark.partition.clone())
+                .or_default()
+                .insert(mark);
+        }
+        let ongoing = self.ongoing.iter();
+        ongoing
+            .filter(|(partition, reassignment)| {
+                present.get(*partition) == Some(&self.marks_for(partition, reassignment))
+            })
+            .collect()
+    }
+
+    /// Our moves between log directories, with their destinations.
+    pub(super) fn our_dir_moves(&self) -> BTreeMap<Replica, String> {
+        let marks = self.marks();
+        let futures = self
+            .snapshot
+            .stored_replicas()
+            .filter(|(.., stored)| stored.is_future);
+        futures
+            .map(|(broker, dir, stored)| {
+                (
+                    (broker, stored.partition.0.clone(), stored.partition.1),
+                    dir.path.clone(),
+                )
+            })
+            .filter(|(replica, _)| {
+                self.mark_for_dir_move(replica)
+                    .is_some_and(|mark| marks.contains(&mark))
+            })
+            .collect()
+    }
+
+    /// The marks that our moves in progress need. An unreachable broker may still be moving a replica between its
+    /// directories, but that throttle does not depend on the mark.
+    pub(super) fn marks_in_use(&self) -> Marks {
+        let reassignments = self.our_reassignments().into_iter();
+        let mut marks: Marks = reassignments
+            .flat_map(|(partition, ongoing)| self.marks_for(partition, ongoing))
+            .collect();
+        marks.extend(
+            self.our_dir_moves()
+                .keys()
+                .filter_map(|replica| self.mark_for_dir_move(replica)),
+        );
+        marks
+    }
+
+    fn default_rate(&self, key: &str) -> Option<&str> {
+        self.snapshot
+            .default_configs
+            .as_ref()
+            .ok()?
+            .set_at(Level::Cluster, key)
+    }
+
+    /// The cluster-wide rate that we have set.
+    pub(super) fn our_rate(&self) -> Option<(Owner, u64)> {
+        RATES
+            .iter()
+            .find_map(|key| parse_rate(self.default_rate(key)?))
+    }
+
+    /// The operator's cluster-wide rate for a key.
+    pub(super) fn operators_rate(&self, key: &str) -> Option<&str> {
+        self.default_rate(key)
+            .filter(|value| parse_rate(value).is_none())
+    }
+
+    /// The rate keys that we may set and delete.
+    pub(super) fn free_rates(&self) -> impl Iterator<Item = &'static str> {
+        RATES
+            .into_iter()
+            .filter(|key| self.operators_rate(key).is_none())
+    }
+
+    /// Whether a rate that we may set is missing.
+    pub(super) fn lacks_a_rate(&self) -> bool {
+        self.free_rates()
+            .any(|key| self.default_rate(key).is_none())
+    }
+}
+
+fn parse_rate(value: &str) -> Option<(Owner, u64)> {
+    let (zeros, rate) = split_zeros(value)?;
+    let owners = [Owner::Command, Owner::Automatic, Owner::Cancellation];
+    Some((
+        owners.into_iter().find(|owner| *owner as usize == zeros)?,
+        rate,
+    ))
+}
+
+/// The value that is set for this broker alone.
+pub(super) fn own_config<'a>(broker: &'a Broker, key: &str) -> Option<&'a str> {
+    broker.configs.as_ref().ok()?.set_at(Level::Broker, key)
+}
+
+/// Whether a broker must get no new replicas.
+pub fn is_draining(broker: &Broker) -> bool {
+    broker.is_cordoned() || own_config(broker, DIR_RATE) == Some(DRAINING)
+}
+
+/// Sets the rates that the operator has not set, or deletes them (`None`).
+pub(super) async fn set_rates(
+    client: &mut Client,
+    state: &State,
+    rate: Option<(Owner, u64)>,
+) -> Result<(), Error> {
+    let change = rate.map_or(Change::Delete, |(owner, rate)| {
+        Change::Set(format!("{}{rate}", "0".repeat(owner as usize)))
+    });
+    let keys: BTreeMap<_, _> = state
+        .free_rates()
+        .map(|key| (key, change.clone()))
+        .collect();
+    if keys.is_empty() {
+        return Ok(());
+    }
+    configs::alter(client, &Changes::from([(Resource::Cluster, keys)])).await
+}
+
+fn by_list<'a>(
+    marks: impl Iterator<Item = &'a Mark>,
+) -> BTreeMap<(&'a str, &'static str), Vec<String>> {
+    let mut lists: BTreeMap<_, Vec<String>> = BTreeMap::new();
+    for mark in marks {
+        lists
+            .entry((mark.partition.0.as_str(), mark.key))
+            .or_default()
+            .push(mark.item());
+    }
+    lists
+}
+
+/// The removals and then the additions that turn the marks into `needed`. `written` are marks that `state` may be too
+/// old to show.
+pub(super) fn changes(state: &State, written: &Marks, needed: &Marks) -> [Changes; 2] {
+    let present = state.marks();
+    let kept = by_list(needed.iter());
+    let [mut removals, mut additions] = [Changes::new(), Changes::new()];
+    let stale = present.union(written).filter(|mark| !needed.contains(mark));
+    for ((topic, key), items) in by_list(stale) {
+        let mut listed = state.throttled_replicas(topic, key);
+        let is_shared = listed.any(|item| Mark::parse(topic, key, item).is_none());
+        let change = if is_shared || kept.contains_key(&(topic, key)) {
+            Change::Subtract(items.join(","))
+        } else {
+            Change::Delete
+        };
+        removals
+            .entry(Resource::Topic(topic.to_owned()))
+            .or_default()
+            .insert(key, change);
+    }
+    for ((topic, key), items) in by_list(needed.difference(&present)) {
+        let change = Change::Append(items.join(","));
+        additions
+            .entry(Resource::Topic(topic.to_owned()))
+            .or_default()
+            .insert(key, change);
+    }
+    [removals, additions]
+}
+
+/// Makes `needed` the only marks in the cluster.
+pub(super) async fn update(
+    client: &mut Client,
+    state: &State,
+    written: &Marks,
+    needed: &Marks,
+) -> Result<(), Error> {
+    for changes in changes(state, written, needed) {
+        configs::alter(client, &changes).await?;
+    }
+    Ok(())
+}
+
+/// Removes the throttles of moves that have ended, and the rates if no move is left.
+pub(super) async fn release(client: &mut Client, state: &State) -> Result<(), Error> {
+    let needed = state.marks_in_use();
+    update(client, state, &Marks::new(), &needed).await?;
+    if needed.is_empty() && state.our_rate().is_some() {
+        set_rates(client, state, None).await?;
+    }
+    Ok(())
+}
