@@ -8,6 +8,7 @@
 mod acls;
 mod api_versions;
 mod back_to_zookeeper;
+pub mod balance;
 pub mod certs;
 mod client_metrics;
 mod cluster;

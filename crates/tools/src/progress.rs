@@ -102,7 +102,8 @@ fn line(what: &str, done: &Done, since: Duration) -> String {
     }
 }
 
-fn show(line: &str) {
+/// Draws a line that the next output replaces. Standard error must be a terminal.
+pub fn show(line: &str) {
     let mut drawn = DRAWN.lock().expect("nothing panics with the lock");
     *drawn = true;
     let mut stderr = std::io::stderr();

@@ -52,7 +52,7 @@ const FLOORS: &[(&str, &[&str])] = &[
     (
         "tools",
         &[
-            "acls doctor features jmx metadata_quorum metadata_shell secure",
+            "acls balance doctor features jmx metadata_quorum metadata_shell secure",
             "certs console_consumer dump_log perf reassign share_groups streams_groups",
             "configs console_producer consumer_groups topics transactions",
             "reset_offsets",

@@ -1,5 +1,6 @@
 //! The pages, each in a file of its own. Those with a name stand in the navigation, in this order.
 
+mod balance;
 mod cluster;
 mod group;
 mod group_offsets;
@@ -40,6 +41,7 @@ pub const PAGES: &[&Page] = &[
     &users::PAGE,
     &rights::PAGE,
     &quotas::PAGE,
+    &balance::PAGE,
     &work::PAGE,
 ];
 

@@ -4,17 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use maud::{Markup, html};
-use milena_base::ErrorCode;
-use milena_client::{Client, Error, Target};
-use milena_protocol::alter_partition_reassignments_request::{
-    ReassignablePartition, ReassignableTopic,
-};
+use milena_admin::reassignments::{self, Reassignment, Reassignments};
+use milena_client::Client;
+use milena_protocol::DescribeLogDirsRequest;
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsPartition;
-use milena_protocol::list_partition_reassignments_response::OngoingPartitionReassignment;
-use milena_protocol::{
-    AlterPartitionReassignmentsRequest, DescribeLogDirsRequest, ListPartitionReassignmentsRequest,
-    Str,
-};
 use tokio::time::sleep;
 
 use crate::ask::{self, Directories, Partition};
@@ -41,7 +34,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     if visit.form.is_some() {
         return cancel(&mut visit).await;
     }
-    let moves = reassignments(&mut visit.client).await?;
+    let moves = reassignments::list(&mut visit.client, None).await?;
     visit.client.metadata("listNodes", Some(&[])).await?;
     let before = progress(&mut visit.client, &moves).await;
     let after = match before.is_empty() {
@@ -68,28 +61,8 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     )
 }
 
-type Moves = BTreeMap<Partition, OngoingPartitionReassignment>;
-
-async fn reassignments(client: &mut Client) -> Result<Moves, Error> {
-    let request = ListPartitionReassignmentsRequest {
-        timeout_ms: client.config().request_timeout.as_millis() as i32,
-        topics: None,
-    };
-    let answer = client
-        .call("listPartitionReassignments", Target::Controller, &request)
-        .await?;
-    Error::check(answer.error_code, answer.error_message.as_deref())?;
-    let mut moves = Moves::new();
-    for topic in answer.topics {
-        let named =
-            |own: OngoingPartitionReassignment| ((topic.name.clone(), own.partition_index), own);
-        moves.extend(topic.partitions.into_iter().map(named));
-    }
-    Ok(moves)
-}
-
 /// How much of each copy is there, by the sizes that the brokers tell.
-async fn progress(client: &mut Client, moves: &Moves) -> Progress {
+async fn progress(client: &mut Client, moves: &Reassignments) -> Progress {
     let brokers: Vec<i32> = client.nodes().keys().copied().collect();
     let directories = ask::directories(client, brokers, &DescribeLogDirsRequest::default()).await;
     let mut whole: BTreeMap<Partition, i64> = BTreeMap::new();
@@ -100,8 +73,8 @@ async fn progress(client: &mut Client, moves: &Moves) -> Progress {
     let mut progress = Progress::new();
     for (broker, partition, told) in replicas(&directories) {
         let comes = moves
-            .get(&partition)
-            .is_some_and(|own| own.adding_replicas.contains(&broker));
+            .get(&(partition.0.to_string(), partition.1))
+            .is_some_and(|own| own.adding.contains(&broker));
         if told.is_future_key || comes {
             let all = whole[&partition];
             progress.insert(
@@ -154,21 +127,21 @@ fn copies(before: &Progress, after: &Progress) -> Markup {
     table(&columns, after.iter().map(row))
 }
 
-fn rows(visit: &Visit, moves: &Moves) -> Markup {
+fn rows(visit: &Visit, moves: &Reassignments) -> Markup {
     let brokers = |all: &[i32]| {
         all.iter()
             .map(i32::to_string)
             .collect::<Vec<_>>()
             .join(", ")
     };
-    let row = |((topic, partition), own): (&Partition, &OngoingPartitionReassignment)| {
+    let row = |((topic, partition), own): (&(String, i32), &Reassignment)| {
         let fields =
             html! { (hidden("topic", topic)) (hidden("partition", &partition.to_string())) };
         vec![
             html! { (topic) },
             html! { (partition) },
-            html! { (brokers(&own.adding_replicas)) },
-            html! { (brokers(&own.removing_replicas)) },
+            html! { (brokers(&own.adding)) },
+            html! { (brokers(&own.removing)) },
             form(
                 visit,
                 PAGE.path,
@@ -196,29 +169,11 @@ async fn cancel(visit: &mut Visit) -> Result<Shown, Trouble> {
     let partition_index = partition
         .parse()
         .map_err(|_| Trouble::wrong(format!("{partition} is no partition.")))?;
-    let request = AlterPartitionReassignmentsRequest {
-        timeout_ms: visit.client.config().request_timeout.as_millis() as i32,
-        topics: vec![ReassignableTopic {
-            name: Str::copy(&topic),
-            partitions: vec![ReassignablePartition {
-                partition_index,
-                replicas: None,
-            }],
-        }],
-        ..Default::default()
-    };
-    let cancel = async |client: &mut Client| {
-        let connection = client.connection(Target::Controller).await?;
-        let answer = connection.call(&request).await?;
-        Error::check(answer.error_code, answer.error_message.as_deref())?;
-        let mut told = answer.responses.iter().flat_map(|topic| &topic.partitions);
-        told.try_for_each(|own| Error::check(own.error_code, own.error_message.as_deref()))
-    };
-    let made = ErrorCode::NoReassignmentInProgress;
-    visit
-        .client
-        .change("alterPartitionReassignments", made, cancel)
-        .await?;
+    let target = BTreeMap::from([((topic.clone(), partition_index), None)]);
+    let mut refused = reassignments::alter(&mut visit.client, &target, true).await?;
+    if let Some((_, error)) = refused.pop_first() {
+        return Err(error.into());
+    }
     visit.done(
         format!("{topic}-{partition} stays where it was."),
         PAGE.path,

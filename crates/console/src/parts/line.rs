@@ -49,6 +49,11 @@ impl Tools {
         }
     }
 
+    /// The line of a command that only Milena has.
+    pub fn milena(&self, command: &str) -> String {
+        format!("milena {command} {}", self.connection)
+    }
+
     fn start(&self, tool: &str) -> String {
         format!("{tool}.sh {}", self.connection)
     }

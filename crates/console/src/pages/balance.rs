@@ -1,0 +1,151 @@
+//! Balancing and decommissioning: the moves in progress, the brokers that are being drained, and the plan.
+
+use maud::{Markup, html};
+use milena_admin::balance::decommission::{self, Standing};
+use milena_admin::balance::{
+    BrokerChange, Failure, Goal, Proposal, State, Status, Transfer, is_draining, name, propose,
+};
+
+use crate::parts::{ROWS_MAX, bytes, choice, left, many, right, search, span, table};
+use crate::trouble::Trouble;
+use crate::visit::{Page, Shown, Visit};
+
+pub const PAGE: Page = Page {
+    path: "/balance",
+    name: Some("Balance"),
+    show: |visit| Box::pin(show(visit)),
+};
+
+async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+    let field = visit.field("broker").to_owned();
+    let broker = (!field.is_empty())
+        .then(|| field.parse::<i32>())
+        .transpose();
+    let broker = broker.map_err(|_| Trouble::wrong(format!("{field} is not a broker id.")))?;
+    let state = State::fetch(&mut visit.client)
+        .await
+        .map_err(|failure| match failure {
+            Failure::Request(error) | Failure::Incomplete { error, .. } => Trouble::from(error),
+            other => Trouble::wrong(other.to_string()),
+        })?;
+    let (proposal, command) = match broker {
+        Some(id) => (
+            decommission::check(&state, id, None),
+            format!("decommission --broker {id}"),
+        ),
+        None => (propose(&state, &Goal::Balance, None), "balance".to_owned()),
+    };
+    let brokers = state.snapshot.brokers.keys();
+    let goals: Vec<(String, String)> = brokers
+        .map(|id| (id.to_string(), format!("Decommission broker {id}")))
+        .collect();
+    let mut options = vec![("", "Balance the cluster")];
+    options.extend(
+        goals
+            .iter()
+            .map(|(value, text)| (value.as_str(), text.as_str())),
+    );
+    Shown::page(
+        "Balance",
+        html! {
+            div id="now" data-fresh="5" { (progress(&Status::of(&state))) (decommissions(&state, broker)) }
+            h2 { "Plan" }
+            (search(PAGE.path, "Show the plan", choice("Goal", "broker", &options, &field)))
+            @match &proposal {
+                Ok(proposal) => {
+                    (plan(proposal))
+                    div.line { code { (visit.tools.milena(&command)) " --execute" } }
+                }
+                Err(failure) => p { "This is not possible now: " (failure) "." },
+            }
+        },
+    )
+}
+
+fn progress(status: &Status) -> Markup {
+    let ids = |ids: &[i32]| {
+        ids.iter()
+            .map(i32::to_string)
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
+    let row = |transfer: &Transfer| {
+        vec![
+            html! { (name(&transfer.partition)) },
+            html! { (ids(&transfer.removing)) },
+            html! { (ids(&transfer.adding)) @if let Some(dir) = &transfer.dir { ", " (dir) } },
+            html! {
+                meter min="0" max=(transfer.bytes.max(1)) value=(transfer.bytes_done) { }
+                " " (bytes(transfer.bytes_done as i64)) " of " (bytes(transfer.bytes as i64))
+            },
+            html! { @if let Some(obstacle) = transfer.obstacle { "Stalled: " (obstacle) } @else { "Copying" } },
+        ]
+    };
+    let columns = [
+        left("Partition"),
+        left("From broker"),
+        left("To broker"),
+        left("Copied"),
+        left("State"),
+    ];
+    html! {
+        @if status.transfers.is_empty() { p { "No moves are in progress." } }
+        @else {
+            p { (many(status.transfers.len(), "move")) " in progress." }
+            (table(&columns, status.transfers.iter().take(ROWS_MAX).map(row)))
+        }
+        p {
+            @if let Some(rate) = status.throttle { "The throttle is " (bytes(rate as i64)) "/s per broker. " }
+            @if !status.others.is_empty() { "Other clients are reassigning " (many(status.others.len(), "partition")) ". " }
+            @if let Some(mode) = &status.mode { code { "balancer.mode" } " is " (mode) "." }
+        }
+    }
+}
+
+/// The brokers that are cordoned, and the chosen one.
+fn decommissions(state: &State, chosen: Option<i32>) -> Markup {
+    let shown = state
+        .snapshot
+        .brokers
+        .values()
+        .filter(|broker| is_draining(broker) || chosen == Some(broker.id));
+    html! {
+        @for broker in shown {
+            @match Standing::of(state, broker.id) {
+                Ok(standing) => p { (standing.describe(broker.id)) },
+                Err(failure) => p { "The state of broker " (broker.id) " is unknown: " (failure) "." },
+            }
+        }
+    }
+}
+
+fn plan(proposal: &Proposal) -> Markup {
+    let change =
+        |before: String, after: String| html! { (before) @if before != after { " → " (after) } };
+    let row = |BrokerChange { id, before, after }: &BrokerChange| {
+        vec![
+            html! { (id.0) },
+            change(before.replicas.to_string(), after.replicas.to_string()),
+            change(before.leaders.to_string(), after.leaders.to_string()),
+            change(bytes(before.bytes as i64), bytes(after.bytes as i64)),
+        ]
+    };
+    let columns = [
+        left("Broker"),
+        right("Replicas"),
+        right("Leaders"),
+        right("Size"),
+    ];
+    html! {
+        (table(&columns, proposal.brokers.iter().map(row)))
+        @for note in &proposal.notes { p { (note) } }
+        @if proposal.is_empty() { p.well { "Nothing needs to move." } }
+        @else {
+            p {
+                (many(proposal.moves.len() + proposal.dir_moves.len(), "move")) ", " (bytes(proposal.bytes() as i64))
+                " to copy: about " (span(proposal.estimated_time.as_millis() as i64))
+                " at " (bytes(proposal.throttle as i64)) "/s per broker."
+            }
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! The output of `milena balance` and `milena decommission` for scripts. Each object is one line and has a `type`.
+
+use milena_admin::TopicPartition;
+use milena_admin::balance::decommission::Standing;
+use milena_admin::balance::{Cancelled, Event, Failure, Load, Proposal, Status};
+use milena_base::BrokerId;
+use serde_json::{Value, json};
+
+fn line(object: Value) -> String {
+    format!("{object}\n")
+}
+
+fn partitions<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> Value {
+    partitions
+        .into_iter()
+        .map(|(topic, index)| json!({"topic": topic, "partition": index}))
+        .collect()
+}
+
+fn load(load: Load) -> Value {
+    json!({"replicas": load.replicas, "leaders": load.leaders, "bytes": load.bytes})
+}
+
+fn ids(brokers: &[BrokerId]) -> Value {
+    brokers.iter().map(|id| id.0).collect()
+}
+
+pub fn proposal(proposal: &Proposal) -> String {
+    let brokers = proposal.brokers.iter().map(|broker| {
+        json!({"id": broker.id.0, "before": load(broker.before), "after": load(broker.after)})
+    });
+    let moves = proposal.moves.iter().map(|moved| {
+        json!({
+            "topic": moved.topic, "partition": moved.partition,
+            "from": ids(&moved.from), "to": ids(&moved.to), "bytes": moved.bytes_copied(),
+        })
+    });
+    let dir_moves = proposal.dir_moves.iter().map(|moved| {
+        let (broker, topic, index) = &moved.replica;
+        json!({"topic": topic, "partition": index, "broker": broker, "log_dir": moved.to, "bytes": moved.bytes})
+    });
+    line(json!({
+        "type": "plan",
+        "brokers": brokers.collect::<Value>(),
+        "moves": moves.collect::<Value>(),
+        "log_dir_moves": dir_moves.collect::<Value>(),
+        "deferred": partitions(&proposal.deferred),
+        "bytes": proposal.bytes(),
+        "throttle": proposal.throttle,
+        "estimated_seconds": proposal.estimated_time.as_secs(),
+        "notes": proposal.notes,
+    }))
+}
+
+pub fn status(status: &Status, standing: Option<&(i32, Standing)>) -> String {
+    let moves = status.transfers.iter().map(|transfer| {
+        json!({
+            "topic": transfer.partition.0, "partition": transfer.partition.1,
+            "adding": transfer.adding, "removing": transfer.removing, "log_dir": transfer.dir,
+            "bytes_done": transfer.bytes_done, "bytes": transfer.bytes,
+            "stalled": transfer.obstacle.map(|obstacle| obstacle.to_string()),
+        })
+    });
+    let mut object = json!({
+        "type": "status",
+        "moves": moves.collect::<Value>(),
+        "other_reassignments": partitions(&status.others),
+        "throttle": status.throttle,
+        "automatic": status.is_automatic,
+        "idle_throttles": status.has_idle_throttles,
+        "mode": status.mode,
+    });
+    if let Some((id, standing)) = standing {
+        object["broker"] = json!({
+            "id": id, "registered": standing.is_registered, "running": standing.is_running,
+            "cordoned": standing.is_cordoned, "replicas": standing.replicas, "voter": standing.is_voter,
+            "hidden_topic": standing.hidden_topic, "safe_to_stop": standing.is_safe_to_stop(),
+        });
+    }
+    line(object)
+}
+
+pub fn cancelled(cancelled: &Cancelled) -> String {
+    let refused = cancelled.refused.iter();
+    let refused = refused.map(|((topic, index), error)| json!({"topic": topic, "partition": index, "error": error.to_string()}));
+    line(json!({
+        "type": "cancelled",
+        "partitions": partitions(&cancelled.partitions),
+        "refused": refused.collect::<Value>(),
+        "notes": cancelled.notes,
+    }))
+}
+
+pub fn event(event: &Event) -> String {
+    line(match event {
+        Event::Progress(done) => json!({
+            "type": "progress",
+            "moves_done": done.moves_done, "moves": done.moves, "bytes_done": done.bytes_done, "bytes": done.bytes,
+        }),
+        Event::Stalled((topic, index), obstacle) => {
+            json!({"type": "stalled", "topic": topic, "partition": index, "reason": obstacle.to_string()})
+        }
+        Event::WaitingFor(others) => json!({"type": "waiting", "partitions": partitions(others)}),
+        Event::Cordoned(id) => json!({"type": "cordoned", "broker": id}),
+        Event::Drained(id) => json!({"type": "drained", "broker": id}),
+        Event::RemovedFromQuorum(id) => json!({"type": "removed_from_quorum", "broker": id}),
+        Event::SafeToStop(id) => json!({"type": "safe_to_stop", "broker": id}),
+        Event::Unregistered(id) => json!({"type": "unregistered", "broker": id}),
+        Event::Note(note) => json!({"type": "note", "message": note}),
+    })
+}
+
+pub fn done() -> String {
+    line(json!({"type": "done"}))
+}
+
+pub fn failure(failure: &Failure) -> String {
+    line(json!({"type": "error", "message": failure.to_string()}))
+}
