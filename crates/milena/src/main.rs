@@ -3,6 +3,7 @@
 //! `milena` alone runs a broker with defaults; `milena kafka-topics …` is the tool of that name.
 #![forbid(unsafe_code)]
 
+mod balancer;
 mod container;
 mod install;
 mod log;
@@ -49,6 +50,8 @@ fn main() -> ExitCode {
         }
         "completion" => completion(&args),
         "container" => container::start(args),
+        "balance" => own(milena_tools::balance::balance, &args),
+        "decommission" => own(milena_tools::balance::decommission, &args),
         "certs" => own(milena_tools::certs::main, &args),
         "doctor" => own(milena_tools::doctor::main, &args),
         "secure" => own(milena_tools::secure::main, &args),
@@ -104,6 +107,8 @@ fn help() -> String {
         "{}\n\n  milena                                       a broker with defaults: localhost:9092, data in ./{}\n  \
          milena {SERVER_START} server.properties [--override key=value]…\n  \
          milena doctor                                what is wrong with a node or a cluster, and what mends it\n  \
+         milena balance                               spreads replicas and leaders evenly over the brokers\n  \
+         milena decommission --broker N               drains a broker and removes it from the cluster\n  \
          milena secure                                certificates, an admin and configurations for a secure cluster\n  \
          milena certs                                 which certificates nodes use, and when they end\n  \
          milena install-tools DIR                     the tools under Kafka's names\n  \

@@ -17,6 +17,7 @@ use milena_storage::format::{FormatRequest, InitialControllers, format};
 use milena_tools::settings;
 use tracing::{info, warn};
 
+use crate::balancer::Balancer;
 use crate::log::Log;
 
 /// Where a broker without a properties file keeps its data, under the current directory.
@@ -151,11 +152,20 @@ fn serve(config: NodeConfig, standing: Option<Standing>, log: Log) -> Result<(),
         let url = console.as_ref().map(|console| &*console.url);
         announce(&ready_line(ready, &data, url));
         // The other end lives until the node has stopped.
-        let _ = keep.send(console);
+        let _ = keep.send((console, start_balancer(&own, ready)));
     };
     let served = milena_node::run_with(config, standing, ready, None, log.loggers);
     drop(kept);
     served.map_err(|error| error.to_string())
+}
+
+fn start_balancer(config: &NodeConfig, ready: &Ready) -> Option<Balancer> {
+    let started = config
+        .is_controller()
+        .then(|| Balancer::start(ready.view.clone()))?;
+    started
+        .inspect_err(|error| warn!("cannot start the automatic balancer: {error}"))
+        .ok()
 }
 
 /// The node serves without it, too.

@@ -21,6 +21,7 @@ mod limits;
 mod link;
 mod listener;
 mod local_broker;
+mod local_view;
 mod mailbox_threads;
 mod memory;
 mod metrics;
@@ -39,4 +40,5 @@ pub mod zookeeper;
 
 pub use clock::Clock;
 pub use limits::seed;
+pub use local_view::LocalView;
 pub use server::{Ready, ServerError, run, run_with};

@@ -28,6 +28,7 @@ use crate::edge::{Edge, Life, Process, Senders};
 use crate::limits::OpenFiles;
 use crate::listener::SocketOptions;
 use crate::local_broker::ThisBroker;
+use crate::local_view::LocalView;
 use crate::mailbox_threads::MailboxThreads;
 use crate::peers::{self, Calls};
 use crate::standby_threads::{StandbyThreads, Stop, wait_for_device};
@@ -67,6 +68,8 @@ pub struct Ready {
     pub after: Duration,
     /// For the console.
     pub broker: Arc<dyn LocalBroker>,
+    /// For the automatic balancer.
+    pub view: LocalView,
 }
 
 /// Runs a node until it is told to stop: by SIGTERM or SIGINT, or by `stop` being dropped or sent to. `ready` is
@@ -349,6 +352,7 @@ impl Node {
                 .collect(),
             after: Duration::from_nanos(self.edge.clock.now().mono.0),
             broker: Arc::new(ThisBroker(self.edge.clone())),
+            view: LocalView(self.edge.broker.view.clone()),
         }
     }
 

@@ -223,7 +223,7 @@ impl View {
         self.broker_epoch.load(Ordering::Acquire)
     }
 
-    pub(crate) fn active_controller(&self) -> i32 {
+    pub fn active_controller(&self) -> i32 {
         self.active_controller.load(Ordering::Acquire)
     }
 

@@ -1,0 +1,144 @@
+//! Runs the automatic balancer (`balancer.mode`) beside the active controller, as a client of the cluster.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use milena_admin::balance::automatic::{self, Host, Mode, Settings};
+use milena_auth::listener_key;
+use milena_base::Prng;
+use milena_client::{Address, Client, ClientConfig, Error};
+use milena_config::{NodeConfig, Scope, SecurityProtocol, keys};
+use milena_node::LocalView;
+
+/// While the mode is off, the thread only reads two values in memory this often.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The balancer's thread. It starts no more moves once this is dropped.
+pub struct Balancer(Arc<AtomicBool>);
+
+impl Balancer {
+    pub fn start(view: LocalView) -> io::Result<Balancer> {
+        let is_stopped = Arc::new(AtomicBool::new(false));
+        let node = Node {
+            view,
+            is_stopped: is_stopped.clone(),
+        };
+        thread::Builder::new()
+            .name("balancer".into())
+            .spawn(move || node.watch())?;
+        Ok(Balancer(is_stopped))
+    }
+}
+
+impl Drop for Balancer {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+struct Node {
+    view: LocalView,
+    is_stopped: Arc<AtomicBool>,
+}
+
+impl Node {
+    fn watch(&self) {
+        while !self.is_stopped.load(Ordering::Relaxed) {
+            if self.is_active_controller() && self.settings().mode != Mode::Off {
+                milena_client::run(automatic::run(self));
+            }
+            thread::sleep(CHECK_INTERVAL);
+        }
+    }
+}
+
+impl Host for Node {
+    fn is_active_controller(&self) -> bool {
+        !self.is_stopped.load(Ordering::Relaxed) && self.view.is_active_controller()
+    }
+
+    fn settings(&self) -> Settings {
+        self.view.with_config(|config| Settings {
+            mode: match config.text("balancer.mode") {
+                Some("on-join") => Mode::OnJoin,
+                Some("continuous") => Mode::Continuous,
+                _ => Mode::Off,
+            },
+            settle_time: config.millis("balancer.settle.ms"),
+            broker_lost_time: config.millis("balancer.broker.lost.ms"),
+            throttle: config
+                .long("balancer.throttle.bytes.per.second")
+                .unsigned_abs(),
+        })
+    }
+
+    fn broker_epochs(&self) -> BTreeMap<i32, Option<i64>> {
+        self.view.broker_epochs()
+    }
+
+    fn client(&self) -> Result<Client, Error> {
+        let (listener, mut properties) = self.view.with_config(|config| {
+            (
+                config.inter_broker_listener().to_owned(),
+                inter_broker_properties(config),
+            )
+        });
+        let addresses = self.view.broker_addresses(&listener).into_iter();
+        let addresses: Vec<String> = addresses
+            .map(|(host, port)| Address::new(host, port).to_string())
+            .collect();
+        if addresses.is_empty() {
+            return Err(Error::Config(format!(
+                "no running broker has the listener {listener}, which is this node's inter.broker.listener.name"
+            )));
+        }
+        properties.insert("bootstrap.servers".into(), addresses.join(","));
+        let seed = milena_node::seed().unwrap_or_default();
+        Ok(Client::new(
+            ClientConfig::new(&properties)?,
+            Prng::new(seed),
+        ))
+    }
+}
+
+/// The client properties with which this node connects to brokers.
+fn inter_broker_properties(config: &NodeConfig) -> BTreeMap<String, String> {
+    let listener = config.inter_broker_listener();
+    let protocol = config.security_protocols().get(listener).copied();
+    let mechanism = config
+        .text("sasl.mechanism.inter.broker.protocol")
+        .unwrap_or_default();
+    let is_shared = |key: &&str| {
+        let prefixes = ["ssl.", "sasl.oauthbearer.", "sasl.login.", "sasl.kerberos."];
+        prefixes.iter().any(|prefix| key.starts_with(prefix))
+            && !(key.starts_with("sasl.") && key.ends_with(".class"))
+    };
+    let shared = keys(Scope::Broker)
+        .iter()
+        .map(|key| key.name)
+        .filter(is_shared);
+    let mut properties: BTreeMap<String, String> = shared
+        .filter_map(|key| Some((key.to_owned(), config.at_listener(listener, key)?)))
+        .collect();
+    let prefix = listener_key(listener, mechanism, "");
+    let own = config.originals().iter();
+    properties.extend(
+        own.filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?.to_owned(), value.clone()))),
+    );
+    let fixed = [
+        (
+            "security.protocol",
+            protocol.unwrap_or(SecurityProtocol::Plaintext).name(),
+        ),
+        ("sasl.mechanism", mechanism),
+        ("client.id", "milena-balancer"),
+        ("default.api.timeout.ms", "20000"),
+        ("request.timeout.ms", "10000"),
+    ];
+    properties.extend(fixed.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    properties
+}
