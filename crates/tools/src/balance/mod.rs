@@ -185,20 +185,21 @@ impl Command {
             ("status", Action::Status),
             ("cancel", Action::Cancel),
         ];
+        // Some of these flags belong to one of the two commands only.
+        let has = |flag: &&str| options.order().contains(flag);
+        let exclusive = [
+            "execute",
+            "status",
+            "cancel",
+            "throttle",
+            "topic",
+            "replication-factor",
+        ];
+        let given: Vec<&str> = exclusive.into_iter().filter(has).collect();
         for flag in ["status", "cancel"] {
-            options.exclude(
-                flag,
-                &[
-                    "execute",
-                    "status",
-                    "cancel",
-                    "throttle",
-                    "topic",
-                    "replication-factor",
-                ],
-            )?;
+            options.exclude(flag, &given)?;
         }
-        if options.has("no-wait") {
+        if has(&"no-wait") {
             options.require(&["execute"])?;
         }
         let throttle: Option<i64> = options.number("throttle")?;
@@ -210,7 +211,7 @@ impl Command {
             goal: goal(options)?,
             action: action.map_or(Action::Plan, |(_, action)| action),
             throttle: throttle.map(i64::unsigned_abs),
-            waits_for_stop: !options.has("no-wait"),
+            waits_for_stop: !has(&"no-wait"),
             is_json: options.has("json"),
         })
     }
@@ -288,6 +289,7 @@ impl Command {
             is_json: self.is_json,
             last_line: None,
             began: Instant::now(),
+            has_finished: false,
         };
         let report = &mut |event| printer.print(&event);
         match self.goal {
@@ -338,19 +340,21 @@ struct Printer {
     /// When progress was last printed as a line.
     last_line: Option<Instant>,
     began: Instant,
+    /// Whether all moves had finished at the last report.
+    has_finished: bool,
 }
 
 impl Printer {
     fn print(&mut self, event: &Event) {
         if let Event::Progress(progress) = event {
-            if progress.moves == 0 {
+            if progress.moves == 0 || self.has_finished && progress.moves_done == progress.moves {
                 return;
             }
+            self.has_finished = progress.moves_done == progress.moves;
             if !self.is_json && std::io::stderr().is_terminal() {
                 return progress::show(&text::bar(progress, self.began.elapsed()));
             }
-            let is_last = progress.moves_done == progress.moves;
-            if !is_last
+            if !self.has_finished
                 && self
                     .last_line
                     .is_some_and(|printed| printed.elapsed() < LINE_INTERVAL)
