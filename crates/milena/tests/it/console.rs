@@ -22,7 +22,7 @@ fn with_console(home: Home, port: u16) -> Home {
 }
 
 /// Sends a request as a proxy would for [`BROWSER`], and returns the whole response.
-fn request(port: u16, line: &str, cookie: &str, body: &str) -> String {
+pub fn request(port: u16, line: &str, cookie: &str, body: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("it listens");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     let length = body.len();

@@ -5,6 +5,7 @@ mod admin;
 mod answers;
 mod bad_batches;
 mod bad_input;
+mod balance;
 mod brought_files;
 mod cluster;
 mod cluster_transactions;

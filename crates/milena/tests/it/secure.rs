@@ -12,7 +12,7 @@ use crate::node::{Home, Node, PATIENCE};
 use crate::tools::tool;
 
 /// A node of the files that the command has made, on ports of the system's choice.
-fn secured() -> Home {
+pub fn secured() -> Home {
     let mut home = Home::unformatted();
     let folder = home.path().join("secure").display().to_string();
     let made = Command::new(env!("CARGO_BIN_EXE_milena"))

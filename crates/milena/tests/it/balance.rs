@@ -1,0 +1,328 @@
+//! `milena balance`, `milena decommission` and `balancer.mode` with real nodes.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Child, Command, Stdio};
+
+use milena_base::Uuid;
+use milena_storage::format::InitialControllers;
+use milena_testkit::free_ports;
+use serde_json::{Value, json};
+
+use crate::cluster::{self, static_voters, until};
+use crate::console::request;
+use crate::node::{Home, Node};
+use crate::secure::secured;
+use crate::tools::tool;
+
+/// Formatted nodes 1 to `count`, of which the first are the static voters.
+fn homes(count: usize, voters: &[u16], properties: &[(&str, &str)]) -> Vec<Home> {
+    let home = |id: usize| {
+        let roles = if id <= voters.len() {
+            "broker,controller"
+        } else {
+            "broker"
+        };
+        let home = cluster::home(id, roles, voters)
+            .with("controller.quorum.voters", &static_voters(voters));
+        let home = properties
+            .iter()
+            .fold(home, |home, (key, value)| home.with(key, value));
+        home.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
+        home
+    };
+    (1..=count).map(home).collect()
+}
+
+fn start(homes: &[Home]) -> Vec<Node> {
+    let starting: Vec<_> = homes.iter().map(Home::spawn).collect();
+    starting.into_iter().map(|node| node.wait_ready()).collect()
+}
+
+/// Runs a command line, and returns its exit status, standard output and standard error.
+fn attempt(node: &Node, line: &str) -> (i32, String, String) {
+    let words: Vec<&str> = line.split(' ').collect();
+    tool(node, words[0], &words[1..])
+}
+
+fn run(node: &Node, line: &str) -> String {
+    let (status, out, err) = attempt(node, line);
+    assert_eq!(status, 0, "{line}: {out}{err}");
+    out
+}
+
+fn query(node: &Node, line: &str) -> Value {
+    serde_json::from_str(&run(node, &format!("{line} --json"))).expect("one JSON object")
+}
+
+fn spawn(node: &Node, line: &str) -> Child {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
+    command
+        .args(line.split(' '))
+        .args(["--bootstrap-server", &node.address]);
+    command.stdout(Stdio::piped()).spawn().expect("it starts")
+}
+
+fn fill(node: &Node, topic: &str, mib: usize) {
+    let records = mib * 16;
+    run(
+        node,
+        &format!(
+            "kafka-producer-perf-test --topic {topic} --num-records {records} --record-size 65536 --throughput -1"
+        ),
+    );
+}
+
+/// The present value of a column of the plan, for each broker.
+fn loads(node: &Node, column: &str) -> Vec<u64> {
+    let plan = query(node, "balance");
+    let brokers = plan["brokers"].as_array().expect("a list").iter();
+    brokers
+        .map(|broker| broker["before"][column].as_u64().expect("a number"))
+        .collect()
+}
+
+fn throttles(node: &Node) -> String {
+    let rates = run(
+        node,
+        "kafka-configs --describe --entity-type brokers --entity-default",
+    );
+    let all = rates + &run(node, "kafka-configs --describe --entity-type topics");
+    let set = all
+        .split_whitespace()
+        .filter(|word| !word.starts_with("synonyms") && !word.contains("_CONFIG"));
+    set.filter(|word| word.contains("throttled") || word.contains("io.max"))
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+#[test]
+fn a_new_broker_is_filled_and_decommissioned() {
+    let [controller, console] = free_ports();
+    let mut homes = homes(3, &[controller], &[]);
+    homes[0]
+        .properties
+        .set("console.listener", format!("127.0.0.1:{console}"));
+    let mut nodes = start(&homes);
+    let (third, first) = (nodes.pop().unwrap(), &nodes[0]);
+    let own = "leader.replication.throttled.replicas=0:1";
+    run(
+        first,
+        &format!("kafka-topics --create --topic t --replica-assignment 1:2,1:2,1:2 --config {own}"),
+    );
+    fill(first, "t", 1);
+    let offsets = run(first, "kafka-get-offsets --topic t");
+    let page = request(console, "GET /balance", "", "");
+    assert!(page.contains("0 → 2"), "{page}");
+
+    run(first, "balance --execute");
+    assert_eq!(
+        (loads(first, "replicas"), loads(first, "leaders")),
+        (vec![2, 2, 2], vec![1, 1, 1])
+    );
+    assert_eq!(query(first, "balance")["moves"], json!([]));
+    until("only the operator's throttle is left", || {
+        (throttles(first) == own).then_some(())
+    });
+
+    run(first, "balance --topic t --replication-factor 3 --execute");
+    let (status, _, err) = attempt(first, "decommission --broker 3 --execute");
+    assert!(
+        status == 1 && err.contains("topic t needs 3 replicas"),
+        "{err}"
+    );
+    assert_eq!(
+        query(first, "decommission --broker 3 --status")["broker"]["cordoned"],
+        false
+    );
+    assert!(
+        attempt(first, "decommission --broker 1")
+            .2
+            .contains("last voter")
+    );
+    run(first, "balance --topic t --replication-factor 2 --execute");
+
+    let mut command = spawn(&third, "decommission --broker 3 --execute");
+    let mut lines = BufReader::new(command.stdout.take().unwrap())
+        .lines()
+        .map(Result::unwrap);
+    assert!(lines.any(|line| line.contains("safe to stop")));
+    assert_eq!(loads(first, "replicas"), [3, 3, 0]);
+    third.stop();
+    assert_eq!(
+        lines.collect::<Vec<_>>(),
+        ["Broker 3 is unregistered.", "Done."]
+    );
+    assert!(command.wait().unwrap().success());
+    assert_eq!(run(first, "kafka-get-offsets --topic t"), offsets);
+}
+
+#[test]
+fn a_killed_command_is_cancelled_with_a_dead_broker_and_other_moves_stay() {
+    let homes = homes(3, &free_ports::<1>(), &[]);
+    let mut nodes = start(&homes);
+    let (third, second, first) = (nodes.pop().unwrap(), nodes.pop().unwrap(), &nodes[0]);
+    run(
+        first,
+        "kafka-topics --create --topic ours --replica-assignment 1",
+    );
+    run(
+        first,
+        "kafka-topics --create --topic theirs --replica-assignment 1",
+    );
+    fill(first, "ours", 4);
+    let mut command = spawn(
+        first,
+        "balance --topic ours --replication-factor 3 --execute --throttle 1000",
+    );
+    let moves = || query(first, "balance --status")["moves"].clone();
+    until("the throttled copy has begun", || {
+        (moves()[0]["bytes_done"].as_u64() > Some(0)).then_some(())
+    });
+    command.kill().unwrap();
+    command.wait().unwrap();
+
+    // Another client's reassignment that cannot finish.
+    second.pause();
+    let plan = homes[0].path().join("plan.json");
+    let partitions =
+        json!({"version": 1, "partitions": [{"topic": "theirs", "partition": 0, "replicas": [2]}]});
+    std::fs::write(&plan, partitions.to_string()).unwrap();
+    let add = format!(
+        "kafka-reassign-partitions --execute --additional --reassignment-json-file {}",
+        plan.display()
+    );
+    run(first, &add);
+    second.kill();
+    third.kill();
+    until("the move is stalled", || {
+        moves()[0]["stalled"]
+            .as_str()?
+            .contains("offline")
+            .then_some(())
+    });
+
+    assert_eq!(
+        query(first, "balance --cancel")["partitions"],
+        json!([{"topic": "ours", "partition": 0}])
+    );
+    let status = query(first, "balance --status");
+    assert_eq!(
+        status["other_reassignments"],
+        json!([{"topic": "theirs", "partition": 0}])
+    );
+    assert_eq!(status["moves"], json!([]));
+    until("no throttle is left", || {
+        throttles(first).is_empty().then_some(())
+    });
+}
+
+#[test]
+fn a_cancellation_stops_a_running_decommission_and_lifts_the_cordon() {
+    let homes = homes(2, &free_ports::<1>(), &[]);
+    let nodes = start(&homes);
+    let first = &nodes[0];
+    run(
+        first,
+        "kafka-topics --create --topic t --replica-assignment 2",
+    );
+    fill(first, "t", 4);
+    let mut command = spawn(first, "decommission --broker 2 --execute --throttle 1000");
+    let status = || query(first, "decommission --broker 2 --status");
+    until("the move has begun", || status()["moves"].get(0).map(drop));
+    run(first, "decommission --broker 2 --cancel");
+    assert_eq!(
+        until("the command exits", || command.try_wait().unwrap()).code(),
+        Some(1)
+    );
+    let status = status();
+    assert_eq!(
+        (&status["broker"]["cordoned"], &status["broker"]["replicas"]),
+        (&json!(false), &json!(1))
+    );
+    until("no throttle is left", || {
+        throttles(first).is_empty().then_some(())
+    });
+}
+
+#[test]
+fn an_added_log_directory_is_filled() {
+    let home = Home::new();
+    let node = home.start();
+    for topic in ["a", "b"] {
+        run(&node, &format!("kafka-topics --create --topic {topic}"));
+        fill(&node, topic, 3);
+    }
+    node.stop();
+    let second = home.path().join("second");
+    let dirs = format!("{},{}", home.data().display(), second.display());
+    let home = home.with("log.dirs", &dirs);
+    home.format(&Uuid([7; 16]).to_string());
+    let node = home.start();
+    let planned = || {
+        query(&node, "balance")["log_dir_moves"]
+            .as_array()
+            .unwrap()
+            .len()
+    };
+    until("one move is planned", || (planned() == 1).then_some(()));
+    run(&node, "balance --execute");
+    assert!(second.join("a-0").exists() != second.join("b-0").exists());
+    assert_eq!(planned(), 0);
+}
+
+#[test]
+fn the_automatic_mode_fills_a_new_broker_and_survives_the_loss_of_its_controller() {
+    let quick = [
+        ("balancer.settle.ms", "500"),
+        ("balancer.throttle.bytes.per.second", "1000000"),
+        ("balancer.broker.lost.ms", "2000"),
+    ];
+    let homes = homes(3, &free_ports::<3>(), &quick);
+    let mut nodes = start(&homes);
+    run(
+        &nodes[0],
+        "kafka-topics --create --topic t --replica-assignment 1:2,1:2,1:2",
+    );
+    run(
+        &nodes[0],
+        "kafka-configs --alter --entity-type brokers --entity-default --add-config balancer.mode=continuous",
+    );
+    let is_idle = |node: &Node| query(node, "balance --status")["throttle"].is_null();
+    until("broker 3 is filled", || {
+        (loads(&nodes[0], "replicas") == [2, 2, 2] && is_idle(&nodes[0])).then_some(())
+    });
+    let lost = cluster::describe(&nodes[0].address).leader_id;
+    nodes.remove(lost as usize - 1).kill();
+    let replicas = || {
+        query(&nodes[0], &format!("decommission --broker {lost} --status"))["broker"]["replicas"]
+            .clone()
+    };
+    until("the lost replicas are replaced", || {
+        (replicas() == 0 && is_idle(&nodes[0])).then_some(())
+    });
+}
+
+#[test]
+fn the_automatic_mode_uses_the_inter_broker_credentials() {
+    let home = secured()
+        .with("balancer.mode", "on-join")
+        .with("balancer.settle.ms", "0");
+    let node = home.start();
+    let admin = home.path().join("secure/admin.properties");
+    let configs = format!(
+        "kafka-configs --command-config {} --entity-type brokers --entity-default",
+        admin.display()
+    );
+    // Only a balancer that has logged in can remove the throttle of an interrupted run.
+    run(
+        &node,
+        &format!(
+            "{configs} --alter --add-config leader.replication.throttled.rate=001000,log.cleaner.threads=1"
+        ),
+    );
+    until("the throttle is removed", || {
+        let described = run(&node, &format!("{configs} --describe"));
+        (described.contains("log.cleaner.threads") && !described.contains("throttled"))
+            .then_some(())
+    });
+}
