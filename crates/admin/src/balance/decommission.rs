@@ -306,10 +306,21 @@ impl Removal {
                 Err(Failure::HiddenTopic(topic))
             };
         }
+        self.finish(client, standing.is_running, report).await
+    }
+
+    /// The steps for a broker that has no replica and no vote.
+    async fn finish(
+        &mut self,
+        client: &mut Client,
+        is_running: bool,
+        report: &mut dyn FnMut(Event),
+    ) -> Result<bool, Failure> {
+        let id = self.broker;
         if self.done.contains(&Step::Unregister) {
             return Ok(true);
         }
-        if !standing.is_running {
+        if !is_running {
             unregister(client, id).await?;
             report(Event::Unregistered(id));
             // One more snapshot shows whether a topic was placed on the broker at the last moment.

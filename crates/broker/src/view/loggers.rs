@@ -18,9 +18,10 @@ pub(crate) type Refusal = (ErrorCode, String);
 pub const ROOT: &str = "root";
 
 /// Who says something in the log: Kafka's audit log by its name, and crates.
-const SPEAKERS: [&str; 11] = [
+const SPEAKERS: [&str; 12] = [
     "kafka.authorizer.logger",
     "milena",
+    "milena_admin",
     "milena_auth",
     "milena_broker",
     "milena_console",

@@ -30,6 +30,7 @@ mod quotas;
 pub mod replace;
 mod rights;
 mod sasl;
+mod scaling;
 mod secured;
 mod server;
 mod share_cluster;
@@ -307,6 +308,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "mirror",
         "Kafka Connect's MirrorMaker between an Apache Kafka and a Milena node, both ways",
         mirror::run,
+    ),
+    (
+        "scaling",
+        "three nodes become five and three again under load, and three Milena nodes replace three of Apache Kafka",
+        scaling::run,
     ),
     (
         "older-dirs",

@@ -14,8 +14,8 @@ use Maker::{Kafka, Milena};
 
 const NODES: [u16; 3] = [1, 2, 3];
 const ALL: &str = "1,2,3";
-const PLAIN: &str = "plain";
-const IN_TRANSACTIONS: &str = "moved";
+pub(super) const PLAIN: &str = "plain";
+pub(super) const IN_TRANSACTIONS: &str = "moved";
 /// What is replicated thrice, and has to be in sync before the next node may go.
 const TOPICS: [&str; 4] = [
     PLAIN,
@@ -24,7 +24,7 @@ const TOPICS: [&str; 4] = [
     "__transaction_state",
 ];
 /// Three replicas of everything; two have to hold what is acknowledged.
-const PROPERTIES: &str = "\
+pub(super) const PROPERTIES: &str = "\
 offsets.topic.num.partitions=3
 offsets.topic.replication.factor=3
 transaction.state.log.num.partitions=3
@@ -36,10 +36,10 @@ group.initial.rebalance.delay.ms=0
 /// How long the clients may take until they have come further.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Records that each of them has to come further by.
-const FURTHER: u64 = 50;
+pub(super) const FURTHER: u64 = 50;
 
 /// How much work there is, and by which release.
-struct Load {
+pub(super) struct Load {
     kafka: String,
     records_per_second: u64,
     /// Records that all have to come further between one replacement and the next.
@@ -47,7 +47,7 @@ struct Load {
 }
 
 impl Load {
-    fn small() -> Load {
+    pub(super) fn small() -> Load {
         Load {
             kafka: java::KAFKA.to_owned(),
             records_per_second: 100,
@@ -81,7 +81,7 @@ pub fn command(arguments: &[String]) -> Result<(), String> {
 }
 
 /// The clients' process.
-struct Work {
+pub(super) struct Work {
     child: Child,
     asks: ChildStdin,
     tells: BufReader<ChildStdout>,
@@ -91,7 +91,7 @@ struct Work {
 type Progress = [u64; 3];
 
 impl Work {
-    fn start(cluster: &Cluster, load: &Load) -> Result<Work, String> {
+    pub(super) fn start(cluster: &Cluster, load: &Load) -> Result<Work, String> {
         let bootstrap = NODES.map(|id| cluster.broker(id)).join(",");
         let rate = load.records_per_second.to_string();
         let words = [&*bootstrap, PLAIN, IN_TRANSACTIONS, &rate];
@@ -122,8 +122,19 @@ impl Work {
         Ok([number("sent")?, number("committed")?, number("read")?])
     }
 
+    /// Stops the clients and returns their summary, or fails if a record was lost or duplicated.
+    pub(super) fn end(&mut self) -> Result<String, String> {
+        let line = self.ask("end")?;
+        for bad in ["failed", "lost", "twice", "unreal", "unread"] {
+            if number(&line, bad)? > 0 {
+                return Err(line);
+            }
+        }
+        Ok(line)
+    }
+
     /// Waits until all of them have come further.
-    fn goes_on(&mut self, by: u64) -> Result<(), String> {
+    pub(super) fn goes_on(&mut self, by: u64) -> Result<(), String> {
         let before = self.progress()?;
         let until = Instant::now() + PATIENCE;
         loop {
@@ -187,13 +198,8 @@ fn under_work(
             println!("    {at:>3} s  node {id} is {maker:?} now: {line}");
         }
     }
-    let line = work.ask("end")?;
+    let line = work.end()?;
     println!("    {:>3} s  {line}", begun.elapsed().as_secs());
-    for bad in ["failed", "lost", "twice", "unreal", "unread"] {
-        if number(&line, bad)? > 0 {
-            return Err(line);
-        }
-    }
     for topic in TOPICS {
         cluster.wait_led(1, topic, "", ALL)?;
     }

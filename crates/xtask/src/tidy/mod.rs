@@ -88,7 +88,8 @@ fn machine_paths(file: &TextFile) -> Vec<String> {
 
 fn banned_words(file: &TextFile) -> Vec<String> {
     let row = file.krate().and_then(row_of);
-    let below_edge = row.is_some_and(|row| row < EDGE_ROW);
+    // A benchmark has to read a clock.
+    let below_edge = row.is_some_and(|row| row < EDGE_ROW) && !file.path.contains("/benches/");
     let tests = file.path.contains("/tests/");
     let edge_words = if below_edge { BANNED_BELOW_EDGE } else { &[] };
     let threads = if below_edge && !tests { THREADS } else { &[] };

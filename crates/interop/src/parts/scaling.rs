@@ -1,0 +1,156 @@
+//! Clusters grow and shrink with `milena balance` and `milena decommission` while Apache Kafka's clients work. No
+//! acknowledged record is lost or duplicated.
+
+use super::quorum::cluster::{Cluster, Roles, Voters, tool};
+use super::replace::{FURTHER, IN_TRANSACTIONS, Load, PLAIN, PROPERTIES, Work};
+use super::server::{End, Maker};
+
+const FIRST: [u16; 3] = [1, 2, 3];
+
+pub fn run() -> Result<(), String> {
+    grow_and_shrink()?;
+    replace_kafka()
+}
+
+fn grow_and_shrink() -> Result<(), String> {
+    let roles = |id| if id <= 3 { Roles::Both } else { Roles::Broker };
+    let nodes = [1, 2, 3, 4, 5].map(|id| (id, Maker::Milena, roles(id)));
+    let mut cluster = Cluster::new(true, &nodes).with(PROPERTIES);
+    for id in FIRST {
+        cluster.format(id, Voters::Static)?;
+        cluster.launch(id)?;
+    }
+    let mut work = start_work(&cluster)?;
+    for id in [4, 5] {
+        cluster.format(id, Voters::Static)?;
+        cluster.launch(id)?;
+    }
+    cluster.wait_alive(1, &[1, 2, 3, 4, 5])?;
+    print!("{}", command(&cluster, 1, "balance --execute")?);
+    expect(&command(&cluster, 1, "balance")?, "Nothing needs to move")?;
+    for id in [4, 5] {
+        work.goes_on(FURTHER)?;
+        decommission(&mut cluster, 1, id)?;
+    }
+    finish(&cluster, &mut work, 1, "1,2,3")
+}
+
+/// Apache Kafka's controller and brokers carry out the moves, and store the marks in the throttle configs.
+fn replace_kafka() -> Result<(), String> {
+    let maker = |id| if id <= 3 { Maker::Kafka } else { Maker::Milena };
+    let nodes = [1, 2, 3, 4, 5, 6].map(|id| (id, maker(id), Roles::Both));
+    let mut cluster =
+        Cluster::new(false, &nodes).with(format!("{PROPERTIES}broker.session.timeout.ms=18000\n"));
+    for id in FIRST {
+        cluster.format(
+            id,
+            if id == 1 {
+                Voters::Standalone
+            } else {
+                Voters::Learned
+            },
+        )?;
+        cluster.launch(id)?;
+    }
+    cluster.wait_alive(1, &FIRST)?;
+    for id in [2, 3] {
+        add_controller(&cluster, id)?;
+    }
+    let mut work = start_work(&cluster)?;
+    for id in [4, 5, 6] {
+        cluster.format(id, Voters::Learned)?;
+        cluster.launch(id)?;
+    }
+    cluster.wait_alive(1, &[1, 2, 3, 4, 5, 6])?;
+    for id in [4, 5, 6] {
+        add_controller(&cluster, id)?;
+    }
+    check_marks(&cluster)?;
+    for id in [3, 2, 1] {
+        decommission(&mut cluster, if id == 1 { 4 } else { 1 }, id)?;
+        work.goes_on(FURTHER)?;
+    }
+    cluster.wait_voters(&[4, 5, 6])?;
+    finish(&cluster, &mut work, 4, "4,5,6")
+}
+
+/// Apache Kafka must return the spelling of a throttle, or `--status` and `--cancel` could not recognize ours.
+fn check_marks(cluster: &Cluster) -> Result<(), String> {
+    let alter = "kafka-configs --alter --add-config";
+    command(
+        cluster,
+        1,
+        &format!("{alter} leader.replication.throttled.replicas=00:1 --topic {PLAIN}"),
+    )?;
+    let rate = "leader.replication.throttled.rate=07000000";
+    command(
+        cluster,
+        1,
+        &format!("{alter} {rate} --entity-type brokers --entity-default"),
+    )?;
+    let status = |expected| {
+        let is_shown =
+            || expect(&command(cluster, 1, "balance --status --json")?, expected).map(Some);
+        cluster.until("the status is as expected", is_shown)
+    };
+    status("\"throttle\":7000000")?;
+    command(cluster, 1, "balance --cancel")?;
+    status("\"idle_throttles\":false")
+}
+
+fn command(cluster: &Cluster, broker: u16, line: &str) -> Result<String, String> {
+    let bootstrap = cluster.broker(broker);
+    let words: Vec<&str> = line
+        .split(' ')
+        .chain(["--bootstrap-server", &bootstrap])
+        .collect();
+    tool(words[0], &words[1..]).map_err(|why| cluster.report(&why))
+}
+
+fn expect(output: &str, text: &str) -> Result<(), String> {
+    if output.contains(text) {
+        Ok(())
+    } else {
+        Err(format!("{text:?} is missing in:\n{output}"))
+    }
+}
+
+fn start_work(cluster: &Cluster) -> Result<Work, String> {
+    cluster.wait_alive(1, &FIRST)?;
+    cluster.create(1, PLAIN, "1:2:3,2:3:1,3:1:2")?;
+    cluster.create(1, IN_TRANSACTIONS, "3:2:1,1:3:2")?;
+    let mut work = Work::start(cluster, &Load::small())?;
+    work.goes_on(FURTHER)?;
+    Ok(work)
+}
+
+fn add_controller(cluster: &Cluster, id: u16) -> Result<(), String> {
+    let properties = cluster.properties(id).display().to_string();
+    let add = || {
+        cluster
+            .quorum_with(&["--command-config", &properties], &["add-controller"])
+            .map(Some)
+    };
+    cluster
+        .until(&format!("node {id} is a voter"), add)
+        .map(drop)
+}
+
+fn decommission(cluster: &mut Cluster, bootstrap: u16, id: u16) -> Result<(), String> {
+    let line = format!("decommission --broker {id} --execute");
+    let drained = command(cluster, bootstrap, &format!("{line} --no-wait"))?;
+    print!("{drained}");
+    expect(&drained, "is safe to stop")?;
+    cluster.end(id, End::Clean)?;
+    expect(&command(cluster, bootstrap, &line)?, "is unregistered")
+}
+
+fn finish(cluster: &Cluster, work: &mut Work, broker: u16, isr: &str) -> Result<(), String> {
+    work.goes_on(FURTHER)?;
+    println!("    {}", work.end()?);
+    cluster.wait_led(broker, PLAIN, "", isr)?;
+    expect(
+        &command(cluster, broker, "balance --status --json")?,
+        "\"idle_throttles\":false",
+    )
+}
