@@ -91,8 +91,9 @@ pub(super) struct Work {
 type Progress = [u64; 3];
 
 impl Work {
-    pub(super) fn start(cluster: &Cluster, load: &Load) -> Result<Work, String> {
-        let bootstrap = NODES.map(|id| cluster.broker(id)).join(",");
+    pub(super) fn start(cluster: &Cluster, brokers: &[u16], load: &Load) -> Result<Work, String> {
+        let bootstrap: Vec<String> = brokers.iter().map(|id| cluster.broker(*id)).collect();
+        let bootstrap = bootstrap.join(",");
         let rate = load.records_per_second.to_string();
         let words = [&*bootstrap, PLAIN, IN_TRANSACTIONS, &rate];
         let mut child = java::start_answering("Workload", java::KAFKA, &words)?;
@@ -178,7 +179,7 @@ fn replace(load: &Load) -> Result<(), String> {
     cluster.wait_alive(1, &NODES)?;
     cluster.create(1, PLAIN, "1:2:3,2:3:1,3:1:2")?;
     cluster.create(1, IN_TRANSACTIONS, "3:2:1,1:3:2")?;
-    let mut work = Work::start(&cluster, load)?;
+    let mut work = Work::start(&cluster, &NODES, load)?;
     let told = under_work(&mut cluster, &mut work, load, begun);
     told.map_err(|why| cluster.report(&why))
 }

@@ -6,21 +6,23 @@ use super::replace::{FURTHER, IN_TRANSACTIONS, Load, PLAIN, PROPERTIES, Work};
 use super::server::{End, Maker};
 
 const FIRST: [u16; 3] = [1, 2, 3];
+/// No node fails here, so a busy machine must not look like a failure.
+const TIMEOUTS: &str = "broker.session.timeout.ms=18000\nreplica.lag.time.max.ms=30000\n";
 
 pub fn run() -> Result<(), String> {
-    grow_and_shrink()?;
-    replace_kafka()
+    replace_kafka()?;
+    grow_and_shrink()
 }
 
 fn grow_and_shrink() -> Result<(), String> {
     let roles = |id| if id <= 3 { Roles::Both } else { Roles::Broker };
     let nodes = [1, 2, 3, 4, 5].map(|id| (id, Maker::Milena, roles(id)));
-    let mut cluster = Cluster::new(true, &nodes).with(PROPERTIES);
+    let mut cluster = Cluster::new(true, &nodes).with([PROPERTIES, TIMEOUTS].concat());
     for id in FIRST {
         cluster.format(id, Voters::Static)?;
         cluster.launch(id)?;
     }
-    let mut work = start_work(&cluster)?;
+    let mut work = start_work(&cluster, &FIRST)?;
     for id in [4, 5] {
         cluster.format(id, Voters::Static)?;
         cluster.launch(id)?;
@@ -39,8 +41,7 @@ fn grow_and_shrink() -> Result<(), String> {
 fn replace_kafka() -> Result<(), String> {
     let maker = |id| if id <= 3 { Maker::Kafka } else { Maker::Milena };
     let nodes = [1, 2, 3, 4, 5, 6].map(|id| (id, maker(id), Roles::Both));
-    let mut cluster =
-        Cluster::new(false, &nodes).with(format!("{PROPERTIES}broker.session.timeout.ms=18000\n"));
+    let mut cluster = Cluster::new(false, &nodes).with([PROPERTIES, TIMEOUTS].concat());
     for id in FIRST {
         cluster.format(
             id,
@@ -56,7 +57,7 @@ fn replace_kafka() -> Result<(), String> {
     for id in [2, 3] {
         add_controller(&cluster, id)?;
     }
-    let mut work = start_work(&cluster)?;
+    let mut work = start_work(&cluster, &[1, 2, 3, 4])?;
     for id in [4, 5, 6] {
         cluster.format(id, Voters::Learned)?;
         cluster.launch(id)?;
@@ -115,11 +116,12 @@ fn expect(output: &str, text: &str) -> Result<(), String> {
     }
 }
 
-fn start_work(cluster: &Cluster) -> Result<Work, String> {
+/// The clients that check the records at the end need a bootstrap server that is still there.
+fn start_work(cluster: &Cluster, bootstrap: &[u16]) -> Result<Work, String> {
     cluster.wait_alive(1, &FIRST)?;
     cluster.create(1, PLAIN, "1:2:3,2:3:1,3:1:2")?;
     cluster.create(1, IN_TRANSACTIONS, "3:2:1,1:3:2")?;
-    let mut work = Work::start(cluster, &Load::small())?;
+    let mut work = Work::start(cluster, bootstrap, &Load::small())?;
     work.goes_on(FURTHER)?;
     Ok(work)
 }
