@@ -1,7 +1,7 @@
-//! Makes images from committed batches and snapshots (Kafka's `MetadataLoader` and `MetadataBatchLoader`).
+//! Builds images from committed batches and snapshots (Kafka's `MetadataLoader` and `MetadataBatchLoader`).
 //!
-//! A metadata transaction becomes visible as a whole. While it is open, no image is published, and an abort removes its
-//! records. A snapshot never has a part of a transaction.
+//! A metadata transaction becomes visible atomically. While it is open, no image is published, and an abort discards
+//! its records. A snapshot never contains a partial transaction.
 
 use milena_protocol::MetadataRecord;
 
@@ -106,7 +106,7 @@ impl Loader {
             }
             (R::BeginTransaction(_), Transaction::Open) => {
                 return Err(ReplayError::new(
-                    "a metadata transaction begins inside another",
+                    "a metadata transaction began while another was in progress",
                 ));
             }
             (R::EndTransaction(_), Transaction::Open) => self.transaction = Transaction::None,
@@ -116,7 +116,7 @@ impl Loader {
             }
             (R::EndTransaction(_) | R::AbortTransaction(_), Transaction::None) => {
                 return Err(ReplayError::new(
-                    "a metadata transaction ends that never began",
+                    "a metadata transaction ended, but none was in progress",
                 ));
             }
             (record, _) => self.pending.replay(record)?,

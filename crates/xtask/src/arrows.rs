@@ -8,7 +8,9 @@ use crate::floors;
 /// Rows from the ground up; a crate stands in one of them.
 pub const ROWS: &[&[&str]] = &[
     &["base", "schema"],
-    &["protocol", "records", "disk", "config", "metrics", "quota"],
+    &[
+        "protocol", "records", "disk", "config", "metrics", "quota", "schemas",
+    ],
     &[
         "log",
         "raft",
@@ -23,7 +25,7 @@ pub const ROWS: &[&[&str]] = &[
     &["broker"],
     &["errands", "kerberos", "web"],
     &["node", "sim", "client"],
-    &["admin"],
+    &["admin", "registry"],
     &["tools", "console"],
     &["milena"],
 ];

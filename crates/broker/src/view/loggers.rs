@@ -18,7 +18,7 @@ pub(crate) type Refusal = (ErrorCode, String);
 pub const ROOT: &str = "root";
 
 /// Who says something in the log: Kafka's audit log by its name, and crates.
-const SPEAKERS: [&str; 12] = [
+const SPEAKERS: &[&str] = &[
     "kafka.authorizer.logger",
     "milena",
     "milena_admin",
@@ -29,6 +29,7 @@ const SPEAKERS: [&str; 12] = [
     "milena_group",
     "milena_log",
     "milena_node",
+    "milena_share",
     "milena_txn",
     "milena_web",
 ];

@@ -1,5 +1,5 @@
-//! One file an API: what is wrong with a request before any group is looked at, which shards decide, what a shard decides, the
-//! refusal, and the answer in the client's version. A new API is a new file and a line here.
+//! One file per API. Each validates the request, routes it to shards, handles it there, and builds the response in the
+//! client's version. To add an API, add a file and a line here.
 
 mod alter_share_group_offsets;
 mod consumer_group_describe;
@@ -13,6 +13,7 @@ mod heartbeat;
 mod join_group;
 mod leave_group;
 mod list_groups;
+mod merging;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
@@ -28,5 +29,5 @@ mod topics;
 mod txn_offset_commit;
 
 pub use join_group::join_refusal;
-pub use states::StatesTold;
+pub use states::StateTaskResults;
 pub use topics::{TopicsChanged, TopicsDeleted};

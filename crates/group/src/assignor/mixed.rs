@@ -1,8 +1,8 @@
-//! `uniform` where members subscribe to different topics: what is free goes to those that have least, then topic after
-//! topic is evened out until nothing moves any more. Source: `UniformHeterogeneousAssignmentBuilder`.
+//! The `uniform` assignor for heterogeneous subscriptions. Unassigned partitions go to the least loaded members, then
+//! each topic is rebalanced until no partition moves. Source: `UniformHeterogeneousAssignmentBuilder`.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_base::Uuid;
@@ -21,7 +21,7 @@ struct Topic {
 
 struct Builder<'a> {
     group: &'a GroupSpec<'a>,
-    /// Where each member of the order stands in the group.
+    /// The index in the group of each member in the order.
     order: Vec<usize>,
     topics: BTreeMap<Uuid, Topic>,
     targets: Vec<Arc<Partitions>>,
@@ -68,19 +68,20 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// Members keep what they still subscribe to.
+    /// Members keep their partitions of topics that they still subscribe to.
     fn keep(&mut self) {
         for member in 0..self.order.len() {
             let spec = &self.group.members[self.order[member]];
             let mut kept: Option<Partitions> = None;
+            let subscribed: BTreeSet<&Uuid> = spec.topics.iter().collect();
             for (id, partitions) in spec.target.iter() {
-                if !spec.topics.contains(id) {
+                if !subscribed.contains(id) {
                     kept.get_or_insert_with(|| Partitions::clone(&spec.target))
                         .remove(id);
                     continue;
                 }
                 self.sizes[member] += partitions.len();
-                let topic = self.topics.get_mut(id).expect("somebody subscribes to it");
+                let topic = self.topics.get_mut(id).expect("the topic has a subscriber");
                 for &partition in partitions {
                     if let Some(owner) = topic.owners.get_mut(partition as usize) {
                         *owner = Some(member);
@@ -152,7 +153,7 @@ impl<'a> Builder<'a> {
         if loads.imbalance(&self.sizes) <= 1 {
             return 0;
         }
-        // Each owner's partitions, ascending: the last goes first.
+        // Each owner's partitions in ascending order. The last is moved first.
         let mut owned: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (partition, owner) in topic.owners.iter().enumerate() {
             if let Some(owner) = owner {
@@ -175,7 +176,10 @@ impl<'a> Builder<'a> {
     }
 
     fn give(&mut self, id: Uuid, partition: usize, member: usize) {
-        let topic = self.topics.get_mut(&id).expect("somebody subscribes to it");
+        let topic = self
+            .topics
+            .get_mut(&id)
+            .expect("the topic has a subscriber");
         let old = topic.owners[partition].replace(member);
         let number = partition as i32;
         if let Some(old) = old {
@@ -194,8 +198,8 @@ impl<'a> Builder<'a> {
     }
 }
 
-/// A topic's subscribers by what they have, all topics together. Those with least take their turns, each getting one;
-/// so do those with most, each losing one. Sizes are those of the moment, which the turns change.
+/// A topic's subscribers, sorted by their partition count over all topics. The least loaded members take turns to gain
+/// a partition, and the most loaded to lose one. The counts change with each turn.
 struct Loads {
     members: Vec<usize>,
     least_end: usize,
@@ -263,7 +267,7 @@ impl Loads {
         Some(self.members[at])
     }
 
-    /// A partition of the one that has most, of those that have any of this topic.
+    /// Takes a partition from the most loaded member that has any of this topic.
     fn take_from_most(
         &mut self,
         owned: &mut BTreeMap<usize, Vec<usize>>,
@@ -278,7 +282,7 @@ impl Loads {
         }
     }
 
-    /// Passes over the member that was named last: it has nothing of this topic to lose.
+    /// Skips the member that was returned last, because it has no partition of this topic.
     fn exclude_most(&mut self) {
         let at = usize::try_from(self.next_most + 1).unwrap_or(0);
         self.members.swap(at, self.most_end - 1);

@@ -1,4 +1,4 @@
-//! A static member that comes back without its id gets a new one, and with it what the old one had (KIP-345).
+//! A static member that rejoins without a member id gets a new id and keeps the old id's assignment (KIP-345).
 
 use milena_base::{ErrorCode, reached};
 use milena_coordinator::{Ticket, append_error};
@@ -10,10 +10,10 @@ use crate::classic::{After, Write};
 use crate::joining::{Joining, join_error, sync_error};
 use crate::turn::Turn;
 
-/// First version that tells a static leader to skip the assignment (KIP-814).
+/// The first version that can make a static leader skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
-/// A change of a static member's id that is being written, with what it takes to undo it.
+/// A pending change of a static member's id, with the data needed to undo it.
 #[derive(Debug)]
 pub struct StaticReplaced {
     generation: i32,
@@ -84,7 +84,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Tells the client that uses the old id that another one has its place now.
+    /// Fences the client that uses the old id.
     fn fence(&mut self, member_id: &Str, turn: &mut Turn<'_>) {
         let fenced = ErrorCode::FencedInstanceId;
         let answer = join_error(member_id.clone(), fenced);
@@ -121,7 +121,7 @@ impl ClassicGroup {
                 ..joined
             };
         }
-        // An older leader must not assign: it is told that the old id leads.
+        // An older leader must not assign, so the response names the old id as the leader.
         JoinGroupResponse {
             leader: change.old_leader.clone().unwrap_or_default(),
             members: Vec::new(),
@@ -165,7 +165,7 @@ impl ClassicGroup {
         self.reschedule_session(&change.old_member, turn);
     }
 
-    /// Answers every member that waits.
+    /// Completes the parked requests of all members.
     pub(crate) fn turn_away(&mut self, error: ErrorCode, turn: &mut Turn<'_>) {
         for member_id in self.member_ids().cloned().collect::<Vec<_>>() {
             let answer = join_error(member_id.clone(), error);
@@ -174,7 +174,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers the SyncGroup that a member waits with, if it does.
+    /// Completes the member's parked SyncGroup, if any.
     pub(crate) fn answer_sync(
         &mut self,
         member_id: &Str,

@@ -72,7 +72,7 @@ impl ClassicGroup {
         turn: &mut Turn<'_>,
     ) -> Option<Write> {
         let member_id = &request.member_id;
-        // The member has sent SyncGroup again, on a new connection: the earlier one is answered.
+        // The member has resent SyncGroup on a new connection, so the earlier request is completed.
         self.answer_sync(member_id, turn, || {
             sync_error(ErrorCode::RebalanceInProgress)
         });
@@ -94,7 +94,7 @@ impl ClassicGroup {
         Some(Write::new(vec![record]).without_replay().after(after))
     }
 
-    /// The assignment of a generation is committed, or could not be written. It may be too late for either.
+    /// Handles the result of writing a generation's assignment, which may be stale by now.
     pub(crate) fn assigned(
         &mut self,
         generation: i32,
@@ -117,7 +117,7 @@ impl ClassicGroup {
         for member_id in self.member_ids().cloned().collect::<Vec<_>>() {
             let answer = self.assignment_of(&member_id);
             if self.answer_sync(&member_id, turn, || answer) {
-                // Sessions that ran out while the member waited were let pass.
+                // Session timeouts were ignored while the member waited.
                 self.reschedule_session(&member_id, turn);
             }
         }
@@ -149,7 +149,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Takes the assignments of all members away; members that wait for one are told why.
+    /// Clears all assignments and fails the parked SyncGroup requests with the error.
     pub(crate) fn reset_assignment(&mut self, error: ErrorCode, turn: &mut Turn<'_>) {
         for member_id in self.member_ids().cloned().collect::<Vec<_>>() {
             if let Some(member) = self.members.get_mut(&member_id) {

@@ -1,4 +1,6 @@
-//! What ends committed offsets: OffsetDelete (KIP-496), a deleted group, a deleted topic.
+//! Deletes committed offsets, on OffsetDelete (KIP-496) or when a group or topic is deleted.
+
+use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, Uuid};
 use milena_protocol::offset_delete_response::{
@@ -12,7 +14,7 @@ use crate::record::{GroupRecord, OffsetKey};
 use crate::topics::DeletedTopic;
 
 impl Offsets {
-    /// Ends offsets of topics that nobody in the group subscribes to.
+    /// Deletes the offsets of topics that no member subscribes to.
     pub(crate) fn delete(
         &self,
         request: &OffsetDeleteRequest,
@@ -59,11 +61,10 @@ impl Offsets {
 
     /// Tombstones of the offsets of deleted topics; those of a newer topic of the same name stay.
     pub(crate) fn delete_topics(&self, topics: &[DeletedTopic]) -> Vec<GroupRecord> {
-        let gone = |name: &Str, id: Uuid| {
-            let gone =
-                |topic: &DeletedTopic| topic.name == *name && (id.is_zero() || id == topic.id);
-            topics.iter().any(gone)
-        };
+        let names: BTreeSet<&Str> = topics.iter().map(|topic| &topic.name).collect();
+        let ids: BTreeSet<Uuid> = topics.iter().map(|topic| topic.id).collect();
+        let gone =
+            |name: &Str, id: Uuid| names.contains(name) && (id.is_zero() || ids.contains(&id));
         let committed = self.table.iter();
         let committed = committed.filter(|(key, offset)| gone(&key.topic, offset.topic_id));
         let open = self.open.all();

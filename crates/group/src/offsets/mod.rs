@@ -19,7 +19,7 @@ pub use crate::record::OffsetKey;
 /// An offset as it was committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// Where the record of the commit stands in `__consumer_offsets`.
+    /// The offset of the commit record in `__consumer_offsets`.
     pub record_offset: Offset,
     pub offset: i64,
     /// −1: none was given.
@@ -27,9 +27,9 @@ pub struct CommittedOffset {
     pub metadata: Str,
     /// Milliseconds since 1970.
     pub commit_timestamp: i64,
-    /// Set by requests before version 5 that bring their own retention; −1: none.
+    /// Set by requests before version 5 that specify a retention time; otherwise −1.
     pub expire_timestamp: i64,
-    /// Zero where the committer did not know it.
+    /// Zero if the committer did not know it.
     pub topic_id: Uuid,
 }
 
@@ -95,7 +95,7 @@ impl OpenTransactions {
         offsets.insert(key, offset);
     }
 
-    /// Forgets a key in every transaction.
+    /// Removes a key from every transaction.
     fn remove(&mut self, key: &OffsetKey) {
         for producer_id in self.producers.remove(key).unwrap_or_default() {
             if let Some(offsets) = self.by_producer.get_mut(&producer_id) {
@@ -145,7 +145,8 @@ pub(crate) struct Offsets {
 }
 
 impl Offsets {
-    /// Takes a record in. Within a transaction it waits for the marker; a tombstone ends it everywhere.
+    /// Replays a record. A transactional offset stays pending until the marker; a tombstone also removes pending
+    /// offsets.
     pub(crate) fn replay(
         &mut self,
         record_offset: Offset,
@@ -168,7 +169,7 @@ impl Offsets {
         }
     }
 
-    /// Takes over the offsets of a transaction, except those that were committed again outside of it since.
+    /// Applies a transaction's offsets, except those superseded by a later commit outside the transaction.
     pub(crate) fn end_transaction(&mut self, producer_id: i64, committed: bool) {
         let offsets = self.open.take(producer_id);
         if !committed {

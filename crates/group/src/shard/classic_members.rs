@@ -1,8 +1,9 @@
-//! Members that use the classic protocol in a consumer group, which it has while its members change from one protocol
-//! to the other. They join and synchronise as ever; but nobody leads, and what each is to have comes from the group's
-//! target. A member that is to give something back, or can get more, is told to join again. Source: the functions
-//! `…ToConsumerGroup` of Kafka's `GroupMetadataManager`.
+//! Classic protocol members in a consumer group, which exist during an online migration between the protocols. They use
+//! JoinGroup and SyncGroup as usual, but there is no leader: assignments come from the group's target. A member that
+//! must revoke partitions, or can receive more, is asked to rejoin. Source: the `…ToConsumerGroup` methods of Kafka's
+//! `GroupMetadataManager`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Uuid};
@@ -42,7 +43,7 @@ impl GroupShard {
         }
     }
 
-    /// A refusal comes with the member id to answer with.
+    /// An error includes the member id for the response.
     fn decide_join(
         &mut self,
         joining: &Joining<'_>,
@@ -133,7 +134,7 @@ impl GroupShard {
         Ok(write.answer(joining.ticket, joined(&new)))
     }
 
-    /// The answer to a SyncGroup; or why not.
+    /// Returns the SyncGroup response or an error.
     pub(crate) fn sync_consumer(
         &mut self,
         group: &ConsumerGroup,
@@ -152,7 +153,7 @@ impl GroupShard {
         {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        // One that gives something back has joined already, and joins again when it has.
+        // A member that is revoking partitions has already joined, and rejoins when it is done.
         if self.is_behind(group, member, turn) && member.state != MemberState::UnrevokedPartitions {
             await_join(group, member, turn);
             return Err(ErrorCode::RebalanceInProgress);
@@ -198,8 +199,8 @@ impl GroupShard {
         ErrorCode::RebalanceInProgress
     }
 
-    /// Whether there is a newer target than the member has. Where all members use the classic protocol, the next target is computed
-    /// when one of them joins again. (Kafka lets them wait.)
+    /// Whether there is a newer target than the member has. If all members use the classic protocol, the next target is
+    /// computed when one of them rejoins. (Kafka makes them wait.)
     fn is_behind(&self, group: &ConsumerGroup, member: &ConsumerMember, turn: &Turn<'_>) -> bool {
         let alone = group.classic_members == group.members.len();
         let due =
@@ -216,6 +217,7 @@ impl GroupShard {
     ) -> (LeaveGroupResponse, Write) {
         let mut members = Vec::with_capacity(request.members.len());
         let mut leaving: Vec<Arc<ConsumerMember>> = Vec::new();
+        let mut seen = BTreeSet::new();
         for identity in &request.members {
             let found = leaving_member(group, identity);
             members.push(MemberResponse {
@@ -224,7 +226,7 @@ impl GroupShard {
                 error_code: found.as_ref().err().map_or(0, |code| code.code()),
             });
             if let Ok(member) = found
-                && leaving.iter().all(|other| other.id != member.id)
+                && seen.insert(&member.id)
             {
                 leaving.push(member.clone());
             }
@@ -237,7 +239,7 @@ impl GroupShard {
     }
 }
 
-/// Whether a member with these protocols can be beside the others of its kind.
+/// Whether a member with these protocols is compatible with the other classic members.
 fn supports(group: &ConsumerGroup, request: &JoinGroupRequest) -> bool {
     let by_all = |name: &Str| {
         group.classic_protocols.get(name).copied().unwrap_or(0) == group.classic_members
@@ -283,7 +285,7 @@ fn member_of(
     }
 }
 
-/// The answer to a JoinGroup. It names no leader, since the coordinator assigns.
+/// The JoinGroup response. It names no leader, because the coordinator assigns.
 fn joined(member: &ConsumerMember) -> JoinGroupResponse {
     JoinGroupResponse {
         generation_id: member.epoch,
@@ -333,7 +335,7 @@ fn leaving_member<'a>(
     }
 }
 
-/// Whether something that the member is to have is still with another.
+/// Whether another member still owns part of this member's target.
 fn waits_for_others(group: &ConsumerGroup, member: &ConsumerMember) -> bool {
     let target = group.target_of(&member.id, None);
     target.iter().any(|(&topic, partitions)| {
@@ -344,7 +346,7 @@ fn waits_for_others(group: &ConsumerGroup, member: &ConsumerMember) -> bool {
     })
 }
 
-/// A member that was told to join again has the rebalance timeout for it.
+/// A member that must rejoin has the rebalance timeout to do so.
 fn await_join(group: &ConsumerGroup, member: &ConsumerMember, turn: &mut Turn<'_>) {
     let timer = Timer::ClassicJoin(group.id.clone(), member.id.clone());
     if turn.deadline(&timer).is_none() {

@@ -1,6 +1,6 @@
-//! Groups that change their kind while they have members (`group.consumer.migration.policy`). A classic group becomes
-//! a consumer group when the first member with the new protocol joins, and a consumer group becomes a classic one when
-//! the last member with the new protocol goes. Everybody keeps its partitions.
+//! Online migration between group types (`group.consumer.migration.policy`). A classic group is upgraded when the first
+//! consumer protocol member joins, and a consumer group is downgraded when the last one leaves. All members keep their
+//! partitions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::shard::{After, Group, GroupShard, Write};
 use crate::topics::Topics;
 use crate::turn::{Timer, Turn};
 
-/// What is to become of a consumer group.
+/// The planned change to a consumer group.
 pub(crate) struct Downgrade<'a> {
     pub(crate) group: &'a Arc<ConsumerGroup>,
     pub(crate) leaving: &'a [Arc<ConsumerMember>],
@@ -38,7 +38,7 @@ pub(crate) struct Downgrade<'a> {
 impl GroupShard {
     // From classic to consumer.
 
-    /// The group that a request is for; a new one where a member joins a group that does not exist.
+    /// Returns the request's group, creating it if a member joins a group that does not exist.
     pub(crate) fn consumer_group_for(&mut self, id: &Str, joins: bool) -> Result<Change, Refusal> {
         let mut records = Vec::new();
         let new = || Arc::new(ConsumerGroup::new(id.detached()));
@@ -73,7 +73,7 @@ impl GroupShard {
     }
 
     /// # Errors
-    /// `GROUP_ID_NOT_FOUND` where the group has to stay what it is.
+    /// Returns `GROUP_ID_NOT_FOUND` if the group cannot be upgraded.
     pub(crate) fn upgrade(&mut self, classic: &ClassicGroup) -> Result<Change, Refusal> {
         let no = |why: &str| {
             let why = format!(
@@ -148,11 +148,11 @@ impl GroupShard {
         }
     }
 
-    /// The change will be written: members that wait for a classic rebalance have to join anew. If it cannot be written the
-    /// group stays, and its timers go on.
+    /// The upgrade will be written, so members that wait for a classic rebalance must rejoin. If the write fails, the
+    /// classic group remains and its timers keep running.
     pub(crate) fn announce_upgrade(&mut self, group: &ConsumerGroup, turn: &mut Turn<'_>) {
         reached("a classic group becomes a consumer group");
-        tracing::info!(group = %group.id, "a classic group becomes a consumer group");
+        tracing::info!(group = %group.id, "converting a classic group to a consumer group");
         if let Some(classic) = self.classic_mut(&group.id) {
             classic.turn_away(ErrorCode::RebalanceInProgress, turn);
         }
@@ -166,8 +166,8 @@ impl GroupShard {
 
     // From consumer to classic.
 
-    /// Whether a group is to become classic when these leave; `replaced`: the one that leaves has its place taken by a
-    /// classic member.
+    /// Whether the group must be downgraded when these members leave. `replaced`: a classic member replaces the leaving
+    /// one.
     pub(crate) fn may_downgrade(
         &self,
         group: &ConsumerGroup,
@@ -186,13 +186,13 @@ impl GroupShard {
         let fits = after <= usize::try_from(self.config.members_max).unwrap_or(0);
         let may = fits && self.config.consumer.migration.downgrades();
         if after > 0 && !may {
-            tracing::info!(group = %group.id, after, "a consumer group without members of its protocol cannot become a classic group");
+            tracing::info!(group = %group.id, after, "cannot downgrade a consumer group that has only classic members");
         }
         after > 0 && may
     }
 
     /// # Errors
-    /// `GROUP_ID_NOT_FOUND` where a member's subscription cannot be read.
+    /// Returns `GROUP_ID_NOT_FOUND` if a member's subscription cannot be parsed.
     pub(crate) fn downgrade(
         &mut self,
         change: &Downgrade<'_>,
@@ -209,7 +209,7 @@ impl GroupShard {
             return refuse(ErrorCode::GroupIdNotFound, why);
         };
         reached("a consumer group becomes a classic group");
-        tracing::info!(group = %group.id, "a consumer group becomes a classic group");
+        tracing::info!(group = %group.id, "converting a consumer group to a classic group");
         let leaving = change.leaving.first();
         let renamed = change.joining.zip(leaving);
         group.end(renamed.map(|(new, old)| (&old.id, &new.id)), &mut records);
@@ -237,7 +237,7 @@ impl GroupShard {
         Ok(write.after(After::Downgraded(group.clone())))
     }
 
-    /// The change could not be written: the group becomes what it was.
+    /// The write failed, so the group reverts to its previous type.
     pub(crate) fn undo_downgrade(
         &mut self,
         group: Arc<ConsumerGroup>,
@@ -265,7 +265,7 @@ impl GroupShard {
     }
 }
 
-/// The members of a classic group as they are in a consumer group: each has what it was assigned last.
+/// Converts the members of a classic group to consumer group members, each with its last assignment.
 fn members_of(
     classic: &ClassicGroup,
     topics: &dyn Topics,
@@ -285,7 +285,7 @@ fn members_of(
             .flat_map(|(id, set)| set.iter().map(|p| (*id, *p)));
         for partition in each {
             if !taken.insert(partition) {
-                // An assignor that gives a partition to several is none that there is here.
+                // No server-side assignor assigns a partition to several members.
                 return Err(Unusable::CustomAssignor);
             }
         }
@@ -335,7 +335,7 @@ fn target_of(member: &ConsumerMember) -> Partitions {
         .collect()
 }
 
-/// The classic group with those that stay; each is assigned what it was to have.
+/// Builds the classic group from the remaining members, each with its target as its assignment.
 fn classic_of(
     change: &Downgrade<'_>,
     topics: &dyn Topics,
@@ -343,8 +343,11 @@ fn classic_of(
 ) -> Result<ClassicGroup, Unusable> {
     let group = change.group;
     let mut classic = ClassicGroup::stable(group.id.clone(), group.epoch, turn.now.wall.0);
-    let leaves = |member: &ConsumerMember| change.leaving.iter().any(|l| l.id == member.id);
-    for member in group.members().filter(|member| !leaves(member)) {
+    let leaving: BTreeSet<&Str> = change.leaving.iter().map(|member| &member.id).collect();
+    for member in group
+        .members()
+        .filter(|member| !leaving.contains(&member.id))
+    {
         classic.add(classic_member(member)?);
     }
     if let Some(joining) = change.joining {

@@ -1,7 +1,8 @@
-//! What a share group asks the share coordinator about its partitions, and what follows from the answers. Before it asks, the group
-//! records what it is about to do: whoever coordinates it next goes on from there.
+//! A share group's requests to the share coordinator, and the handling of their results. The group records its intent
+//! before it sends a request, so that the next coordinator can resume the work.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeBounds;
 use std::sync::Arc;
 
 use milena_base::{Epoch, ErrorCode, TopicIdPartition, Uuid};
@@ -20,26 +21,26 @@ use crate::kind::GroupKind;
 use crate::record::{GroupRecord, NamedPartitions, ShareTopics};
 use crate::share::group::{ShareGroup, Subscriptions};
 use crate::share::{ShareGroups, Write};
-use crate::turn::{AskedStates, StateTask, StateWish, Turn};
+use crate::turn::{StateOperation, StateTask, StateTaskId, Turn};
 
-/// The records are committed: the share coordinator is to be asked what has this number.
+/// The records are committed, so the request with this number can be sent to the share coordinator.
 #[derive(Debug)]
 pub struct After(u64);
 
-/// What the share coordinator is asked for a group.
+/// A group's pending request to the share coordinator.
 #[derive(Debug)]
 pub(crate) struct Waiting {
     group: Str,
-    /// In which the share coordinator was asked.
+    /// The leader epoch in which the request was sent.
     epoch: Option<Epoch>,
-    partitions: Vec<(TopicIdPartition, StateWish)>,
+    partitions: Vec<(TopicIdPartition, StateOperation)>,
     then: Then,
 }
 
-/// Who waits for it.
+/// The request that waits for the result.
 #[derive(Debug)]
 pub(crate) enum Then {
-    /// Nobody: new partitions are assigned with the next heartbeats.
+    /// No request waits: new partitions are assigned in later heartbeats.
     Initialized,
     Altered(
         Ticket<AlterShareGroupOffsetsResponse>,
@@ -56,19 +57,19 @@ pub(crate) enum Then {
     ),
 }
 
-/// What is known of a partition that was asked for. `lag`: records that are not dealt with yet, −1 where that is not known.
+/// A group's progress in a partition. `lag` is the number of unprocessed records, or −1 if unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StateLook {
+pub struct ShareProgress {
     pub start_offset: i64,
     pub leader_epoch: i32,
     pub lag: i64,
 }
 
-/// The answers to a [`StateTask`]. Those to [`StateWish::Look`] have something to tell.
+/// The results of a [`StateTask`]. Only [`StateOperation::Look`] returns a value.
 #[derive(Clone, Debug)]
 pub(crate) struct StateResults {
-    pub(crate) asked: AskedStates,
-    pub(crate) results: BTreeMap<TopicIdPartition, Result<Option<StateLook>, ErrorCode>>,
+    pub(crate) asked: StateTaskId,
+    pub(crate) results: BTreeMap<TopicIdPartition, Result<Option<ShareProgress>, ErrorCode>>,
 }
 
 impl ShareGroups {
@@ -85,7 +86,7 @@ impl ShareGroups {
             return Write::new(records);
         }
         let topics = &group.topics;
-        let wish = |id: &Uuid| StateWish::Initialize {
+        let wish = |id: &Uuid| StateOperation::Initialize {
             state_epoch: epoch,
             // Partitions that were added to a topic are read from their beginning.
             start_offset: match topics.initialized.contains_key(id) {
@@ -121,13 +122,13 @@ impl ShareGroups {
         missing
     }
 
-    /// Whether the store makes states of partitions for a group now.
+    /// Whether partitions of a group are being initialized.
     pub(super) fn is_initializing(&self, group: &str) -> bool {
         let mut waiting = self.waiting.values();
         waiting.any(|one| *one.group == *group && matches!(one.then, Then::Initialized))
     }
 
-    /// The partitions of a group that the share coordinator is asked for now.
+    /// The partitions of a group that have a pending request.
     fn asked_for(&self, group: &Str) -> BTreeSet<TopicIdPartition> {
         let waiting = self.waiting.values().filter(|one| one.group == *group);
         let partitions = waiting.flat_map(|one| &one.partitions);
@@ -137,7 +138,7 @@ impl ShareGroups {
     fn wait(
         &mut self,
         group: &Str,
-        partitions: Vec<(TopicIdPartition, StateWish)>,
+        partitions: Vec<(TopicIdPartition, StateOperation)>,
         then: Then,
     ) -> u64 {
         self.last += 1;
@@ -151,12 +152,12 @@ impl ShareGroups {
         self.last
     }
 
-    /// Has the share coordinator asked once the records are committed.
+    /// Sends the request to the share coordinator once the records are committed.
     pub(crate) fn ask_after(
         &mut self,
         group: &Str,
         records: Vec<GroupRecord>,
-        partitions: Vec<(TopicIdPartition, StateWish)>,
+        partitions: Vec<(TopicIdPartition, StateOperation)>,
         then: Then,
     ) -> Write {
         let number = self.wait(group, partitions, then);
@@ -182,14 +183,14 @@ impl ShareGroups {
         waiting.epoch = Some(epoch);
         turn.task(StateTask {
             shard: self.shard,
-            asked: AskedStates { epoch, number },
+            asked: StateTaskId { epoch, number },
             group: waiting.group.clone(),
             partitions: waiting.partitions.clone(),
         });
     }
 
-    /// The group that an answer is for. `None`: nobody waits for it any more.
-    pub(crate) fn group_of(&self, asked: AskedStates) -> Option<&Str> {
+    /// The group that a result belongs to, or `None` if the request is no longer pending.
+    pub(crate) fn group_of(&self, asked: StateTaskId) -> Option<&Str> {
         let waiting = self.waiting.get(&asked.number)?;
         (waiting.epoch == Some(asked.epoch)).then_some(&waiting.group)
     }
@@ -246,14 +247,14 @@ impl ShareGroups {
         }
     }
 
-    /// The shard goes away.
+    /// The shard is being unloaded.
     pub(crate) fn unload(&mut self, turn: &mut Turn<'_>) {
         for waiting in std::mem::take(&mut self.waiting).into_values() {
             waiting.then.fail(ErrorCode::NotCoordinator, turn);
         }
     }
 
-    /// Looks at partitions for somebody who describes the group, whether it exists or not.
+    /// Reads the state of partitions for a describe request, whether or not the group exists.
     pub(crate) fn look(
         &mut self,
         group: &Str,
@@ -268,7 +269,7 @@ impl ShareGroups {
         let partitions = known.flat_map(|topic| {
             let of = |partition: &DescribeShareGroupOffsetsResponsePartition| {
                 let of = TopicIdPartition::new(topic.topic_id, partition.partition_index);
-                (of, StateWish::Look)
+                (of, StateOperation::Look)
             };
             topic.partitions.iter().map(of)
         });
@@ -310,7 +311,7 @@ pub(crate) fn each(topics: &NamedPartitions) -> impl Iterator<Item = TopicIdPart
     topics.iter().flat_map(partitions)
 }
 
-/// The states of these partitions are about to be made.
+/// Records that these partitions are being initialized.
 pub(crate) fn with_initializing(topics: &ShareTopics, new: NamedPartitions) -> ShareTopics {
     let mut topics = topics.clone();
     for (id, (name, partitions)) in new {
@@ -322,8 +323,8 @@ pub(crate) fn with_initializing(topics: &ShareTopics, new: NamedPartitions) -> S
     topics
 }
 
-/// The states that were made are there; the others are to be asked for again. `begins`: a new topic is there as a whole, or not, since
-/// the group begins all its partitions in the same way.
+/// Records the initialized states; the others are retried. `begins`: a new topic is initialized entirely or not at all,
+/// because all its partitions must start in the same way.
 fn settled(group: &ShareGroup, told: &StateResults, begins: bool) -> ShareTopics {
     let mut topics = ShareTopics::clone(&group.topics);
     let failed = told.results.iter().filter(|(_, result)| result.is_err());
@@ -347,9 +348,12 @@ fn settled(group: &ShareGroup, told: &StateResults, begins: bool) -> ShareTopics
     topics
 }
 
-/// Why the states of some topics could not all be deleted. Those of a topic that is gone went with it.
-fn deletion_error(told: &StateResults, concerns: impl Fn(Uuid) -> bool) -> ErrorCode {
-    let results = told.results.iter().filter(|(of, _)| concerns(of.topic_id));
+/// The errors of topics whose states could not all be deleted. The states of a deleted topic are already gone.
+fn deletion_error(
+    told: &StateResults,
+    partitions: impl RangeBounds<TopicIdPartition>,
+) -> ErrorCode {
+    let results = told.results.range(partitions);
     let mut errors = results.filter_map(|(_, result)| result.err());
     let error = errors.find(|error| *error != ErrorCode::UnknownTopicOrPartition);
     error.unwrap_or(ErrorCode::None)
@@ -364,7 +368,8 @@ fn offsets_deleted(
     let mut topics = ShareTopics::clone(&group.topics);
     let ids: BTreeSet<Uuid> = told.results.keys().map(|of| of.topic_id).collect();
     for topic_id in ids {
-        let error = deletion_error(told, |id| id == topic_id);
+        let partition = |index| TopicIdPartition::new(topic_id, index);
+        let error = deletion_error(told, partition(i32::MIN)..=partition(i32::MAX));
         let name = topics.deleting.get(&topic_id).cloned();
         if error.is_none() {
             topics.deleting.remove(&topic_id);
@@ -384,7 +389,7 @@ fn group_deleted(
     told: &StateResults,
     ticket: Ticket<DeletableGroupResult>,
 ) -> Write {
-    let error = match deletion_error(told, |_| true) {
+    let error = match deletion_error(told, ..) {
         ErrorCode::None => group.validate_delete().err().unwrap_or(ErrorCode::None),
         error => error,
     };
@@ -415,10 +420,10 @@ fn described(
     answer
 }
 
-/// A partition that does not exist is as one that nobody has read.
+/// A partition that does not exist is reported as unread.
 fn describe(
     partition: &mut DescribeShareGroupOffsetsResponsePartition,
-    result: Result<Option<StateLook>, ErrorCode>,
+    result: Result<Option<ShareProgress>, ErrorCode>,
 ) {
     match result {
         Ok(Some(look)) => {

@@ -86,6 +86,7 @@ const OWN: &[&str] = &[
     "balancer.settle.ms",
     "balancer.throttle.bytes.per.second",
     "controller.quorum.auto.join.voters.max",
+    "controller.quorum.auto.join.voters.odd",
     "log.dir.reserve.bytes",
     "console.hosts",
     "console.listener",

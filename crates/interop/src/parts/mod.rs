@@ -1,8 +1,10 @@
 //! `cargo xtask interop`: Milena beside Apache Kafka from its published jars. Needs a JDK 17 and Maven.
 
 mod answers;
+mod avro;
 mod batches;
 mod bytes;
+mod chains;
 mod configs;
 mod console;
 mod dashboards;
@@ -63,6 +65,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         "configs",
         "keys, values, rules and descriptions against Kafka's own classes and a running broker",
         configs::run,
+    ),
+    (
+        "avro",
+        "generated Avro schemas against Java's Avro library: stored text, compatibility and records",
+        avro::run,
     ),
     (
         "batches",
@@ -200,6 +207,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         tls::run,
     ),
     (
+        "chains",
+        "600 generated certificate chains and host names: Milena's verdicts against the JDK's",
+        chains::run,
+    ),
+    (
         "dashboards",
         "every metric that people's dashboards ask for is in the metrics of three nodes",
         dashboards::panels::run,
@@ -248,6 +260,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "secured",
         "clusters of both programs, 4.3.1 and 4.4.0, with TLS, logins and ACLs at once, under a controller of each",
         secured::run,
+    ),
+    (
+        "chains-long",
+        "the comparison of chains with 6,000 certificate chains",
+        chains::run_long,
     ),
     (
         "exporters",

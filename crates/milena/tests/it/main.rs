@@ -3,6 +3,7 @@
 
 mod admin;
 mod answers;
+mod auto_creation;
 mod bad_batches;
 mod bad_input;
 mod balance;
@@ -36,6 +37,7 @@ mod refusals;
 mod replication;
 mod secure;
 mod share_groups;
+mod slow_requests;
 mod soak;
 mod telemetry;
 mod terminal;

@@ -50,7 +50,10 @@ impl Raft {
         now: Now,
         out: &mut Vec<Effect>,
     ) {
-        let checked = self.voter_to_add(&request);
+        let checked = self.voter_to_add(&request).and_then(|(voter, peer)| {
+            self.check_stays_odd(&request, voter.key, now)?;
+            Ok((voter, peer))
+        });
         let (voter, peer) = match checked {
             Ok(checked) => checked,
             Err((code, why)) => {
@@ -113,6 +116,30 @@ impl Raft {
         Ok((voter, peer))
     }
 
+    /// Two voters stop if either one fails, so they are less available than one. With `auto_join_voters_odd`, a node
+    /// that adds itself to an odd number of voters therefore waits for a second one. An operator's request, which
+    /// waits for the commit, is not restricted.
+    fn check_stays_odd(
+        &mut self,
+        request: &AddRaftVoterRequest,
+        key: ReplicaKey,
+        now: Now,
+    ) -> Result<(), VoterRefusal> {
+        let is_odd = self.control.voters().len() % 2 == 1;
+        // A candidate repeats its request once in each fetch timeout.
+        let window = 2 * self.config.fetch_timeout;
+        if self.config.auto_join_voters_odd
+            && is_odd
+            && !request.ack_when_committed
+            && let Role::Leader(leader) = &mut self.role
+            && !leader.pair_candidate(key, window, now.mono)
+        {
+            let why = "The number of voters stays odd until a second controller requests to join";
+            return Err(because(ErrorCode::RequestTimedOut, why));
+        }
+        Ok(())
+    }
+
     /// Checks that the request is for this cluster, and that this node leads.
     fn check_asked(&self, cluster: Option<&str>) -> Result<(), VoterRefusal> {
         if let Err(code) = self.check_cluster(cluster) {
@@ -165,7 +192,7 @@ impl Raft {
         }
     }
 
-    /// The ApiVersions answer of the replica that wants to become a voter. Returns `false` if the answer is invalid.
+    /// Handles the ApiVersions response of the prospective voter. Returns `false` if the response is invalid.
     pub(super) fn on_api_versions(
         &mut self,
         from: BrokerId,
@@ -239,7 +266,7 @@ impl Raft {
         added.ok_or((ErrorCode::DuplicateVoter, None))
     }
 
-    /// The replica that wants to become a voter did not answer.
+    /// The prospective voter did not respond.
     pub(super) fn on_new_voter_unanswered(&mut self, from: BrokerId, out: &mut Vec<Effect>) {
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -301,7 +328,7 @@ impl Raft {
         })
     }
 
-    /// A voter reports its addresses and the `kraft.version`s that it supports. It is answered at once.
+    /// A voter reports its addresses and supported `kraft.version`s. The response is immediate.
     pub(super) fn on_update_voter(
         &mut self,
         request: &UpdateRaftVoterRequest,

@@ -1,0 +1,89 @@
+//! Finds the partition to which a group's dead letters are written.
+
+use milena_base::{BrokerId, Now, TopicIdPartition};
+use milena_protocol::Str;
+use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+
+use crate::events::reply::Outbox;
+use crate::view::auto_create::{creation_of, with_broker_defaults};
+use crate::view::{View, topics};
+
+/// The partition that receives the dead letters of one source partition.
+pub(super) struct Target {
+    pub id: TopicIdPartition,
+    pub topic: Str,
+    pub leader: BrokerId,
+    /// `max.message.bytes`.
+    pub bytes_max: usize,
+}
+
+/// Why there is no target.
+pub(super) enum Missing {
+    /// The configuration must be changed.
+    Never(String),
+    /// The topic is being created, or the partition has no leader.
+    Now,
+}
+
+impl Target {
+    /// Resolves the topic, which both the broker's and the topic's configuration must allow for dead letters.
+    pub fn of(
+        view: &View,
+        name: &str,
+        partition: i32,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<Target, Missing> {
+        let layers = view.layers();
+        let config = layers.current();
+        let prefix = config.text("errors.deadletterqueue.topic.name.prefix");
+        let prefix = prefix.unwrap_or_default();
+        if name.starts_with("__") || !topics::is_legal(name) || !name.starts_with(prefix) {
+            let why = format!(
+                "{name:?} is not a valid dead-letter topic name: it must begin with {prefix:?}"
+            );
+            return Err(Missing::Never(why));
+        }
+        let image = view.image();
+        let Some(topic) = image.topics.named(name) else {
+            if !config.boolean("errors.deadletterqueue.auto.create.topics.enable") {
+                let why =
+                    format!("topic {name} does not exist, and automatic creation is disabled");
+                return Err(Missing::Never(why));
+            }
+            create(view, name, now, out);
+            return Err(Missing::Now);
+        };
+        let settings = view.topic_settings(&image, name);
+        if !settings.errors_deadletterqueue_group_enable {
+            let why = format!("topic {name} has errors.deadletterqueue.group.enable=false");
+            return Err(Missing::Never(why));
+        }
+        let index = partition.rem_euclid(topic.partitions.len().max(1) as i32);
+        let leader = topic.partitions.get(&index).map(|assigned| assigned.leader);
+        let leader = leader.filter(|leader| *leader >= 0).ok_or(Missing::Now)?;
+        Ok(Target {
+            id: TopicIdPartition::new(topic.id, index),
+            topic: topic.name.clone(),
+            leader: BrokerId(leader),
+            bytes_max: settings.max_message_bytes.max(0) as usize,
+        })
+    }
+}
+
+fn create(view: &View, name: &str, now: Now, out: &mut Outbox) {
+    let config = |name: &'static str, value: &'static str| CreatableTopicConfig {
+        name: name.into(),
+        value: Some(value.into()),
+    };
+    let topic = CreatableTopic {
+        configs: vec![
+            config("errors.deadletterqueue.group.enable", "true"),
+            config("message.timestamp.type", "CreateTime"),
+        ],
+        ..with_broker_defaults(&view.settings, name)
+    };
+    if let Some(request) = creation_of(view, [topic], now) {
+        view.ask_controller(request, None, out);
+    }
+}
