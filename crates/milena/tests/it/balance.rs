@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
 use milena_base::Uuid;
-use milena_storage::format::InitialControllers;
+use milena_node_dirs::format::InitialControllers;
 use milena_testkit::free_ports;
 use serde_json::{Value, json};
 
