@@ -3,6 +3,7 @@
 //! `milena` alone runs a broker with defaults; `milena kafka-topics …` is the tool of that name.
 #![forbid(unsafe_code)]
 
+mod balancer;
 mod log;
 mod server;
 
@@ -53,6 +54,8 @@ fn main() -> ExitCode {
         }
         "completion" => completion(&args),
         "container" => milena_container::start(BINARY, args),
+        "balance" => own(milena_tools::balance::balance, &args),
+        "decommission" => own(milena_tools::balance::decommission, &args),
         "certs" => own(milena_tools::certs::main, &args),
         "doctor" => own(milena_tools::doctor::main, &args),
         "secure" => own(milena_tools::secure::main, &args),
@@ -111,6 +114,8 @@ fn help() -> String {
         "{}\n\n  milena                                       a broker with defaults: localhost:9092, data in ./{}\n  \
          milena {SERVER_START} server.properties [--override key=value]…\n  \
          milena doctor                                find problems of a node or a cluster, and how to fix them\n  \
+         milena balance                               spread replicas and leaders evenly over the brokers\n  \
+         milena decommission --broker N               drain a broker and remove it from the cluster\n  \
          milena secure                                certificates, an admin and configurations for a secure cluster\n  \
          milena certs                                 which certificates nodes use, and when they end\n  \
          milena install-tools DIR                     the tools under Kafka's names\n  \

@@ -6,6 +6,7 @@ mod answers;
 mod auto_creation;
 mod bad_batches;
 mod bad_input;
+mod balance;
 mod brought_files;
 mod cluster;
 mod cluster_transactions;

@@ -16,4 +16,4 @@ pub mod zookeeper;
 
 pub use os::clock::Clock;
 pub use os::limits::seed;
-pub use server::{Ready, ServerError, run, run_with};
+pub use server::{LocalView, Ready, ServerError, run, run_with};

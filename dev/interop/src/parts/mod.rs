@@ -33,6 +33,7 @@ pub mod replace;
 mod rights;
 mod runner;
 mod sasl;
+mod scaling;
 mod secured;
 mod server;
 mod share_cluster;
@@ -331,6 +332,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "mirror",
         "Kafka Connect's MirrorMaker between an Apache Kafka and a Milena node, both ways",
         mirror::run,
+    ),
+    (
+        "scaling",
+        "three nodes become five and three again under load, and three Milena nodes replace three of Apache Kafka",
+        scaling::run,
     ),
     (
         "older-dirs",

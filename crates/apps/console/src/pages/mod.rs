@@ -1,6 +1,7 @@
 //! The pages, one per file.
 
 mod acls;
+mod balance;
 mod dashboard;
 mod group;
 mod group_offsets;
@@ -39,6 +40,7 @@ pub const PAGES: &[&Page] = &[
     &users::PAGE,
     &acls::PAGE,
     &quotas::PAGE,
+    &balance::PAGE,
     &reassignments::PAGE,
 ];
 

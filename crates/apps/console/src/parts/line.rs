@@ -55,6 +55,11 @@ impl Tools {
         milena_admin::health::command_line(&format!("{tool}.sh"), &self.connection, arguments)
     }
 
+    /// Returns the line of a command that only Milena has.
+    pub fn milena(&self, command: &str) -> String {
+        format!("milena {command} {}", self.connection)
+    }
+
     fn start(&self, tool: &str) -> String {
         format!("{tool}.sh {}", self.connection)
     }

@@ -23,6 +23,7 @@ pub const ROOT: &str = "root";
 const SPEAKERS: &[&str] = &[
     "kafka.authorizer.logger",
     "milena",
+    "milena_admin",
     "milena_auth",
     "milena_broker",
     "milena_console",

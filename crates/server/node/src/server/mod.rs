@@ -3,6 +3,7 @@
 mod certificate_watch;
 mod errands;
 mod local_broker;
+mod local_view;
 mod stopping;
 
 use std::fmt;
@@ -64,6 +65,8 @@ pub struct Ready {
     pub after: Duration,
     /// For the console.
     pub broker: Arc<dyn LocalBroker>,
+    /// For the automatic balancer.
+    pub view: LocalView,
 }
 
 /// Runs a node until it is told to stop: by SIGTERM or SIGINT, or by `stop` being dropped or sent to. `ready` is
@@ -92,7 +95,7 @@ pub fn run_with(
     milena_disk::set_open_files_max(files.logs);
     let certificates = Certificates::read(&config, unresolved).map_err(ServerError)?;
     let listeners = bind(&config, standing.as_ref())?;
-    let no_randomness = |error| ServerError(format!("no randomness: {error}"));
+    let no_randomness = |error| ServerError(format!("cannot generate random bytes: {error}"));
     let bound = Bound {
         ports: listeners.iter().map(port).collect(),
         host: crate::os::host::advertised(&config),
@@ -316,6 +319,7 @@ impl Node {
                 .collect(),
             after: Duration::from_nanos(self.edge.clock.now().mono.0),
             broker: Arc::new(ThisBroker(self.edge.clone())),
+            view: LocalView(self.edge.broker.view.clone()),
         }
     }
 
