@@ -6,6 +6,8 @@
 mod container;
 mod install;
 mod log;
+#[cfg_attr(not(feature = "schema-registry"), path = "no_registry.rs")]
+mod registry;
 mod server;
 
 use std::ffi::OsString;
@@ -39,6 +41,8 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         SERVER_START => server::start(args),
+        "--schema-registry" => server::start([vec![name.into()], args].concat()),
+        "schema-registry" => own(registry::main, &args),
         "--version" | "-V" => {
             out(format_args!("{}\n", version()));
             ExitCode::SUCCESS
@@ -106,6 +110,8 @@ fn help() -> String {
     let mut text = format!(
         "{}\n\n  milena                                       a broker with defaults: localhost:9092, data in ./{}\n  \
          milena {SERVER_START} server.properties [--override key=value]…\n  \
+         milena --schema-registry                     the default broker, with a schema registry on localhost:8081\n  \
+         milena schema-registry                       a schema registry for any Kafka cluster\n  \
          milena doctor                                what is wrong with a node or a cluster, and what mends it\n  \
          milena secure                                certificates, an admin and configurations for a secure cluster\n  \
          milena certs                                 which certificates nodes use, and when they end\n  \

@@ -18,6 +18,7 @@ use milena_tools::settings;
 use tracing::{info, warn};
 
 use crate::log::Log;
+use crate::registry;
 
 /// Where a broker without a properties file keeps its data, under the current directory.
 pub const DEFAULT_DATA_DIR: &str = "milena-data";
@@ -25,8 +26,8 @@ pub const DEFAULT_DATA_DIR: &str = "milena-data";
 pub const DEFAULTS: &str = include_str!("default.properties");
 /// What a script gives whose variable is not set. It must not start a new cluster in the current directory.
 const EMPTY_NAME: &str = "the name of the properties file is empty; without an argument a broker with defaults is started";
-const USAGE: &str =
-    "USAGE: kafka-server-start [-daemon] [server.properties] [--override key=value]*";
+const DEFAULT_REGISTRY: &str = "schema.registry.listener=localhost:8081";
+const USAGE: &str = "USAGE: kafka-server-start [-daemon] [server.properties] [--schema-registry] [--override key=value]*";
 
 /// Starts a server and stays until it is told to stop.
 pub fn start(args: Vec<OsString>) -> ExitCode {
@@ -97,6 +98,7 @@ fn parse(args: Vec<OsString>) -> Result<Option<ServerArguments>, String> {
                     .overrides
                     .push(flag["--override=".len()..].to_owned());
             }
+            "--schema-registry" => wanted.overrides.insert(0, DEFAULT_REGISTRY.into()),
             "" => return Err(EMPTY_NAME.into()),
             flag if flag.starts_with('-') => return Err(format!("unknown option {flag}")),
             _ if wanted.file.is_some() => return Err(format!("unexpected argument {text}")),
@@ -156,28 +158,33 @@ fn serve(
     let (keep, kept) = std::sync::mpsc::channel();
     let own = config.clone();
     let ready = move |ready: &Ready| {
-        let console = start_console(&own, ready);
+        let (console, registry) = start_apps(&own, ready);
         let url = console.as_ref().map(|console| &*console.url);
         announce(&ready_line(ready, &data, url));
+        if let Some(registry) = &registry {
+            announce(&format!("The schema registry serves on {}", registry.url));
+        }
         // The other end lives until the node has stopped.
-        let _ = keep.send(console);
+        let _ = keep.send((console, registry));
     };
     let served = milena_node::run_with(config, unresolved, standing, ready, None, log.loggers);
     drop(kept);
     served.map_err(|error| error.to_string())
 }
 
-/// The node serves without it, too.
-fn start_console(config: &NodeConfig, ready: &Ready) -> Option<Console> {
+/// The node serves without them, too.
+fn start_apps(config: &NodeConfig, ready: &Ready) -> (Option<Console>, Option<registry::Registry>) {
     let listeners = ready.addresses.iter().zip(&ready.bound);
     let own = listeners.map(|(told, (name, host, port))| Own::new(name, told, (host, *port)));
-    match Console::start(config, &own.collect::<Vec<_>>(), ready.broker.clone())? {
-        Ok(console) => Some(console),
-        Err(why) => {
-            warn!("there is no console: {why}");
-            None
-        }
-    }
+    let own: Vec<Own> = own.collect();
+    let registry = registry::start(config, &own, ready);
+    let registry =
+        registry.inspect_err(|why| tracing::error!("there is no schema registry: {why}"));
+    let registry = registry.ok().flatten();
+    let schemas = registry.as_ref().map(registry::source);
+    let console = Console::start(config, &own, ready.broker.clone(), schemas).transpose();
+    let console = console.inspect_err(|why| warn!("there is no console: {why}"));
+    (console.ok().flatten(), registry)
 }
 
 /// The JAAS file, where users and the node's own login may stand.

@@ -44,7 +44,7 @@ const FLOORS: &[(&str, &[&str])] = &[
     ("log", &["cleaner", "log", "segment", "producers"]),
     ("node", &["otlp zookeeper"]),
     ("records", &["old", "codec"]),
-    ("registry", &["rest", "rules"]),
+    ("registry", &["service", "rest", "rules"]),
     ("replica", &["fetcher role"]),
     ("schemas", &["schema", "avro json_schema protobuf"]),
     ("share", &["partition store"]),

@@ -15,6 +15,7 @@ mod pages;
 mod parts;
 mod proxy;
 mod random;
+mod schemas;
 mod session;
 mod site;
 mod trouble;
@@ -29,10 +30,10 @@ use milena_config::NodeConfig;
 use milena_web::{Address, Options, Pairs, Server};
 
 use proxy::Proxies;
+pub use schemas::SchemaSource;
 use session::Sessions;
 use site::Site;
-pub use way_in::Own;
-use way_in::WayIn;
+pub use way_in::{Own, WayIn};
 
 /// A running console. It ends when it is dropped.
 pub struct Console {
@@ -47,12 +48,13 @@ impl Console {
         config: &NodeConfig,
         own: &[Own],
         broker: Arc<dyn LocalBroker>,
+        schemas: Option<SchemaSource>,
     ) -> Option<Result<Console, String>> {
         let listener = config.text("console.listener")?.trim();
         if listener.is_empty() {
             return None;
         }
-        let started = Console::start_at(listener, config, own, broker);
+        let started = Console::start_at(listener, config, own, broker, schemas);
         Some(started.map_err(|why| format!("console.listener={listener}: {why}")))
     }
 
@@ -61,6 +63,7 @@ impl Console {
         config: &NodeConfig,
         own: &[Own],
         broker: Arc<dyn LocalBroker>,
+        schemas: Option<SchemaSource>,
     ) -> Result<Console, String> {
         let address: Address = listener.parse()?;
         let way_in = WayIn::of(config, own, broker)?;
@@ -99,7 +102,7 @@ impl Console {
             let token = Pairs(vec![("token".into(), token)]).encode();
             url += &format!("/login?{token}");
         }
-        let site = Arc::new(Site::new(way_in, sessions, proxies, port)?);
+        let site = Arc::new(Site::new(way_in, sessions, proxies, port, schemas)?);
         let answer = move |request| site.clone().answer(request);
         let server = Server::start(socket, options, Arc::new(answer)).map_err(taken)?;
         Ok(Console {

@@ -10,6 +10,7 @@ use milena_client::{ClientConfig, Forwarding};
 use milena_web::Secret;
 
 use crate::random;
+use crate::schemas::SchemaSource;
 
 /// A session ends when nobody has looked at a page for so long, or after a day's work.
 const IDLE_MAX: Duration = Duration::from_secs(60 * 60);
@@ -28,6 +29,8 @@ pub struct Session {
     is_closed: Arc<AtomicBool>,
     /// The user's way to the cluster, with the login.
     pub config: ClientConfig,
+    /// This node's schema registry, if it has one.
+    pub schemas: Option<SchemaSource>,
     /// Stands in each form of the session's pages. Another site can't know it.
     pub form_token: String,
     /// Whether somebody has logged in, and can log out.
@@ -42,6 +45,7 @@ impl Session {
             user,
             is_closed: Arc::default(),
             config,
+            schemas: None,
             form_token: random::token()?,
             ends,
             notices: Arc::default(),
@@ -49,9 +53,10 @@ impl Session {
     }
 
     /// Returns the session for one request. A browser's address can change while it is logged in.
-    pub fn forwarded(&self, forwarding: Forwarding) -> Arc<Session> {
+    pub fn forwarded(&self, forwarding: Forwarding, schemas: Option<SchemaSource>) -> Arc<Session> {
         let mut session = self.clone();
         session.config.forwarding = Some(forwarding);
+        session.schemas = schemas;
         Arc::new(session)
     }
 

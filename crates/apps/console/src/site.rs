@@ -9,6 +9,7 @@ use crate::pages::{self, PAGES, login};
 use crate::parts::{Frame, Tools, trouble};
 use crate::proxy::Proxies;
 use crate::random;
+use crate::schemas::SchemaSource;
 use crate::session::{Session, Sessions};
 use crate::trouble::Trouble;
 use crate::visit::{Grow, Page, Shown, Visit, new_client};
@@ -31,6 +32,7 @@ pub struct Site {
     /// The session of everybody where nobody logs in.
     everybody: Option<Arc<Session>>,
     cookie: String,
+    schemas: Option<SchemaSource>,
 }
 
 impl Site {
@@ -39,6 +41,7 @@ impl Site {
         sessions: Sessions,
         proxies: Proxies,
         port: u16,
+        schemas: Option<SchemaSource>,
     ) -> Result<Site, String> {
         let everybody = match way_in.has_users() || sessions.wants_token() {
             true => None,
@@ -53,6 +56,7 @@ impl Site {
             sessions,
             proxies,
             everybody,
+            schemas,
             // Browsers send a cookie to all ports of a host.
             cookie: format!("milena-console-{port}"),
         })
@@ -79,7 +83,8 @@ impl Site {
             Err(refused) => return self.troubled(None, &refused),
         };
         let session = self.session(&request).map(|session| {
-            session.forwarded(self.way_in.forwarding(browser, session.user.as_deref()))
+            let forwarding = self.way_in.forwarding(browser, session.user.as_deref());
+            session.forwarded(forwarding, self.schemas.clone())
         });
         match (request.path(), session) {
             ("/login", _) => login::answer(self, request, browser).await,

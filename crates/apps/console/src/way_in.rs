@@ -172,18 +172,23 @@ impl WayIn {
         Ok(config)
     }
 
+    /// The listener whose certificate an HTTPS listener uses by default.
+    pub fn tls_listener(&self) -> &str {
+        let mut routes = self.routes.iter();
+        let has_tls = |route: &&Route| route.protocol == SecurityProtocol::SaslSsl;
+        &routes.find(has_tls).unwrap_or(&self.routes[0]).own.name
+    }
+
     /// The certificate that browsers are shown: the console's own, or that of the listener.
     pub fn certificate(&self, config: &NodeConfig) -> Result<CurrentTls, String> {
         let has_own = |key: &&str| {
             let own = format!("listener.name.{CONSOLE}.{key}");
             config.originals().contains_key(&own)
         };
-        let mut routes = self.routes.iter();
-        let has_tls = |route: &&Route| route.protocol == SecurityProtocol::SaslSsl;
         let listener = if TLS_STORES.iter().any(has_own) {
             CONSOLE
         } else {
-            &routes.find(has_tls).unwrap_or(&self.routes[0]).own.name
+            self.tls_listener()
         };
         let keys: BTreeMap<&str, Option<String>> = TLS_STORES
             .into_iter()

@@ -1,7 +1,7 @@
 //! `registry` is a schema registry with Confluent's REST API and Confluent's format of the topic `_schemas`.
 //!
 //! [`rules`] holds the state and decides every change. [`rest`] maps a request to those rules and applies the ACLs.
-//! Neither performs I/O or reads a clock. A service uses them as follows:
+//! Neither performs I/O or reads a clock. [`service`] runs them on a cluster as follows:
 //!
 //! 1. Pass every record of `_schemas` to [`rules::State::replay`], in order. Nothing else changes the state.
 //! 2. Pass each request to [`rest::handle`]. If the outcome has no records, send its response. If a read returns 404,
@@ -32,3 +32,4 @@
 
 pub mod rest;
 pub mod rules;
+pub mod service;

@@ -43,6 +43,7 @@ mod reassign;
 mod replica_verification;
 mod reset_offsets;
 mod say;
+mod schemas;
 pub mod secure;
 pub mod settings;
 mod share_groups;
@@ -60,6 +61,19 @@ use std::ffi::OsString;
 use milena_node_dirs::old_cluster::FindOldCluster;
 
 pub use say::{command, err, out, version};
+
+/// Blocks until the process receives SIGINT or SIGTERM.
+pub fn wait_for_stop() -> std::io::Result<()> {
+    use tokio::signal::unix::{SignalKind, signal};
+    milena_client::run(async {
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let mut terminate = signal(SignalKind::terminate())?;
+        tokio::select! {
+            _ = interrupt.recv() => Ok(()),
+            _ = terminate.recv() => Ok(()),
+        }
+    })
+}
 
 type Tool = fn(Vec<String>, FindOldCluster) -> i32;
 

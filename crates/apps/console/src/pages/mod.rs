@@ -12,6 +12,7 @@ mod queues;
 mod quotas;
 mod records;
 mod rights;
+mod schemas;
 mod topic;
 mod topic_configuration;
 mod topic_deletion;
@@ -32,6 +33,8 @@ pub const PAGES: &[&Page] = &[
     &records::produce::PAGE,
     &topic_configuration::PAGE,
     &topic_deletion::PAGE,
+    &schemas::LIST,
+    &schemas::SUBJECT,
     &groups::PAGE,
     &group::PAGE,
     &group_offsets::PAGE,

@@ -101,7 +101,7 @@ impl Node {
     pub fn try_console(&self, listener: &str) -> Result<Console, String> {
         let mut properties = self.properties.clone();
         properties.set("console.listener", listener.to_owned());
-        Console::start(&config(&properties), &self.own, self.broker.clone())
+        Console::start(&config(&properties), &self.own, self.broker.clone(), None)
             .expect("there is a listener")
     }
 }

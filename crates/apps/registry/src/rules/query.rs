@@ -81,7 +81,7 @@ impl State {
         let start = if anywhere.is_some() { "" } else { prefix };
         let names = self
             .subjects
-            .range::<str, _>((Bound::Included(start), Bound::Unbounded))
+            .range::<_, str>((Bound::Included(start), Bound::Unbounded))
             .map(|it| &**it.0);
         let matches = move |subject: &&str| match anywhere {
             Some(name) => subject::split(subject).1.starts_with(name),

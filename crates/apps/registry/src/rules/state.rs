@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
+use imbl::{OrdMap, OrdSet};
 use milena_schemas::json::Json;
 
 use super::definition::{Definition, Guid, integer};
@@ -65,27 +66,28 @@ pub struct Version {
 /// A subject and a version number.
 pub(super) type Place = (Arc<str>, i32);
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Context {
     /// The highest id that was ever used.
     pub max_id: i32,
-    pub users: BTreeSet<(i32, Place)>,
-    pub ids: BTreeSet<(Guid, i32)>,
+    pub users: OrdSet<(i32, Place)>,
+    pub ids: OrdSet<(Guid, i32)>,
     /// Whether the context has a `CONTEXT` record.
     pub is_declared: bool,
 }
 
-#[derive(Debug, Default)]
+/// Cloning is cheap, because the large collections share their nodes.
+#[derive(Debug, Clone, Default)]
 pub struct State {
     pub options: Options,
-    pub(super) subjects: BTreeMap<Arc<str>, BTreeMap<i32, Version>>,
+    pub(super) subjects: OrdMap<Arc<str>, BTreeMap<i32, Version>>,
     pub(super) contexts: BTreeMap<String, Context>,
     /// For each referenced version, the versions that refer to it.
-    pub(super) referrers: BTreeMap<Place, BTreeSet<Place>>,
-    pub(super) configs: BTreeMap<String, Config>,
-    pub(super) modes: BTreeMap<String, Mode>,
+    pub(super) referrers: OrdMap<Place, BTreeSet<Place>>,
+    pub(super) configs: OrdMap<String, Config>,
+    pub(super) modes: OrdMap<String, Mode>,
     /// The bytes of keys that another registry spelled differently. A delete needs a tombstone for each spelling.
-    spellings: BTreeMap<Key, Vec<Box<[u8]>>>,
+    spellings: OrdMap<Key, Vec<Box<[u8]>>>,
 }
 
 impl State {

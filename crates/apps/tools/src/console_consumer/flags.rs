@@ -27,6 +27,7 @@ pub const SPEC: Spec = Spec {
         value("property", "prop", "Deprecated: use --formatter-property."),
         value("formatter-property", "prop", FORMATTER_HELP),
         value("formatter-config", "config file", "Read the formatter's properties from this file; --formatter-property overrides them."),
+        value("schema-registry", "URL", "Print keys and values that name a schema of this registry as JSON. The consumer's property basic.auth.user.info=USER:PASSWORD logs in."),
         switch("from-beginning", "Where the group has no committed offset, begin with the earliest record instead of the next new one."),
         value("max-messages", "num_messages", "End after this number of records."),
         value("timeout-ms", "timeout_ms", "End when no record has arrived for this many milliseconds."),

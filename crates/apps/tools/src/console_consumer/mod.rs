@@ -9,9 +9,10 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use milena_client::consumer::{ConsumerConfig, Subscription};
+use milena_client::consumer::{ConsumerConfig, ConsumerRecord, Subscription};
 use milena_client::{Client, ClientConfig, Consumer, Error};
 use milena_protocol::Str;
+use milena_schemas::resolver::Resolver;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 
@@ -20,6 +21,7 @@ use crate::connect;
 use crate::filter::NameFilter;
 use crate::options::Options;
 use crate::say::{self, Stop};
+use crate::schemas;
 
 const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
 /// Output is written once it has this size, or when no more records are here.
@@ -46,6 +48,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let formatter = flags::formatter_properties(&options)
         .and_then(|properties| Formatter::new(class, &properties))
         .map_err(Stop::Usage)?;
+    let resolver = schemas::resolver(&options, &properties)?;
     let subscription = subscription(&options)?;
     let max: Option<i64> = options.number("max-messages")?;
     let timeout: Option<i64> = options.number("timeout-ms")?;
@@ -68,9 +71,13 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let config = ConsumerConfig::new(&properties).map_err(config_error)?;
     let client = ClientConfig::new(&properties).map_err(config_error)?;
     let client = Client::new(client, seed).with_notice(connect::warn);
+    let printer = Printer {
+        formatter,
+        resolver,
+    };
     let status = milena_client::run(async {
         let consumer = Consumer::new(client, config, subscription).map_err(config_error)?;
-        Ok::<i32, Stop>(consume(consumer, &formatter, &limits).await)
+        Ok::<i32, Stop>(consume(consumer, printer, &limits).await)
     })?;
     if options.has("enable-systest-events") {
         say::out("shutdown_complete\n");
@@ -107,7 +114,7 @@ pub(crate) enum Ended {
     Deaf,
 }
 
-async fn consume(mut consumer: Consumer, formatter: &Formatter, limits: &Limits) -> i32 {
+async fn consume(mut consumer: Consumer, mut printer: Printer, limits: &Limits) -> i32 {
     let mut events = Events::new();
     let mut count = 0;
     let mut out = Vec::new();
@@ -118,7 +125,7 @@ async fn consume(mut consumer: Consumer, formatter: &Formatter, limits: &Limits)
         if !consumer.has_buffered() && flush(&mut out).is_err() {
             break Ended::Deaf;
         }
-        match one(&mut consumer, formatter, limits, &mut events, &mut out).await {
+        match one(&mut consumer, &mut printer, limits, &mut events, &mut out).await {
             Ok(()) => count += 1,
             Err(ended) => {
                 count += u64::from(matches!(ended, Ended::Unreadable(_)));
@@ -169,10 +176,24 @@ async fn consume(mut consumer: Consumer, formatter: &Formatter, limits: &Limits)
     status
 }
 
+struct Printer {
+    formatter: Formatter,
+    resolver: Option<Resolver>,
+}
+
+impl Printer {
+    async fn write(&mut self, mut record: ConsumerRecord, out: &mut Vec<u8>) -> Result<(), String> {
+        if let Some(resolver) = &mut self.resolver {
+            schemas::decode(resolver, &mut record).await?;
+        }
+        self.formatter.write(&record, out)
+    }
+}
+
 /// Reads and formats one record.
 async fn one(
     consumer: &mut Consumer,
-    formatter: &Formatter,
+    printer: &mut Printer,
     limits: &Limits,
     events: &mut Events,
     out: &mut Vec<u8>,
@@ -187,7 +208,7 @@ async fn one(
         let until = deadline.map_or(turn, |deadline| deadline.min(turn));
         let failed = |error: Error| Ended::Failed(say::with_exception(&error));
         if let Some(record) = consumer.next(until).await.map_err(failed)? {
-            return match formatter.write(&record, out) {
+            return match printer.write(record, out).await {
                 Ok(()) => Ok(()),
                 Err(why) if limits.skip_errors => {
                     let what =

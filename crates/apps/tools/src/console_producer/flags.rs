@@ -90,6 +90,7 @@ pub const SPEC: Spec = Spec {
             "Ignored: the operating system chooses the size of the socket's buffer (send.buffer.bytes).",
         )
         .or("102400"),
+        value("schema-registry", "URL", SCHEMA_HELP),
         value("property", "prop", "Deprecated: use --reader-property."),
         value("reader-property", "prop", READER_HELP),
         value(
@@ -119,6 +120,10 @@ pub const SPEC: Spec = Spec {
         ),
     ],
 };
+
+const SCHEMA_HELP: &str = "Read JSON and write it with the latest schemas of TOPIC-value and TOPIC-key in this registry.\n\
+The reader's properties value.subject, value.version and value.message (and key.*) choose other schemas.\n\
+The producer's property basic.auth.user.info=USER:PASSWORD logs in.";
 
 const READER_HELP: &str = "Set a property of the reader, key=value; may be repeated:\n\
 parse.key=false, key.separator=\\t\n\

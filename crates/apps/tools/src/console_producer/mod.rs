@@ -16,6 +16,7 @@ use self::lines::{LineCutter, LineReader};
 use crate::connect;
 use crate::options::Options;
 use crate::say::{self, Stop, out};
+use crate::schemas::{self, Encoder};
 
 const LOGGER: &str = "org.apache.kafka.clients.producer.internals.ErrorLoggingCallback";
 /// The reading thread is this many lines ahead of the producer at most.
@@ -32,19 +33,24 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let properties = flags::producer_properties(&options)?;
     let topic = options.value("topic")?.unwrap_or_default().to_string();
     known_reader(&options)?;
-    let reader =
-        LineReader::new(&topic, &flags::reader_properties(&options)?).map_err(kafka_exception)?;
+    let reader_properties = flags::reader_properties(&options)?;
+    let resolver = schemas::resolver(&options, &properties)?;
+    let reader = LineReader::new(&topic, &reader_properties).map_err(kafka_exception)?;
     let producer = ProducerConfig::new(&properties).map_err(config_error)?;
     let client = ClientConfig::new(&properties).map_err(config_error)?;
     let client = Client::new(client, connect::seed()).with_notice(connect::warn);
     let sync = options.has("sync");
     milena_client::run(async move {
+        let encoder = match &resolver {
+            Some(resolver) => Some(Encoder::load(resolver, &topic, &reader_properties).await?),
+            None => None,
+        };
         let sending = Sending {
             producer: Producer::new(client, producer),
             sync,
             lost: 0,
         };
-        produce(sending, reader).await
+        produce(sending, reader, encoder).await
     })
 }
 
@@ -99,7 +105,11 @@ struct Sending {
 }
 
 /// Reads lines and sends them as records. At the end, or after an invalid line, it waits for all responses.
-async fn produce(mut sending: Sending, mut reader: LineReader) -> Result<i32, Stop> {
+async fn produce(
+    mut sending: Sending,
+    mut reader: LineReader,
+    encoder: Option<Encoder>,
+) -> Result<i32, Stop> {
     let mut lines = lines();
     let prompting = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let prompt = || {
@@ -122,7 +132,13 @@ async fn produce(mut sending: Sending, mut reader: LineReader) -> Result<i32, St
             }
             None => break,
         };
-        let record = match reader.read(&line) {
+        let record = reader.read(&line).and_then(|record| match &encoder {
+            Some(encoder) => encoder
+                .encode(record)
+                .map_err(|why| format!("Line {count}: {why}")),
+            None => Ok(record),
+        });
+        let record = match record {
             Ok(record) => record,
             Err(message) => {
                 ended = Err(Stop::Message(kafka_exception(message)));

@@ -34,7 +34,9 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
         );
     }
     let from = wanted.from.clone();
-    let mut search = Search::begin(visit.client, visit.session, &topic, wanted).await?;
+    let decodes = part.is_empty() && matches!(visit.field("as"), "" | "json");
+    let search = Search::begin(visit.client, visit.session, &topic, wanted).await?;
+    let mut search = search.decoding(decodes);
     if !part.is_empty() {
         return one(&mut search, &name, &part, &from).await;
     }

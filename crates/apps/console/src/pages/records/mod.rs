@@ -5,7 +5,7 @@ pub mod file;
 pub mod produce;
 pub mod reader;
 mod search;
-mod shown;
+pub mod shown;
 pub mod wanted;
 
 use std::io;
@@ -47,6 +47,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     };
     let (query, title) = (visit.query.clone(), name.clone());
     let search = Search::begin(visit.client, visit.session, &topic, wanted).await?;
+    let search = search.decoding(matches!(form, Form::Any | Form::Json));
     let grow = move |pieces: Pieces| -> std::pin::Pin<Box<dyn Future<Output = io::Result<()>>>> {
         Box::pin(async move {
             pieces.send(head.into_string()).await?;

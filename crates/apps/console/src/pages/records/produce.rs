@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use maud::html;
+use maud::{Markup, html};
 use milena_client::Producer;
 use milena_client::producer::{ProducerConfig, Record};
 use milena_protocol::Str;
@@ -12,6 +12,7 @@ use milena_web::path;
 use super::super::topic::tabs;
 use crate::ask;
 use crate::parts::{Button, field, form, hidden, long_field, switch};
+use crate::schemas;
 use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit, new_client};
 
@@ -38,6 +39,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
         (field("Key", "key", "", "none"))
         (field("Headers", "headers", "", "source:console,try:1"))
         (long_field("Value", "value", "", ""))
+        (schema_fields(&visit, &name).await)
         (switch("No value: where old records are compacted, this deletes the key", "null", false))
     };
     let line = visit
@@ -52,8 +54,35 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     )
 }
 
+/// The subjects whose latest schemas encode the key and the value. The topic's own subjects are filled in.
+async fn schema_fields(visit: &Visit, topic: &str) -> Markup {
+    let Some(registry) = schemas::resolver(&visit.session) else {
+        return html! {};
+    };
+    let existing = async |part: &str| {
+        let subject = format!("{topic}-{part}");
+        let found = registry
+            .get(format!("/subjects/{subject}/versions?limit=1"))
+            .await;
+        found.map(|_| subject).unwrap_or_default()
+    };
+    let (key, value) = (existing("key").await, existing("value").await);
+    html! {
+        (field("Subject of the key's schema", "key-subject", &key, "none: the key is text"))
+        (field("Subject of the value's schema", "value-subject", &value, "none: the value is text"))
+        (field("Protobuf message of the value", "value-message", "", "the first one"))
+    }
+}
+
 async fn produce(visit: &Visit, topic: &str) -> Result<Shown, Trouble> {
-    let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
+    let encode = async |part: &str, text: Option<&str>| {
+        let Some(text) = text else {
+            return Ok(None);
+        };
+        let field = |name: &str| visit.field(&format!("{part}-{name}"));
+        let encoded = schemas::encode(&visit.session, field("subject"), field("message"), text);
+        encoded.await.map(Some)
+    };
     let form = visit.form.as_ref();
     // Spaces at its ends belong to a value, and browsers send line breaks as two characters.
     let value = form
@@ -62,10 +91,12 @@ async fn produce(visit: &Visit, topic: &str) -> Result<Shown, Trouble> {
         .replace("\r\n", "\n");
     let record = Record {
         topic: Str::copy(topic),
-        key: Some(visit.field("key"))
-            .filter(|key| !key.is_empty())
-            .map(bytes),
-        value: visit.field("null").is_empty().then(|| value.into()),
+        key: encode(
+            "key",
+            Some(visit.field("key")).filter(|key| !key.is_empty()),
+        )
+        .await?,
+        value: encode("value", visit.field("null").is_empty().then_some(&value)).await?,
         headers: headers(visit.field("headers"))?,
         ..Record::default()
     };

@@ -7,11 +7,13 @@ use std::time::Duration;
 use milena_client::Client;
 use milena_client::consumer::ConsumerRecord;
 use milena_protocol::metadata_response::MetadataResponseTopic;
+use milena_schemas::resolver::Resolver;
 use tokio::time::Instant;
 
 use super::reader::Reader;
 use super::wanted::{From, RecordFilter};
 use crate::ask::{Partition, Time, offsets};
+use crate::schemas;
 use crate::session::Session;
 use crate::trouble::Trouble;
 
@@ -51,6 +53,7 @@ pub struct Search {
     at: BTreeMap<Partition, i64>,
     way: Way,
     until: Instant,
+    schemas: Option<Resolver>,
     pub went: Went,
 }
 
@@ -144,8 +147,15 @@ impl Search {
             at,
             way,
             until: Instant::now() + if is_live { LIVE_MAX } else { TIME_MAX },
+            schemas: None,
             went: Went::default(),
         })
+    }
+
+    /// Searches and returns records that have a schema as JSON, if `is_wanted` and the node has a registry.
+    pub fn decoding(mut self, is_wanted: bool) -> Search {
+        self.schemas = schemas::resolver(&self.session).filter(|_| is_wanted);
+        self
     }
 
     /// The next record that fits, or why there is none.
@@ -206,7 +216,10 @@ impl Search {
             let Way::Forwards(reader) = &mut self.way else {
                 return Ok(Err(End::All));
             };
-            let (next, is_at_end) = (reader.next(self.until).await?, reader.is_at_end());
+            let (mut next, is_at_end) = (reader.next(self.until).await?, reader.is_at_end());
+            if let Some(record) = &mut next {
+                self.decode(record).await;
+            }
             match next {
                 Some(record) if self.fits(&record).await => return Ok(Ok(record)),
                 Some(record) => {
@@ -265,8 +278,9 @@ impl Search {
         let mut reader = Reader::new(&self.session, &lows, Some(ends))?;
         let mut found: BTreeMap<Partition, VecDeque<ConsumerRecord>> = BTreeMap::new();
         while !self.is_over_limit()
-            && let Some(record) = reader.next(self.until).await?
+            && let Some(mut record) = reader.next(self.until).await?
         {
+            self.decode(&mut record).await;
             if self.fits(&record).await {
                 let own = (record.topic.clone(), record.partition);
                 let newest = found.entry(own).or_default();
@@ -288,6 +302,12 @@ impl Search {
             (*window, *ready, *highs) = (window.saturating_mul(4), found, lows);
         }
         Ok(())
+    }
+
+    async fn decode(&mut self, record: &mut ConsumerRecord) {
+        if let Some(resolver) = &mut self.schemas {
+            schemas::decode(resolver, record).await;
+        }
     }
 
     /// Counts a record, and says whether it is wanted.

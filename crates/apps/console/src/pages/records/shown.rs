@@ -117,7 +117,11 @@ fn is_text(content: &[u8], is_cut: bool) -> bool {
 
 /// A JSON object or list with a line for each entry. Only spaces change: numbers stay as precise as they are.
 fn indented(content: &[u8]) -> Option<String> {
-    if content.len() > TEXT_MAX || !matches!(content.trim_ascii_start().first(), Some(b'{' | b'['))
+    indented_within(content, TEXT_MAX)
+}
+
+pub fn indented_within(content: &[u8], bytes_max: usize) -> Option<String> {
+    if content.len() > bytes_max || !matches!(content.trim_ascii_start().first(), Some(b'{' | b'['))
     {
         return None;
     }

@@ -1,0 +1,241 @@
+//! Who a client is and what it may do. The brokers decide both, on a connection with the client's own credentials.
+
+use std::collections::{BTreeSet, HashMap};
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use milena_client::{Client, ClientConfig, Error as KafkaError, Target};
+use milena_protocol::metadata_request::MetadataRequestTopic;
+use milena_protocol::{DescribeClusterRequest, MetadataRequest, Str};
+use sha2::{Digest, Sha256};
+
+use super::store::failure;
+use super::topic;
+use crate::rest::{Operation, Resource};
+use crate::rules::{Error, Result};
+
+/// A changed password takes effect after this time.
+const LOGIN_LIFETIME: Duration = Duration::from_secs(60);
+/// A changed ACL takes effect after this time.
+const ACL_LIFETIME: Duration = Duration::from_secs(2);
+const LOGINS_MAX: usize = 500;
+/// The ACLs of this many topics are requested at once.
+const TOPICS_PER_REQUEST: usize = 1000;
+const TOPIC_NAME_BYTES_MAX: usize = 249;
+/// The name under which the cluster's permissions are kept. No topic has it.
+const CLUSTER: &str = "";
+
+pub type LoggingIn<'a> =
+    Pin<Box<dyn Future<Output = std::result::Result<ClientConfig, KafkaError>> + 'a>>;
+
+/// Connects the registry's clients to the cluster.
+pub trait Users: Send + Sync {
+    /// Whether a client needs a user name and a password.
+    fn has_users(&self) -> bool;
+
+    /// False only if the cluster is known to have no authorizer.
+    fn has_acls(&self) -> bool;
+
+    /// Verifies the user name and password of a client at `address`, and returns how that client connects.
+    fn log_in<'a>(&'a self, login: Option<(&'a str, &'a str)>, address: IpAddr) -> LoggingIn<'a>;
+}
+
+/// The hash of an `Authorization` header, and the client's address.
+type LoginKey = ([u8; 32], IpAddr);
+
+/// The recent logins.
+pub struct Logins {
+    users: Arc<dyn Users>,
+    recent: Mutex<HashMap<LoginKey, (Instant, Arc<Access>)>>,
+    unrestricted: Arc<Access>,
+}
+
+impl Logins {
+    pub fn new(users: Arc<dyn Users>) -> Logins {
+        Logins {
+            users,
+            recent: Mutex::default(),
+            unrestricted: Arc::new(Access::new(None)),
+        }
+    }
+
+    pub fn has_acls(&self) -> bool {
+        self.users.has_acls()
+    }
+
+    pub fn has_users(&self) -> bool {
+        self.users.has_users()
+    }
+
+    pub async fn authenticate(&self, header: Option<&str>, address: IpAddr) -> Result<Arc<Access>> {
+        if !self.has_users() && !self.has_acls() {
+            return Ok(self.unrestricted.clone());
+        }
+        let header = header.filter(|_| self.has_users()).unwrap_or_default();
+        let key = (Sha256::digest(header).into(), address);
+        let known = lock(&self.recent).get(&key).cloned();
+        if let Some((_, access)) = known.filter(|it| it.0.elapsed() < LOGIN_LIFETIME) {
+            return Ok(access);
+        }
+        let decoded = basic(header).unwrap_or_default();
+        let login = decoded.split_once(':');
+        if self.has_users() && login.is_none_or(|it| it.0.is_empty() || it.1.is_empty()) {
+            return Err(Error::Unauthenticated);
+        }
+        let config = match self.users.log_in(login, address).await {
+            Err(KafkaError::Login { .. }) => return Err(Error::Unauthenticated),
+            other => other.map_err(failure)?,
+        };
+        let access = Arc::new(Access::new(self.has_acls().then_some(config)));
+        let mut recent = lock(&self.recent);
+        recent.retain(|_, it| it.0.elapsed() < LOGIN_LIFETIME);
+        let oldest = recent.iter().min_by_key(|it| it.1.0).map(|it| *it.0);
+        if let Some(oldest) = oldest.filter(|_| recent.len() >= LOGINS_MAX) {
+            recent.remove(&oldest);
+        }
+        recent.insert(key, (Instant::now(), access.clone()));
+        Ok(access)
+    }
+}
+
+fn basic(header: &str) -> Option<String> {
+    let (scheme, encoded) = header.trim().split_once(' ')?;
+    let bytes = STANDARD.decode(encoded.trim()).ok()?;
+    let text = String::from_utf8(bytes).ok()?;
+    (scheme.eq_ignore_ascii_case("basic") && !text.contains(char::is_control)).then_some(text)
+}
+
+/// The authorized operations on resources, as Kafka's bit fields.
+#[derive(Clone, Default)]
+pub struct Permissions {
+    is_unrestricted: bool,
+    known: imbl::HashMap<String, i32>,
+}
+
+impl Permissions {
+    /// Whether the operation is allowed. The error is the name to pass to [`Access::load`].
+    pub fn allows<'a>(
+        &self,
+        operation: Operation,
+        resource: Resource<'a>,
+    ) -> std::result::Result<bool, &'a str> {
+        let name = match resource {
+            _ if self.is_unrestricted => return Ok(true),
+            Resource::Topic(name) if name.len() > TOPIC_NAME_BYTES_MAX => CLUSTER,
+            Resource::Topic(name) => name,
+            Resource::Cluster => CLUSTER,
+        };
+        let bit = match operation {
+            Operation::Write if name != CLUSTER => 4,
+            Operation::Write | Operation::Alter => 7,
+            Operation::Describe => 8,
+        };
+        let operations = self.known.get(name).ok_or(name)?;
+        Ok(operations & (1 << bit) != 0)
+    }
+}
+
+/// One user at one address.
+pub struct Access {
+    client: Option<tokio::sync::Mutex<Client>>,
+    cached: Mutex<(Instant, Permissions)>,
+}
+
+impl Access {
+    /// Without a configuration, everything is allowed.
+    pub fn new(config: Option<ClientConfig>) -> Access {
+        let permissions = Permissions {
+            is_unrestricted: config.is_none(),
+            ..Permissions::default()
+        };
+        Access {
+            client: config.map(|it| topic::client(it).into()),
+            cached: Mutex::new((Instant::now(), permissions)),
+        }
+    }
+
+    /// The permissions that were loaded recently.
+    pub fn permissions(&self) -> Permissions {
+        self.fresh().1.clone()
+    }
+
+    fn fresh(&self) -> MutexGuard<'_, (Instant, Permissions)> {
+        let mut cached = lock(&self.cached);
+        if cached.0.elapsed() > ACL_LIFETIME {
+            cached.0 = Instant::now();
+            cached.1.known.clear();
+        }
+        cached
+    }
+
+    /// Adds the permissions on these resources to `permissions` and to the cache.
+    pub async fn load(&self, names: BTreeSet<String>, permissions: &mut Permissions) -> Result<()> {
+        let Some(client) = &self.client else {
+            return Ok(());
+        };
+        let mut client = client.lock().await;
+        let cached = self.permissions().known;
+        let (mut found, mut topics) = (Vec::new(), Vec::new());
+        for name in &names {
+            if let Some(operations) = cached.get(name) {
+                permissions.known.insert(name.clone(), *operations);
+            } else if name == CLUSTER {
+                found.push((name.clone(), of_cluster(&mut client).await?));
+            } else {
+                topics.push(name.as_str());
+            }
+        }
+        for chunk in topics.chunks(TOPICS_PER_REQUEST) {
+            found.extend(of_topics(&mut client, chunk).await?);
+        }
+        self.fresh().1.known.extend(found.iter().cloned());
+        permissions.known.extend(found);
+        // A resource that the broker did not mention is denied.
+        for name in names {
+            permissions.known.entry(name).or_insert(0);
+        }
+        Ok(())
+    }
+}
+
+async fn of_cluster(client: &mut Client) -> Result<i32> {
+    let request = DescribeClusterRequest {
+        include_cluster_authorized_operations: true,
+        ..Default::default()
+    };
+    let answer = client.call("describeCluster", Target::Any, &request).await;
+    Ok(answer.map_err(denial)?.cluster_authorized_operations)
+}
+
+async fn of_topics(client: &mut Client, names: &[&str]) -> Result<Vec<(String, i32)>> {
+    let topic = |name: &&str| MetadataRequestTopic {
+        name: Some(Str::copy(name)),
+        ..Default::default()
+    };
+    let request = MetadataRequest {
+        topics: Some(names.iter().map(topic).collect()),
+        allow_auto_topic_creation: false,
+        include_topic_authorized_operations: true,
+        ..Default::default()
+    };
+    let answer = client.call("metadata", Target::Any, &request).await;
+    let topics = answer.map_err(denial)?.topics.into_iter();
+    let named =
+        topics.filter_map(|it| Some((it.name?.to_string(), it.topic_authorized_operations)));
+    Ok(named.collect())
+}
+
+fn denial(error: KafkaError) -> Error {
+    match error {
+        KafkaError::Login { .. } => Error::Unauthenticated,
+        other => failure(other),
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

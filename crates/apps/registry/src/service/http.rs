@@ -1,0 +1,88 @@
+//! Turns an HTTP request into a read or a change.
+
+use std::sync::Arc;
+
+use milena_web::{Answer, Request as HttpRequest, Response as HttpResponse};
+
+use super::Service;
+use super::reading::within_limit;
+use super::writing::{Change, WRITER_HEADER, WRITER_PREFIX};
+use crate::rest::{BODY_BYTES_MAX, MEDIA_TYPE, Request, Response, is_supported_media_type};
+use crate::rules::{Error, Result};
+
+/// A larger body, or one of unknown size, needs one of a few slots.
+const SMALL_BODY_BYTES: usize = 64 * 1024;
+
+pub(super) fn answer(service: Arc<Service>, mut request: HttpRequest) -> Answer {
+    Box::pin(async move {
+        let id = &service.identity.id;
+        let rest = request.path().strip_prefix(WRITER_PREFIX);
+        let forwarded = rest.and_then(|it| it.strip_prefix(id.as_str()));
+        let is_forwarded = forwarded.is_some();
+        let path = forwarded.unwrap_or(request.path()).to_owned();
+        let result = within_limit(serve(&service, &mut request, &path, is_forwarded)).await;
+        let is_writer = is_forwarded && result != Err(Error::NoLeader);
+        let Response { status, body } = result.unwrap_or_else(|error| Response::error(&error));
+        let mut response = HttpResponse::new(status, MEDIA_TYPE, body);
+        if status == 401 {
+            let challenge = "Basic realm=\"schema-registry\", charset=\"UTF-8\"";
+            response = response.with("www-authenticate", challenge);
+        }
+        if is_writer {
+            response = response.with(WRITER_HEADER, id);
+        }
+        response
+    })
+}
+
+async fn serve(
+    service: &Service,
+    http: &mut HttpRequest,
+    path: &str,
+    is_forwarded: bool,
+) -> Result<Response> {
+    let authorization = http.header("authorization").map(str::to_owned);
+    let authorization = authorization.as_deref();
+    let access = service
+        .logins
+        .authenticate(authorization, http.peer())
+        .await?;
+    // A foreign web page can post without a media type, but then the browser adds its origin.
+    let is_supported = match http.header("content-type") {
+        Some(media_type) => is_supported_media_type(media_type),
+        None => http.header("origin").is_none(),
+    };
+    if matches!(http.method(), "POST" | "PUT") && !is_supported {
+        return Err(Error::UnsupportedMediaType);
+    }
+    let length = http.header("content-length").map_or(Ok(0), str::parse);
+    let is_small = length.is_ok_and(|it: usize| it <= SMALL_BODY_BYTES);
+    let _slot = if is_small && http.header("transfer-encoding").is_none() {
+        None
+    } else {
+        service.large_bodies.acquire().await.ok()
+    };
+    let body = http.body(BODY_BYTES_MAX).await.map_err(|refusal| {
+        if refusal.status() == 413 {
+            Error::BodyTooLarge(BODY_BYTES_MAX)
+        } else {
+            Error::BadRequest("The request body is incomplete".into())
+        }
+    })?;
+    let request = Request {
+        method: http.method(),
+        path,
+        query: &http.query().encode(),
+        body: &body,
+    };
+    if !request.may_write() {
+        return service.read(&request, &access).await;
+    }
+    let change = Change {
+        request,
+        access: &access,
+        authorization,
+        is_forwarded,
+    };
+    service.write(&change).await
+}

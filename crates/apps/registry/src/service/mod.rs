@@ -1,0 +1,134 @@
+//! The running registry: an HTTP listener, and a thread that reads and writes the topic as a Kafka client.
+//!
+//! Every node replays the topic into a `Snapshot` and serves reads from it. The node that the topic names as the writer
+//! appends, and the others forward their changes to it. A node that cannot reach the writer replaces it. The brokers
+//! fence the previous writer, as `topic.rs` explains, so that no decision depends on a timeout.
+
+mod access;
+mod http;
+mod reading;
+mod settings;
+mod snapshot;
+mod store;
+mod topic;
+mod writing;
+
+use std::sync::Arc;
+
+use milena_client::ClientConfig;
+use milena_http_client::Options as HttpOptions;
+use milena_web::{Address, Options, Server};
+use tokio::sync::{Mutex, Semaphore};
+
+use crate::rest::{Request, Response};
+use access::{Access, Logins};
+pub use access::{LoggingIn, Users};
+pub use settings::{ClusterUsers, Settings};
+use snapshot::Writer;
+use store::Store;
+
+const CONNECTIONS_MAX: usize = 2000;
+/// Requests that are evaluated at the same time, with a body and without one.
+const EVALUATIONS_MAX: usize = 4;
+/// Large request bodies that are in memory at the same time.
+const LARGE_BODIES_MAX: usize = 8;
+
+/// A running registry. It stops when it is dropped.
+pub struct Registry {
+    _server: Server,
+    service: Arc<Service>,
+    /// The URL for clients.
+    pub url: String,
+}
+
+/// What all requests share.
+struct Service {
+    store: Store,
+    logins: Logins,
+    /// How the topic names this node while it is the writer.
+    identity: Writer,
+    /// Held from the decision about a change until its records have been replayed.
+    turn: Mutex<()>,
+    peers: milena_http_client::Client,
+    evaluations: Arc<Semaphore>,
+    reads: Arc<Semaphore>,
+    large_bodies: Semaphore,
+}
+
+impl Registry {
+    /// Opens the listener. The topic is read in the background, and requests wait for it.
+    pub fn start(settings: Settings, users: Arc<dyn Users>) -> Result<Registry, String> {
+        let listener = &settings.listener;
+        let failed = |error: std::io::Error| format!("{listener}: {error}");
+        let socket = listener.bind().map_err(failed)?;
+        let bound = socket.local_addr().map_err(failed)?;
+        let is_local = bound.ip().to_canonical().is_loopback();
+        if users.has_users() && !is_local && !listener.tls {
+            tracing::warn!("passwords reach the schema registry in plain text: use https://");
+        }
+        let host = if bound.ip().is_unspecified() {
+            settings.host.clone()
+        } else {
+            listener.host.clone()
+        };
+        let (port, tls) = (bound.port(), listener.tls);
+        let url = Address { host, port, tls }.to_string();
+        let mut options = Options::named("schema-registry");
+        options.connections_max = CONNECTIONS_MAX;
+        options.tls = settings.server_tls()?;
+        // A web page must not reach a private registry through DNS rebinding. Others have names that we cannot know.
+        options.hosts = [&settings.hosts[..], std::slice::from_ref(&listener.host)].concat();
+        if !is_local || users.has_users() {
+            options.checks_host = |_| false;
+        }
+        let service = Arc::new(Service {
+            identity: Writer {
+                id: format!("{:016x}", topic::random()),
+                url: settings.advertised.clone().unwrap_or_else(|| url.clone()),
+            },
+            peers: milena_http_client::Client::new(HttpOptions {
+                tls: settings.peer_tls(),
+                connect_timeout: writing::CONNECT_TIMEOUT,
+                ..HttpOptions::default()
+            }),
+            store: Store::start(settings.clone()).map_err(failed)?,
+            logins: Logins::new(users),
+            turn: Mutex::new(()),
+            evaluations: Arc::new(Semaphore::new(EVALUATIONS_MAX)),
+            reads: Arc::new(Semaphore::new(EVALUATIONS_MAX)),
+            large_bodies: Semaphore::new(LARGE_BODIES_MAX),
+        });
+        let serving = service.clone();
+        let site = move |request| http::answer(serving.clone(), request);
+        Ok(Registry {
+            _server: Server::start(socket, options, Arc::new(site)).map_err(failed)?,
+            service,
+            url,
+        })
+    }
+
+    /// Returns a handle for reads within this process.
+    pub fn local(&self) -> Local {
+        Local(self.service.clone())
+    }
+}
+
+/// Reads a registry without HTTP.
+#[derive(Clone)]
+pub struct Local(Arc<Service>);
+
+impl Local {
+    /// Handles a GET request for a path and query, with the permissions of the user that `user` connects as.
+    pub async fn get(&self, user: ClientConfig, target: &str) -> Response {
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let request = Request {
+            method: "GET",
+            path,
+            query,
+            body: &[],
+        };
+        let access = Access::new(self.0.logins.has_acls().then_some(user));
+        let read = reading::within_limit(self.0.read(&request, &access)).await;
+        read.unwrap_or_else(|error| Response::error(&error))
+    }
+}

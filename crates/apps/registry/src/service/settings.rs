@@ -1,0 +1,165 @@
+//! The keys `schema.registry.*`, and the logins of a registry that runs outside a broker.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use milena_client::{Client, ClientConfig, Target};
+use milena_config::{TLS_STORES, Url};
+use milena_http_client::Tls;
+use milena_tls::ServerTls;
+use milena_web::{Address, CurrentTls};
+
+use super::access::{LoggingIn, Users};
+use super::topic;
+use crate::rules::Level;
+
+type Keys = BTreeMap<String, String>;
+
+/// How a registry runs.
+#[derive(Clone)]
+pub struct Settings {
+    pub(super) listener: Address,
+    pub(super) advertised: Option<String>,
+    /// The name of this machine, for a listener on all of its addresses.
+    pub(super) host: String,
+    pub(super) hosts: Vec<String>,
+    pub(super) topic: String,
+    pub(super) replication_factor: i16,
+    pub(super) group: String,
+    pub(super) level: Level,
+    pub(super) client: ClientConfig,
+    tls: Keys,
+}
+
+impl Settings {
+    /// The keys that [`Settings::new`] reads, without the prefix `schema.registry.`.
+    pub const KEYS: [&str; 7] = [
+        "listener",
+        "advertised.listener",
+        "hosts",
+        "topic",
+        "topic.replication.factor",
+        "group.id",
+        "compatibility.level",
+    ];
+
+    /// Reads the settings from `keys`. `tls` returns the `ssl.*` keys of the listener, `client` is the registry's own
+    /// connection to the cluster, and `host` is the name of this machine.
+    pub fn new(
+        keys: &Keys,
+        tls: &dyn Fn(&str) -> Option<String>,
+        mut client: ClientConfig,
+        host: &str,
+    ) -> Result<Settings, String> {
+        let get = |key: &str| {
+            let value = keys.get(&format!("schema.registry.{key}"));
+            value.map(|it| it.trim()).filter(|it| !it.is_empty())
+        };
+        let invalid = |key: &str, why: &dyn ToString| {
+            let (value, why) = (get(key).unwrap_or_default(), why.to_string());
+            format!("schema.registry.{key}={value}: {why}")
+        };
+        let listener = get("listener").unwrap_or("localhost:8081").parse();
+        let advertised = get("advertised.listener").map(|it| it.trim_end_matches('/'));
+        if let Some(Err(error)) = advertised.map(Url::parse) {
+            return Err(invalid("advertised.listener", &error));
+        }
+        let factor = get("topic.replication.factor").unwrap_or("3").parse();
+        let factor = factor.ok().filter(|it| *it > 0);
+        let level = Level::parse(get("compatibility.level").unwrap_or("BACKWARD"));
+        let hosts = get("hosts").into_iter().flat_map(|it| it.split(','));
+        let more = ["ssl.enabled.protocols", "ssl.cipher.suites"];
+        let tls_keys = TLS_STORES.into_iter().chain(more);
+        client.request_timeout = client.request_timeout.min(topic::REQUEST_TIMEOUT);
+        client.connect_timeout = client.connect_timeout.min(topic::CONNECT_TIMEOUT);
+        client.client_id.get_or_insert(topic::CLIENT_ID.into());
+        Ok(Settings {
+            listener: listener.map_err(|why: String| invalid("listener", &why))?,
+            advertised: advertised.map(Into::into),
+            host: host.into(),
+            hosts: hosts.map(|it| it.trim().into()).collect(),
+            topic: get("topic").unwrap_or("_schemas").into(),
+            replication_factor: factor
+                .ok_or_else(|| invalid("topic.replication.factor", &"expected 1 to 32767"))?,
+            group: get("group.id").unwrap_or("schema-registry").into(),
+            level: level.map_err(|error| invalid("compatibility.level", &error))?,
+            client,
+            tls: tls_keys
+                .filter_map(|key| Some((key.into(), tls(key)?)))
+                .collect(),
+        })
+    }
+
+    pub(super) fn server_tls(&self) -> Result<Option<CurrentTls>, String> {
+        let keys = self.tls.clone();
+        let make = move || {
+            let tls = ServerTls::new(&|key| keys.get(key).cloned(), &|path| std::fs::read(path));
+            tls.map_err(String::from)
+        };
+        let tls = self.listener.tls.then(|| milena_web::renewed(make));
+        tls.transpose()
+    }
+
+    /// Verifies the writer's certificate with the listener's trust store.
+    pub(super) fn peer_tls(&self) -> Tls {
+        let mut keys = self.tls.clone();
+        keys.retain(|key, _| key.contains("truststore"));
+        Tls::from_keys(move |key| keys.get(key).cloned())
+    }
+}
+
+/// Logs users in at any Kafka cluster, with the protocol and mechanism of the registry's own client.
+pub struct ClusterUsers {
+    /// The client's properties without its credentials.
+    properties: Keys,
+    /// The JAAS module, if the cluster has users.
+    module: Option<&'static str>,
+}
+
+impl ClusterUsers {
+    pub fn new(own: &Keys) -> Result<ClusterUsers, String> {
+        let get = |key: &str| own.get(key).map(|it| it.trim().to_uppercase());
+        let has_sasl = get("security.protocol").is_some_and(|it| it.starts_with("SASL"));
+        let module = match get("sasl.mechanism").as_deref() {
+            _ if !has_sasl => None,
+            Some("PLAIN") => Some("plain.PlainLoginModule"),
+            Some("SCRAM-SHA-256" | "SCRAM-SHA-512") => Some("scram.ScramLoginModule"),
+            _ => {
+                return Err(
+                    "users log in with passwords, so sasl.mechanism must be PLAIN or SCRAM".into(),
+                );
+            }
+        };
+        let mut properties = own.clone();
+        properties.retain(|key, _| key != "sasl.jaas.config" && !key.starts_with("ssl.key"));
+        Ok(ClusterUsers { properties, module })
+    }
+}
+
+impl Users for ClusterUsers {
+    fn has_users(&self) -> bool {
+        self.module.is_some()
+    }
+
+    fn has_acls(&self) -> bool {
+        true
+    }
+
+    fn log_in<'a>(&'a self, login: Option<(&'a str, &'a str)>, _: IpAddr) -> LoggingIn<'a> {
+        Box::pin(async move {
+            let mut properties = self.properties.clone();
+            if let (Some(module), Some((user, password))) = (self.module, login) {
+                let escaped = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"");
+                let (user, password) = (escaped(user), escaped(password));
+                let line = format!(
+                    r#"org.apache.kafka.common.security.{module} required username="{user}" password="{password}";"#
+                );
+                properties.insert("sasl.jaas.config".into(), line);
+            }
+            let config = ClientConfig::new(&properties)?;
+            let mut client: Client = topic::client(config.clone());
+            client.connection(Target::Any).await?;
+            Ok(config)
+        })
+    }
+}

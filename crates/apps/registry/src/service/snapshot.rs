@@ -1,0 +1,137 @@
+//! What a node knows after replaying the topic up to some offset.
+
+use std::collections::VecDeque;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use milena_base::Uuid;
+use milena_records::{Batch, Limits, increment_sequence};
+use milena_schemas::json::Json;
+
+use super::topic::PRODUCER_ID;
+use crate::rules::{Options, Record, State};
+
+/// Other registries skip a `NOOP` record.
+const WRITER_KEY: &[u8] = br#"{"keytype":"NOOP","subject":"__milena_writer","magic":0}"#;
+const RECEIPTS_MAX: usize = 256;
+/// Further skipped records are logged at the debug level.
+const WARNINGS_MAX: u64 = 100;
+
+/// The node that appends to the topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Writer {
+    /// Random for each start of a registry.
+    pub id: String,
+    pub url: String,
+}
+
+impl Writer {
+    pub fn record(&self) -> Record {
+        let value = Json::object([
+            ("version", 1.into()),
+            ("writer", self.id.as_str().into()),
+            ("url", self.url.as_str().into()),
+        ]);
+        Record {
+            key: WRITER_KEY.into(),
+            value: Some(value.to_string().into_bytes()),
+        }
+    }
+
+    fn parse(value: &[u8]) -> Option<Writer> {
+        let json = Json::parse(str::from_utf8(value).ok()?).ok()?;
+        Some(Writer {
+            id: json.text("writer")?.into(),
+            url: json.text("url")?.into(),
+        })
+    }
+}
+
+/// Identifies a batch that a Milena registry appended.
+#[derive(Debug, Clone, Copy)]
+pub struct Receipt {
+    pub sequence: i32,
+    pub digest: u64,
+    /// False if replay skipped one of its records.
+    pub is_applied: bool,
+}
+
+/// Cloning is cheap, so a slow request keeps its snapshot while replay continues.
+#[derive(Debug, Clone, Default)]
+pub struct Snapshot {
+    pub state: State,
+    /// `None` until the topic has been found.
+    pub topic: Option<Uuid>,
+    pub next_offset: i64,
+    /// The sequence number that the brokers expect in the next batch.
+    pub next_sequence: i32,
+    pub writer: Option<Writer>,
+    pub receipts: VecDeque<Receipt>,
+    /// The timestamp of the last record of Redpanda's registry.
+    pub redpanda_wrote: Option<i64>,
+    skipped: u64,
+}
+
+pub fn digest(records: &[Record]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for record in records {
+        (&record.key, &record.value).hash(&mut hasher);
+    }
+    hasher.finish()
+}
+
+impl Snapshot {
+    pub fn new(options: Options, topic: Option<Uuid>, next_offset: i64) -> Snapshot {
+        Snapshot {
+            state: State::new(options),
+            topic,
+            next_offset,
+            ..Snapshot::default()
+        }
+    }
+
+    /// Applies a batch. If it cannot be read, nothing changes, because skipping it could reassign its ids.
+    pub fn replay(&mut self, batch: &Batch) -> Result<(), String> {
+        let header = batch.header();
+        batch.check_crc().map_err(|error| error.to_string())?;
+        let records: Result<Vec<_>, _> = batch.records(Limits::default()).collect();
+        let records = records.map_err(|error| error.to_string())?;
+        let is_ours = header.has_producer_id() && header.producer_id() == PRODUCER_ID;
+        let (mut replayed, mut is_applied) = (Vec::new(), true);
+        for record in records {
+            let offset = record.offset.0;
+            if header.is_control() || offset < self.next_offset {
+                continue;
+            }
+            let key = record.key.as_deref().unwrap_or_default();
+            let value = record.value.as_deref();
+            if key == WRITER_KEY {
+                self.writer = value.and_then(Writer::parse);
+            } else if let Err(why) = self.state.replay(offset, key, value) {
+                is_applied = false;
+                self.skipped += 1;
+                if self.skipped <= WARNINGS_MAX {
+                    tracing::warn!(offset, "the schema registry skipped a record: {why}");
+                } else {
+                    tracing::debug!(offset, "the schema registry skipped a record: {why}");
+                }
+            }
+            if is_ours {
+                let (key, value) = (key.into(), value.map(Into::into));
+                replayed.push(Record { key, value });
+            } else if key.windows(7).any(|it| it == br#","seq":"#) {
+                self.redpanda_wrote = Some(record.timestamp.0);
+            }
+        }
+        if is_ours {
+            self.next_sequence = increment_sequence(header.last_sequence(), 1);
+            self.receipts.truncate(RECEIPTS_MAX - 1);
+            self.receipts.push_front(Receipt {
+                sequence: header.base_sequence(),
+                digest: digest(&replayed),
+                is_applied,
+            });
+        }
+        self.next_offset = self.next_offset.max(header.next_offset().0);
+        Ok(())
+    }
+}

@@ -1,0 +1,284 @@
+//! The thread that replays the topic and appends to it, so that loading a large topic does not block the listener.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_base::{ErrorCode, Uuid};
+use milena_client::Error as KafkaError;
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::settings::Settings;
+use super::snapshot::Snapshot;
+use super::topic::{EARLIEST, LATEST, Topic};
+use crate::rules::{Error, Options, Record, Result};
+
+pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// How long a request waits for a cluster that is unavailable.
+const RETRY_LIMIT: Duration = Duration::from_secs(20);
+/// How long the result of the check for other registries is reused.
+const CHECK_LIFETIME: Duration = Duration::from_secs(1);
+/// After this time, a request that waits for replay asks for the end again, in case the topic was replaced.
+const REPLAY_WAIT: Duration = Duration::from_secs(2);
+const QUEUE_LENGTH: usize = 1024;
+
+type Reply<T> = oneshot::Sender<std::result::Result<T, KafkaError>>;
+
+/// The end of the topic.
+#[derive(Clone)]
+struct End {
+    /// The topic's id and next offset, if it exists.
+    position: Option<(Uuid, i64)>,
+    cluster_id: String,
+}
+
+enum Command {
+    /// Checks that this registry may write, and creates the topic if necessary. Replies with the obstacle, if any.
+    Prepare(Reply<Option<String>>),
+    Append(i32, Arc<[Record]>, Reply<()>),
+}
+
+/// The handle of the thread, which ends when the handle is dropped.
+pub struct Store {
+    snapshots: watch::Receiver<Arc<Snapshot>>,
+    ends: mpsc::Sender<Reply<End>>,
+    commands: mpsc::Sender<Command>,
+}
+
+impl Store {
+    pub fn start(settings: Settings) -> io::Result<Store> {
+        let empty = Snapshot::new(options(&settings, ""), None, 0);
+        let (publisher, snapshots) = watch::channel(Arc::new(empty));
+        let (ends, end_queue) = mpsc::channel(QUEUE_LENGTH);
+        let (commands, command_queue) = mpsc::channel(QUEUE_LENGTH);
+        let run = async move {
+            let topic = || Topic::new(settings.client.clone(), &settings.topic);
+            let exists = Notify::new();
+            tokio::select! {
+                () = follow(topic(), &settings, &publisher, &exists) => {}
+                () = find_ends(topic(), end_queue, &exists) => {}
+                () = execute(topic(), &settings, command_queue) => {}
+            }
+        };
+        let thread = std::thread::Builder::new().name("schema-store".into());
+        thread.spawn(move || milena_client::run(run))?;
+        Ok(Store {
+            snapshots,
+            ends,
+            commands,
+        })
+    }
+
+    /// The latest snapshot, which can be behind the topic.
+    pub fn current(&self) -> Arc<Snapshot> {
+        self.snapshots.borrow().clone()
+    }
+
+    /// Returns a snapshot with every change that was acknowledged before this call. The caller limits the time.
+    pub async fn catch_up(&self) -> Result<Arc<Snapshot>> {
+        loop {
+            let was_found = self.current().topic.is_some();
+            let end: End = retry(async || ask(&self.ends, |reply| reply).await).await?;
+            let Some((id, offset)) = end.position else {
+                if was_found {
+                    let why = "its topic was deleted; restore it, or restart the registry to begin without schemas";
+                    return Err(Error::Store(why.into()));
+                }
+                let mut options = self.current().state.options.clone();
+                options.cluster_id = end.cluster_id;
+                return Ok(Arc::new(Snapshot::new(options, None, 0)));
+            };
+            let mut snapshots = self.snapshots.clone();
+            let reached = snapshots.wait_for(|it| it.topic == Some(id) && it.next_offset >= offset);
+            if let Ok(snapshot) = timeout(REPLAY_WAIT, reached).await {
+                return Ok(snapshot.map_err(|_| failure(stopped()))?.clone());
+            }
+        }
+    }
+
+    /// Creates the topic if necessary. Returns why this registry must not write, if there is a reason.
+    pub async fn prepare(&self) -> Result<Option<String>> {
+        retry(async || ask(&self.commands, Command::Prepare).await).await
+    }
+
+    /// Makes one attempt to append a batch.
+    pub async fn append(
+        &self,
+        sequence: i32,
+        records: Arc<[Record]>,
+    ) -> std::result::Result<(), KafkaError> {
+        ask(&self.commands, |reply| {
+            Command::Append(sequence, records, reply)
+        })
+        .await
+    }
+}
+
+fn options(settings: &Settings, cluster_id: &str) -> Options {
+    Options {
+        default_level: settings.level,
+        cluster_id: cluster_id.into(),
+        ..Options::default()
+    }
+}
+
+fn stopped() -> KafkaError {
+    KafkaError::Config("the registry is stopping".into())
+}
+
+pub fn failure(error: KafkaError) -> Error {
+    if error.is_retriable() {
+        Error::StoreTimeout(error.to_string())
+    } else {
+        Error::Store(error.to_string())
+    }
+}
+
+async fn ask<M, T>(
+    queue: &mpsc::Sender<M>,
+    message: impl FnOnce(Reply<T>) -> M,
+) -> std::result::Result<T, KafkaError> {
+    let (reply, answer) = oneshot::channel();
+    queue.send(message(reply)).await.map_err(|_| stopped())?;
+    answer.await.map_err(|_| stopped())?
+}
+
+async fn retry<T>(attempt: impl AsyncFn() -> std::result::Result<T, KafkaError>) -> Result<T> {
+    let deadline = Instant::now() + RETRY_LIMIT;
+    loop {
+        match attempt().await {
+            Err(error) if error.is_retriable() && Instant::now() < deadline => {
+                sleep(RETRY_PAUSE).await;
+            }
+            other => return other.map_err(failure),
+        }
+    }
+}
+
+/// Replays the topic continuously. While the topic does not exist, it sends no requests.
+async fn follow(
+    mut topic: Topic,
+    settings: &Settings,
+    publisher: &watch::Sender<Arc<Snapshot>>,
+    exists: &Notify,
+) {
+    let mut snapshot = Snapshot::default();
+    let mut failures = 0u32;
+    loop {
+        match read_more(&mut topic, settings, &mut snapshot).await {
+            Ok(true) => {
+                failures = 0;
+                publisher.send_replace(Arc::new(snapshot.clone()));
+            }
+            Ok(false) => exists.notified().await,
+            Err(error) => {
+                topic.forget();
+                failures = failures.saturating_add(1);
+                // A change of leader causes a few errors, which are not worth a warning.
+                if failures % 100 == 10 {
+                    tracing::warn!(
+                        "the schema registry cannot read {}: {error}",
+                        settings.topic
+                    );
+                }
+                if error.code() == Some(ErrorCode::OffsetOutOfRange) {
+                    tracing::warn!("{} was truncated and is read again", settings.topic);
+                    snapshot.topic = None;
+                }
+                sleep(RETRY_PAUSE * failures.min(5)).await;
+            }
+        }
+    }
+}
+
+/// Returns whether the topic exists.
+async fn read_more(
+    topic: &mut Topic,
+    settings: &Settings,
+    snapshot: &mut Snapshot,
+) -> std::result::Result<bool, KafkaError> {
+    let Some(id) = topic.find().await? else {
+        return Ok(false);
+    };
+    if snapshot.topic != Some(id) {
+        let start = topic.offset(EARLIEST).await?;
+        *snapshot = Snapshot::new(options(settings, &topic.cluster_id), Some(id), start);
+        return Ok(true);
+    }
+    for batch in milena_records::batches(topic.fetch(snapshot.next_offset).await?) {
+        let batch = batch.map_err(|error| error.to_string());
+        let replayed = batch.and_then(|batch| snapshot.replay(&batch));
+        replayed.map_err(|why| KafkaError::Malformed {
+            peer: "the broker".into(),
+            what: format!(
+                "an unreadable batch at offset {}: {why}",
+                snapshot.next_offset
+            ),
+        })?;
+    }
+    Ok(true)
+}
+
+/// Answers all waiting requests with one ListOffsets request, which is sent after the last of them has arrived.
+async fn find_ends(mut topic: Topic, mut queue: mpsc::Receiver<Reply<End>>, exists: &Notify) {
+    let mut waiting = Vec::new();
+    while queue.recv_many(&mut waiting, QUEUE_LENGTH).await > 0 {
+        let position = async {
+            let Some(id) = topic.find().await? else {
+                return Ok(None);
+            };
+            exists.notify_one();
+            Ok::<_, KafkaError>(Some((id, topic.offset(LATEST).await?)))
+        };
+        let position = position.await;
+        // ListOffsets names the topic, so it does not fail if the topic was created again with another id.
+        if position.is_err() || topic.is_stale() {
+            topic.forget();
+        }
+        let cluster_id = topic.cluster_id.clone();
+        let end = position.map(|position| End {
+            position,
+            cluster_id,
+        });
+        for reply in waiting.drain(..) {
+            let _ = reply.send(end.clone());
+        }
+    }
+}
+
+async fn execute(mut topic: Topic, settings: &Settings, mut queue: mpsc::Receiver<Command>) {
+    let mut checked: Option<Instant> = None;
+    while let Some(command) = queue.recv().await {
+        match command {
+            Command::Prepare(reply) if checked.is_some_and(|it| it.elapsed() < CHECK_LIFETIME) => {
+                let _ = reply.send(Ok(None));
+            }
+            Command::Prepare(reply) => {
+                topic.forget();
+                let result = prepare(&mut topic, settings).await;
+                checked = (result == Ok(None)).then(Instant::now);
+                let _ = reply.send(result);
+            }
+            Command::Append(_, _, reply) if reply.is_closed() => {}
+            Command::Append(sequence, records, reply) => {
+                let result = topic.append(sequence, &records).await;
+                if result.is_err() {
+                    topic.forget();
+                }
+                let _ = reply.send(result);
+            }
+        }
+    }
+}
+
+async fn prepare(
+    topic: &mut Topic,
+    settings: &Settings,
+) -> std::result::Result<Option<String>, KafkaError> {
+    let obstacle = topic.obstacle(&settings.group).await?;
+    if obstacle.is_none() && topic.find().await?.is_none() {
+        topic.create(settings.replication_factor).await?;
+    }
+    Ok(obstacle)
+}

@@ -1,0 +1,304 @@
+//! The registry's own requests to the cluster. None of them is retried here.
+//!
+//! # Fencing
+//!
+//! All Milena registries append with the same producer id. A batch carries the sequence number that follows the last
+//! batch in the snapshot on which it was decided. The partition's leader accepts each sequence number only once, so an
+//! append succeeds only if no other registry has appended since that snapshot. This fences a replaced writer, even one
+//! that was paused in the middle of a request, and it needs neither transactions nor a group.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_base::{ErrorCode, Prng, Timestamp, Uuid};
+use milena_client::consumer::list_offsets;
+use milena_client::{Client, ClientConfig, Error, Target, now_millis};
+use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use milena_protocol::describe_configs_request::DescribeConfigsResource;
+use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
+use milena_protocol::metadata_request::MetadataRequestTopic;
+use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
+use milena_protocol::{
+    CreateTopicsRequest, DescribeConfigsRequest, DescribeGroupsRequest, FetchRequest,
+    MetadataRequest, ProduceRequest, Records, Str,
+};
+use milena_records::{BatchBuilder, Codec, Compression, NewRecord};
+use tokio::time::Instant;
+
+use crate::rules::Record;
+
+/// Far above the ids that a cluster allocates, which count up from zero.
+pub const PRODUCER_ID: i64 = i64::from_be_bytes(*b"MilenaSR");
+pub const CLIENT_ID: &str = "milena-schema-registry";
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timestamps that ListOffsets interprets as the two ends of a partition.
+pub const EARLIEST: i64 = -2;
+pub const LATEST: i64 = -1;
+/// The limit on a fetch, and on the batch of one change.
+const BATCH_BYTES_MAX: i32 = 8 << 20;
+const BROKER_WAIT_MS: i32 = 3000;
+const METADATA_LIFETIME: Duration = Duration::from_secs(5);
+const TOPIC_RESOURCE: i8 = 2;
+
+pub fn random() -> u64 {
+    RandomState::new().hash_one(0)
+}
+
+pub fn client(config: ClientConfig) -> Client {
+    Client::new(config, Prng::new(random()))
+}
+
+/// A client for the single partition of the topic.
+pub struct Topic {
+    client: Client,
+    name: Str,
+    /// `None` if the metadata has to be requested again.
+    id: Option<Uuid>,
+    found_at: Instant,
+    pub cluster_id: String,
+}
+
+impl Topic {
+    pub fn new(config: ClientConfig, name: &str) -> Topic {
+        Topic {
+            client: client(config),
+            name: Str::copy(name),
+            id: None,
+            found_at: Instant::now(),
+            cluster_id: String::new(),
+        }
+    }
+
+    /// Discards the metadata. The caller must do this after every error.
+    pub fn forget(&mut self) {
+        self.id = None;
+    }
+
+    /// Whether the metadata is old enough to be requested again.
+    pub fn is_stale(&self) -> bool {
+        self.found_at.elapsed() > METADATA_LIFETIME
+    }
+
+    /// Returns the topic's id, or `None` if the topic does not exist.
+    pub async fn find(&mut self) -> Result<Option<Uuid>, Error> {
+        if self.id.is_some() {
+            return Ok(self.id);
+        }
+        let names = [self.name.clone()];
+        let answer = self.client.metadata_once(Some(&names), false).await?;
+        self.cluster_id = answer.cluster_id.as_deref().unwrap_or_default().into();
+        let topic = only(answer.topics)?;
+        if topic.error_code == ErrorCode::UnknownTopicOrPartition.code() {
+            return self.confirm_absence().await.map(|()| None);
+        }
+        Error::check_topic(&self.name, topic.error_code)?;
+        if topic.partitions.len() > 1 {
+            let why = format!("the topic {} must have exactly one partition", self.name);
+            return Err(Error::Config(why));
+        }
+        (self.id, self.found_at) = (Some(topic.topic_id), Instant::now());
+        Ok(self.id)
+    }
+
+    /// One broker's metadata can be behind, while another node has already acknowledged the first write.
+    async fn confirm_absence(&mut self) -> Result<(), Error> {
+        let request = MetadataRequest {
+            topics: Some(vec![MetadataRequestTopic {
+                name: Some(self.name.clone()),
+                ..Default::default()
+            }]),
+            allow_auto_topic_creation: false,
+            ..Default::default()
+        };
+        let brokers: Vec<i32> = self.client.nodes().keys().copied().collect();
+        let deadline = Instant::now() + Duration::from_secs(1);
+        let connections = self.client.connections(&brokers, deadline).await;
+        let connections = connections.into_values().flatten();
+        let sent: Vec<_> = connections.flat_map(|it| it.send(&request)).collect();
+        for pending in sent {
+            let answer = pending.within(Duration::from_secs(1)).response().await;
+            if answer.is_ok_and(|it| it.topics.iter().any(|topic| topic.error_code == 0)) {
+                return Err(Error::NotKnown(format!("{} is being created", self.name)));
+            }
+        }
+        Ok(())
+    }
+
+    async fn leader(&mut self) -> Result<(Uuid, Target), Error> {
+        let id = self.find().await?.unwrap_or_default();
+        Ok((id, Target::Node(self.client.leader(&self.name, 0)?.node)))
+    }
+
+    /// Returns the offset for [`EARLIEST`] or [`LATEST`].
+    pub async fn offset(&mut self, which: i64) -> Result<i64, Error> {
+        let asked = BTreeMap::from([((self.name.clone(), 0), which)]);
+        let found = list_offsets(&mut self.client, &asked, false).await?;
+        Ok(only(found.into_values())?.0)
+    }
+
+    /// Returns the batches from `offset` on, after waiting a few seconds for new ones.
+    pub async fn fetch(&mut self, offset: i64) -> Result<Bytes, Error> {
+        let (topic_id, leader) = self.leader().await?;
+        let partition = FetchPartition {
+            partition: 0,
+            current_leader_epoch: -1,
+            fetch_offset: offset,
+            partition_max_bytes: BATCH_BYTES_MAX,
+            ..Default::default()
+        };
+        let request = FetchRequest {
+            replica_id: -1,
+            max_wait_ms: BROKER_WAIT_MS,
+            min_bytes: 1,
+            max_bytes: BATCH_BYTES_MAX,
+            session_epoch: -1,
+            topics: vec![FetchTopic {
+                topic: self.name.clone(),
+                topic_id,
+                partitions: vec![partition],
+            }],
+            ..Default::default()
+        };
+        let answer = self.client.connection(leader).await?.call(&request).await?;
+        Error::check(answer.error_code, None)?;
+        let partition = only(only(answer.responses)?.partitions)?;
+        Error::check(partition.error_code, None)?;
+        Ok(match partition.records {
+            Some(Records::Bytes(bytes)) => bytes,
+            _ => Bytes::new(),
+        })
+    }
+
+    /// Sends one batch. The broker also reports success for a duplicate sequence number, so only replay shows whose
+    /// records were appended.
+    pub async fn append(&mut self, sequence: i32, records: &[Record]) -> Result<(), Error> {
+        let (topic_id, leader) = self.leader().await?;
+        let builder = BatchBuilder::new(Codec::of(Compression::None));
+        let mut builder = builder.producer(PRODUCER_ID, 0, sequence);
+        for record in records {
+            let appended = builder.append(NewRecord {
+                timestamp: Timestamp(now_millis()),
+                key: Some(&record.key),
+                value: record.value.as_deref(),
+                headers: &[],
+            });
+            appended.map_err(|error| Error::Config(error.to_string()))?;
+        }
+        let request = ProduceRequest {
+            transactional_id: None,
+            acks: -1,
+            timeout_ms: BROKER_WAIT_MS,
+            topic_data: vec![TopicProduceData {
+                name: self.name.clone(),
+                topic_id,
+                partition_data: vec![PartitionProduceData {
+                    index: 0,
+                    records: Some(Records::Bytes(builder.build().to_bytes())),
+                }],
+            }],
+        };
+        let answer = self.client.connection(leader).await?.call(&request).await?;
+        let partition = only(only(answer.responses)?.partition_responses)?;
+        Error::check(partition.error_code, partition.error_message.as_deref())
+    }
+
+    /// Creates the topic unless it exists.
+    pub async fn create(&mut self, wanted_replicas: i16) -> Result<(), Error> {
+        let brokers = self.client.nodes().len().clamp(1, i16::MAX as usize);
+        let replicas = wanted_replicas.min(brokers as i16);
+        let config = |name: &'static str, value: String| CreatableTopicConfig {
+            name: name.into(),
+            value: Some(value.into()),
+        };
+        let request = CreateTopicsRequest {
+            topics: vec![CreatableTopic {
+                name: self.name.clone(),
+                num_partitions: 1,
+                replication_factor: replicas,
+                configs: vec![
+                    config("cleanup.policy", "compact".into()),
+                    config("max.message.bytes", BATCH_BYTES_MAX.to_string()),
+                    config(
+                        "min.insync.replicas",
+                        (replicas - 1).clamp(1, 2).to_string(),
+                    ),
+                    config("unclean.leader.election.enable", "false".into()),
+                ],
+                ..Default::default()
+            }],
+            timeout_ms: BROKER_WAIT_MS,
+            ..Default::default()
+        };
+        let connection = self.client.connection(Target::Controller).await?;
+        let result = only(connection.call(&request).await?.topics)?;
+        if result.error_code != ErrorCode::TopicAlreadyExists.code() {
+            Error::check(result.error_code, result.error_message.as_deref())?;
+            tracing::info!(
+                replicas,
+                "the schema registry created the topic {}",
+                self.name
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns why this registry must not write, if there is a reason.
+    pub async fn obstacle(&mut self, group: &str) -> Result<Option<String>, Error> {
+        if self.has_other_registry(group).await? {
+            return Ok(Some(format!(
+                "another schema registry is active in the group '{group}'"
+            )));
+        }
+        if self.find().await?.is_none() {
+            return Ok(None);
+        }
+        let request = DescribeConfigsRequest {
+            resources: vec![DescribeConfigsResource {
+                resource_type: TOPIC_RESOURCE,
+                resource_name: self.name.clone(),
+                configuration_keys: Some(vec!["cleanup.policy".into()]),
+            }],
+            ..Default::default()
+        };
+        let connection = self.client.connection(Target::Any).await?;
+        let result = only(connection.call(&request).await?.results)?;
+        Error::check(result.error_code, result.error_message.as_deref())?;
+        let is_compact = only(result.configs)?.value.as_deref() == Some("compact");
+        let why = format!(
+            "the topic {} can lose schemas without cleanup.policy=compact",
+            self.name
+        );
+        Ok((!is_compact).then_some(why))
+    }
+
+    /// Confluent's registry and Karapace elect their writer in a group with the protocol type `sr`.
+    async fn has_other_registry(&mut self, group: &str) -> Result<bool, Error> {
+        // Looking for a coordinator would create the offsets topic. Without that topic there are no groups.
+        let offsets = [Str::from("__consumer_offsets")];
+        let answer = self.client.metadata_once(Some(&offsets), false).await?;
+        if only(answer.topics)?.error_code == ErrorCode::UnknownTopicOrPartition.code() {
+            return Ok(false);
+        }
+        let group = Str::copy(group);
+        let coordinator = Target::Node(self.client.coordinator_once(&group).await?.id);
+        let request = DescribeGroupsRequest {
+            groups: vec![group],
+            ..Default::default()
+        };
+        let connection = self.client.connection(coordinator).await?;
+        let group = only(connection.call(&request).await?.groups)?;
+        if group.error_code != ErrorCode::GroupIdNotFound.code() {
+            Error::check(group.error_code, None)?;
+        }
+        Ok(&*group.protocol_type == "sr" && !group.members.is_empty())
+    }
+}
+
+/// The single item that a request asked for.
+fn only<T>(items: impl IntoIterator<Item = T>) -> Result<T, Error> {
+    let missing = || Error::NotKnown("the broker's response is empty".into());
+    items.into_iter().next().ok_or_else(missing)
+}

@@ -1,0 +1,28 @@
+//! Replaces `registry.rs` in a build without the feature `schema-registry`.
+
+use milena_config::NodeConfig;
+use milena_console::{Own, SchemaSource};
+use milena_node::Ready;
+
+const OMITTED: &str = "this binary was built without the feature schema-registry";
+
+pub struct Registry {
+    pub url: String,
+    never: std::convert::Infallible,
+}
+
+pub fn start(config: &NodeConfig, _: &[Own], _: &Ready) -> Result<Option<Registry>, String> {
+    match config.text("schema.registry.listener").map(str::trim) {
+        None | Some("") => Ok(None),
+        Some(_) => Err(OMITTED.into()),
+    }
+}
+
+pub fn source(registry: &Registry) -> SchemaSource {
+    match registry.never {}
+}
+
+pub fn main(_: &[String]) -> i32 {
+    milena_tools::err(format_args!("milena schema-registry: {OMITTED}\n"));
+    2
+}

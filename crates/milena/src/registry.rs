@@ -1,0 +1,202 @@
+//! The schema registry: inside a broker, and as the command `milena schema-registry`.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
+
+use milena_client::ClientConfig;
+use milena_config::{NodeConfig, Properties};
+use milena_console::{Own, SchemaSource, WayIn};
+use milena_node::Ready;
+pub use milena_registry::service::Registry;
+use milena_registry::service::{ClusterUsers, LoggingIn, Settings, Users};
+use milena_tools::settings;
+
+use crate::log::Log;
+
+type Keys = BTreeMap<String, String>;
+
+const PREFIX: &str = "schema.registry.";
+/// The listener's own TLS keys start with this.
+const TLS_PREFIX: &str = "listener.name.schema-registry.";
+const USAGE: &str = "\
+Runs a schema registry for any Kafka cluster.
+
+USAGE: milena schema-registry --bootstrap-server HOST:PORT[,…] [--listener ADDRESS] [--command-config FILE]
+                              [--override KEY=VALUE]…
+
+  --listener        host:port or https://host:port (default: localhost:8081)
+  --command-config  the registry's client properties, and any keys of --override
+  --override        a client property, a key schema.registry.*, or a key listener.name.schema-registry.ssl.*
+";
+
+/// Logs users in at this node, in the same way as the console.
+struct NodeUsers {
+    way_in: WayIn,
+    has_acls: bool,
+}
+
+impl Users for NodeUsers {
+    fn has_users(&self) -> bool {
+        self.way_in.has_users()
+    }
+
+    fn has_acls(&self) -> bool {
+        self.has_acls
+    }
+
+    fn log_in<'a>(&'a self, login: Option<(&'a str, &'a str)>, address: IpAddr) -> LoggingIn<'a> {
+        Box::pin(async move {
+            if let Some((user, password)) = login {
+                return self.way_in.log_in(user, password, address).await;
+            }
+            let mut config = self.way_in.anonymous()?;
+            config.forwarding = Some(self.way_in.forwarding(address, None));
+            Ok(config)
+        })
+    }
+}
+
+/// Starts the registry if `schema.registry.listener` is set.
+pub fn start(config: &NodeConfig, own: &[Own], ready: &Ready) -> Result<Option<Registry>, String> {
+    let text = |key: &str| config.text(key).unwrap_or_default().trim();
+    if text("schema.registry.listener").is_empty() {
+        return Ok(None);
+    }
+    let name = config.inter_broker_listener();
+    let listener = own.iter().find(|it| config.is_broker() && it.name == name);
+    let listener = listener.ok_or("it needs a broker, and this node is a controller")?;
+    let mut properties = match text("schema.registry.client.config") {
+        "" => as_broker(config, name),
+        path => settings::load(Path::new(path))?.as_map().clone(),
+    };
+    let bootstrap = properties.entry("bootstrap.servers".into());
+    bootstrap.or_insert_with(|| listener.advertised.to_string());
+    let mut client = ClientConfig::new(&properties).map_err(|error| error.to_string())?;
+    let detours = own
+        .iter()
+        .map(|it| (it.advertised.clone(), it.local.clone()));
+    client.detours.extend(detours);
+    let way_in = WayIn::of(config, own, ready.broker.clone())?;
+    let has_own_tls = config
+        .originals()
+        .keys()
+        .any(|it| it.starts_with(TLS_PREFIX));
+    let tls_listener = if has_own_tls {
+        "schema-registry"
+    } else {
+        way_in.tls_listener()
+    };
+    let tls = |key: &str| config.at_listener(tls_listener, key);
+    let settings = Settings::new(config.originals(), &tls, client, &listener.advertised.host)?;
+    let has_acls = !text("authorizer.class.name").is_empty();
+    Registry::start(settings, Arc::new(NodeUsers { way_in, has_acls })).map(Some)
+}
+
+/// The client properties with which this broker connects to the others.
+fn as_broker(config: &NodeConfig, listener: &str) -> Keys {
+    let mechanism = config.text("sasl.mechanism.inter.broker.protocol");
+    let mechanism = mechanism.unwrap_or_default();
+    let of_listener = format!("listener.name.{}.", listener.to_lowercase());
+    let of_mechanism = format!("{of_listener}{}.", mechanism.to_lowercase());
+    let mut properties = Keys::new();
+    for prefix in ["", &of_listener, &of_mechanism] {
+        let keys = without_prefix(config.originals(), prefix);
+        properties.extend(keys.filter(|it| it.0.starts_with("ssl.") || it.0.starts_with("sasl.")));
+    }
+    properties.insert("sasl.mechanism".into(), mechanism.into());
+    if let Some(protocol) = config.security_protocols().get(listener) {
+        properties.insert("security.protocol".into(), protocol.name().into());
+    }
+    properties
+}
+
+fn without_prefix<'a>(keys: &'a Keys, prefix: &'a str) -> impl Iterator<Item = (String, String)> {
+    let pairs = keys.iter();
+    pairs.filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?.into(), value.clone())))
+}
+
+/// Lets the console read the registry.
+pub fn source(registry: &Registry) -> SchemaSource {
+    let local = registry.local();
+    Arc::new(move |user, target| {
+        let local = local.clone();
+        Box::pin(async move {
+            let response = local.get(user, &target).await;
+            Ok((response.status, response.body))
+        })
+    })
+}
+
+/// `milena schema-registry`.
+pub fn main(args: &[String]) -> i32 {
+    if args.iter().any(|arg| arg == "--help" || arg == "-h") {
+        milena_tools::out(USAGE);
+        return 0;
+    }
+    let failed = |why: String, status| {
+        milena_tools::err(format_args!("milena schema-registry: {why}\n"));
+        status
+    };
+    let keys = match parse(args) {
+        Ok(keys) => keys,
+        Err(why) => return failed(why, 2),
+    };
+    let log = Log::begin();
+    match start_alone(&keys) {
+        Ok(registry) => {
+            log.announcer()(&format!("The schema registry serves on {}", registry.url));
+            milena_tools::wait_for_stop().map_or_else(|error| failed(error.to_string(), 1), |()| 0)
+        }
+        Err(why) => failed(why, 1),
+    }
+}
+
+fn parse(args: &[String]) -> Result<Keys, String> {
+    let (mut properties, mut overrides) = (Properties::default(), Vec::new());
+    let mut args = args.iter();
+    while let Some(arg) = args.next() {
+        let (flag, inline) = arg
+            .split_once('=')
+            .map_or((&**arg, None), |it| (it.0, Some(it.1)));
+        let value = inline.or_else(|| args.next().map(String::as_str));
+        let value = value.ok_or_else(|| format!("{flag} needs a value"));
+        match flag {
+            "--bootstrap-server" => overrides.push(format!("bootstrap.servers={}", value?)),
+            "--listener" => overrides.push(format!("{PREFIX}listener={}", value?)),
+            "--override" => overrides.push(value?.into()),
+            "--command-config" => properties = settings::read(Path::new(value?))?,
+            _ => return Err(format!("unknown option {flag}; see --help")),
+        }
+    }
+    for text in overrides {
+        properties
+            .set_override(&text)
+            .map_err(|error| error.to_string())?;
+    }
+    settings::resolve(&mut properties)?;
+    let keys = properties.as_map().clone();
+    if let Some((key, _)) =
+        without_prefix(&keys, PREFIX).find(|it| !Settings::KEYS.contains(&&*it.0))
+    {
+        return Err(format!("{PREFIX}{key} is not a key of this command"));
+    }
+    if !keys.contains_key("bootstrap.servers") {
+        return Err("--bootstrap-server is required".into());
+    }
+    Ok(keys)
+}
+
+fn start_alone(keys: &Keys) -> Result<Registry, String> {
+    let client = ClientConfig::new(keys).map_err(|error| error.to_string())?;
+    let tls = |key: &str| {
+        keys.get(&format!("{TLS_PREFIX}{key}"))
+            .or(keys.get(key))
+            .cloned()
+    };
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname");
+    let host = host.as_deref().unwrap_or("localhost").trim();
+    let settings = Settings::new(keys, &tls, client, host)?;
+    Registry::start(settings, Arc::new(ClusterUsers::new(keys)?))
+}
