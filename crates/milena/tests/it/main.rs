@@ -34,6 +34,7 @@ mod recovery;
 mod recreated;
 mod refusals;
 mod replication;
+mod schema_registry;
 mod secure;
 mod share_groups;
 mod slow_requests;

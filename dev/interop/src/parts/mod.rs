@@ -29,6 +29,7 @@ mod place;
 mod python;
 mod quorum;
 mod quotas;
+mod registry;
 pub mod replace;
 mod rights;
 mod runner;
@@ -70,6 +71,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         "avro",
         "generated Avro schemas against Java's Avro library: stored text, compatibility and records",
         avro::run,
+    ),
+    (
+        "registry",
+        "the schema registry with Confluent's Python client: three formats, references and evolution",
+        registry::run,
     ),
     (
         "batches",
@@ -255,6 +261,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "silent",
         "10,000 connections that never log in take under 512 MiB, keep nobody out, and are closed after 30 s",
         silent::run,
+    ),
+    (
+        "registry-clients",
+        "the schema registry with clients for Python, JavaScript and Go",
+        registry::run_all,
     ),
     (
         "secured",

@@ -1,0 +1,400 @@
+//! The schema registry: its topic, its ACLs, failover, the tools and the console.
+
+use std::collections::BTreeMap;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::process::{Command, Stdio};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use milena_base::Uuid;
+use milena_node_dirs::format::InitialControllers;
+use milena_protocol::JoinGroupRequest;
+use milena_protocol::join_group_request::JoinGroupRequestProtocol;
+use milena_testkit::free_ports;
+use serde_json::{Value, json};
+
+use crate::cluster::{self, static_voters, until};
+use crate::node::{Home, Node, PATIENCE};
+use crate::tools::tool;
+use crate::wire::Wire;
+
+/// `admin:admin-pw`, `bob:bob-pw` and `bob:wrong`.
+const ADMIN: &str = "Authorization: Basic YWRtaW46YWRtaW4tcHc=\r\n";
+const BOB: &str = "Authorization: Basic Ym9iOmJvYi1wdw==\r\n";
+const WRONG: &str = "Authorization: Basic Ym9iOndyb25n\r\n";
+
+fn with_registry(home: Home, port: u16) -> Home {
+    home.with("schema.registry.listener", &format!("127.0.0.1:{port}"))
+}
+
+/// Returns the status and the body, or `None` if the node did not respond.
+fn http(port: u16, line: &str, headers: &str, body: &str) -> Option<(u16, String)> {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
+    stream.set_read_timeout(Some(PATIENCE)).ok()?;
+    let length = body.len();
+    let text = format!("{line} HTTP/1.0\r\n{headers}Content-Length: {length}\r\n\r\n{body}");
+    stream.write_all(text.as_bytes()).ok()?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).ok()?;
+    let body = response.split_once("\r\n\r\n")?.1;
+    Some((response.get(9..12)?.parse().ok()?, body.into()))
+}
+
+fn call(port: u16, line: &str, headers: &str, body: &str) -> Value {
+    let (_, body) = http(port, line, headers, body).expect("a response");
+    serde_json::from_str(&body).expect("JSON")
+}
+
+fn get(port: u16, path: &str) -> Value {
+    call(port, &format!("GET {path}"), "", "")
+}
+
+/// A request body with an Avro record that has one field.
+fn schema(field: &str) -> String {
+    let field = json!({"name": field, "type": "string", "default": ""});
+    let schema = json!({"type": "record", "name": "Order", "fields": [field]});
+    json!({"schema": schema.to_string()}).to_string()
+}
+
+fn register(port: u16, subject: &str, login: &str, field: &str) -> Value {
+    let line = format!("POST /subjects/{subject}/versions");
+    call(port, &line, login, &schema(field))
+}
+
+fn run(node: &Node, name: &str, flags: &str) -> String {
+    let (status, out, errors) = tool(node, name, &flags.split(' ').collect::<Vec<_>>());
+    assert_eq!(status, 0, "{errors}");
+    out
+}
+
+#[test]
+fn ids_survive_a_kill_and_compaction() {
+    let [port] = free_ports();
+    let home = with_registry(Home::new(), port).with("log.cleaner.backoff.ms", "50");
+    let home = home.with("log.initial.task.delay.ms", "0");
+    let node = home.start();
+    assert_eq!(get(port, "/subjects"), json!([]));
+    assert_eq!(get(port, "/schemas/ids/1")["error_code"], 40403);
+    assert!(!run(&node, "kafka-topics", "--list").contains("_schemas"));
+    assert_eq!(register(port, "kept", "", "a")["id"], 1);
+    assert_eq!(register(port, "gone", "", "deleted_field")["id"], 2);
+    let configs = "segment.ms=1,min.cleanable.dirty.ratio=0,delete.retention.ms=0";
+    run(
+        &node,
+        "kafka-configs",
+        &format!("--alter --topic _schemas --add-config {configs}"),
+    );
+    for query in ["", "?permanent=true"] {
+        assert_eq!(
+            call(port, &format!("DELETE /subjects/gone{query}"), "", ""),
+            json!([1])
+        );
+    }
+    let mut levels = ["FULL", "NONE"].into_iter().cycle();
+    until("the deleted schema is compacted away", || {
+        let body = json!({"compatibility": levels.next()});
+        assert_eq!(call(port, "PUT /config", "", &body.to_string()), body);
+        let file = home.data().join("_schemas-0/00000000000000000000.log");
+        let first = std::fs::read(file).unwrap_or_default();
+        (!String::from_utf8_lossy(&first).contains("deleted_field")).then_some(())
+    });
+    node.kill();
+    let _node = home.start();
+    assert_eq!(get(port, "/subjects/kept/versions/1")["id"], 1);
+    assert_eq!(register(port, "new", "", "c")["id"], 3);
+    let form = "Content-Type: text/plain\r\n";
+    assert_eq!(register(port, "new", form, "d")["error_code"], 415);
+    let huge = " ".repeat(9 << 20);
+    assert_eq!(
+        call(port, "POST /subjects/new", "", &huge)["error_code"],
+        413
+    );
+}
+
+#[test]
+fn it_is_read_only_on_an_unsafe_topic_and_beside_another_registry() {
+    let [port] = free_ports();
+    let home = with_registry(Home::new(), port);
+    let node = home.start();
+    run(
+        &node,
+        "kafka-topics",
+        "--create --topic _schemas --partitions 1",
+    );
+    let refusal = register(port, "s", "", "a");
+    assert!(
+        refusal.to_string().contains("cleanup.policy=compact"),
+        "{refusal}"
+    );
+    run(
+        &node,
+        "kafka-configs",
+        "--alter --topic _schemas --add-config cleanup.policy=compact",
+    );
+    until("it writes", || register(port, "s", "", "a")["id"].as_i64());
+    tool(
+        &node,
+        "kafka-consumer-groups",
+        &["--describe", "--group", "schema-registry"],
+    );
+    let join = JoinGroupRequest {
+        group_id: "schema-registry".into(),
+        session_timeout_ms: 60_000,
+        rebalance_timeout_ms: 60_000,
+        protocol_type: "sr".into(),
+        protocols: vec![JoinGroupRequestProtocol {
+            name: "v0".into(),
+            metadata: "{}".into(),
+        }],
+        ..Default::default()
+    };
+    let mut wire = Wire::connect(&node.address);
+    until("it joins", || {
+        (wire.call(&join, 3).error_code == 0).then_some(())
+    });
+    let mut fields = (0..).map(|n| format!("f{n}"));
+    let refusal = until("it refuses", || {
+        let answer = register(port, "s", "", &fields.next()?);
+        (answer["error_code"] == 42205).then_some(answer)
+    });
+    assert!(
+        refusal
+            .to_string()
+            .contains("another schema registry is active")
+    );
+    assert_eq!(register(port, "s", "", "a")["id"], 1);
+}
+
+#[test]
+fn users_need_the_acls_of_the_subjects_topic() {
+    let [port] = free_ports();
+    let logins = "org.apache.kafka.common.security.plain.PlainLoginModule required user_bob=bob-pw user_admin=admin-pw;";
+    let protocols = "PLAINTEXT:PLAINTEXT,USERS:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT";
+    let home = with_registry(Home::new(), port)
+        .with(
+            "listeners",
+            "PLAINTEXT://127.0.0.1:0,USERS://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+        )
+        .with("listener.security.protocol.map", protocols)
+        .with("sasl.enabled.mechanisms", "PLAIN")
+        .with("listener.name.users.plain.sasl.jaas.config", logins)
+        .with(
+            "authorizer.class.name",
+            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        )
+        .with("super.users", "User:ANONYMOUS;User:admin");
+    let node = home.start();
+    for login in ["", WRONG] {
+        assert_eq!(call(port, "GET /subjects", login, "")["error_code"], 401);
+    }
+    assert_eq!(register(port, "secret-value", ADMIN, "a")["id"], 1);
+    assert_eq!(
+        register(port, "orders-value", BOB, "b")["error_code"],
+        40301
+    );
+    let bob = "--add --allow-principal User:bob";
+    run(
+        &node,
+        "kafka-acls",
+        &format!("{bob} --allow-host 192.0.2.7 --operation All --topic secret"),
+    );
+    run(
+        &node,
+        "kafka-acls",
+        &format!("{bob} --operation Write --topic orders"),
+    );
+    let id = until("the ACL applies", || {
+        register(port, "orders-value", BOB, "b")["id"].as_i64()
+    });
+    assert_eq!(id, 2);
+    assert_eq!(
+        call(port, "GET /subjects", BOB, ""),
+        json!(["orders-value"])
+    );
+    assert!(call(port, "GET /schemas/ids/2", BOB, "")["schema"].is_string());
+    for line in [
+        "GET /schemas/ids/1",
+        "DELETE /subjects/orders-value",
+        "GET /config",
+    ] {
+        assert_eq!(call(port, line, BOB, "")["error_code"], 40301, "{line}");
+    }
+}
+
+/// Registers a new schema at one node after another, and reads each acknowledged one at the next node.
+fn write_until(
+    stop: &AtomicBool,
+    writer: usize,
+    ports: [u16; 3],
+    acked: &Mutex<BTreeMap<i64, String>>,
+) {
+    for n in (0..10_000).take_while(|_| !stop.load(Ordering::Relaxed)) {
+        let field = format!("f_{writer}_{n}_");
+        let line = format!("POST /subjects/{field}/versions");
+        let Some((200, body)) = http(ports[(writer + n) % 3], &line, "", &schema(&field)) else {
+            std::thread::sleep(Duration::from_millis(20));
+            continue;
+        };
+        let id = serde_json::from_str::<Value>(&body).expect("JSON")["id"].as_i64();
+        let earlier = acked
+            .lock()
+            .expect("no panic")
+            .insert(id.expect("an id"), field.clone());
+        assert_eq!(earlier, None, "{field} got the same id");
+        let line = format!("GET /subjects/{field}/versions/latest");
+        let read = http(ports[(writer + n + 1) % 3], &line, "", "");
+        assert!(read.is_none_or(|it| it.0 != 404), "{field} is missing");
+    }
+}
+
+/// Stops the writers even if the test fails.
+struct StopOnDrop<'a>(&'a AtomicBool);
+
+impl Drop for StopOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+#[test]
+fn concurrent_writers_never_share_an_id_while_nodes_are_killed() {
+    let [a, b, c, controllers @ ..] = free_ports::<6>();
+    let ports = [a, b, c];
+    let homes = [1, 2, 3].map(|id| {
+        let home = cluster::home(id, "broker,controller", &controllers)
+            .with("controller.quorum.voters", &static_voters(&controllers))
+            .with("broker.heartbeat.interval.ms", "300")
+            .with("broker.session.timeout.ms", "3000");
+        home.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
+        with_registry(home, ports[id - 1])
+    });
+    let mut nodes = homes
+        .each_ref()
+        .map(Home::spawn)
+        .map(|it| Some(it.wait_ready()));
+    let (stop, acked) = (AtomicBool::new(false), Mutex::new(BTreeMap::new()));
+    let count = || acked.lock().expect("no panic").len();
+    let progress = || {
+        let before = count();
+        until("more registrations", || {
+            (count() >= before + 15).then_some(())
+        });
+    };
+    std::thread::scope(|scope| {
+        let _stop = StopOnDrop(&stop);
+        for writer in 0..4 {
+            let (stop, acked) = (&stop, &acked);
+            scope.spawn(move || write_until(stop, writer, ports, acked));
+        }
+        for (node, home) in nodes.iter_mut().zip(&homes) {
+            until("all replicas are in sync", || {
+                let out = tool(
+                    node.as_ref()?,
+                    "kafka-topics",
+                    &["--describe", "--topic", "_schemas"],
+                )
+                .1;
+                let isr = out.split_once("Isr: ")?.1.split_whitespace().next()?;
+                (isr.split(',').count() == 3).then_some(())
+            });
+            progress();
+            node.take().expect("it runs").kill();
+            progress();
+            *node = Some(home.start());
+        }
+    });
+    for (id, field) in acked.lock().expect("no panic").iter() {
+        for port in ports {
+            let found = get(port, &format!("/schemas/ids/{id}")).to_string();
+            assert!(found.contains(field), "id {id} is {found}, not {field}");
+        }
+    }
+}
+
+fn produce(node: &Node, url: &str, lines: &str) -> (bool, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
+    command.args([
+        "kafka-console-producer",
+        "--topic",
+        "orders",
+        "--schema-registry",
+        url,
+    ]);
+    command.args(["--bootstrap-server", &node.address]);
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("it starts");
+    let written = child
+        .stdin
+        .take()
+        .expect("a pipe")
+        .write_all(lines.as_bytes());
+    written.expect("it reads");
+    let output = child.wait_with_output().expect("it ends");
+    (
+        output.status.success(),
+        String::from_utf8_lossy(&output.stderr).into(),
+    )
+}
+
+#[test]
+fn the_tools_and_the_console_convert_records() {
+    let [port, console] = free_ports();
+    let home =
+        with_registry(Home::new(), port).with("console.listener", &format!("127.0.0.1:{console}"));
+    let node = home.start();
+    run(
+        &node,
+        "kafka-topics",
+        "--create --topic orders --partitions 1",
+    );
+    assert_eq!(register(port, "orders-value", "", "first")["id"], 1);
+    let url = format!("http://127.0.0.1:{port}");
+    let (is_ok, errors) = produce(&node, &url, "{\"first\":\"apples\"}\n{\"first\":7}\n");
+    assert!(!is_ok && errors.contains("Line 2"), "{errors}");
+    assert_eq!(register(port, "orders-value", "", "second")["id"], 2);
+    let page = |path: &str| {
+        http(console, &format!("GET {path}"), "", "")
+            .expect("a page")
+            .1
+    };
+    let form = page("/topics/orders/new-record");
+    assert!(form.contains("value=\"orders-value\""), "{form}");
+    let token = form
+        .split_once("name=\"form-token\" value=\"")
+        .expect("a token")
+        .1;
+    let token = token.split('"').next().expect("its end");
+    let body =
+        format!("form-token={token}&value-subject=orders-value&value={{\"second\":\"pears\"}}");
+    let posted = http(console, "POST /topics/orders/new-record", "", &body).expect("a response");
+    assert_eq!(posted.0, 303, "{}", posted.1);
+    let flags = "--topic orders --partition 0 --offset 0 --max-messages 2 --timeout-ms 30000";
+    let raw = run(&node, "kafka-console-consumer", flags);
+    assert_eq!(raw, "\0\0\0\0\x01\x0capples\n\0\0\0\0\x02\npears\n");
+    let decoded = run(
+        &node,
+        "kafka-console-consumer",
+        &format!("{flags} --schema-registry {url}"),
+    );
+    assert_eq!(decoded, "{\"first\":\"apples\"}\n{\"second\":\"pears\"}\n");
+    let found = page("/topics/orders/records?value=second");
+    assert!(
+        found.contains("pears") && !found.contains("apples"),
+        "{found}"
+    );
+    assert!(page("/schemas").contains("/schemas/orders-value"));
+    let difference = page("/schemas/orders-value?version=2&against=1");
+    let removed = difference.split_once("<del>").expect("a removed line").1;
+    assert!(
+        removed
+            .lines()
+            .next()
+            .is_some_and(|it| it.contains("first")),
+        "{difference}"
+    );
+}

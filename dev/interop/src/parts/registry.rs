@@ -1,0 +1,89 @@
+//! The schema registry with real clients.
+
+use std::io::Write;
+use std::net::TcpStream;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use super::place::Place;
+use super::server::{Maker, Server};
+use super::{java, python};
+
+const NPM_PACKAGES: [&str; 2] = [
+    "@confluentinc/schemaregistry@1.10",
+    "@kafkajs/confluent-schema-registry@4.1",
+];
+
+/// Confluent's Python client, and the example that uses it.
+pub fn run() -> Result<(), String> {
+    let python = python::with("registry-venv", &file("requirements.txt"), "grpc_tools")?;
+    with_registry(|bootstrap, url| {
+        python::run(
+            limited(&python)
+                .arg(file("confluent.py"))
+                .args([bootstrap, url]),
+        )?;
+        let mut example = limited(&python);
+        example.arg(java::root().join("examples/avro_orders.py"));
+        python::run(example.args(["--bootstrap-server", bootstrap, "--schema-registry", url]))
+    })
+}
+
+/// The JavaScript and Go clients, after the Python one.
+pub fn run_all() -> Result<(), String> {
+    run()?;
+    let packages = java::target_dir().join("registry-npm");
+    if !packages.join("node_modules/@kafkajs").exists() {
+        let mut npm = Command::new("npm");
+        npm.args([
+            "install",
+            "--silent",
+            "--no-audit",
+            "--no-fund",
+            "--ignore-scripts",
+            "--prefix",
+        ]);
+        python::run(npm.arg(&packages).args(NPM_PACKAGES))?;
+    }
+    let program = java::target_dir().join("registry-franz");
+    let mut go = Command::new("go");
+    go.current_dir(file("franz")).args(["build", "-o"]);
+    python::run(go.arg(&program).arg("."))?;
+    with_registry(|_, url| {
+        let mut node = limited("node");
+        node.env("NODE_PATH", packages.join("node_modules"));
+        python::run(node.arg(file("clients.js")).arg(url))?;
+        python::run(limited(&program).arg(url))
+    })
+}
+
+fn file(name: &str) -> PathBuf {
+    java::root().join("dev/interop/registry").join(name)
+}
+
+fn limited(program: impl AsRef<std::ffi::OsStr>) -> Command {
+    let mut command = Command::new("timeout");
+    command.args(["--kill-after=5", "120"]).arg(program);
+    command
+}
+
+/// Calls `check` with the addresses of a new broker and of its registry.
+fn with_registry(check: impl FnOnce(&str, &str) -> Result<(), String>) -> Result<(), String> {
+    let place = Place::standalone()?;
+    place.format(Maker::Milena)?;
+    let [port] = milena_testkit::free_ports();
+    let properties = std::fs::File::options()
+        .append(true)
+        .open(place.properties());
+    properties
+        .and_then(|mut file| writeln!(file, "schema.registry.listener=127.0.0.1:{port}"))
+        .map_err(|error| error.to_string())?;
+    let log = place.root.path().join("milena.log");
+    let server = Server::start(Maker::Milena, &place.properties(), place.port, &log)?;
+    for _ in (0..200).take_while(|_| TcpStream::connect(("127.0.0.1", port)).is_err()) {
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    let checked = check(&place.bootstrap(), &format!("http://127.0.0.1:{port}"));
+    checked.map_err(|why| format!("{why}\n-- the broker's log:\n{}", server.said()))
+}
