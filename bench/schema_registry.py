@@ -107,7 +107,10 @@ def main() -> None:
     keys = [listeners, f"advertised.{listeners}", f"controller.quorum.bootstrap.servers=127.0.0.1:{controller}"]
     overrides = [f"--override={key}" for key in [*keys, "console.listener=", "metrics.listener="]]
     registry = [options.binary, "schema-registry", "--bootstrap-server", bootstrap, "--listener", f"127.0.0.1:{port}"]
-    with tempfile.TemporaryDirectory() as folder, running([options.binary, "kafka-server-start", *overrides], folder, kafka):
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        running([options.binary, "kafka-server-start", *overrides], folder, kafka),
+    ):
         fill(options.binary, bootstrap, options.versions)
         started = time.monotonic()
         with running(registry, folder, port) as pid:

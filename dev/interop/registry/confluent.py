@@ -14,7 +14,7 @@ from confluent_kafka.schema_registry.error import SchemaRegistryError
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
-from grpc_tools import protoc  # type: ignore[import-untyped,import-not-found,unused-ignore]
+from grpc_tools import protoc
 
 BOOTSTRAP, URL = sys.argv[1:]
 
