@@ -5,6 +5,8 @@
 
 mod balancer;
 mod log;
+#[cfg_attr(not(feature = "schema-registry"), path = "no_registry.rs")]
+mod registry;
 mod server;
 
 use std::ffi::OsString;
@@ -44,6 +46,8 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         SERVER_START => server::start(args),
+        "--schema-registry" => server::start([vec![name.into()], args].concat()),
+        "schema-registry" => own(registry::main, &args),
         "--version" | "-V" => {
             out(format_args!("{}\n", version()));
             ExitCode::SUCCESS
@@ -113,6 +117,8 @@ fn help() -> String {
     let mut text = format!(
         "{}\n\n  milena                                       a broker with defaults: localhost:9092, data in ./{}\n  \
          milena {SERVER_START} server.properties [--override key=value]…\n  \
+         milena --schema-registry                     the default broker, with a schema registry on localhost:8081\n  \
+         milena schema-registry                       a schema registry for any Kafka cluster\n  \
          milena doctor                                find problems of a node or a cluster, and how to fix them\n  \
          milena balance                               spread replicas and leaders evenly over the brokers\n  \
          milena decommission --broker N               drain a broker and remove it from the cluster\n  \

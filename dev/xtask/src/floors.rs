@@ -55,7 +55,7 @@ const FLOORS: &[(&str, &[&str])] = &[
         ],
     ),
     ("records", &["old", "codec"]),
-    ("registry", &["rest", "rules"]),
+    ("registry", &["service", "rest", "rules"]),
     ("replica", &["fetcher role"]),
     ("schemas", &["schema", "avro json_schema protobuf"]),
     ("share", &["partition store"]),

@@ -18,6 +18,7 @@ mod pages;
 mod parts;
 mod proxy;
 mod random;
+mod schemas;
 mod session;
 mod site;
 mod trouble;
@@ -32,7 +33,9 @@ use milena_web::{Address, Options, Pairs, Server};
 
 use connector::Connector;
 pub use connector::Own;
+pub use connector::{Connector, Own};
 use proxy::Proxies;
+pub use schemas::SchemaSource;
 use session::Sessions;
 use site::Site;
 
@@ -49,12 +52,13 @@ impl Console {
         config: &NodeConfig,
         own: &[Own],
         broker: Arc<dyn LocalBroker>,
+        schemas: Option<SchemaSource>,
     ) -> Option<Result<Console, String>> {
         let listener = config.text("console.listener")?.trim();
         if listener.is_empty() {
             return None;
         }
-        let started = Console::start_at(listener, config, own, broker);
+        let started = Console::start_at(listener, config, own, broker, schemas);
         Some(started.map_err(|why| format!("console.listener={listener}: {why}")))
     }
 
@@ -63,6 +67,7 @@ impl Console {
         config: &NodeConfig,
         own: &[Own],
         broker: Arc<dyn LocalBroker>,
+        schemas: Option<SchemaSource>,
     ) -> Result<Console, String> {
         let address: Address = listener.parse()?;
         let connector = Connector::of(config, own, broker)?;
@@ -101,7 +106,7 @@ impl Console {
             let token = Pairs(vec![("token".into(), token)]).encode();
             url += &format!("/login?{token}");
         }
-        let site = Arc::new(Site::new(connector, sessions, proxies, port)?);
+        let site = Arc::new(Site::new(connector, sessions, proxies, port, schemas)?);
         let answer = move |request| site.clone().answer(request);
         let server = Server::start(socket, options, Arc::new(answer)).map_err(describe)?;
         Ok(Console {

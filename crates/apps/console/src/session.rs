@@ -10,6 +10,7 @@ use milena_client::{ClientConfig, Forwarding};
 use milena_web::Secret;
 
 use crate::random;
+use crate::schemas::SchemaSource;
 
 /// A session expires after this idle time, and at the latest after `AGE_MAX`.
 const IDLE_MAX: Duration = Duration::from_secs(60 * 60);
@@ -28,6 +29,8 @@ pub struct Session {
     is_closed: Arc<AtomicBool>,
     /// The client configuration, including the user's credentials.
     pub config: ClientConfig,
+    /// This node's schema registry, if it has one.
+    pub schemas: Option<SchemaSource>,
     /// The token in each of the session's forms, which other sites cannot know.
     pub form_token: String,
     /// Whether the user logged in and can therefore log out.
@@ -42,6 +45,7 @@ impl Session {
             user,
             is_closed: Arc::default(),
             config,
+            schemas: None,
             form_token: random::token()?,
             ends,
             notices: Arc::default(),
@@ -49,9 +53,10 @@ impl Session {
     }
 
     /// Returns the session for one request. A browser's address can change while it is logged in.
-    pub fn forwarded(&self, forwarding: Forwarding) -> Arc<Session> {
+    pub fn forwarded(&self, forwarding: Forwarding, schemas: Option<SchemaSource>) -> Arc<Session> {
         let mut session = self.clone();
         session.config.forwarding = Some(forwarding);
+        session.schemas = schemas;
         Arc::new(session)
     }
 

@@ -10,6 +10,7 @@ use crate::pages::{self, PAGES, login};
 use crate::parts::{Frame, Tools, trouble};
 use crate::proxy::Proxies;
 use crate::random;
+use crate::schemas::SchemaSource;
 use crate::session::{Session, Sessions};
 use crate::trouble::Trouble;
 use crate::visit::{Grow, Page, Shown, Visit, new_client};
@@ -31,6 +32,7 @@ pub struct Site {
     /// The shared session if no login is required.
     anonymous: Option<Arc<Session>>,
     cookie: String,
+    schemas: Option<SchemaSource>,
 }
 
 impl Site {
@@ -39,6 +41,7 @@ impl Site {
         sessions: Sessions,
         proxies: Proxies,
         port: u16,
+        schemas: Option<SchemaSource>,
     ) -> Result<Site, String> {
         let anonymous = match connector.has_users() || sessions.requires_token() {
             true => None,
@@ -53,6 +56,7 @@ impl Site {
             sessions,
             proxies,
             anonymous,
+            schemas,
             // Browsers send a cookie to all ports of a host.
             cookie: format!("milena-console-{port}"),
         })
@@ -79,7 +83,8 @@ impl Site {
             Err(refused) => return self.error_page(None, &refused),
         };
         let session = self.session(&request).map(|session| {
-            session.forwarded(self.connector.forwarding(browser, session.user.as_deref()))
+            let forwarding = self.connector.forwarding(browser, session.user.as_deref());
+            session.forwarded(forwarding, self.schemas.clone())
         });
         match (request.path(), session) {
             ("/login", _) => login::answer(self, request, browser).await,

@@ -35,6 +35,7 @@ mod recovery;
 mod recreated;
 mod refusals;
 mod replication;
+mod schema_registry;
 mod secure;
 mod share_groups;
 mod slow_requests;

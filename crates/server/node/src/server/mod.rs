@@ -39,6 +39,8 @@ use crate::threads::{self, NETWORK_THREADS, NETWORK_THREADS_MIN};
 use crate::tls::certificates::Certificates;
 use crate::zookeeper;
 
+pub use local_view::LocalView;
+
 /// The controller may take this long to move the leaderships of a stopping broker.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -117,7 +117,11 @@ fn is_text(content: &[u8], is_cut: bool) -> bool {
 
 /// Pretty-prints a JSON object or array. Only whitespace changes, so numbers keep their precision.
 fn indented(content: &[u8]) -> Option<String> {
-    if content.len() > TEXT_MAX || !matches!(content.trim_ascii_start().first(), Some(b'{' | b'['))
+    indented_within(content, TEXT_MAX)
+}
+
+pub fn indented_within(content: &[u8], bytes_max: usize) -> Option<String> {
+    if content.len() > bytes_max || !matches!(content.trim_ascii_start().first(), Some(b'{' | b'['))
     {
         return None;
     }
