@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use milena_base::Prng;
-use milena_node_dirs::old_cluster::FindOldCluster;
+use milena_zk_migration::FindOldCluster;
 
 /// The parts of the binary that the entry point calls.
 #[derive(Clone, Copy)]
