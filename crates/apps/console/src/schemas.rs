@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_client::ClientConfig;
 use milena_client::consumer::ConsumerRecord;
-use milena_schemas::resolver::{Getting, Resolver};
+use milena_registry::resolver::{Getting, Resolver};
 use milena_schemas::wire;
 
 use crate::session::Session;

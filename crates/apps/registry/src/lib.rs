@@ -30,6 +30,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod resolver;
 pub mod rest;
 pub mod rules;
 pub mod service;

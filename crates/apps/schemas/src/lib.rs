@@ -8,7 +8,6 @@
 //! - [`Schema::check_reads`] lists the reasons why a schema cannot read the data of another schema.
 //! - [`wire::split`] returns a record's schema id and payload. [`Schema::decode`] converts the payload to JSON.
 //!   [`Schema::encode`] converts JSON to a payload, and [`wire::join`] puts the id in front of it.
-//! - [`resolver::Resolver`] does the same with the schemas of a registry.
 //! - [`json::Json`] is JSON that keeps the order of its members, which stored texts depend on.
 //!
 //! All work is bounded by the values of [`Limit`]. Exceeding one returns [`Error::Limit`].
@@ -32,7 +31,6 @@ mod format;
 pub mod json;
 mod json_schema;
 mod protobuf;
-pub mod resolver;
 mod schema;
 pub mod wire;
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use milena_client::consumer::ConsumerRecord;
 use milena_client::producer::Record;
 use milena_http_client::{Client, Options as HttpOptions, Request, Tls, Url};
-use milena_schemas::resolver::Resolver;
+use milena_registry::resolver::Resolver;
 use milena_schemas::{Limit, Schema, wire};
 
 use crate::connect::Properties;

@@ -398,3 +398,38 @@ fn the_tools_and_the_console_convert_records() {
         "{difference}"
     );
 }
+
+/// Ends a process when the test ends.
+struct Running(std::process::Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+fn a_separate_registry_is_the_writer_until_it_ends() {
+    let [inside, alone] = free_ports();
+    let home = with_registry(Home::new(), inside);
+    let node = home.start();
+    let (status, _, errors) = tool(
+        &node,
+        "schema-registry",
+        &["--override", "schema.registry.topik=t"],
+    );
+    assert!(status == 2 && errors.contains("topik"), "{errors}");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
+    command.args(["schema-registry", "--bootstrap-server", &node.address]);
+    command.args(["--listener", &format!("127.0.0.1:{alone}")]);
+    let separate = Running(command.stdout(Stdio::null()).spawn().expect("it starts"));
+    until("it listens", || http(alone, "GET /", "", ""));
+    assert_eq!(register(alone, "first", "", "a")["id"], 1);
+    assert_eq!(register(inside, "second", "", "b")["id"], 2);
+    let takeover = "is now the schema registry's writer";
+    assert!(!home.log().contains(takeover), "{}", home.log());
+    drop(separate);
+    assert_eq!(register(inside, "third", "", "c")["id"], 3);
+    home.wait_for_log(takeover);
+}

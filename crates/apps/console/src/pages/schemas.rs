@@ -1,8 +1,8 @@
 //! The subjects of the schema registry, their versions, and the difference between two versions.
 
 use maud::{Markup, html};
+use milena_registry::resolver::{Resolver, subject_path};
 use milena_schemas::json::Json;
-use milena_schemas::resolver::{Resolver, subject_path};
 use milena_web::path;
 
 use super::records::shown::indented_within;

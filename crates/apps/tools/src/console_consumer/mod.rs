@@ -12,7 +12,7 @@ use std::time::Duration;
 use milena_client::consumer::{ConsumerConfig, ConsumerRecord, Subscription};
 use milena_client::{Client, ClientConfig, Consumer, Error};
 use milena_protocol::Str;
-use milena_schemas::resolver::Resolver;
+use milena_registry::resolver::Resolver;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 

@@ -28,6 +28,7 @@ const SPEAKERS: &[&str] = &[
     "milena_group",
     "milena_log",
     "milena_node",
+    "milena_registry",
     "milena_share",
     "milena_txn",
     "milena_web",

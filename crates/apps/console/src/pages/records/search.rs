@@ -7,7 +7,7 @@ use std::time::Duration;
 use milena_client::Client;
 use milena_client::consumer::ConsumerRecord;
 use milena_protocol::metadata_response::MetadataResponseTopic;
-use milena_schemas::resolver::Resolver;
+use milena_registry::resolver::Resolver;
 use tokio::time::Instant;
 
 use super::reader::Reader;

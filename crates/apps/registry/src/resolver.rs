@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::json::Json;
-use crate::wire::{self, SchemaId};
-use crate::{Dependency, Format, Limit, Schema};
+use milena_schemas::json::Json;
+use milena_schemas::wire::{self, SchemaId};
+use milena_schemas::{Dependency, Format, Limit, Schema};
 
 /// The cache is emptied when it has this many schemas, or this many bytes of their texts.
 const CACHED_MAX: usize = 1000;
@@ -122,7 +122,7 @@ impl Resolver {
 
     /// Loads the references of a schema, and returns it with the total size of the texts.
     async fn parse(&self, root: Json) -> Result<(Schema, usize), (u16, String)> {
-        let invalid = |error: crate::Error| (422, error.to_string());
+        let invalid = |error: milena_schemas::Error| (422, error.to_string());
         let text = |json: &Json| json.text("schema").unwrap_or_default().to_owned();
         let format = Format::from_name(root.text("schemaType").unwrap_or("AVRO"));
         let format = format.ok_or((422, "the schema's type is not supported".into()))?;
