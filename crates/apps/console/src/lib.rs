@@ -31,8 +31,6 @@ use milena_auth::LocalBroker;
 use milena_config::NodeConfig;
 use milena_web::{Address, Options, Pairs, Server};
 
-use connector::Connector;
-pub use connector::Own;
 pub use connector::{Connector, Own};
 use proxy::Proxies;
 pub use schemas::SchemaSource;
