@@ -43,6 +43,8 @@ pub enum Limit {
     References,
     ReferenceDepth,
     ReferenceBytes,
+    /// Avro's full names, and the URIs and constants of a JSON Schema. They can be much larger than their text.
+    ExpandedBytes,
     CompatibilitySteps,
     ConversionSteps,
     RecordBytes,
@@ -66,6 +68,7 @@ impl Limit {
             Limit::References => (1000, "referenced schemas"),
             Limit::ReferenceDepth => (64, "schemas in a chain of references"),
             Limit::ReferenceBytes => (16 << 20, "bytes in referenced schemas"),
+            Limit::ExpandedBytes => (32 << 20, "bytes in expanded names and constants"),
             Limit::CompatibilitySteps => (5_000_000, "steps in a compatibility check"),
             Limit::ConversionSteps => (5_000_000, "steps in the conversion of a value"),
             Limit::RecordBytes => (32 << 20, "bytes in a record or its JSON form"),

@@ -72,6 +72,7 @@ struct Parser<'a> {
     named: Vec<Named>,
     by_name: BTreeMap<String, usize>,
     strict: bool,
+    expanded_bytes: usize,
 }
 
 impl<'a> Parser<'a> {
@@ -96,8 +97,15 @@ impl<'a> Parser<'a> {
         }
     }
 
+    /// Every name has its own copies of the namespace.
+    fn count(&mut self, name: &Name) -> Result<()> {
+        self.expanded_bytes += size_of::<Name>() + name.full.len() + name.space.len();
+        Limit::ExpandedBytes.check(self.expanded_bytes)
+    }
+
     fn slot(&mut self, name: Name) -> Result<usize> {
         Limit::NameBytes.check(name.full.len())?;
+        self.count(&name)?;
         let index = *self
             .by_name
             .entry(name.full.clone())
@@ -266,9 +274,10 @@ impl<'a> Parser<'a> {
         })
     }
 
-    fn name(&self, name: &str, space: &str) -> Result<Name> {
+    fn name(&mut self, name: &str, space: &str) -> Result<Name> {
         let name = Name::new(name, space);
         Limit::NameBytes.check(name.full.len())?;
+        self.count(&name)?;
         name.full
             .split('.')
             .try_for_each(|part| self.check_identifier(part))?;

@@ -165,9 +165,28 @@ struct Loader<'a> {
     bases: BTreeMap<usize, Rc<str>>,
     /// The members of the objects that pointers have passed through.
     members: BTreeMap<usize, BTreeMap<&'a str, &'a Json>>,
+    expanded_bytes: usize,
+}
+
+/// The memory of a copy of the value.
+fn footprint(value: &Json) -> usize {
+    let members = value.members().iter();
+    let members = members.map(|(key, value)| size_of::<String>() + key.len() + footprint(value));
+    let children: usize = members.chain(value.items().iter().map(footprint)).sum();
+    match value {
+        // The comparable form has no exponent, so 1e308 becomes 309 digits.
+        Json::Number(text) if text.contains(['e', 'E']) => size_of::<Json>() + text.len() + 324,
+        Json::Number(text) | Json::String(text) => size_of::<Json>() + text.len(),
+        _ => size_of::<Json>() + children,
+    }
 }
 
 impl<'a> Loader<'a> {
+    fn count(&mut self, bytes: usize) -> Result<()> {
+        self.expanded_bytes += bytes;
+        Limit::ExpandedBytes.check(self.expanded_bytes)
+    }
+
     fn index(&mut self, json: &'a Json, base: &str) -> Result<()> {
         Limit::NameBytes.check(base.len())?;
         self.by_uri.entry(base.into()).or_insert(json);
@@ -179,10 +198,12 @@ impl<'a> Loader<'a> {
         if let Some(id) = json.text("$id").or(json.text("id")) {
             let uri = resolve(&base, id);
             Limit::NameBytes.check(uri.len())?;
+            self.count(2 * uri.len())?;
             base = uri.split('#').next().unwrap_or_default().into();
             self.by_uri.entry(uri).or_insert(json);
         }
         if let Some(anchor) = json.text("$anchor").or(json.text("$dynamicAnchor")) {
+            self.count(base.len() + anchor.len())?;
             self.by_uri
                 .entry(format!("{base}#{anchor}"))
                 .or_insert(json);
@@ -280,6 +301,9 @@ impl<'a> Loader<'a> {
     }
 
     fn parts(&mut self, json: &'a Json) -> Result<Vec<Node>> {
+        // A `$ref` can point into a constant, so one value can be copied once for each level around it.
+        let constants = json.get("enum").into_iter().chain(json.get("const"));
+        self.count(constants.map(footprint).sum())?;
         let mut kinds = Vec::new();
         if json.get("enum").is_some() {
             kinds.push(Kind::Enum(

@@ -145,6 +145,20 @@ fn deep_schemas_hit_a_limit() {
 }
 
 #[test]
+fn a_long_namespace_cannot_be_copied_without_limit() {
+    let names: Vec<String> = (0..20_000).map(|it| format!("\"a{it}\"")).collect();
+    let (names, space) = (names.join(","), "n".repeat(1000));
+    for members in [
+        format!(r#""fields":[],"aliases":[{names}]"#),
+        format!(r#""fields":[{{"name":"f","type":[{names}]}}]"#),
+    ] {
+        let text = format!(r#"{{"type":"record","name":"{space}.R",{members}}}"#);
+        let error = Schema::parse_stored(Avro, &text, &[]).err();
+        assert_eq!(error, Some(Error::Limit(Limit::ExpandedBytes)));
+    }
+}
+
+#[test]
 fn a_type_can_be_defined_again_only_identically() {
     let fixed = |size: u32| format!(r#"{{"type":"fixed","name":"Id","size":{size}}}"#);
     let text = fixed(1);

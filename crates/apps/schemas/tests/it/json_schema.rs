@@ -96,6 +96,27 @@ fn applies_confluents_rules() {
 }
 
 #[test]
+fn constants_and_uris_cannot_be_copied_without_limit() {
+    let list =
+        |count, item: &dyn Fn(usize) -> String| (0..count).map(item).collect::<Vec<_>>().join(",");
+    let nested =
+        r#"{"const":"#.repeat(100) + &format!("\"{}\"", "x".repeat(500_000)) + &"}".repeat(100);
+    let pointers = list(100, &|it| {
+        format!(r##"{{"$ref":"#/x{}"}}"##, "/const".repeat(it))
+    });
+    let base = format!("urn:{}", "b".repeat(1000));
+    let children = |key| list(40_000, &|it| format!(r#"{{"{key}":"a{it}"}}"#));
+    for text in [
+        format!(r#"{{"x":{nested},"allOf":[{pointers}]}}"#),
+        format!(r#"{{"$id":"{base}/","x":[{}]}}"#, children("$id")),
+        format!(r#"{{"$id":"{base}/","x":[{}]}}"#, children("$anchor")),
+    ] {
+        let error = Schema::parse(Json, &text, &[]).err();
+        assert_eq!(error, Some(Error::Limit(Limit::ExpandedBytes)));
+    }
+}
+
+#[test]
 fn cycles_and_large_comparisons_hit_a_limit() {
     assert_eq!(
         Schema::parse(Json, r##"{"$ref":"#"}"##, &[]).unwrap_err(),
