@@ -33,13 +33,27 @@ pub struct Change<'a> {
     pub is_forwarded: bool,
 }
 
+/// A writer can fail after it has executed a forwarded request. Repeating a delete is safe only if it still removes the
+/// same versions, because `latest` then names the version before the one that the client meant.
+fn require_same_delete(
+    request: &Request,
+    forwarded: Option<&[Record]>,
+    now: &[Record],
+) -> Result<()> {
+    if request.method == "DELETE" && !now.is_empty() && forwarded.is_some_and(|it| it != now) {
+        let why = "it did not respond, and it may have executed the delete";
+        return Err(Error::Forwarding(why.into()));
+    }
+    Ok(())
+}
+
 impl Service {
     /// Handles a change. The caller limits the time.
     pub(super) async fn write(&self, change: &Change<'_>) -> Result<Response> {
         let Change {
             request, access, ..
         } = change;
-        let mut unreachable = None;
+        let (mut unreachable, mut forwarded) = (None, None);
         loop {
             // Most registrations find an existing version, and need neither the writer nor its turn.
             let mut snapshot = self.store.catch_up().await?;
@@ -47,6 +61,7 @@ impl Service {
             if outcome.records.is_empty() {
                 return Ok(outcome.response);
             }
+            require_same_delete(request, forwarded.as_deref(), &outcome.records)?;
             let is_other =
                 |it: &&Writer| it.url != self.identity.url && Some(*it) != unreachable.as_ref();
             let writer = snapshot.writer.clone();
@@ -60,7 +75,7 @@ impl Service {
                         tracing::info!("cannot forward to the schema writer {}: {why}", writer.url)
                     }
                 }
-                unreachable = Some(writer.clone());
+                (unreachable, forwarded) = (Some(writer.clone()), Some(outcome.records));
                 continue;
             }
             self.require_writable(&snapshot).await?;
@@ -76,6 +91,7 @@ impl Service {
                 }
                 snapshot = latest;
                 outcome = self.evaluate(&snapshot, request, access).await?;
+                require_same_delete(request, forwarded.as_deref(), &outcome.records)?;
             }
             if outcome.records.is_empty() || self.append(&snapshot, outcome.records).await? {
                 return Ok(outcome.response);
@@ -176,5 +192,39 @@ impl Service {
         let body = response.bytes().await.map_err(|error| error.to_string())?;
         let body = String::from_utf8(body).map_err(|error| error.to_string())?;
         Ok(Response { status, body })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rest::handle;
+    use crate::rules::State;
+
+    #[test]
+    fn a_delete_that_the_failed_writer_executed_is_not_repeated() {
+        let mut state = State::default();
+        for (number, name) in [(1, "int"), (2, "long")] {
+            let key = format!(r#"{{"keytype":"SCHEMA","subject":"s","version":{number}}}"#);
+            let value = format!(r#"{{"id":{number},"schema":"\"{name}\""}}"#);
+            state
+                .replay(number, key.as_bytes(), Some(value.as_bytes()))
+                .unwrap();
+        }
+        let request = Request {
+            method: "DELETE",
+            path: "/subjects/s/versions/latest",
+            query: "",
+            body: &[],
+        };
+        let decide = |state: &State| handle(state, &request, &|_, _| true).records;
+        let forwarded = decide(&state);
+        let repeat =
+            |state: &State| require_same_delete(&request, Some(&forwarded), &decide(state));
+        assert_eq!(repeat(&state), Ok(()));
+        state
+            .replay(3, &forwarded[0].key, forwarded[0].value.as_deref())
+            .unwrap();
+        assert_eq!(repeat(&state).unwrap_err().code(), 50003);
     }
 }
