@@ -111,9 +111,14 @@ impl State {
 
     /// Tombstones for `versions`, newest first, after records that keep the highest ids from being assigned again.
     pub(super) fn erase(&self, versions: &[&Version]) -> Vec<Record> {
-        let highest = versions
-            .iter()
-            .filter(|it| it.schema.id == self.max_id(it.context()));
+        // `max_id` can be higher than every id in use, and known only from records that compaction will remove.
+        let highest = versions.iter().filter(|it| {
+            let last = self
+                .contexts
+                .get(it.context())
+                .and_then(|it| it.users.get_max());
+            last.is_some_and(|last| last.0 == it.schema.id)
+        });
         let contexts: BTreeSet<&str> = highest.map(|it| it.context()).collect();
         let mark = |context: &str| {
             Record::new(

@@ -168,6 +168,19 @@ fn compaction_changes_nothing_and_no_id_is_reused() {
 }
 
 #[test]
+fn an_id_is_not_reused_after_another_registry_deleted_a_higher_one() {
+    let mut registry = Registry::default();
+    let key = br#"{"keytype":"SCHEMA","subject":"other","version":1,"magic":1}"#;
+    registry.check(r#"POST /subjects/s/versions {$int} => {"version":1,"id":1,.."#);
+    for value in [Some(&br#"{"id":2,"schema":"\"long\""}"#[..]), None] {
+        registry.state.replay(1, key, value).unwrap();
+    }
+    registry.check("DELETE /subjects/s => [1]\nDELETE /subjects/s?permanent=true => [1]");
+    registry.state = compacted(&registry.topic);
+    registry.check(r#"POST /subjects/s/versions {$text} => {"version":1,"id":3,.."#);
+}
+
+#[test]
 fn mutated_records_and_requests_never_panic() {
     let mut registry = Registry::default();
     let body = r#"{"schema":"[\"null\",\"R\"]","references":[{"name":"R","subject":"r","version":1}],"metadata":{"tags":{"a":["b"]}}}"#;
