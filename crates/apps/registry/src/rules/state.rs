@@ -197,6 +197,13 @@ impl State {
         context.max_id = context.max_id.max(id);
     }
 
+    /// Prevents the ids that `earlier` has seen from being assigned.
+    pub fn reserve_ids_of(&mut self, earlier: &State) {
+        for (name, context) in &earlier.contexts {
+            self.reserve_id(name, context.max_id);
+        }
+    }
+
     fn put_version(
         &mut self,
         subject: &str,

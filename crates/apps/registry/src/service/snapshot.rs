@@ -89,6 +89,13 @@ impl Snapshot {
         }
     }
 
+    /// Starts over with a topic that was replaced or truncated. Clients and records still use the ids that were lost,
+    /// so those are not assigned again.
+    pub fn restart(&mut self, options: Options, topic: Uuid, next_offset: i64) {
+        let earlier = std::mem::replace(self, Snapshot::new(options, Some(topic), next_offset));
+        self.state.reserve_ids_of(&earlier.state);
+    }
+
     /// Applies a batch. If it cannot be read, nothing changes, because skipping it could reassign its ids.
     pub fn replay(&mut self, batch: &Batch) -> Result<(), String> {
         let header = batch.header();
@@ -133,5 +140,22 @@ impl Snapshot {
         }
         self.next_offset = self.next_offset.max(header.next_offset().0);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replaced_topic_keeps_its_ids_reserved() {
+        let mut snapshot = Snapshot::default();
+        let key = br#"{"keytype":"SCHEMA","subject":":.c:s","version":1}"#;
+        let value = br#"{"id":7,"schema":"\"int\""}"#;
+        snapshot.state.replay(0, key, Some(value)).unwrap();
+        snapshot.restart(Options::default(), Uuid::default(), 0);
+        assert!(snapshot.state.by_id(7, Some(":.c:s")).is_err());
+        assert_eq!(snapshot.state.contexts().collect::<Vec<_>>(), ["."]);
+        assert_eq!(snapshot.state.max_id(".c"), 7);
     }
 }

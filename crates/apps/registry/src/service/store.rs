@@ -203,7 +203,10 @@ async fn read_more(
     };
     if snapshot.topic != Some(id) {
         let start = topic.offset(EARLIEST).await?;
-        *snapshot = Snapshot::new(options(settings, &topic.cluster_id), Some(id), start);
+        if snapshot.topic.is_some() {
+            tracing::warn!("{} was replaced and is read again", settings.topic);
+        }
+        snapshot.restart(options(settings, &topic.cluster_id), id, start);
         return Ok(true);
     }
     for batch in milena_records::batches(topic.fetch(snapshot.next_offset).await?) {
