@@ -168,16 +168,21 @@ impl State {
         let hash = text_hash(&wanted.text);
         versions.rev().find(|version| {
             let stored = &version.schema.definition;
+            // Java's serializers send an Avro schema without references, with the referenced types in its text.
+            let is_resolved = wanted.references.is_empty() && !stored.references.is_empty();
             let print = || {
-                self.parse(version)
-                    .map_or([0; 16], |schema| text_hash(schema.text()))
+                let schema = self.parse(version).ok()?;
+                let resolved = is_resolved.then(|| schema.formatted("resolved").ok()?);
+                Some(text_hash(
+                    resolved.flatten().as_deref().unwrap_or(schema.text()),
+                ))
             };
+            let printed = &version.schema.printed[usize::from(is_resolved)];
             stored.format == wanted.format
                 && (stored.references == wanted.references || wanted.references.is_empty())
                 && stored.rule_set == wanted.rule_set
                 && is_same_metadata(&stored.metadata, &wanted.metadata)
-                && (stored.text == wanted.text
-                    || *version.schema.printed.get_or_init(print) == hash)
+                && (stored.text == wanted.text || *printed.get_or_init(print) == Some(hash))
         })
     }
 

@@ -38,8 +38,9 @@ pub struct Stored {
     pub id: i32,
     pub guid: Guid,
     pub definition: Definition,
-    /// The hash of the text as this registry would print it, which differs if another registry stored it.
-    pub(super) printed: OnceLock<[u8; 16]>,
+    /// The hash of the text as this registry would print it, which differs if another registry stored it, and the hash
+    /// of that text with its references resolved.
+    pub(super) printed: [OnceLock<Option<[u8; 16]>>; 2],
 }
 
 impl Stored {
@@ -48,7 +49,7 @@ impl Stored {
             id,
             guid: definition.guid(),
             definition,
-            printed: OnceLock::new(),
+            printed: Default::default(),
         })
     }
 }

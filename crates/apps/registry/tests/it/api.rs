@@ -120,6 +120,19 @@ fn references_protect_their_targets() {
 }
 
 #[test]
+fn a_resolved_avro_schema_finds_the_version_with_references() {
+    let resolved = r#"{"schema":"[\"null\",{\"type\":\"record\",\"name\":\"R\",\"fields\":[]}]"}"#;
+    let other = resolved.replace("null", "int");
+    Registry::default().check(&format!(r#"
+        POST /subjects/r/versions {{$empty}} => {{"version":1,"id":1,..
+        POST /subjects/u/versions {{$user,"references":[{{"name":"R","subject":"r","version":1}}]}} => {{"version":1,"id":2,..
+        POST /subjects/u {resolved} => {{"subject":"u","version":1,"id":2,..
+        POST /subjects/u/versions {resolved} => {{"version":1,"id":2,..
+        POST /subjects/u {other} => error 40403
+    "#));
+}
+
+#[test]
 fn modes_restrict_writes() {
     Registry::default().check(
         r#"
