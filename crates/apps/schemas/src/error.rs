@@ -31,6 +31,8 @@ pub enum Limit {
     SchemaBytes,
     NameBytes,
     JsonDepth,
+    /// Two bytes of text can become a value that takes 64 bytes of memory.
+    JsonValues,
     /// Nesting of Protobuf declarations and options.
     DeclarationDepth,
     /// Protobuf declarations in a schema and its references.
@@ -61,6 +63,7 @@ impl Limit {
             Limit::SchemaBytes => (4 << 20, "bytes in a schema"),
             Limit::NameBytes => (1024, "bytes in a full name"),
             Limit::JsonDepth => (200, "levels of JSON nesting"),
+            Limit::JsonValues => (1_000_000, "values in a JSON text"),
             Limit::DeclarationDepth => (32, "levels of nested declarations"),
             Limit::Declarations => (100_000, "declarations"),
             Limit::Ranges => (1000, "reserved or extension ranges in a type"),

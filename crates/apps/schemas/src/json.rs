@@ -27,6 +27,7 @@ impl Json {
         Parser {
             text,
             at: 0,
+            values: 0,
             comments: false,
         }
         .document()
@@ -36,6 +37,7 @@ impl Json {
         Parser {
             text,
             at: 0,
+            values: 0,
             comments: true,
         }
         .document()
@@ -222,6 +224,7 @@ impl fmt::Display for Quoted<'_> {
 struct Parser<'a> {
     text: &'a str,
     at: usize,
+    values: usize,
     comments: bool,
 }
 
@@ -269,6 +272,8 @@ impl Parser<'_> {
 
     fn value(&mut self, depth: usize) -> Result<Json> {
         Limit::JsonDepth.check(depth)?;
+        self.values += 1;
+        Limit::JsonValues.check(self.values)?;
         self.skip_space();
         match self.peek() {
             Some(b'"') => self.string().map(Json::String),

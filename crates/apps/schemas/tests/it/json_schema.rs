@@ -44,6 +44,13 @@ fn validates_records() {
 }
 
 #[test]
+fn a_record_with_too_many_values_hits_a_limit() {
+    let record = format!("[{}0]", "0,".repeat(Limit::JsonValues.max()));
+    let error = parse(Json, "true").decode(record.as_bytes()).err();
+    assert_eq!(error, Some(Error::Limit(Limit::JsonValues)));
+}
+
+#[test]
 fn a_ref_resolves_only_to_references() {
     for name in ["other.json", "https://example.com/s/other.json"] {
         let text =
