@@ -10,6 +10,8 @@ use crate::rules::{Error, Filter, Guid, Result, Version, subject};
 
 /// The most schemas in one response, as in Confluent's registry.
 const SCHEMAS_MAX: usize = 1000;
+/// A response is built in memory, and each of its schemas can have a megabyte.
+const LIST_BYTES_MAX: usize = 64 << 20;
 
 /// The first of a schema's versions that the user may read.
 fn readable<'a>(
@@ -129,6 +131,16 @@ pub fn list(call: &Call, _: [&str; 2]) -> Result<Outcome> {
         wanted.is_none() || rules.any(|rule| rule.text("type") == wanted)
     };
     let page = call.page(versions.filter(has_rule), SCHEMAS_MAX)?;
-    let described: Result<Vec<Json>> = page.map(|it| call.describe_without(it, &[])).collect();
-    Ok(Outcome::read(Json::Array(described?)))
+    let (mut described, mut bytes) = (Vec::new(), 0);
+    for version in page {
+        let text = call.describe_without(version, &[])?.to_string();
+        bytes += text.len();
+        if bytes > LIST_BYTES_MAX {
+            return Err(Error::BadRequest(format!(
+                "The list is larger than {LIST_BYTES_MAX} bytes; use the parameters 'offset' and 'limit'"
+            )));
+        }
+        described.push(text);
+    }
+    Ok(Outcome::read(format!("[{}]", described.join(","))))
 }

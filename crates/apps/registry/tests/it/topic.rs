@@ -212,6 +212,25 @@ fn mutated_records_and_requests_never_panic() {
 }
 
 #[test]
+fn a_list_of_large_schemas_must_be_paged() {
+    let mut registry = Registry::default();
+    let value = format!(r#"{{"id":1,"schema":"{}"}}"#, "x".repeat(990_000));
+    for number in 1..=70 {
+        let key = format!(r#"{{"keytype":"SCHEMA","subject":"s","version":{number},"magic":1}}"#);
+        registry
+            .state
+            .replay(number, key.as_bytes(), Some(value.as_bytes()))
+            .unwrap();
+    }
+    assert!(registry.call("GET /schemas") == "error 400");
+    assert!(
+        registry
+            .call("GET /schemas?offset=69")
+            .starts_with(r#"[{"subject":"s","version":70,"#)
+    );
+}
+
+#[test]
 fn a_version_takes_little_more_memory_than_its_text() {
     const VERSIONS: i64 = 5000;
     let mut state = State::default();
