@@ -117,7 +117,12 @@ pub fn look_up(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
 
 pub fn register(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
     let subject = authorized(call, Operation::Write, name)?;
-    let proposal = call.proposal(&subject)?;
+    let mut proposal = call.proposal(&subject)?;
+    proposal.force = call.flag("force");
+    if proposal.force {
+        // Skipping the check has the same effect as setting the level `NONE`.
+        call.require(Operation::Alter, &subject)?;
+    }
     let decision = call.state.register(&subject, &proposal)?;
     if proposal.id.is_some() && !decision.records.is_empty() {
         call.require(Operation::Alter, "")?;

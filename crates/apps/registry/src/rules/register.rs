@@ -38,6 +38,8 @@ pub struct Proposal {
     pub version: Option<Which>,
     /// Normalizes the schema even if the configuration does not.
     pub normalize: bool,
+    /// Registers the schema without checking its compatibility.
+    pub force: bool,
 }
 
 impl Proposal {
@@ -61,6 +63,7 @@ impl Proposal {
                 .map(|number| Which::parse(&number.to_string()))
                 .transpose()?,
             normalize,
+            force: false,
         })
     }
 }
@@ -337,11 +340,9 @@ impl State {
             {
                 definition.metadata = contract::with_version(&definition.metadata, Some(number))?;
             }
-            let messages = self.incompatibilities(
-                &candidate,
-                &config,
-                self.versions(subject, Filter::Live).rev(),
-            )?;
+            let earlier = self.versions(subject, Filter::Live).rev();
+            let earlier = earlier.filter(|_| !proposal.force);
+            let messages = self.incompatibilities(&candidate, &config, earlier)?;
             if !messages.is_empty() {
                 return Err(Error::Incompatible {
                     subject: subject.into(),

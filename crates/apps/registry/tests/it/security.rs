@@ -40,6 +40,20 @@ fn a_producer_of_one_topic_sees_only_its_subjects() {
 }
 
 #[test]
+fn forcing_an_incompatible_schema_needs_alter() {
+    let mut registry = Registry::default();
+    registry.check_as(
+        &|operation, _| operation != Operation::Alter,
+        r#"
+        POST /subjects/orders-value/versions {$int} => {"version":1,..
+        POST /subjects/orders-value/versions {$text} => error 40901
+        POST /subjects/orders-value/versions?force=true {$text} => error 40301
+    "#,
+    );
+    registry.check(r#"POST /subjects/orders-value/versions?force=true {$text} => {"version":2,.."#);
+}
+
+#[test]
 fn the_owner_of_a_topic_cannot_choose_ids() {
     Registry::default().check_as(
         &|_, resource| resource == Resource::Topic("orders"),
