@@ -31,6 +31,8 @@ pub enum Limit {
     SchemaBytes,
     NameBytes,
     JsonDepth,
+    /// Two bytes of text can become a value that takes 64 bytes of memory.
+    JsonValues,
     /// Nesting of Protobuf declarations and options.
     DeclarationDepth,
     /// Protobuf declarations in a schema and its references.
@@ -43,6 +45,8 @@ pub enum Limit {
     References,
     ReferenceDepth,
     ReferenceBytes,
+    /// Avro's full names, and the URIs and constants of a JSON Schema. They can be much larger than their text.
+    ExpandedBytes,
     CompatibilitySteps,
     ConversionSteps,
     RecordBytes,
@@ -59,6 +63,7 @@ impl Limit {
             Limit::SchemaBytes => (4 << 20, "bytes in a schema"),
             Limit::NameBytes => (1024, "bytes in a full name"),
             Limit::JsonDepth => (200, "levels of JSON nesting"),
+            Limit::JsonValues => (1_000_000, "values in a JSON text"),
             Limit::DeclarationDepth => (32, "levels of nested declarations"),
             Limit::Declarations => (100_000, "declarations"),
             Limit::Ranges => (1000, "reserved or extension ranges in a type"),
@@ -66,6 +71,7 @@ impl Limit {
             Limit::References => (1000, "referenced schemas"),
             Limit::ReferenceDepth => (64, "schemas in a chain of references"),
             Limit::ReferenceBytes => (16 << 20, "bytes in referenced schemas"),
+            Limit::ExpandedBytes => (32 << 20, "bytes in expanded names and constants"),
             Limit::CompatibilitySteps => (5_000_000, "steps in a compatibility check"),
             Limit::ConversionSteps => (5_000_000, "steps in the conversion of a value"),
             Limit::RecordBytes => (32 << 20, "bytes in a record or its JSON form"),

@@ -38,8 +38,9 @@ pub struct Stored {
     pub id: i32,
     pub guid: Guid,
     pub definition: Definition,
-    /// The hash of the text as this registry would print it, which differs if another registry stored it.
-    pub(super) printed: OnceLock<[u8; 16]>,
+    /// The hash of the text as this registry would print it, which differs if another registry stored it, and the hash
+    /// of that text with its references resolved.
+    pub(super) printed: [OnceLock<Option<[u8; 16]>>; 2],
 }
 
 impl Stored {
@@ -48,7 +49,7 @@ impl Stored {
             id,
             guid: definition.guid(),
             definition,
-            printed: OnceLock::new(),
+            printed: Default::default(),
         })
     }
 }
@@ -195,6 +196,13 @@ impl State {
     fn reserve_id(&mut self, context: &str, id: i32) {
         let context = self.context_mut(context);
         context.max_id = context.max_id.max(id);
+    }
+
+    /// Prevents the ids that `earlier` has seen from being assigned.
+    pub fn reserve_ids_of(&mut self, earlier: &State) {
+        for (name, context) in &earlier.contexts {
+            self.reserve_id(name, context.max_id);
+        }
     }
 
     fn put_version(

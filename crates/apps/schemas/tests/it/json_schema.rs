@@ -44,6 +44,13 @@ fn validates_records() {
 }
 
 #[test]
+fn a_record_with_too_many_values_hits_a_limit() {
+    let record = format!("[{}0]", "0,".repeat(Limit::JsonValues.max()));
+    let error = parse(Json, "true").decode(record.as_bytes()).err();
+    assert_eq!(error, Some(Error::Limit(Limit::JsonValues)));
+}
+
+#[test]
 fn a_ref_resolves_only_to_references() {
     for name in ["other.json", "https://example.com/s/other.json"] {
         let text =
@@ -92,6 +99,27 @@ fn applies_confluents_rules() {
             parts[2],
             "{line}"
         );
+    }
+}
+
+#[test]
+fn constants_and_uris_cannot_be_copied_without_limit() {
+    let list =
+        |count, item: &dyn Fn(usize) -> String| (0..count).map(item).collect::<Vec<_>>().join(",");
+    let nested =
+        r#"{"const":"#.repeat(100) + &format!("\"{}\"", "x".repeat(500_000)) + &"}".repeat(100);
+    let pointers = list(100, &|it| {
+        format!(r##"{{"$ref":"#/x{}"}}"##, "/const".repeat(it))
+    });
+    let base = format!("urn:{}", "b".repeat(1000));
+    let children = |key| list(40_000, &|it| format!(r#"{{"{key}":"a{it}"}}"#));
+    for text in [
+        format!(r#"{{"x":{nested},"allOf":[{pointers}]}}"#),
+        format!(r#"{{"$id":"{base}/","x":[{}]}}"#, children("$id")),
+        format!(r#"{{"$id":"{base}/","x":[{}]}}"#, children("$anchor")),
+    ] {
+        let error = Schema::parse(Json, &text, &[]).err();
+        assert_eq!(error, Some(Error::Limit(Limit::ExpandedBytes)));
     }
 }
 
