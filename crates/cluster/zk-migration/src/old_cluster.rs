@@ -28,7 +28,7 @@ pub trait OldCluster {
     /// This node's controller port, and the port that it would use if all were free.
     fn controller_port(&self) -> (u16, u16);
 
-    /// How many brokers are registered there, old ones or Milena's.
+    /// The number of brokers registered in ZooKeeper, whether old brokers or Milena nodes.
     fn count_brokers(self: Box<Self>) -> Result<usize, String>;
 
     /// Previews the migration without changing anything.

@@ -27,7 +27,7 @@ const RENAMED: [(&str, [&str; 2]); 2] = [
         ],
     ),
 ];
-/// A node's listeners follow from its properties file, and the controllers' is among them.
+/// Listener keys are not migrated: a node takes its listeners, including the controller's, from its properties file.
 const LISTENERS: [&str; 3] = [
     "advertised.listeners",
     "listener.security.protocol.map",

@@ -226,7 +226,7 @@ impl LeftOut {
         self.0.is_empty()
     }
 
-    /// One line for each thing, with all names.
+    /// One line per omitted item, with the names of all affected resources.
     pub fn lines(&self) -> impl Iterator<Item = String> {
         self.0.iter().map(|((what, kind), names)| {
             let names: Vec<&str> = names.iter().map(String::as_str).collect();

@@ -45,7 +45,7 @@ fn acls(
         let (principal, host) = (text("principal")?, text("host")?);
         let (kind, pattern) = (kind.code(), pattern.code());
         let (operation, permission) = (operation.code(), permission.code());
-        // The same on every node that reads the tree.
+        // The id is deterministic, so every node that reads the tree derives the same one.
         let id = hashed(&format!(
             "{kind}/{pattern}/{resource}/{principal}/{host}/{operation}/{permission}"
         ));

@@ -1,4 +1,4 @@
-//! Trees as Apache Kafka 2.5.0 wrote them, and what becomes of them.
+//! Tests the conversion of ZooKeeper trees written by Apache Kafka 2.5.0.
 
 use std::collections::BTreeMap;
 
@@ -60,7 +60,7 @@ fn options(secret: &str) -> Options {
 fn image(taken: &TakenOver) -> Image {
     let mut image = Image::default();
     for record in &taken.records {
-        // As they stand in the first snapshot.
+        // Round-trip the record through the encoding of the bootstrap snapshot.
         let encoded = record.encode(0).expect("version 0 has room for it");
         let record = milena_protocol::MetadataRecord::decode(&encoded).expect("it is whole");
         image.replay(&record).expect("it is metadata");
@@ -133,7 +133,7 @@ fn users_quotas_acls_and_tokens_survive_a_rollback() {
     let told = nodes_of(&image(&taken));
     let json = |data: &[u8]| -> serde_json::Value {
         let mut value: serde_json::Value = serde_json::from_slice(data).expect("it is JSON");
-        // Whichever broker took the last producer ids.
+        // It does not matter which broker allocated the last producer id block.
         value.as_object_mut().expect("an object").remove("broker");
         value
     };
@@ -187,7 +187,7 @@ fn data_that_must_not_be_lost_aborts_the_migration() {
     );
 }
 
-/// Tools of before Kafka 2.4 left a node that the controller obeys.
+/// Tools before Kafka 2.4 requested reassignments through a znode.
 #[test]
 fn ongoing_reassignments_continue() {
     let wish = r#"/admin/reassign_partitions {"version":1,"partitions":[{"topic":"named","partition":0,"replicas":[2,3]}]}"#;

@@ -12,13 +12,13 @@ use serde_json::Value;
 use super::tree::{OldNode, OldTree, not_understood, parse, state_path};
 use super::{Findings, Options};
 
-/// Replicas by a partition's number.
+/// Replicas by partition index.
 type Replicas = BTreeMap<i32, Vec<i32>>;
 
 /// Reassignments that were requested through a znode.
 type Wishes = BTreeMap<(String, i32), Vec<i32>>;
 
-/// The names of the topics that are taken over.
+/// Converts all topics and returns the names of those that are migrated.
 pub(super) fn take(
     tree: &OldTree,
     cluster_id: &str,
@@ -90,7 +90,7 @@ fn id_of(cluster_id: &str, name: &str, created_zxid: i64) -> Uuid {
     hashed(&format!("{cluster_id}/{name}/{created_zxid}"))
 }
 
-/// An id that depends on this text alone.
+/// Derives an id from the hash of `text`.
 pub(super) fn hashed(text: &str) -> Uuid {
     let hash = ScramMechanism::Sha256.hash(text.as_bytes());
     let mut bytes = [0; 16];
@@ -100,7 +100,7 @@ pub(super) fn hashed(text: &str) -> Uuid {
     Uuid(bytes)
 }
 
-/// Epochs and in-sync replicas. A partition that never had a leader has no node for them.
+/// Reads the epochs and the ISR. A partition that never had a leader has no state znode.
 fn read_state(
     tree: &OldTree,
     topic: &str,

@@ -10,7 +10,7 @@ use milena_zookeeper::nodes::{
 use milena_zookeeper::{Answer, Code, Request, Tree};
 use serde_json::Value;
 
-/// A node of the tree.
+/// A znode.
 #[derive(Clone, Default)]
 pub struct OldNode {
     pub data: Vec<u8>,
@@ -106,7 +106,7 @@ impl OldTree {
         self.under(folder).filter(|(name, _)| !name.contains('/'))
     }
 
-    /// A node's JSON; null where it is missing or empty.
+    /// The JSON of a znode, or null if the znode is missing or empty.
     pub(super) fn json(&self, path: &str) -> Result<Value, String> {
         match self.0.get(path) {
             Some(node) => parse(path, node),
@@ -115,7 +115,7 @@ impl OldTree {
     }
 }
 
-/// A node's JSON; null where it is empty.
+/// Parses the JSON of a znode. An empty znode yields null.
 pub(super) fn parse(path: &str, node: &OldNode) -> Result<Value, String> {
     match node.data.is_empty() {
         true => Ok(Value::Null),

@@ -28,7 +28,7 @@ pub const FOLDERS: [&str; 6] = [
     TOKENS,
 ];
 
-/// Paths with their data.
+/// Returns the data of each znode by path.
 pub fn nodes_of(image: &Image) -> BTreeMap<String, Vec<u8>> {
     let mut found = BTreeMap::new();
     let mut configs: BTreeMap<String, BTreeMap<String, String>> = BTreeMap::new();

@@ -1,5 +1,5 @@
-//! An old cluster that is taken over by `kafka-storage format --from-zookeeper`: each node's directories are formatted by hand, and the
-//! nodes start by files that name no ZooKeeper, also those of Apache Kafka 4.
+//! Manual migration with `kafka-storage format --from-zookeeper`. The operator formats each node's directories, and the
+//! nodes start with properties files that do not refer to ZooKeeper. This also works for Apache Kafka 4 nodes.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::home::refused;
 use super::takeover::{check_stopped, cluster_of, look};
 use crate::convert::{self, Options, TakenOver};
 
-/// Whose the old cluster is: by the directories, or where all are new, as for a controller of its own, by ZooKeeper.
+/// Reads the old cluster's id from the directories, or from ZooKeeper if all are new, as on a dedicated controller.
 pub fn cluster_id(
     tree: &mut dyn Tree,
     disk: &dyn Disk,
@@ -25,7 +25,7 @@ pub fn cluster_id(
     cluster_of(tree, disk, &ensemble)
 }
 
-/// Formats one node's directories. The first node puts up the fence; the others come to the same records.
+/// Formats one node's directories. The first node fences the old brokers; the others derive the same records.
 pub fn format_by_hand(
     tree: &mut dyn Tree,
     disk: &Arc<dyn Disk>,

@@ -1,11 +1,13 @@
-//! The way into a cluster by ZooKeeper.
+//! Founding or joining a cluster through ZooKeeper.
 //!
-//! 1. A newcomer has an identity on its disk. It makes the node `/milena` with it, and ZooKeeper lets exactly one do so: the founder.
-//! 2. The founder formats its disk, and then says that the cluster runs. Before that nobody serves and nobody joins, so a founder
-//!    that dies may come back and go on, and one that stays away is replaced.
-//! 3. The others join the controllers that run. A node with metadata on its disk needs none of this: it appears there when it can.
+//! 1. A new node stores an identity on its disk and tries to create the znode `/milena` with it. Exactly one node
+//!    succeeds: the founder.
+//! 2. The founder formats its disk and then marks the cluster as running. Until then no node serves or joins, so a
+//!    founder that crashes can resume, and one that does not return is replaced.
+//! 3. The other nodes join the running controllers. A node that already has metadata skips these steps and registers
+//!    when ZooKeeper is available.
 //!
-//! So there is no count of nodes and no order of starts.
+//! Neither the number of nodes nor their start order has to be known.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -15,26 +17,26 @@ use milena_zookeeper::{ANY_VERSION, Answer, Code, Mode, Request, Tree};
 
 use super::used_ids;
 
-/// How often somebody else may be quicker.
+/// The maximum number of attempts if another node wins a race.
 pub(super) const TRIES_MAX: u32 = 10;
 
-/// Controllers' addresses by their nodes' ids.
+/// Controller addresses by node id.
 pub type Addresses = BTreeMap<i32, (String, u16)>;
 
 /// A node without metadata.
 #[derive(Clone, Debug)]
 pub struct Newcomer {
-    /// On its disk already.
+    /// The node's identity and address. The identity is already stored on disk.
     pub running: Running,
-    /// The id of the cluster that it would found.
+    /// The cluster id to use if this node becomes the founder.
     pub cluster_id: String,
-    /// `broker.id`; ZooKeeper gives one where it is `None`.
+    /// `broker.id`. If `None`, an id is generated through ZooKeeper.
     pub node: Option<i32>,
     /// `reserved.broker.max.id`.
     pub reserved_id_max: i32,
-    /// A cluster whose disks are lost.
+    /// The id of a cluster whose disks are lost and that may be replaced.
     pub forget: Option<String>,
-    /// Whether a cluster that was left was waited for long enough.
+    /// Whether the wait for a stopped single-node cluster has timed out, so that it may be replaced.
     pub replaces_left: bool,
 }
 
@@ -46,23 +48,23 @@ pub struct Member {
     pub running: Running,
 }
 
-/// A newcomer that belongs to a cluster now.
+/// The result of founding or joining a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entered {
     pub member: Member,
-    /// It is the cluster's first node. Before it serves it says [`Member::appear`].
+    /// Whether this is the cluster's first node. It must call [`Member::appear`] before it serves.
     pub is_founder: bool,
     pub controllers: Addresses,
 }
 
-/// Why a node is in no cluster yet.
+/// The reason why a node could not enter a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// ZooKeeper did not answer, or not as it should.
+    /// ZooKeeper did not respond, or returned an unexpected error.
     Unheard(Code),
-    /// It may pass: ask again.
+    /// A temporary condition. The caller should retry.
     Waits(String),
-    /// The cluster's only node has stopped in order. It may come back.
+    /// The cluster's only node has shut down cleanly and may restart.
     Left(String),
     Refused(String),
 }
@@ -86,7 +88,7 @@ pub(super) fn busy() -> Trouble {
     Trouble::Waits("others change its tree all the time".into())
 }
 
-/// Founds a cluster, or joins the one that is there. A newcomer keeps the id that it was given for its next try.
+/// Founds a cluster or joins the existing one. A generated node id is kept for the next attempt.
 pub fn enter(
     tree: &mut dyn Tree,
     newcomer: &mut Newcomer,
@@ -126,7 +128,7 @@ pub fn enter(
     Err(busy())
 }
 
-/// The cluster that this tree belongs to, and the version of its node.
+/// Reads the cluster that owns this tree, and the version of its znode.
 pub(super) fn read_cluster(tree: &mut dyn Tree) -> Result<Option<(Cluster, i32)>, Trouble> {
     let Some((data, stat)) = tree.get(nodes::CLUSTER)? else {
         return Ok(None);
@@ -142,13 +144,14 @@ pub(super) fn is_of(tree: &mut dyn Tree, cluster_id: &str) -> Result<bool, Troub
     Ok(known.is_some_and(|(cluster, _)| cluster.id == cluster_id))
 }
 
-/// The id that Apache Kafka's brokers and Milena's nodes keep there alike.
+/// Reads the cluster id, which Apache Kafka and Milena store in the same znode.
 pub(super) fn read_cluster_id(tree: &mut dyn Tree) -> Result<Option<String>, Code> {
     let known = tree.get(nodes::CLUSTER_ID)?;
     Ok(known.and_then(|(data, _)| nodes::read_cluster_id(&data)))
 }
 
-/// The id, in brackets, of a cluster that brokers of Apache Kafka keep there. What Milena has shown to old tools is none.
+/// The id, in brackets, of an Apache Kafka cluster that uses this tree. Znodes mirrored by Milena are not such a
+/// cluster.
 fn old_cluster(tree: &mut dyn Tree) -> Result<Option<String>, Trouble> {
     let controller = tree.get(nodes::CONTROLLER)?;
     if let Some((data, _)) = &controller
@@ -161,13 +164,13 @@ fn old_cluster(tree: &mut dyn Tree) -> Result<Option<String>, Trouble> {
         || id.is_some()
         || !tree.children(nodes::BROKER_IDS, false)?.is_empty()
         || !tree.children(nodes::BROKER_TOPICS, false)?.is_empty();
-    // Another newcomer may have come between these questions.
+    // Another new node may have founded a cluster between these requests.
     let is_old = is_used && tree.get(nodes::CLUSTER)?.is_none();
     let id = id.and_then(|(data, _)| nodes::read_cluster_id(&data));
     Ok(is_old.then(|| id.map_or(String::new(), |id| format!(" ({id})"))))
 }
 
-/// The founder comes back, and has perhaps not formatted its disk yet.
+/// Resumes founding after a restart. The founder may not have formatted its disk yet.
 pub(super) fn go_on(
     tree: &mut dyn Tree,
     newcomer: &Newcomer,
@@ -182,8 +185,8 @@ pub(super) fn go_on(
     })
 }
 
-/// Whether a new cluster may take the place of this one: it never served, its only node left and stays away, or somebody says that
-/// its disks are lost. None of its nodes runs.
+/// Whether a new cluster may replace this one. None of its nodes may be running, and one of these must hold: it never
+/// served, its only node stopped and did not return, or the operator declared its disks lost.
 pub(super) fn may_replace(
     tree: &mut dyn Tree,
     newcomer: &Newcomer,
@@ -274,7 +277,7 @@ fn running_path(node: i32) -> String {
     format!("{}/{node}", nodes::RUNNING)
 }
 
-/// Where the controllers of the nodes that run are. The list is watched.
+/// Reads the controller addresses of the running nodes and sets a watch on the list.
 pub(super) fn read_running(tree: &mut dyn Tree) -> Result<Addresses, Trouble> {
     let mut running = Addresses::new();
     for name in tree.children(nodes::RUNNING, true)? {
@@ -303,7 +306,7 @@ pub(super) fn set(path: &str, data: Vec<u8>, version: i32) -> Request {
     }
 }
 
-/// Whether changes that depend on what was read were made; false where somebody else was quicker.
+/// Whether a conditional write succeeded. Returns `false` if another client changed the znodes first.
 pub(super) fn decided(asked: Result<Answer, Code>) -> Result<bool, Trouble> {
     match asked {
         Ok(_) => Ok(true),
@@ -323,10 +326,10 @@ impl Newcomer {
 }
 
 impl Member {
-    /// Says that this node runs, and learns where the others do. A ZooKeeper that knows nothing of the cluster is told.
+    /// Registers this node as running and returns the addresses of the others. Restores the cluster's znodes if
+    /// ZooKeeper has lost them.
     ///
-    /// # Errors
-    /// It belongs to another cluster: this node must not serve.
+    /// # Errors The tree belongs to another cluster, so this node must not serve.
     pub fn appear(&self, tree: &mut dyn Tree, now_ms: i64) -> Result<Addresses, Trouble> {
         for _ in 0..TRIES_MAX {
             let told = match read_cluster(tree)? {
@@ -340,7 +343,7 @@ impl Member {
                     return Err(self.is_elsewhere(&format!("cluster {}", cluster.id)));
                 }
                 Some((cluster, _)) if cluster.state == State::Running => true,
-                // An old cluster keeps its id, whoever takes it over.
+                // A migrated cluster keeps its id regardless of which node migrates it.
                 Some((cluster, _))
                     if cluster.state == State::Founding
                         && cluster.founder != self.running.identity =>
@@ -366,8 +369,8 @@ impl Member {
         ))
     }
 
-    /// Writes down whose tree this is, all at once, so that neither a newcomer nor a broker of Apache Kafka comes in between.
-    /// False where one did. `version` is that of the cluster that is replaced.
+    /// Claims the tree for this cluster in one transaction, so that no new node or Apache Kafka broker can interleave.
+    /// Returns `false` on a conflict. `version` is the znode version of the cluster being replaced.
     pub(super) fn establish(
         &self,
         tree: &mut dyn Tree,
@@ -388,7 +391,7 @@ impl Member {
             Some(version) => set(nodes::CLUSTER, cluster.write(), version),
             None => create(nodes::CLUSTER, Some(cluster.write()), Mode::Persistent),
         }];
-        // The second one stays, so that a broker of Apache Kafka which starts here leads nothing.
+        // The second znode is persistent, so that an Apache Kafka broker that starts here cannot become the controller.
         for (path, data) in [
             (nodes::CLUSTER_ID, nodes::cluster_id(&self.cluster_id)),
             (nodes::CONTROLLER, nodes::controller(self.node, now_ms)),
@@ -403,7 +406,7 @@ impl Member {
                 None => create(path, Some(data), Mode::Persistent),
             });
         }
-        // What an old controller has not written yet comes to nothing.
+        // Bumping the epoch fences any pending writes of an old controller.
         if let Some((data, stat)) = tree.get(nodes::CONTROLLER_EPOCH)? {
             let next = nodes::controller_epoch(&data).saturating_add(1);
             let next = next.to_string().into_bytes();
@@ -420,7 +423,7 @@ impl Member {
         decided(tree.ask(Request::Multi(requests)))
     }
 
-    /// What takes this node's place among those that run, also where its own earlier session still holds it.
+    /// The requests that register this node as running, replacing any znode left by its previous session.
     fn claims(&self, tree: &mut dyn Tree) -> Result<Vec<Request>, Trouble> {
         let path = running_path(self.node);
         let data = Some(self.running.write());
@@ -452,7 +455,7 @@ impl Member {
         Err(busy())
     }
 
-    /// Says that the cluster's only node stops in order.
+    /// Records the clean shutdown of the cluster's only node.
     pub(super) fn leave(&self, tree: &mut dyn Tree) -> Result<(), Trouble> {
         if let Some((cluster, version)) = read_cluster(tree)?
             && cluster.id == self.cluster_id

@@ -1,5 +1,5 @@
-//! A node's directories before it is in a cluster, and how they become a member's: each step can be the last one of the process, and
-//! the next process goes on behind it.
+//! Prepares a node's directories for cluster membership. The process may crash after any step, and the next one resumes
+//! from there.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,18 +20,18 @@ use super::takeover::cluster_of;
 use crate::convert::{self, TakenOver};
 use crate::properties::{Place, ZooKeeperStart};
 
-/// See the module's words.
+/// The directories and identity of a node that starts with `zookeeper.connect`.
 pub struct Home {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) start: ZooKeeperStart,
     pub(super) dirs: Vec<PathBuf>,
     pub(super) metadata_dir: PathBuf,
     pub(super) own: Own,
-    /// The address by which others reach this node.
+    /// The address at which other nodes reach this one.
     pub host: String,
-    /// The id that ZooKeeper gave, kept between tries.
+    /// The node id generated through ZooKeeper, kept between attempts.
     given: Option<i32>,
-    /// The old cluster that this node has taken over, for whoever tells of it.
+    /// The metadata that this node migrated, for the caller to report.
     pub taken_over: Option<Arc<TakenOver>>,
 }
 
@@ -40,14 +40,15 @@ pub(super) fn refused(why: impl std::fmt::Display) -> Trouble {
 }
 
 impl Home {
-    /// Reads what the disk knows, and changes nothing. `free_port` finds one for the controller: the one that it had, where that is free.
+    /// Reads the state on disk without changing it. `free_port` chooses the controller port, preferring the previous
+    /// one.
     pub fn open(
         disk: Arc<dyn Disk>,
         start: ZooKeeperStart,
         free_port: impl FnOnce(&ZooKeeperStart, Option<u16>) -> u16,
         prng: &mut Prng,
     ) -> Result<Home, String> {
-        // What is wrong in the file is said before anybody is asked.
+        // Report configuration errors before contacting ZooKeeper.
         let config = start.node_properties(&Place::default());
         let config = NodeConfig::from_properties(&config).map_err(|error| error.to_string())?;
         let (dirs, metadata_dir) = (config.0.log_dirs(), config.0.metadata_log_dir());
@@ -86,7 +87,7 @@ impl Home {
         Ok(ensemble)
     }
 
-    /// The cluster and id that the directories belong to.
+    /// The cluster id and node id stored in the directories.
     fn identified(&self) -> Result<Option<(String, i32)>, String> {
         let ensemble = self.formatted()?;
         let of = |(_, meta): &(PathBuf, MetaProperties)| {
@@ -95,7 +96,7 @@ impl Home {
         Ok(ensemble.formatted.iter().find_map(of))
     }
 
-    /// The id of a broker with ZooKeeper whose directories these are, or some of them.
+    /// The id of the ZooKeeper-mode broker that owns any of these directories.
     fn old_broker(&self) -> Result<Option<i32>, String> {
         let formatted = self.formatted()?.formatted;
         let Some((dir, meta)) = formatted.iter().find(|(_, meta)| meta.version == 0) else {
@@ -108,7 +109,7 @@ impl Home {
         Ok(Some(node.0))
     }
 
-    /// Whether the directories are those of a broker with ZooKeeper.
+    /// Whether the directories belong to a ZooKeeper-mode broker.
     pub fn has_old_data(&self) -> Result<bool, String> {
         self.old_broker().map(|old| old.is_some())
     }
@@ -121,7 +122,7 @@ impl Home {
         }
     }
 
-    /// This node, where its disk says all that has to be known: it starts without ZooKeeper.
+    /// Returns the membership if it is completely stored on disk. Such a node can start without ZooKeeper.
     pub fn member(&self) -> Result<Option<Member>, String> {
         if self.own.founding.is_some() || self.old_broker()?.is_some() {
             return Ok(None);
@@ -146,8 +147,8 @@ impl Home {
         }
     }
 
-    /// Founds a cluster or joins the one that is there, and formats the directories for it. An old cluster's directories bring it
-    /// along.
+    /// Founds or joins a cluster and formats the directories for it. Directories of a ZooKeeper-mode broker trigger a
+    /// migration.
     pub fn enter(
         &mut self,
         tree: &mut dyn Tree,
@@ -165,7 +166,7 @@ impl Home {
             Some(id) => id.clone(),
             None => Uuid::random(prng).to_string(),
         };
-        // Whoever founds a cluster must know it after a crash.
+        // Persist the intent first, so that the founder can resume after a crash.
         self.own.founding = Some(cluster_id.clone());
         self.keep()?;
         let known = self.identified().map_err(refused)?;
@@ -182,7 +183,7 @@ impl Home {
         if let Some((cluster_id, node)) = known.filter(|_| is_whole)
             && is_of(tree, &cluster_id)?
         {
-            // The process before this one was almost done.
+            // The previous process crashed just before it finished.
             let running = self.running();
             let member = Member {
                 cluster_id,
@@ -198,14 +199,14 @@ impl Home {
         self.settle(tree, entered.member, now)
     }
 
-    /// The cluster runs, as far as this node is concerned.
+    /// Completes the entry and marks the cluster as running.
     pub(super) fn settle(
         &mut self,
         tree: &mut dyn Tree,
         member: Member,
         now: Now,
     ) -> Result<(Member, Addresses), Trouble> {
-        // Another founder may have been quicker than this disk: the next try joins it.
+        // Another founder may have won while this disk was being formatted. The next attempt joins its cluster.
         let others = member
             .appear(tree, now.wall.0)
             .map_err(|trouble| match trouble {
@@ -230,10 +231,10 @@ impl Home {
         now: Now,
     ) -> Result<(), Trouble> {
         let member = &entered.member;
-        // What was formatted for a cluster that came to nothing has served nobody.
+        // Directories formatted for a cluster that never ran contain no client data.
         let ensemble = self.formatted().map_err(refused)?;
         for (dir, meta) in &ensemble.formatted {
-            // A broker before Kafka 2.4 has left no cluster's id, and its file is kept.
+            // Brokers before Kafka 2.4 stored no cluster id. Their file is kept.
             let is_of_it = match &meta.cluster_id {
                 Some(known) => *known == member.cluster_id,
                 None => meta.version == 0,
@@ -268,7 +269,7 @@ impl Home {
         Ok(())
     }
 
-    /// The configuration of the KRaft node that this member is.
+    /// The KRaft node configuration for this member.
     pub fn config(
         &self,
         member: &Member,

@@ -1,5 +1,5 @@
-//! Topics and configurations as old tools look for them in ZooKeeper. The active controller writes them there, compares all after an
-//! absence, and never reads them back.
+//! Mirrors topics and configs to ZooKeeper for old tools. The active controller writes them and reconciles the whole
+//! tree after a disconnection. They are never read back as metadata.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,40 +11,41 @@ use milena_zookeeper::{ANY_VERSION, Answer, Code, Mode, Request, Tree};
 
 use super::configs::{ShownConfigs, of_topic, tell_brokers, tell_topics};
 
-/// So many changes are made at once, with so many bytes: ZooKeeper takes messages of 1 MiB.
+/// Limits on the requests and bytes of one transaction. ZooKeeper accepts messages of up to 1 MiB.
 const REQUESTS_MAX: usize = 200;
 const BYTES_MAX: usize = 1 << 19;
-/// After so many topics others have their turn.
+/// The maximum number of topics per step, so that other work is not starved.
 const TOPICS_MAX: usize = 100;
 
 /// Paths with their data, parents first.
 type Nodes = Vec<(String, Option<Vec<u8>>)>;
 
-/// A topic as it was told.
+/// A topic as it was last written.
 struct Shown {
     topic: Arc<Topic>,
     config: ShownConfigs,
     nodes: Nodes,
 }
 
-/// What was told, as it was then.
+/// The state that was last written to ZooKeeper.
 #[derive(Default)]
 pub struct Mirror {
     topics: BTreeMap<Str, Shown>,
     brokers: Option<BTreeMap<String, ShownConfigs>>,
-    /// Whether the tree was looked through for what the cluster does not have.
+    /// Whether the tree was scanned for znodes that do not belong to the cluster.
     is_compared: bool,
 }
 
 impl Mirror {
-    /// Brings a piece up to date; whether there is more. `has_changed`: somebody has perhaps written there.
+    /// Updates one batch of topics and returns whether more remain. `has_changed` means that another client may have
+    /// written to the tree.
     pub fn step(
         &mut self,
         tree: &mut dyn Tree,
         image: &Image,
         has_changed: bool,
     ) -> Result<bool, Code> {
-        // A topic that was made anew under the same name has nothing of the earlier one.
+        // A topic that was recreated with the same name must not keep znodes of its predecessor.
         let gone = self.topics.iter().filter(|(name, shown)| {
             let today = image.topics.named(name);
             today.is_none_or(|today| today.id != shown.topic.id)
@@ -90,7 +91,7 @@ impl Mirror {
         Ok(false)
     }
 
-    /// Writes what has changed of these topics.
+    /// Writes the changes to these topics.
     fn tell(&mut self, tree: &mut dyn Tree, piece: Vec<Shown>) -> Result<(), Code> {
         let mut changed = Vec::new();
         let mut configs = Vec::new();
@@ -143,7 +144,7 @@ fn topic_nodes(topic: &Topic, epoch: i32) -> Nodes {
         (format!("{path}/partitions"), None),
     ];
     for (index, p) in &topic.partitions {
-        // Old brokers know of no eligible leader replicas, which have all records, too.
+        // Old brokers do not support ELR. Its members also have all committed records, so they replace an empty ISR.
         let isr = if p.isr.is_empty() { &p.elr } else { &p.isr };
         let state = nodes::partition(p.leader, p.leader_epoch, isr, epoch);
         found.push((format!("{path}/partitions/{index}"), None));
@@ -152,7 +153,7 @@ fn topic_nodes(topic: &Topic, epoch: i32) -> Nodes {
     found
 }
 
-/// Looks at these nodes, and makes those that differ say this.
+/// Reads these znodes and writes those that differ.
 pub(super) fn put_all(
     tree: &mut dyn Tree,
     nodes: &[&(String, Option<Vec<u8>>)],
@@ -203,7 +204,7 @@ fn put_piece(tree: &mut dyn Tree, nodes: &[&(String, Option<Vec<u8>>)]) -> Resul
     }
 }
 
-/// Makes a node say this, whatever is there.
+/// Creates or overwrites a znode.
 pub(super) fn put(tree: &mut dyn Tree, path: &str, data: &Option<Vec<u8>>) -> Result<(), Code> {
     let Some((known, _)) = tree.get(path)? else {
         return tree.create(path, data.clone(), Mode::Persistent);
@@ -219,7 +220,8 @@ pub(super) fn put(tree: &mut dyn Tree, path: &str, data: &Option<Vec<u8>>) -> Re
     tree.ask(set).map(drop)
 }
 
-/// Topics that the cluster does not have: of an earlier time, or an old tool's. Those below `/brokers/topics`, which is watched.
+/// Removes topics that the cluster does not have, which are stale or were created by an old tool. Sets a watch on
+/// `/brokers/topics`.
 fn remove_strangers(tree: &mut dyn Tree, image: &Image) -> Result<Vec<String>, Code> {
     let mut removed = Vec::new();
     for folder in [nodes::TOPIC_CONFIGS, nodes::BROKER_TOPICS] {
@@ -232,7 +234,7 @@ fn remove_strangers(tree: &mut dyn Tree, image: &Image) -> Result<Vec<String>, C
     Ok(removed)
 }
 
-/// What tools asked an old controller for. One that comes back must not do it to topics of today.
+/// Deletes pending admin requests, so that an old controller does not apply them to current topics after a rollback.
 fn forget_wishes(tree: &mut dyn Tree) -> Result<(), Code> {
     for name in tree.children(nodes::DELETIONS, false)? {
         remove(tree, &format!("{}/{name}", nodes::DELETIONS))?;
@@ -248,7 +250,7 @@ fn remove_topic(tree: &mut dyn Tree, name: &str) -> Result<(), Code> {
     remove(tree, &format!("{}/{name}", nodes::TOPIC_CONFIGS))
 }
 
-/// With everything below.
+/// Deletes a znode recursively.
 pub(super) fn remove(tree: &mut dyn Tree, path: &str) -> Result<(), Code> {
     for name in tree.children(path, false)? {
         remove(tree, &format!("{path}/{name}"))?;

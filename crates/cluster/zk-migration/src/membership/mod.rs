@@ -1,5 +1,5 @@
-//! What a node does with a ZooKeeper: it founds a cluster there or finds one, learns where the others are, and shows old tools
-//! what they look for. Nothing that counts is kept there: a node that has metadata starts without it.
+//! A node uses ZooKeeper to found or discover a cluster, to find the other nodes, and to mirror metadata for old tools.
+//! No authoritative state is kept there, so a node that has metadata can start without ZooKeeper.
 
 mod by_hand;
 mod configs;

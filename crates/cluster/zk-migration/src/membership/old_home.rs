@@ -1,5 +1,5 @@
-//! Directories that a broker with ZooKeeper has left, and how they become a member's. Until their cluster runs here they can go back
-//! to the old broker at any time: it finds what it has left.
+//! Migrates the directories of a ZooKeeper-mode broker. Until the migrated cluster runs, the old broker can be
+//! restarted on them at any time and finds its data unchanged.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,11 +19,11 @@ use super::takeover::{check_cluster, check_stopped, enter, give_back, look};
 use crate::convert::Options;
 use crate::properties::Place;
 
-/// By which an old broker keeps others out of its directory.
+/// The lock file of an old broker's log directory.
 const LOCK: &str = ".lock";
 
 impl Home {
-    /// Takes the old cluster over, or joins whoever has done so.
+    /// Migrates the old cluster, or joins it if another node has already done so.
     pub(super) fn take_over(
         &mut self,
         tree: &mut dyn Tree,
@@ -54,7 +54,7 @@ impl Home {
         let mut old = OldBroker::default();
         let mut taken_over = None;
         if entered.is_founder {
-            // An old broker may have come before the fence was there.
+            // An old broker may have started before the fence was in place.
             check_stopped(tree)?;
             let found = look(tree, &cluster_id, &options);
             if matches!(found, Err(Trouble::Refused(_))) {
@@ -76,7 +76,7 @@ impl Home {
         self.settle(tree, entered.member, now)
     }
 
-    /// An old broker that has lost its ZooKeeper may still run on these directories.
+    /// Locks the directories, because an old broker that lost its ZooKeeper session may still be using them.
     fn lock_all(&self) -> Result<Vec<Box<dyn DirLock>>, Trouble> {
         let locked = self.dirs.iter().filter(|dir| self.is_there(dir));
         let locked = locked.map(|dir| {
@@ -97,7 +97,7 @@ impl Home {
         self.disk.stat(path).is_ok_and(|stat| stat.is_some())
     }
 
-    /// What the old broker's properties file says about its cluster.
+    /// The migration options from the old broker's properties file.
     fn old_options(&self, now: Now) -> Result<Options, String> {
         let properties = self.start.node_properties(&Place::default());
         let config = NodeConfig::from_properties(&properties);
@@ -106,8 +106,9 @@ impl Home {
         Ok(Options::new(&config, secrets, now.wall))
     }
 
-    /// A process before this one has formatted old directories, and did not get to the point where their cluster runs. If another
-    /// node has taken it over since, they have to be the old broker's again first: this node's own beginning of the metadata is void.
+    /// Handles a previous process that formatted old directories but crashed before the cluster ran. If another node
+    /// has migrated the cluster since, this node's bootstrap metadata is invalid, and the directories are rolled back
+    /// first.
     pub(super) fn undo_if_replaced(&self, tree: &mut dyn Tree) -> Result<(), Trouble> {
         let kept = self
             .dirs

@@ -1,4 +1,4 @@
-//! What a node keeps for its ZooKeeper, in a small file beside `meta.properties`. Apache Kafka passes over it.
+//! The node's ZooKeeper-related state, stored in a small file next to `meta.properties`. Apache Kafka ignores the file.
 
 use std::fmt::Write;
 use std::io;
@@ -11,14 +11,14 @@ use milena_disk::{Disk, read_all};
 const FILE: &str = "zookeeper.properties";
 const BYTES_MAX: u64 = 1 << 16;
 
-/// See the module's words.
+/// The content of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Own {
-    /// By which the node knows what is its own in ZooKeeper, also before it has an id.
+    /// Identifies this node's znodes, even before it has a node id.
     pub identity: Uuid,
-    /// Where its controller listens: the others have written it down.
+    /// The controller port. It is persisted because other nodes have recorded it.
     pub controller_port: u16,
-    /// The cluster that it founds. Until that is done the directories' content has served nobody.
+    /// The id of the cluster that this node is founding. While it is set, the directories have served no client.
     pub founding: Option<String>,
 }
 
@@ -44,7 +44,7 @@ impl Own {
         }))
     }
 
-    /// It is durable afterwards, and so is the directory.
+    /// Writes the file and makes it and its directory durable.
     pub fn write(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         let mut text = String::from("# Milena keeps this for its ZooKeeper.\n");
         let mut line = |key: &str, value: &dyn std::fmt::Display| {

@@ -1,5 +1,5 @@
-//! Keeps a running node in ZooKeeper: its place, what old tools look for, and where the other controllers are. It is asked to look
-//! after that again and again; ZooKeeper may be away for as long as it likes.
+//! Keeps ZooKeeper up to date for a running node: maintains its registration, mirrors metadata for old tools, and reads
+//! the addresses of the other controllers. It is called periodically and tolerates ZooKeeper outages of any length.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ pub struct OwnListener {
     pub advertised_port: u16,
 }
 
-/// When to come again.
+/// When [`Register::visit`] should be called next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Visit {
     AtOnce,
@@ -48,19 +48,19 @@ pub enum Visit {
     Later,
 }
 
-/// See the module's words.
+/// The ZooKeeper registration of a running node.
 pub struct Register {
     node: Box<dyn RunningNode>,
     member: Member,
-    /// The session in which all this was told.
+    /// The ZooKeeper session in which the state below was written.
     session: i64,
-    /// What this broker told of itself.
+    /// The broker registration that was last written.
     told: Option<Vec<u8>>,
     /// The broker ids that this node has published in this session.
     published_ids: BTreeSet<i32>,
-    /// On the active controller alone.
+    /// Set only on the active controller.
     mirror: Option<Mirror>,
-    /// That another broker advertises the same address.
+    /// Whether it was logged that another broker advertises the same address.
     is_said: bool,
 }
 
@@ -117,7 +117,7 @@ impl Register {
         Ok(())
     }
 
-    /// `/brokers/ids/N`, once this broker serves.
+    /// Writes `/brokers/ids/N` once this broker is serving.
     fn tell_broker(&mut self, tree: &mut dyn Tree, now: Now) -> Result<(), Code> {
         let image = self.node.image();
         let Some(own) = image.cluster.broker(self.member.node).filter(|b| !b.fenced) else {
@@ -138,7 +138,7 @@ impl Register {
         });
         let listeners: Vec<Listener> = listeners.collect();
         let data = |time| nodes::broker(&listeners, own.rack.as_deref(), time);
-        // The time is that of the registration: it makes no difference.
+        // Ignore the registration timestamp in the comparison.
         let timeless = data(0);
         if self.told.as_ref() == Some(&timeless) {
             return Ok(());
@@ -146,7 +146,7 @@ impl Register {
         let path = format!("{}/{}", nodes::BROKER_IDS, self.member.node);
         let mut requests = Vec::new();
         if let Some((_, stat)) = tree.get(&path)? {
-            // Of an earlier session, or of an earlier address.
+            // The znode is from a previous session or has an outdated address.
             requests.push(Request::Delete {
                 path: path.clone(),
                 version: stat.version,
@@ -162,7 +162,7 @@ impl Register {
         Ok(())
     }
 
-    /// Said once: it looks like a mistake, and is none between containers.
+    /// Logs a duplicate advertised address once. It looks like a mistake but is valid between containers.
     fn say_if_same_address(&mut self) {
         let image = self.node.image();
         if self.is_said || self.node.inter_broker_listener() != CONTAINERS {
@@ -198,7 +198,7 @@ impl Register {
         }
         let image = view.image();
         if self.mirror.is_none() {
-            // Of an old cluster it may be the higher one, and it never goes back.
+            // A migrated cluster may have a higher epoch in ZooKeeper, and the epoch must never decrease.
             raise_epoch(tree, image.provenance.epoch.0)?;
             let controller = nodes::controller(self.member.node, now.wall.0);
             put(tree, nodes::CONTROLLER, &Some(controller))?;
@@ -210,8 +210,8 @@ impl Register {
         }
     }
 
-    /// The node stops in order. Where it was the only one, its cluster is left, and a new one may take the tree. Not so while old
-    /// brokers may come back: the tree is all the metadata that they have.
+    /// Handles a clean shutdown. If this was the only node, the cluster is marked as left, and a new one may claim the
+    /// tree. This is skipped while a rollback is possible, because the tree is the old brokers' only metadata.
     pub fn leave(&self, tree: &mut dyn Tree) -> Result<(), Trouble> {
         let image = self.node.image();
         let mut brokers = image.cluster.brokers.keys();

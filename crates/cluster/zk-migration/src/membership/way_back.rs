@@ -1,5 +1,5 @@
-//! A cluster that was taken over goes back to its old brokers: the tree says again what they have to know, and when all nodes have given
-//! their directories back, the fence goes.
+//! Rolls a migrated cluster back. The current metadata is written to the tree, and the fence is removed once all nodes
+//! have rolled back their directories.
 
 use std::collections::BTreeSet;
 
@@ -11,14 +11,14 @@ use super::mirror::{Mirror, put, remove};
 use super::takeover::{check_cluster, give_back};
 use crate::convert::way_back::{FOLDERS, nodes_of};
 
-/// Below it each node that has given its directories back has one, under its id. Its data says which metadata the tree has.
+/// Has one child per rolled-back node, named by node id. Its own data identifies the metadata in the tree.
 const RETURNED: &str = "/milena/returned";
 
-/// The metadata that the tree has.
+/// Identifies the metadata that was written to the tree.
 struct TreeMetadata {
     /// Its epoch and offset.
     at: (i32, i64),
-    /// The brokers that have to go back.
+    /// The brokers that must be rolled back.
     brokers: BTreeSet<i32>,
 }
 
@@ -58,11 +58,10 @@ fn not_told() -> Trouble {
     )
 }
 
-/// Makes the tree say what the metadata of a stopped node does, unless that of another node was newer. A node has no `image` if it
-/// never served, or has given its directories back already.
+/// Writes a stopped node's metadata to the tree, unless another node wrote newer metadata. `image` is `None` if the
+/// node never served or has already rolled back its directories.
 ///
-/// # Errors
-/// The tree is another cluster's, a node of Milena still runs, or ZooKeeper does not answer.
+/// # Errors The tree belongs to another cluster, a Milena node is still running, or ZooKeeper does not respond.
 pub fn tell_last(
     tree: &mut dyn Tree,
     cluster_id: &str,
@@ -90,7 +89,7 @@ pub fn tell_last(
         return Ok(());
     }
     let mut mirror = Mirror::default();
-    // Nobody else writes there now: what is strange is looked for once, and not again for each piece.
+    // There are no other writers now, so one scan for foreign znodes is enough.
     while mirror.step(tree, image, false)? {}
     let told = nodes_of(image);
     let is_told = |path: &str| {
@@ -114,7 +113,8 @@ pub fn tell_last(
     Ok(())
 }
 
-/// An old controller leads no partition that a later one has changed: its epoch has to be above that of all states. It takes the next one.
+/// Raises the controller epoch to at least `epoch`. An old controller takes the next epoch, which must exceed that of
+/// every partition state, or it refuses to manage the partition.
 pub(super) fn raise_epoch(tree: &mut dyn Tree, epoch: i32) -> Result<(), Code> {
     let known = tree.get(nodes::CONTROLLER_EPOCH)?;
     let known = known.map_or(0, |(data, _)| nodes::controller_epoch(&data));
@@ -122,7 +122,7 @@ pub(super) fn raise_epoch(tree: &mut dyn Tree, epoch: i32) -> Result<(), Code> {
     put(tree, nodes::CONTROLLER_EPOCH, &Some(epoch))
 }
 
-/// The folders of ACLs hold one for each kind of resource, which stays.
+/// Deletes obsolete znodes. The per-resource-type znodes under the ACL paths are kept.
 fn remove_others(
     tree: &mut dyn Tree,
     folder: &str,
@@ -134,7 +134,7 @@ fn remove_others(
         match is_told(&path) {
             true => {
                 if !has_data(&path) {
-                    // What it said is over, as a deleted user's password: only what is below it stays.
+                    // The data is obsolete, for example a deleted user's password, but the children must be kept.
                     put(tree, &path, &None)?;
                 }
                 remove_others(tree, &path, is_told, has_data)?;
@@ -145,8 +145,8 @@ fn remove_others(
     Ok(())
 }
 
-/// Notes that a node's directories are the old broker's. Gives the ids of brokers that have not gone so far; when there are none, or with
-/// `is_last`, the old brokers may lead again.
+/// Records that a node was rolled back, and returns the ids of the remaining brokers. If none remain or `is_last` is
+/// set, the fence is removed.
 pub fn note_returned(tree: &mut dyn Tree, node: i32, is_last: bool) -> Result<Vec<i32>, Trouble> {
     let told = TreeMetadata::read(tree)?.ok_or_else(not_told)?;
     tree.make(&format!("{RETURNED}/{node}"))?;

@@ -58,7 +58,7 @@ const OLD_AUTHORIZERS: &[&str] = &[
 ];
 const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// A start with `zookeeper.connect` and without `process.roles`.
+/// The configuration of a node that has `zookeeper.connect` but no `process.roles`.
 #[derive(Clone)]
 pub struct ZooKeeperStart {
     /// `zookeeper.connect`.
@@ -79,7 +79,7 @@ pub struct ZooKeeperStart {
     pub scram_users: Vec<Secret>,
     /// `zookeeper.ssl.*`, `zookeeper.set.acl`.
     pub guard: ZooKeeperGuard,
-    /// `zookeeper.controller.port`, unless the node finds one.
+    /// `zookeeper.controller.port`. If `None`, the node chooses a port.
     pub controller_port: Option<u16>,
     /// The ports of each other broker that is known on this machine.
     pub(crate) neighbours: BTreeSet<Vec<u16>>,
@@ -100,7 +100,7 @@ pub struct Place {
     /// The address by which other nodes reach this one, unless its listeners name one.
     pub host: String,
     pub controller_port: u16,
-    /// Controllers that are known.
+    /// The known controllers.
     pub controllers: Vec<(String, u16)>,
 }
 
@@ -127,10 +127,9 @@ impl ZooKeeperStart {
         }
     }
 
-    /// The ZooKeeper that a file names, whatever node it is for.
+    /// Reads the ZooKeeper settings of a file, even if it configures a KRaft node.
     ///
-    /// # Errors
-    /// As [`ZooKeeperStart::read`].
+    /// # Errors See [`ZooKeeperStart::read`].
     pub fn named(
         properties: &Properties,
     ) -> Result<Option<(ZooKeeperStart, Vec<Warning>)>, ConfigError> {
@@ -188,7 +187,7 @@ impl ZooKeeperStart {
         Ok(Some((start, warnings)))
     }
 
-    /// Name, host and port of the listeners, as the file has them.
+    /// The name, host and port of each listener, as configured in the file.
     fn listeners(&self) -> String {
         let listeners = self.keys.get("listeners").cloned();
         listeners.unwrap_or_else(|| format!("PLAINTEXT://:{BROKER_PORT}"))
@@ -201,13 +200,13 @@ impl ZooKeeperStart {
         ports.collect()
     }
 
-    /// The address that the controller binds to, unless it binds to all: that of the inter-broker listener.
+    /// The controller's bind address, which is that of the inter-broker listener. `None` means all interfaces.
     pub fn bind_host(&self) -> Option<String> {
         self.host_between_brokers(&self.listeners())
     }
 
-    /// With TLS between brokers, the controller has to be found under the name in the broker's certificate: the one that it
-    /// advertises, or else the machine's.
+    /// With inter-broker TLS, the controller's host must match the broker's certificate. This is the advertised host,
+    /// or else the machine's name.
     pub fn certified_host(&self, of_machine: impl FnOnce() -> String) -> Option<String> {
         let (_, protocol) = between_brokers(&self.keys, self.protocols());
         protocol.to_uppercase().ends_with("SSL").then(|| {
@@ -294,7 +293,7 @@ fn scram_users(properties: &Properties) -> Vec<Secret> {
     users.map(|(_, user)| Secret::new(user.trim())).collect()
 }
 
-/// The listener by which brokers reach each other, and its protocol.
+/// The inter-broker listener and its security protocol.
 fn between_brokers(keys: &BTreeMap<String, String>, protocols: &str) -> (String, String) {
     let named = [
         "inter.broker.listener.name",
@@ -492,14 +491,14 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_listens_on_its_host_name_alone() {
+    fn a_broker_listens_only_on_its_host_name() {
         let (start, _) = start("zookeeper.connect=z host.name=10.0.0.1 advertised.host.name=kafka");
         assert_eq!(start.listeners(), "PLAINTEXT://10.0.0.1:9092");
         assert_eq!(start.certified_host(String::new), None);
     }
 
     #[test]
-    fn a_controller_has_the_hosts_of_the_listener_between_brokers() {
+    fn the_controller_uses_the_hosts_of_the_inter_broker_listener() {
         let text = "zookeeper.connect=z listeners=PLAINTEXT://127.0.0.1:1,SSL://10.0.0.1:2 security.inter.broker.protocol=SSL \
                     advertised.listeners=PLAINTEXT://localhost:1,SSL://kafka1:2 ssl.endpoint.identification.algorithm=";
         let (start, _) = start(text);

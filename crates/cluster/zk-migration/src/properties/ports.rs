@@ -95,7 +95,7 @@ mod tests {
         assert_eq!(port(files[0], &[in_the_way]), Some(19193));
         assert_eq!(port("zookeeper.connect=z port=29092", &[]), Some(18992));
         assert_eq!(port("zookeeper.connect=z port=65535", &[]), Some(55435));
-        // Others' files, and a copy of the own one.
+        // Unrelated files, and a copy of this broker's own file.
         let strangers = [
             "zookeeper.connect=other broker.id=2 port=19192",
             "zookeeper.connect=z group.id=g port=19192",

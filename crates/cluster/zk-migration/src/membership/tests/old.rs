@@ -1,4 +1,4 @@
-//! Old clusters: one node takes them over, at most once, and until that is done everything of theirs is as it was.
+//! Tests that a cluster is migrated at most once, and that its data is unchanged until the migration completes.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use milena_protocol::MetadataRecord;
 use super::*;
 
 pub(super) const CLUSTER: &str = "264ArAIOSASfhPoEOzGEVA";
-/// A partition with the epochs that its old leader gave, and a block of producer ids.
+/// A partition with the epochs from its old leader, and a producer id block.
 const NODES: &[(&str, &str)] = &[
     (nodes::CONTROLLER_EPOCH, "7"),
     (
@@ -44,7 +44,7 @@ pub(super) fn old_zookeeper() -> Shared {
     zookeeper
 }
 
-/// What the broker of this number has left.
+/// A machine with the directories of an old broker.
 pub(super) fn old_machine(seed: u64) -> Machine {
     let machine = Machine::new(seed);
     let disk: &dyn Disk = &machine.disk;
@@ -71,7 +71,7 @@ pub(super) fn files(machine: &Machine) -> Files {
     files
 }
 
-/// The old broker finds everything, or could with one file renamed.
+/// Checks that the old broker's files are intact, apart from one that may have been renamed.
 fn check_kept(machine: &Machine, before: &Files, what: &str) {
     let now = files(machine);
     for (path, content) in before {
@@ -81,7 +81,7 @@ fn check_kept(machine: &Machine, before: &Files, what: &str) {
     }
 }
 
-/// The records with which this machine's metadata begins, where it began any.
+/// The bootstrap records on this machine, if any.
 fn beginning(machine: &Machine) -> Vec<MetadataRecord> {
     let records = bootstrap_records(&machine.disk, std::path::Path::new("/a"));
     let records = records.expect("it can be read");
@@ -91,7 +91,7 @@ fn beginning(machine: &Machine) -> Vec<MetadataRecord> {
         .expect("they are metadata")
 }
 
-/// One beginning for all, with higher epochs and new producer ids.
+/// Checks that all nodes share one bootstrap, with higher epochs and unused producer ids.
 fn check_taken_over(machines: [&Machine; 2], what: &str) {
     let begun = machines.map(beginning);
     let topics = begun.iter().map(|records| {
@@ -117,7 +117,7 @@ fn check_taken_over(machines: [&Machine; 2], what: &str) {
 }
 
 #[test]
-fn one_node_takes_it_over_and_the_others_join() {
+fn one_node_migrates_the_cluster_and_the_others_join() {
     let zookeeper = old_zookeeper();
     let machines = [old_machine(1), old_machine(2)];
     let before = machines.each_ref().map(files);
@@ -132,7 +132,7 @@ fn one_node_takes_it_over_and_the_others_join() {
     }
 }
 
-/// The first one comes back before or after another node, which may have taken its place.
+/// The first node restarts before or after another node, which may have replaced it.
 fn check_after_death(zookeeper: &Shared, first: &Machine, comes_back_first: bool, what: &str) {
     let second = old_machine(2);
     let before = files(&second);
@@ -211,9 +211,9 @@ fn a_takeover_survives_a_power_cut_at_each_write() {
     }
 }
 
-/// Between any two questions an old broker starts. It may keep the cluster, or come too late: never both lead.
+/// An old broker starts between any two requests. It either keeps the cluster or is fenced; both sides never lead.
 #[test]
-fn an_old_broker_may_come_at_any_time() {
+fn an_old_broker_may_start_at_any_time() {
     let mut visitor = Visitor::new(&old_zookeeper());
     old_machine(1)
         .boot(&mut visitor)
@@ -251,7 +251,7 @@ fn an_old_broker_may_come_at_any_time() {
 }
 
 #[test]
-fn what_is_in_the_way_is_said_and_nothing_is_touched() {
+fn obstacles_are_reported_and_nothing_is_modified() {
     let node = |path: &'static str, data: &'static str| (path, data.as_bytes().to_vec());
     for (set, word) in [
         (
@@ -301,7 +301,7 @@ fn what_is_in_the_way_is_said_and_nothing_is_touched() {
         }
         check_refused(&zookeeper, &machine, Box::new(|_, _| Ok(())), word);
     }
-    // What may not be read is not taken as empty.
+    // An unreadable znode is not treated as empty.
     let mut visitor = Visitor::new(&old_zookeeper());
     old_machine(1)
         .boot(&mut visitor)
@@ -315,7 +315,7 @@ fn what_is_in_the_way_is_said_and_nothing_is_touched() {
 }
 
 #[test]
-fn old_directories_join_no_other_cluster() {
+fn old_directories_cannot_join_another_cluster() {
     let other = zookeeper();
     Machine::new(9).run(&other);
     let machine = old_machine(1);
@@ -325,7 +325,7 @@ fn old_directories_join_no_other_cluster() {
         Box::new(|_, _| Ok(())),
         "it belongs to cluster",
     );
-    // Before Kafka 2.4 only the topics tell whose directories these are.
+    // Before Kafka 2.4, only the topics identify the cluster of a directory.
     for path in ["/a/meta.properties", "/b/meta.properties"] {
         let meta = b"version=0\nbroker.id=1\n";
         milena_disk::replace(&machine.disk, path.as_ref(), meta).expect("it is written");
