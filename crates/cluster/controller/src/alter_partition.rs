@@ -82,7 +82,8 @@ impl Controller {
         Ok(answer(asked.partition_index, &after))
     }
 
-    /// A leader that names later epochs than this controller knows should look for another controller.
+    /// Validates the change. If the leader has later epochs than this controller, it should retry on another
+    /// controller.
     fn check_alter(
         &self,
         broker: i32,

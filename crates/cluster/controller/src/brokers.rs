@@ -48,7 +48,7 @@ impl Controller {
         } else {
             let stored = existing.as_ref().map_or(-2, |broker| broker.epoch);
             let known = ctx.version >= 3 && stored == request.previous_broker_epoch;
-            // An old broker that was taken over has no epoch of this cluster, and 0 where it stopped cleanly.
+            // A migrated broker has no previous epoch in this cluster, and sends 0 after a clean shutdown.
             let known = known
                 || existing.is_none()
                     && request.previous_broker_epoch == 0
@@ -216,8 +216,8 @@ impl Controller {
         }
     }
 
-    /// Notes the partitions whose last in-sync replica may have lost records. Without ELR, the metadata still has it in
-    /// the ISR.
+    /// Records the partitions whose last in-sync replica may have lost records. Without ELR, that replica stays in the
+    /// ISR.
     fn note_doubtful_isrs(&mut self, broker: i32) {
         if self.state.image.features.elr_enabled() || planted(Plant::LessMayLead) {
             return;
@@ -329,8 +329,8 @@ impl Controller {
         records.push(change, 0);
     }
 
-    /// Fences one broker whose session has ended. `None` if no session has ended. There are no records if the broker
-    /// has registered again since.
+    /// Fences one broker whose session has expired, or returns `None` if there is none. The list is empty if the broker
+    /// has re-registered since.
     pub(crate) fn fence_one_stale_broker(&mut self, now: Instant) -> Option<RecordList> {
         let (broker, epoch) = self.heartbeats.take_expired(now)?;
         let mut records = RecordList::default();
@@ -381,9 +381,9 @@ pub(crate) fn registration_change(broker: i32, epoch: i64) -> BrokerRegistration
     }
 }
 
-/// Whether the earlier process of the broker has certainly ended, although its session is still running. The new
-/// process is part of the controller's own process. Or it has the same address and the same log directories, and no
-/// connection of the earlier one is open.
+/// Whether the broker's previous process has certainly exited, although its session has not expired. This holds if the
+/// new broker runs in the controller's process, or if it has the same address and log directories and the previous
+/// process has no open connection.
 fn takes_the_place_of(
     existing: &Broker,
     request: &BrokerRegistrationRequest,

@@ -76,7 +76,7 @@ impl Controller {
         Decision::records(records).with_answer(answer).atomic()
     }
 
-    /// The old AlterConfigs: a key that the request does not name is deleted.
+    /// Legacy AlterConfigs: keys that are missing from the request are deleted.
     pub(crate) fn alter_configs(
         &self,
         request: &AlterConfigsRequest,
@@ -118,8 +118,7 @@ impl Controller {
         Decision::records(records).with_answer(answer).atomic()
     }
 
-    /// Changes each resource by itself; `changes` returns the new values of a resource. A resource that is named twice
-    /// is refused once.
+    /// Alters each resource independently; `changes` returns its new values. A duplicate resource gets one error.
     fn alter_each<T>(
         &self,
         asked: Vec<(Named, T)>,
@@ -250,8 +249,7 @@ impl Controller {
         records
     }
 
-    /// The value of `min.insync.replicas` when ELR is enabled. It has to be set for the whole cluster, and for no
-    /// single broker.
+    /// The records needed to enable ELR: `min.insync.replicas` must be set cluster-wide and not on individual brokers.
     pub(crate) fn elr_safety_records(&self) -> RecordList {
         let configs = &self.state.image.configs;
         let record = |resource_name: Str, value: Option<Str>| {

@@ -1,4 +1,4 @@
-//! The active controller. It takes requests, the time, and the records that were appended.
+//! The active controller. Its inputs are requests, the current time, and appended records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,8 +30,8 @@ pub struct Options {
     pub seed: u64,
 }
 
-/// The controller of a node. Its decisions take all appended records into account, committed or not. The owner appends
-/// the records of a decision, replays them here, and sends the answer when they are committed.
+/// A node's controller. Its decisions reflect all appended records, committed or not. The owner appends the records of
+/// a decision, replays them here, and sends the response once they are committed.
 #[derive(Debug)]
 pub struct Controller {
     pub(crate) node_id: i32,
@@ -56,7 +56,7 @@ pub struct Controller {
     pub(crate) leaving: Option<i32>,
     pub(crate) timers: Timers,
     epoch: Option<i32>,
-    /// The active controller, as this node knows it while it is not active itself.
+    /// The known active controller, while this node is a standby.
     leader: Option<i32>,
 }
 
@@ -138,8 +138,8 @@ impl Controller {
         self.activation(in_transaction)
     }
 
-    /// Stops being active. `leader` is the new leader, if it is known. The state is forgotten, since some records may
-    /// never be committed. The next election begins with the committed image.
+    /// Becomes a standby. `leader` is the new leader, if known. The state is discarded, because some records may never
+    /// be committed. The next election starts from the committed image.
     pub fn on_resigned(&mut self, leader: Option<i32>) {
         self.epoch = None;
         self.leader = leader;
@@ -147,7 +147,8 @@ impl Controller {
         self.reset(Image::default(), Offset::ZERO, Instant::ZERO);
     }
 
-    /// Sets whether the quorum can raise `kraft.version`. The owner calls this before an UpdateFeatures request.
+    /// Sets the reason, if any, why the quorum cannot raise `kraft.version`. The owner calls this before
+    /// UpdateFeatures.
     pub fn set_static_because(&mut self, why: Option<String>) {
         self.static_because = why;
     }
@@ -163,7 +164,7 @@ impl Controller {
         self.allowance.take()
     }
 
-    /// Counts partitions that are created or deleted, unless the client has exceeded its quota.
+    /// Charges created or deleted partitions to the client's quota. Fails if the quota is exceeded.
     pub(crate) fn spend(&mut self, partitions: usize) -> Result<(), Refusal> {
         let allowance = self.allowance.as_mut();
         match allowance.is_none_or(|allowance| allowance.take(partitions as f64)) {
@@ -192,7 +193,7 @@ impl Controller {
         &self.state.image
     }
 
-    /// Decides about one request. The owner appends and replays the records before the next call.
+    /// Handles one request. The owner appends and replays the records before the next call.
     pub fn handle(
         &mut self,
         request: &ControllerRequest,
@@ -290,7 +291,7 @@ impl Controller {
         }
     }
 
-    /// When [`Controller::tick`] has something to do.
+    /// When [`Controller::tick`] is next due.
     pub fn next_deadline(&self) -> Instant {
         self.timers.next_deadline()
     }

@@ -134,7 +134,7 @@ impl Controller {
         }
     }
 
-    /// The partitions of a topic for which the client has chosen the brokers.
+    /// The partitions of a topic with a manual replica assignment.
     fn assigned_partitions(&self, topic: &CreatableTopic) -> Result<Vec<Partition>, Refusal> {
         let invalid = |text: &str| Refusal::new(ErrorCode::InvalidRequest, text);
         if topic.replication_factor != -1 {
@@ -246,7 +246,7 @@ impl Controller {
         records.push(record, version);
     }
 
-    /// Checks the brokers that a client has chosen as replicas.
+    /// Validates a manual replica assignment.
     pub(crate) fn check_manual_assignment(
         &self,
         replicas: &[i32],

@@ -8,7 +8,7 @@ use crate::ControllerAnswer;
 /// The largest number of records in an atomic batch, and in one client request.
 pub const RECORDS_PER_BATCH_MAX: usize = 10_000;
 
-/// Records to append, and the answer to send when they and all earlier records are committed.
+/// Records to append, and the response to send once they and all earlier records are committed.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Decision {
     pub records: Vec<VersionedRecord>,

@@ -9,7 +9,7 @@ use milena_protocol::{DeleteTopicsRequest, DeleteTopicsResponse, RemoveTopicReco
 use crate::decision::{Decision, RecordList};
 use crate::{Controller, Refusal, RequestContext};
 
-/// The topics of a request, each once, and the errors of the others.
+/// The deduplicated topics of a request, and the errors for invalid entries.
 #[derive(Default)]
 struct RequestedTopics {
     names: BTreeSet<Str>,

@@ -1,5 +1,4 @@
-//! Log directories: where each replica is (KIP-858), which directories have failed, and which take no new replicas
-//! (KIP-1066).
+//! Log directories: replica assignment (KIP-858), failed directories, and cordoned directories (KIP-1066).
 
 use std::collections::BTreeSet;
 
@@ -18,7 +17,7 @@ impl Controller {
         self.state.image.metadata_version()
     }
 
-    /// Log directories that a broker has lost. The replicas in them leave their ISRs.
+    /// Handles failed log directories. Their replicas are removed from the ISR.
     pub(crate) fn directories_offline(
         &self,
         broker: i32,

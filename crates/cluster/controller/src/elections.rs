@@ -1,4 +1,4 @@
-//! Leader elections: after a broker or a log directory comes or goes, on request, and by timer.
+//! Leader elections, triggered by a broker or log directory state change, a request, or a timer.
 
 use milena_base::{ErrorCode, TopicIdPartition};
 use milena_metadata::Partition;
@@ -10,7 +10,7 @@ use crate::partition_change::{Circumstances, ElectionKind, PartitionChangeBuilde
 use crate::refusal::fields;
 use crate::{Controller, Refusal};
 
-/// The largest number of leaders that one timer changes.
+/// The maximum number of leader changes per timer run.
 pub(crate) const ELECTIONS_PER_TICK_MAX: usize = 1000;
 
 const PREFERRED: i8 = 0;
@@ -21,12 +21,12 @@ pub(crate) const UNCLEAN: i8 = 1;
 pub(crate) struct BrokerEvent {
     pub removed: Option<i32>,
     pub added: Option<i32>,
-    /// The broker came back without a clean stop.
+    /// The broker restarted after an unclean shutdown.
     pub unclean: Option<i32>,
 }
 
 impl Controller {
-    /// The record for a change of one partition; `edit` sets what should change.
+    /// Builds the change record for one partition; `edit` sets the target state.
     pub(crate) fn change(
         &self,
         key: TopicIdPartition,

@@ -141,7 +141,7 @@ impl Controller {
         Ok(())
     }
 
-    /// Why this node or a registered one does not support the level, if so.
+    /// Returns a reason if this node or a registered node does not support the level.
     fn unsupported(&self, name: &str, level: i16) -> Option<String> {
         let local = supported_features().get(name).copied().unwrap_or_default();
         let reason = outside(level, &format!("Local controller {}", self.node_id), local);

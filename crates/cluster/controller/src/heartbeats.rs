@@ -1,6 +1,6 @@
-//! The sessions of brokers: which ones are alive, and which ones are stopping (Kafka's `BrokerHeartbeatManager`).
+//! Tracks broker sessions and controlled shutdowns (Kafka's `BrokerHeartbeatManager`).
 //!
-//! This state is in memory only. After an election, the sessions of all unfenced brokers begin again.
+//! This state is in memory only. After an election, the sessions of all unfenced brokers restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,7 +38,7 @@ impl KnownBroker {
     }
 }
 
-/// What a broker asks for in its heartbeat.
+/// The contents of a broker heartbeat.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Heartbeat {
     pub fence: bool,
@@ -55,11 +55,11 @@ pub(crate) struct Heartbeats {
     brokers: BTreeMap<i32, KnownBroker>,
     /// The last heartbeat by broker id and broker epoch, since a session belongs to one registration.
     contacts: BTreeMap<(i32, i64), Instant>,
-    /// Sessions that end early, since their process has ended.
+    /// Sessions that expire early because the broker's process has exited.
     gone: BTreeSet<(i32, i64)>,
 }
 
-/// A broker is silent if there was no heartbeat for this part of its session timeout.
+/// A broker is considered silent after the session timeout divided by this number.
 const SILENT_PART: u32 = 3;
 
 impl Heartbeats {
@@ -84,7 +84,7 @@ impl Heartbeats {
         self.gone.remove(&(broker, epoch));
     }
 
-    /// Ends a session, so that the next process of the broker can register at once.
+    /// Ends a session, so that the restarted broker can register immediately.
     pub fn end_session(&mut self, broker: i32, epoch: i64) {
         self.contacts.remove(&(broker, epoch));
         self.gone.remove(&(broker, epoch));
@@ -99,14 +99,14 @@ impl Heartbeats {
         self.contacts.iter().map(|((id, _), at)| (*id, *at))
     }
 
-    /// Unfenced brokers without a heartbeat for longer than their heartbeat interval should be.
+    /// Unfenced brokers whose heartbeat is overdue.
     pub fn silent(&self, now: Instant) -> impl Iterator<Item = i32> + '_ {
         let silent = move |(_, at): &(&(i32, i64), &Instant)| self.is_silent(**at, now);
         self.contacts.iter().filter(silent).map(|((id, _), _)| *id)
     }
 
-    /// Ends the sessions of a broker whose process has probably ended: there was no heartbeat since its connection was
-    /// lost, or, if that time is unknown, the broker is silent. Returns whether there was a session.
+    /// Expires the sessions of a broker whose process has probably exited: it sent no heartbeat since its connection
+    /// was lost or, if that time is unknown, it is silent. Returns whether there was a session.
     pub fn presume_gone(&mut self, broker: i32, lost_at: Option<Instant>, now: Instant) -> bool {
         let of_broker = self.contacts.range((broker, i64::MIN)..=(broker, i64::MAX));
         let silent = of_broker.filter(|(_, at)| match lost_at {
@@ -128,10 +128,10 @@ impl Heartbeats {
         now > contact + self.session_timeout
     }
 
-    /// The time in which no session ends. The oldest session ends first.
+    /// The time until the oldest session expires.
     pub fn until_next_end(&self, now: Instant) -> Duration {
         let oldest = self.contacts.values().min().copied().unwrap_or(now);
-        // A session ends after its timeout, not exactly at it.
+        // A session expires after its timeout, not exactly at it.
         (oldest + self.session_timeout).since(now) + Duration::from_millis(1)
     }
 
@@ -146,7 +146,7 @@ impl Heartbeats {
         Some((broker, epoch))
     }
 
-    /// Takes a registration, or a change of it, that was replayed.
+    /// Applies a replayed registration or registration change.
     pub fn register(&mut self, broker: i32, fenced: bool) {
         let known = self.brokers.get(&broker);
         let metadata_offset = match known {
@@ -181,7 +181,7 @@ impl Heartbeats {
         }
     }
 
-    /// Notes the end of the batch that began a controlled shutdown. Only the first one counts.
+    /// Records the end offset of the batch that began a controlled shutdown. Later calls are ignored.
     pub fn set_shutdown_offset(&mut self, broker: i32, offset: i64) {
         if let Some(known) = self.brokers.get_mut(&broker)
             && !known.leaving()
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_ends_once_and_after_its_timeout() {
+    fn a_session_expires_once_and_only_after_its_timeout() {
         let mut heartbeats = heartbeats(&[1]);
         heartbeats.contact(1, 7, Instant::from_millis(1000));
         let (at, late) = (Instant::from_millis(10_000), Instant::from_millis(10_001));
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn the_session_of_a_silent_broker_ends_when_its_process_has_ended() {
+    fn the_session_of_a_silent_broker_expires_when_its_process_has_exited() {
         let mut heartbeats = heartbeats(&[1, 2]);
         heartbeats.contact(1, 7, Instant::from_millis(1000));
         heartbeats.contact(2, 8, Instant::from_millis(3000));
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn the_session_of_a_lost_broker_ends_at_once_without_a_later_heartbeat() {
+    fn a_disconnected_broker_expires_immediately_unless_it_heartbeats() {
         let mut heartbeats = heartbeats(&[1]);
         let (lost, after) = (Instant::from_millis(1000), Instant::from_millis(1001));
         heartbeats.contact(1, 7, after);

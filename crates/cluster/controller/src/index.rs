@@ -21,9 +21,9 @@ pub(crate) struct Index {
     reassigning: BTreeSet<TopicIdPartition>,
     in_directory: BTreeMap<Uuid, BTreeSet<TopicIdPartition>>,
     directory_owner: BTreeMap<Uuid, i32>,
-    /// Topic names by their name in metrics.
+    /// Topic names by their normalized metric name.
     colliding: BTreeMap<String, BTreeSet<String>>,
-    /// By what ACLs say: their ids.
+    /// ACL ids by ACL content.
     acls: BTreeMap<AclContent, BTreeSet<Uuid>>,
 }
 

@@ -1,12 +1,12 @@
-//! `controller` is the active controller, which decides about changes of the metadata. A decision has a list of records
-//! and an answer. It changes nothing by itself: the metadata changes when the records are replayed. There is one file
-//! for each subject: topics, partitions, leaders, brokers, log directories, configurations, features, ACLs, tokens.
+//! `controller` implements the active controller, which decides on metadata changes. A decision consists of records and
+//! a response. It has no effect until the records are replayed. There is one file per subject: topics, partitions,
+//! leaders, brokers, log directories, configs, features, ACLs and tokens.
 //!
-//! The crate opens no socket, reads no clock, appends nothing and publishes no image. Its owner appends the records of
-//! a [`Decision`], gives each one to [`Controller::replay`], calls [`Controller::batch_end`], and answers when the
-//! records are committed. The sessions of brokers are in memory only, and begin again after each election.
+//! The crate does no I/O, reads no clock and publishes no image. Its owner appends the records of a [`Decision`],
+//! passes each one to [`Controller::replay`], calls [`Controller::batch_end`], and responds once the records are
+//! committed. Broker sessions are in memory only and restart after each election.
 //!
-//! Start at [`Controller::handle`]. Error codes and their texts are those of Kafka 4.4.0.
+//! Start at [`Controller::handle`]. Error codes and messages match Kafka 4.4.0.
 #![forbid(unsafe_code)]
 
 mod acls;

@@ -16,9 +16,9 @@ use milena_protocol::{
 use crate::Controller;
 use crate::state::ControllerState;
 
-/// The largest number of things that one line names. The others are counted.
+/// The maximum number of items listed in one line. The rest are only counted.
 const NAMED_MAX: usize = 100;
-/// The largest number of partitions that are named for one topic.
+/// The maximum number of partitions listed per topic.
 const PARTITIONS_NAMED_MAX: usize = 5;
 
 /// One line for the log.
@@ -116,7 +116,7 @@ impl ChangeLog {
     }
 
     fn added(&mut self, id: Uuid, name: &Str) -> &mut Added {
-        // All records of a topic follow one another.
+        // The records of a topic are contiguous.
         if self.added.last().is_none_or(|(last, _)| *last != id) {
             let name = name.clone();
             self.added.push((
@@ -320,7 +320,7 @@ fn counted(count: usize, what: &str) -> String {
     }
 }
 
-/// The first names, and the number of the others.
+/// Lists the first items and counts the rest.
 pub fn named_of(things: &[impl Display]) -> String {
     let named = things.iter().take(NAMED_MAX).map(ToString::to_string);
     let named = named.collect::<Vec<_>>().join(", ");
@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_log_line_counts_the_things_that_it_does_not_name() {
+    fn a_long_log_line_counts_the_omitted_items() {
         let names: Vec<usize> = (0..NAMED_MAX + 7).collect();
         assert!(named_of(&names).ends_with("99 and 7 more"));
     }

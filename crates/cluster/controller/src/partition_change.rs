@@ -39,7 +39,7 @@ pub(crate) enum ElectionKind {
     Unclean,
 }
 
-/// What a change has to know besides the partition.
+/// The cluster state that a partition change depends on.
 pub(crate) struct Circumstances<'a> {
     /// Whether the broker is active (or will be), and the replica's log directory is online.
     pub can_lead: &'a dyn Fn(i32) -> bool,
@@ -67,7 +67,7 @@ pub(crate) struct PartitionChangeBuilder<'a> {
     pub recovery: LeaderRecoveryState,
     /// The live replica with the longest log, if the logs were compared.
     pub longest: Option<i32>,
-    /// Brokers that did not stop cleanly, and so are not eligible.
+    /// Brokers that are ineligible because of an unclean shutdown.
     pub unclean_shutdown: Vec<i32>,
     directories: BTreeMap<i32, Uuid>,
     elr: Vec<i32>,

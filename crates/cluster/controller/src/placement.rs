@@ -1,6 +1,6 @@
-//! Chooses the brokers for new replicas (Kafka's `StripedReplicaPlacer`). Racks take turns, and so do the brokers
-//! within a rack. The first replica is on a live broker. When all brokers have had a first replica, the order is
-//! shuffled.
+//! Chooses the brokers for new replicas (Kafka's `StripedReplicaPlacer`). Placement is round-robin over racks and over
+//! the brokers within a rack. The first replica is on a live broker. Once every broker has had a first replica, the
+//! order is shuffled.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ pub(crate) struct UsableBroker {
     pub fenced: bool,
 }
 
-/// The replicas of `partitions` new partitions, or the reason why there are none.
+/// Places the replicas of `partitions` new partitions, or returns why that is impossible.
 pub(crate) fn place(
     brokers: &[UsableBroker],
     partitions: usize,
@@ -46,10 +46,10 @@ pub(crate) fn place(
 }
 
 struct RackList {
-    /// In the order of their turns.
+    /// The racks in round-robin order.
     racks: Vec<Rack>,
     live: usize,
-    /// Number of partitions so far. It is never reset, so that each partition begins a new turn.
+    /// The number of partitions placed so far. It is never reset, so that each partition starts a new round.
     epoch: usize,
     /// Number of partitions since the last shuffle.
     placed: usize,
@@ -62,7 +62,7 @@ struct Rack {
     fenced: Ring,
 }
 
-/// Brokers that take turns. Each epoch begins one broker later.
+/// A round-robin list of brokers. Each epoch starts one broker later.
 #[derive(Default)]
 struct Ring {
     brokers: Vec<i32>,

@@ -19,7 +19,7 @@ use crate::{Controller, Refusal};
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
-/// A number counts as whole if it is this close to one.
+/// The tolerance within which a value is accepted as an integer.
 const FRACTION_MAX: f64 = 1e-6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ fn invalid(text: String) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, text)
 }
 
-/// An entity in the order of the image. If a type occurs twice, the last one counts, as in Kafka.
+/// Sorts an entity as in the image. If a type occurs twice, the last one wins, as in Kafka.
 fn entity_of(parts: &[EntityData]) -> QuotaEntity {
     let parts = parts.iter();
     let map: BTreeMap<Str, Option<Str>> = parts

@@ -3,7 +3,7 @@
 use milena_base::ErrorCode;
 use milena_protocol::{Str, denial};
 
-/// Why a request, or a part of it, is refused. The client gets it; it is not logged as an error.
+/// The reason why all or part of a request is rejected. It is returned to the client and not logged as an error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub code: ErrorCode,

@@ -24,7 +24,7 @@ use milena_protocol::{
 use crate::refusal::default_text;
 use crate::{ControllerAnswer, ControllerRequest, Decision, Refusal, acls, quotas, scram, tokens};
 
-/// An answer with the error wherever it has a field for one. `version` is that of the request.
+/// A response with the error in every error field. `version` is the request version.
 pub(crate) fn all(request: &ControllerRequest, refusal: &Refusal, version: i16) -> Decision {
     use ControllerRequest as R;
     let (code, text) = (refusal.code.code(), refusal.message.clone());
@@ -38,7 +38,7 @@ pub(crate) fn all(request: &ControllerRequest, refusal: &Refusal, version: i16) 
         R::ElectLeaders(r) => {
             let mut answer = r.refused(code, text);
             if version == 0 {
-                answer.error_code = 0; // it has no place for one
+                answer.error_code = 0; // This response has no error field.
             }
             answer.into()
         }
@@ -70,7 +70,7 @@ trait RefuseAll: Request {
     fn refused(&self, code: i16, text: Option<Str>) -> Self::Response;
 }
 
-/// Answers that have one error code at the top, and maybe a text.
+/// Responses with a top-level error code and an optional message.
 macro_rules! refused_at_the_top {
     ($($request:ident $response:ident ($($text:ident)?),)*) => {
         $(impl RefuseAll for $request {

@@ -32,7 +32,7 @@ macro_rules! requests {
         #[derive(Clone, Debug, PartialEq)]
         pub enum ControllerRequest { $($variant($request),)* }
 
-        /// The answer to the request with the same name. The throttle time is not set yet.
+        /// The response to the request of the same name. The throttle time is not set yet.
         #[derive(Clone, Debug, PartialEq)]
         pub enum ControllerAnswer { $($variant($response),)* }
 
@@ -62,7 +62,7 @@ macro_rules! requests {
                 match self { $(ControllerAnswer::$variant(answer) => answer.set_throttle_time_ms(ms),)* }
             }
 
-            /// How long the client has to wait for the partitions that it creates and deletes.
+            /// The throttle time from the controller mutation quota.
             pub fn throttle_time_ms(&self) -> i32 {
                 match self {
                     ControllerAnswer::CreateTopics(answer) => answer.throttle_time_ms,
@@ -72,7 +72,7 @@ macro_rules! requests {
                 }
             }
 
-            /// Decodes the body of a response; `None` if the controller does not answer this API.
+            /// Decodes a response body. Returns `None` if the controller does not handle this API.
             pub fn decode(
                 api: ApiKey,
                 body: Bytes,
@@ -103,7 +103,7 @@ macro_rules! requests {
                 }
             }
 
-            /// Returns the answer itself if it is of another kind.
+            /// Returns the response unchanged as the error if it has another type.
             impl TryFrom<ControllerAnswer> for $response {
                 type Error = ControllerAnswer;
                 fn try_from(answer: ControllerAnswer) -> Result<$response, ControllerAnswer> {
@@ -144,10 +144,10 @@ requests! {
     ExpireDelegationToken ExpireDelegationTokenRequest ExpireDelegationTokenResponse,
 }
 
-/// The client of a request, and how the request came.
+/// The client and origin of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestContext {
-    /// The version of the request and of its answer.
+    /// The API version of the request and its response.
     pub version: i16,
     /// For example `User:ANONYMOUS`.
     pub principal: String,
@@ -162,7 +162,7 @@ pub struct RequestContext {
 }
 
 impl ControllerRequest {
-    /// The answer that refuses the request with this error code, as Kafka's. `version` is that of the request.
+    /// Builds the error response for this request, as Kafka does. `version` is the request version.
     pub fn refused(&self, code: ErrorCode, version: i16) -> ControllerAnswer {
         let text = default_text(code);
         let decision = refuse::all(self, &Refusal::new(code, text), version);

@@ -111,7 +111,7 @@ fn check_upsertion(upsertion: &ScramCredentialUpsertion) -> Result<(), Refusal> 
     Err(Refusal::new(ErrorCode::UnacceptableCredential, text))
 }
 
-/// Adds a user's change. A user can be changed once in a request, and the first error counts.
+/// Adds a user's change. A request may change each user only once, and the first error is kept.
 fn add<'a>(changes: &mut BTreeMap<&'a Str, UserChange<'a>>, user: &'a Str, change: UserChange<'a>) {
     match changes.get_mut(user) {
         None => drop(changes.insert(user, change)),

@@ -13,7 +13,7 @@ use crate::index::Index;
 pub(crate) struct ControllerState {
     pub image: Image,
     pub index: Index,
-    /// Offset of each broker's registration record. The broker has to read the log so far before it can be unfenced.
+    /// The offset of each broker's registration record. The broker must catch up to it before it can be unfenced.
     pub registered_at: BTreeMap<i32, i64>,
     /// The offset of the next record.
     pub next_offset: Offset,

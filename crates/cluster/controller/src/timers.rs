@@ -8,14 +8,14 @@ use milena_protocol::NoOpRecord;
 use crate::Controller;
 use crate::decision::{Decision, RecordList};
 
-/// A task with more to do runs again after this time.
+/// The delay before a task with remaining work runs again.
 const AGAIN: Duration = Duration::from_millis(10);
 const ELR_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Task {
-    /// Appends a NoOpRecord. It shows other nodes that the log is alive. A single node does not need it, and its disk
-    /// can rest.
+    /// Appends a NoOpRecord to show other nodes that the log is live. A single node skips it, so that its disk can
+    /// idle.
     WriteNoOp,
     FenceStaleBroker,
     ElectPreferred,
@@ -70,7 +70,7 @@ impl Timers {
         Timers(intervals.into_iter().filter_map(task).collect())
     }
 
-    /// Looks for brokers whose session has ended as soon as possible.
+    /// Schedules an immediate check for expired broker sessions.
     pub fn fence_brokers_at(&mut self, now: Instant) {
         self.run_at(Task::FenceStaleBroker, now);
     }
@@ -95,20 +95,20 @@ impl Timers {
 }
 
 impl Controller {
-    /// Brokers without a heartbeat for a third of their session timeout. If the owner finds out that the process of one
-    /// has ended, it calls [`Controller::presume_gone`].
+    /// Brokers without a heartbeat for a third of their session timeout. If the owner detects that such a broker has
+    /// exited, it calls [`Controller::presume_gone`].
     pub fn silent_brokers(&self, now: Now) -> Vec<i32> {
         self.heartbeats.silent(now.mono).collect()
     }
 
-    /// When each broker that is not fenced was heard of last.
+    /// The last heartbeat time of each unfenced broker.
     pub fn contacts(&self) -> impl Iterator<Item = (i32, Instant)> + '_ {
         self.heartbeats.contacts()
     }
 
-    /// Ends the session of a broker whose address refuses connections. It ends if there was no heartbeat since the
-    /// connection was lost, or, if that time is unknown, if the broker is silent. The broker is then fenced as after a
-    /// session timeout. If it is still alive, its next heartbeat shows it. Returns whether there was a session.
+    /// Expires the session of a broker whose address refuses connections, provided that it sent no heartbeat since the
+    /// connection was lost or, if that time is unknown, it is silent. The broker is then fenced as after a session
+    /// timeout, unless a heartbeat shows that it is alive. Returns whether there was a session.
     pub fn presume_gone(&mut self, broker: i32, lost_at: Option<Instant>, now: Now) -> bool {
         let ended = self.heartbeats.presume_gone(broker, lost_at, now.mono);
         if ended {

@@ -18,7 +18,7 @@ use crate::{Controller, Refusal, RequestContext};
 /// Renewers must be user principals, like the owner.
 const USER: &str = "User";
 
-/// Finds the token of an HMAC.
+/// Looks up tokens by HMAC.
 #[derive(Debug)]
 pub(crate) struct TokenIndex {
     secret: Option<TokenSecret>,
@@ -196,7 +196,7 @@ impl Controller {
         }))
     }
 
-    /// Removes tokens that have expired; not all at once if there are very many.
+    /// Removes a bounded number of expired tokens, and returns whether more may remain.
     pub(crate) fn remove_expired_tokens(&self, now: Timestamp) -> (RecordList, bool) {
         let all = self.state.image.security.tokens.values();
         let mut expired = all.filter(|token| is_expired(token, now));
@@ -270,7 +270,7 @@ fn named(
     };
     let (principal_type, principal_name) = parts(&owner(request, ctx));
     let (token_requester_principal_type, token_requester_principal_name) = match ctx.version {
-        ..3 => Default::default(), // it has no place for them
+        ..3 => Default::default(), // This version has no fields for the owner.
         _ => parts(&ctx.principal),
     };
     CreateDelegationTokenResponse {

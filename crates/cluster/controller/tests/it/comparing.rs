@@ -59,7 +59,7 @@ fn an_emptied_log_loses_to_later_records_but_not_to_deleted_ones() {
 }
 
 #[test]
-fn offsets_that_an_earlier_unclean_election_discarded_do_not_count() {
+fn offsets_discarded_by_an_earlier_unclean_election_are_ignored() {
     assert_eq!(elected_among("1=0/1000..1200 2=2/600 3=2/700"), 3);
 }
 

@@ -28,7 +28,7 @@ pub struct Harness {
     pub end: Offset,
     /// Whether requests come from the controller's own process.
     pub own: bool,
-    /// Who asks.
+    /// The principal that sends the requests.
     pub principal: String,
     /// For registrations: whether the broker's earlier process has no open connection.
     pub earlier_hung_up: bool,
