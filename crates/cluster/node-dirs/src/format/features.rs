@@ -27,7 +27,7 @@ pub fn parse_feature(text: &str) -> Result<(String, i16), FormatError> {
     Ok((name.trim().to_owned(), level))
 }
 
-/// The levels of the release, with the given ones replaced. `dynamic` says whether the quorum's log has its voters.
+/// The release's default levels with the given overrides. `dynamic` is true for a dynamic quorum.
 pub(super) fn resolve(
     release: Option<&str>,
     given: &[(String, i16)],
@@ -107,7 +107,7 @@ fn kraft_version(given: Option<i16>, dynamic: bool) -> Result<i16, FormatError> 
     }
 }
 
-/// Checks that each level exists, and that the levels that it depends on are there.
+/// Checks that each level exists and that its dependencies are met.
 fn check(levels: &FeatureLevels) -> Result<(), FormatError> {
     let of = |name: &str| match name {
         METADATA_VERSION => levels.metadata_version.level(),
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_refused() {
+    fn invalid_feature_levels_are_rejected() {
         for (release, given, word) in [
             (None, ("nope", 1), "Unsupported feature: nope"),
             (

@@ -33,7 +33,7 @@ pub use features::{FeatureLevels, parse_feature};
 pub use old::{OLD_META, OldBroker, OldMetadata};
 pub use voters::{parse_initial_controllers, standalone_voter};
 
-/// Why nothing was formatted. No directory has changed, unless the text says so.
+/// The reason why formatting failed. No directory has changed unless the message states otherwise.
 #[derive(Debug)]
 pub enum FormatError {
     Refused(String),
@@ -70,7 +70,7 @@ pub enum InitialControllers {
     Unspecified,
     /// `--standalone`: this node is the only controller.
     Standalone,
-    /// `--no-initial-controllers`: other nodes know them.
+    /// `--no-initial-controllers`: the voters are defined on other nodes.
     None,
     /// `--initial-controllers`: `id@host:port:directory`, separated by commas.
     Listed(String),
@@ -152,7 +152,7 @@ impl FormatRequest {
 /// The result of formatting.
 #[derive(Clone, Debug)]
 pub struct Formatted {
-    /// The records with which the first controller begins.
+    /// The bootstrap records of the first controller.
     pub records: Vec<MetadataRecord>,
     pub metadata_version: MetadataVersion,
     /// The formatted directories in order; empty if all were formatted before.
@@ -327,7 +327,7 @@ fn directory_type(dir: &Path, request: &FormatRequest, voters: Option<&VoterSet>
     }
 }
 
-/// The id of a directory. For a voter, the voter set has the id.
+/// The id of a directory. A voter takes it from the voter set.
 fn directory_id(
     node: BrokerId,
     kind: DirectoryType,
@@ -363,7 +363,7 @@ fn write_directory(
         write_bootstrap_snapshot(disk, dir, plan, more, now)?;
     }
     if let Some(old) = old {
-        // From here on the topics have their ids.
+        // Write the topic ids into the migrated logs.
         if let Some(metadata) = metadata.filter(|_| old.names_topics) {
             old::name_topics(&**disk, dir, metadata)?;
         }

@@ -42,7 +42,7 @@ pub(super) fn keep_meta(disk: &dyn Disk, dir: &Path) -> Result<(), Fault> {
     keep().map_err(|error| Fault::io(path.display().to_string(), error))
 }
 
-/// Writes the topics' ids beside their logs.
+/// Writes the topic id into each log's directory.
 pub(super) fn name_topics(
     disk: &dyn Disk,
     dir: &Path,
@@ -73,7 +73,7 @@ pub(super) fn name_topics(
                 disk.sync_dir(&dir.join(&entry.name))?;
             }
         }
-        // One sync for all of them.
+        // One file system sync covers all files.
         system.map_or(Ok(()), |system| system.sync())
     };
     name().map_err(|error| Fault::io(dir.display().to_string(), error))

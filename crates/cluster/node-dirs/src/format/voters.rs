@@ -28,8 +28,7 @@ pub fn standalone_voter(
     VoterSet::new([voter(id, directory, listener, host, port)])
 }
 
-/// Parses `id@host:port:directory`, separated by commas. An IPv6 address stands in brackets. The error text says what
-/// is wrong.
+/// Parses a comma-separated list of `id@host:port:directory`. IPv6 addresses are enclosed in brackets.
 pub fn parse_initial_controllers(text: &str, listener: &str) -> Result<VoterSet, String> {
     let mut voters = BTreeMap::new();
     for part in text.split(',').filter(|part| !part.trim().is_empty()) {

@@ -1,4 +1,4 @@
-//! Reads the records that formatting has left for the first controller.
+//! Reads the bootstrap records that formatting wrote for the first controller.
 
 use std::path::Path;
 

@@ -172,7 +172,7 @@ fn make_durable_dir(disk: &dyn Disk, parent: &Path, dir: &Path) -> io::Result<()
     disk.sync_dir(parent)
 }
 
-/// Base offset of the last but one segment. All earlier segments are complete.
+/// The base offset of the second-to-last segment. All earlier segments are complete.
 fn recovery_point(disk: &dyn Disk, dir: &Path) -> io::Result<Offset> {
     let mut bases = Vec::new();
     for entry in disk.list(dir)? {

@@ -9,7 +9,7 @@ use milena_raft::{Fault, ReplicatedLog, walk};
 
 const READ_BYTES: usize = 1 << 20;
 
-/// The credentials in the latest snapshot and the whole log behind it.
+/// The credentials from the latest snapshot and all records after it.
 pub fn scram_users(log: &dyn ReplicatedLog) -> Result<Security, Fault> {
     let (mut image, mut next) = (Image::default(), log.start_offset());
     if let Some(id) = log.latest_snapshot() {
@@ -26,7 +26,7 @@ pub fn scram_users(log: &dyn ReplicatedLog) -> Result<Security, Fault> {
     Ok(image.security)
 }
 
-/// The offset of the last record.
+/// Replays the batches and returns the offset of the last record.
 fn replay(bytes: Bytes, image: &mut Image) -> Result<Option<Offset>, Fault> {
     let mut last = None;
     for batch in walk(bytes) {

@@ -1,4 +1,4 @@
-//! Formatting, on files.
+//! Tests of the files that formatting writes.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ fn formatted(disk: &Arc<dyn Disk>, request: &FormatRequest) -> Result<Vec<String
     .map_err(|error| error.to_string())
 }
 
-/// Size of the bootstrap snapshot, by what Apache Kafka 4.4.0 wrote for the same request.
+/// The size of the bootstrap snapshot, to compare with what Apache Kafka 4.4.0 wrote for the same request.
 fn checkpoint_size(disk: &Arc<dyn Disk>, dir: &Path) -> Option<u64> {
     let name = "00000000000000000000-0000000000.checkpoint";
     let path = dir.join("one/__cluster_metadata-0").join(name);
@@ -89,7 +89,7 @@ fn static_voters() {
 }
 
 #[test]
-fn standalone_votes_with_its_own_directory() {
+fn a_standalone_voter_uses_its_own_directory_id() {
     let (disk, dir) = (disk(), Path::new("/deep/er/data"));
     let lines = formatted(&disk, &request(dir, InitialControllers::Standalone)).unwrap();
     assert!(lines[1].starts_with("Formatting dynamic metadata voter directory /deep/er/data/one"));
@@ -105,7 +105,7 @@ fn standalone_votes_with_its_own_directory() {
 }
 
 #[test]
-fn directories_that_are_formatted_are_left_alone() {
+fn formatted_directories_are_not_modified() {
     let (disk, dir) = (disk(), Path::new("/data"));
     let mut again = request(dir, InitialControllers::Standalone);
     formatted(&disk, &again).unwrap();
@@ -141,7 +141,7 @@ fn directories_that_are_formatted_are_left_alone() {
 }
 
 #[test]
-fn the_flags_have_to_fit() {
+fn incompatible_flags_are_rejected() {
     let dir = Path::new("/data");
     let with = |change: fn(&mut FormatRequest)| {
         let disk = disk();
@@ -176,7 +176,7 @@ fn the_flags_have_to_fit() {
 }
 
 #[test]
-fn no_voters_but_a_version_where_they_are_elsewhere() {
+fn no_initial_controllers_writes_kraft_version_without_voters() {
     let (disk, dir) = (disk(), Path::new("/data"));
     formatted(&disk, &request(dir, InitialControllers::None)).unwrap();
     // Header and KRaftVersion, 99 bytes, as Apache Kafka writes them.
@@ -202,7 +202,7 @@ fn a_broker_has_no_bootstrap_snapshot() {
 }
 
 #[test]
-fn an_earlier_kafkas_bootstrap_file_is_read() {
+fn a_legacy_bootstrap_file_is_read() {
     let (disk, dir) = (disk(), Path::new("/data"));
     formatted(&disk, &request(dir, InitialControllers::Unspecified)).unwrap();
     let one = dir.join("one");

@@ -1,4 +1,4 @@
-//! The metadata log on files: starts, rolls, snapshots, retention, damage.
+//! Tests of the metadata log: restarts, segment rolls, snapshots, retention and corruption.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ fn files(disk: &Arc<dyn Disk>) -> Vec<String> {
 }
 
 #[test]
-fn a_directory_of_the_operating_system() {
+fn the_log_works_on_a_real_file_system() {
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let temp = milena_testkit::temp_dir();
     let request = request(temp.path(), InitialControllers::Standalone);
@@ -73,7 +73,7 @@ fn each_start_leads_a_new_epoch_and_loses_nothing() {
 }
 
 #[test]
-fn snapshots_take_the_place_of_the_log() {
+fn snapshots_replace_the_log_prefix() {
     let disk = new_node(InitialControllers::Standalone);
     let dir = Path::new(DIR);
     let mut replica = Replica::open(&disk, dir, 1000, at(0)).unwrap();
@@ -90,7 +90,7 @@ fn snapshots_take_the_place_of_the_log() {
         bytes_max: -1,
         age_ms_max: 1,
     };
-    // The third and fourth were taken within the last two milliseconds of the clock that asks.
+    // The third and fourth snapshots are at most two milliseconds old at this time.
     assert!(keep_two.clean(replica.raft.log_mut(), at(3)).unwrap());
     assert_eq!(replica.raft.log().snapshots(), ids[2..]);
     assert_eq!(replica.raft.log().start_offset(), ids[2].offset);
@@ -161,7 +161,7 @@ fn a_log_without_its_snapshot_is_not_opened() {
 }
 
 #[test]
-fn a_damaged_quorum_state_stops_the_start() {
+fn a_corrupt_quorum_state_fails_startup() {
     let disk = new_node(InitialControllers::Unspecified);
     let dir = Path::new(DIR);
     drop(Replica::open(&disk, dir, 1000, at(0)).unwrap());
@@ -175,7 +175,7 @@ fn a_damaged_quorum_state_stops_the_start() {
 }
 
 #[test]
-fn a_full_disk_is_no_reason_to_stop() {
+fn a_full_disk_is_not_fatal() {
     let sim = SimDisk::new(9);
     let disk: Arc<dyn Disk> = Arc::new(sim.clone());
     let request = request(Path::new(DIR), InitialControllers::Unspecified);
@@ -194,7 +194,7 @@ fn a_full_disk_is_no_reason_to_stop() {
 }
 
 #[test]
-fn snapshots_that_are_not_fetched_to_their_end_do_not_pile_up() {
+fn incomplete_snapshot_downloads_do_not_accumulate() {
     let disk = new_node(InitialControllers::Unspecified);
     let dir = Path::new(DIR).join("one");
     let options = MetadataLogOptions::default();

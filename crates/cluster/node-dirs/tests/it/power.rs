@@ -1,5 +1,5 @@
-//! Power cuts at every change of the disk: of formatting, and of a node that starts, appends, rolls, takes snapshots and
-//! cleans. It always comes back, with everything that was called committed, and no epoch is led twice.
+//! Simulates a power cut at every disk write during formatting, startup, appends, rolls, snapshots and cleanup. The
+//! node must always recover all committed records and never lead the same epoch twice.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -14,7 +14,7 @@ use milena_raft::{Fault, NotAppended, Retention};
 use crate::replica::{Replica, at, request};
 
 const DIR: &str = "/data";
-/// A cut can turn out in many ways; each crash point is tried in so many of them.
+/// The number of random outcomes to try for each crash point.
 fn outcomes() -> u64 {
     let asked = std::env::var("MILENA_OUTCOMES").ok();
     asked.and_then(|asked| asked.parse().ok()).unwrap_or(1)
@@ -33,7 +33,7 @@ fn format_it(sim: &SimDisk, seed: u64) -> Result<(), String> {
 }
 
 #[test]
-fn formatting() {
+fn formatting_survives_power_cuts() {
     let whole = SimDisk::new(1);
     format_it(&whole, 1).unwrap();
     let changes = whole.mutations();
@@ -44,7 +44,7 @@ fn formatting() {
             sim.crash_at(point);
             let crashed = format_it(&sim, 1).is_err();
             sim.power_cut();
-            // What says that it is formatted is formatted; what is not can be formatted again.
+            // A directory is either completely formatted or can be formatted again.
             format_it(&sim, 2).unwrap_or_else(|why| panic!("{point}: {why}"));
             let replica = Replica::open(&disk_of(&sim), Path::new(DIR), 1 << 20, at(0));
             let replica = replica.unwrap_or_else(|fault| panic!("{point}: {fault}"));
@@ -55,7 +55,7 @@ fn formatting() {
     }
 }
 
-/// What the world was told before the power went.
+/// The state that was acknowledged before the power cut.
 #[derive(Default)]
 struct Promised {
     values: Vec<Bytes>,
@@ -64,7 +64,7 @@ struct Promised {
     last: Option<Bytes>,
 }
 
-/// A life of a node; ends at the first error, which the cut causes.
+/// Runs a node until the power cut causes the first error.
 fn live(sim: &SimDisk, promised: &mut Promised, clock: u64) -> Result<(), Fault> {
     let disk = disk_of(sim);
     let mut replica = Replica::open(&disk, Path::new(DIR), 1500, at(clock))?;
@@ -119,7 +119,7 @@ fn check(replica: &Replica, promised: &mut Promised, sim: &SimDisk) {
 }
 
 #[test]
-fn a_nodes_life() {
+fn a_running_node_survives_power_cuts() {
     let born = SimDisk::new(1);
     format_it(&born, 1).unwrap();
     let whole = born.fork(1);
@@ -134,7 +134,7 @@ fn a_nodes_life() {
             sim.crash_at(point);
             live(&sim, &mut promised, 0).unwrap_err();
             sim.power_cut();
-            // Once more, while it recovers.
+            // Cut the power again during recovery.
             sim.crash_at(point % 23 + 1);
             let _ = live(&sim, &mut promised, 1_000_000);
             sim.power_cut();

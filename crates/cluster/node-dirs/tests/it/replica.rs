@@ -1,4 +1,4 @@
-//! A lone replica over real files of a disk, with its effects carried out.
+//! A single Raft replica that executes its effects on a disk.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -42,7 +42,7 @@ pub fn request(dir: &Path, initial_controllers: InitialControllers) -> FormatReq
     }
 }
 
-/// The node's replica, and what it has promised.
+/// The node's replica and the state that it has acknowledged.
 pub struct Replica {
     pub raft: Raft,
     disk: Arc<dyn Disk>,
@@ -52,7 +52,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Opens a formatted directory. `segment_bytes` small rolls often.
+    /// Opens a formatted directory. A small `segment_bytes` causes frequent rolls.
     pub fn open(
         disk: &Arc<dyn Disk>,
         dir: &Path,
@@ -154,7 +154,7 @@ impl Replica {
         Ok(id)
     }
 
-    /// Every committed value: those of the latest snapshot, then those of the log behind it.
+    /// All committed values, from the latest snapshot and the log after it.
     pub fn values(&self) -> Vec<Bytes> {
         let log = self.raft.log();
         let mut values = Vec::new();
