@@ -35,7 +35,7 @@ pub struct Harness {
     /// The log ends that brokers report. Other logs are empty, or random with `logs_differ`.
     pub log_ends: BTreeMap<(i32, TopicIdPartition), LogEnd>,
     pub logs_differ: bool,
-    /// Brokers that do not answer the controller's questions.
+    /// Brokers that do not respond to log end queries.
     pub mute: BTreeSet<i32>,
     /// Messages for the operator.
     pub notices: Vec<String>,
@@ -133,7 +133,7 @@ impl Harness {
         decision
     }
 
-    /// Lets time pass. The records of timers are appended.
+    /// Advances the clock and appends the records that timers produce.
     pub fn pass(&mut self, time: Duration) -> Vec<Decision> {
         let end = self.now.mono + time;
         let mut decisions = Vec::new();
@@ -156,7 +156,7 @@ impl Harness {
         }
     }
 
-    /// Answers the controller's questions for brokers. Returns whether there were any.
+    /// Responds to the controller's log end queries. Returns whether there were any.
     fn answer_questions(&mut self) -> bool {
         let questions = self.controller.take_log_end_queries();
         for question in &questions {
@@ -256,7 +256,7 @@ impl Harness {
     }
 }
 
-/// The answer of a decision, as the expected type.
+/// The response of a decision, converted to the expected type.
 pub fn answer<T: TryFrom<ControllerAnswer>>(decision: Decision) -> T {
     let answer = decision.answer.expect("a request is answered");
     T::try_from(answer).unwrap_or_else(|_| panic!("an answer of another kind"))

@@ -322,11 +322,11 @@ impl World {
                 if !self.processes[&id].alive {
                     self.start(id, false);
                 }
-                // The registration is refused until the session of the earlier process has ended.
+                // The registration is rejected until the previous process's session has expired.
                 if !self.processes[&id].alive {
                     continue;
                 }
-                // A broker that was stopping asks again, also after a change of the controller.
+                // A stopping broker repeats its shutdown request, even after a controller failover.
                 let image = self.harness.controller.image();
                 let leaving = image
                     .cluster
@@ -340,7 +340,7 @@ impl World {
                     ..BrokerHeartbeatRequest::default()
                 };
                 let response: BrokerHeartbeatResponse = answer(self.harness.ask(request, 2));
-                // The broker is in controlled shutdown, or fenced for good. Only a new process helps.
+                // The broker is in controlled shutdown or permanently fenced, so it must be restarted.
                 if response.error_code != 0 || response.should_shut_down {
                     self.processes.get_mut(&id).unwrap().alive = false;
                 }

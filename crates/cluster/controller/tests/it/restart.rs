@@ -79,7 +79,7 @@ fn a_node_does_not_wait_for_the_session_of_its_own_earlier_process() {
 }
 
 #[test]
-fn a_process_replaces_an_earlier_one_without_a_connection_if_address_and_disk_are_the_same() {
+fn a_disconnected_process_is_replaced_by_one_with_the_same_address_and_disk() {
     let (mut harness, _) = alive();
     assert!(is_duplicate(&register(&mut harness, 2)));
     harness.earlier_hung_up = true;

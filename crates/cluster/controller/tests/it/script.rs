@@ -21,11 +21,11 @@ pub struct Script {
     names: BTreeMap<String, String>,
     /// The broker epoch of each broker's last registration.
     last_epoch: BTreeMap<i32, i64>,
-    /// The HMACs of delegation tokens, in the order in which they were made.
+    /// The HMACs of delegation tokens, in creation order.
     tokens: Vec<bytes::Bytes>,
 }
 
-/// The words of a command: values by key, and the words without `=`.
+/// The arguments of a command: `key=value` pairs and positional arguments.
 struct Words<'a> {
     plain: Vec<&'a str>,
     keyed: BTreeMap<&'a str, &'a str>,
@@ -88,7 +88,7 @@ impl Script {
         Script::of(Harness::new(version, properties, 42))
     }
 
-    /// A cluster that was taken over from ZooKeeper, with a topic whose last in-sync replica is on broker 1.
+    /// A cluster migrated from ZooKeeper, with a topic whose last in-sync replica is on broker 1.
     fn migrated() -> Script {
         let topic_id = Uuid::from_parts(7, 7);
         let records: [MetadataRecord; 4] = [
@@ -209,7 +209,7 @@ impl Script {
         out
     }
 
-    /// The text of an answer and of its records.
+    /// Formats a response and its records.
     fn decision_text(&mut self, facts: &[String], decision: &Decision) -> String {
         let mut out = String::new();
         for fact in facts {

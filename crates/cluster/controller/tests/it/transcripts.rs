@@ -5,7 +5,7 @@ use milena_testkit::check_each;
 use super::script::Script;
 
 #[test]
-fn transcripts_of_the_controller_hold() {
+fn controller_transcripts_match() {
     check_each("", || {
         let mut script = Script::new();
         move |line| script.say(line)

@@ -1,4 +1,4 @@
-//! Where replicas are, and who of them leads.
+//! Commands for replica placement and leadership.
 
 use milena_protocol::*;
 

@@ -5,7 +5,7 @@ use milena_protocol::*;
 
 use super::{Script, Words, answer, error};
 
-/// A name, or a number that may have none.
+/// Parses a name, or a numeric code that may have no name.
 macro_rules! code {
     ($type:ident, $text:expr) => {
         $type::from_name($text).map_or_else(|| $text.parse().unwrap(), |known| known.code())
