@@ -1,4 +1,4 @@
-//! The tests that each implementation of [`Disk`] has to pass. They panic with a text that says what is wrong.
+//! Conformance tests for implementations of [`Disk`]. They panic with a description of the violation.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -7,7 +7,7 @@ use milena_base::Timestamp;
 
 use crate::{Advice, Disk, DiskError, File, OpenMode, read_all, replace};
 
-/// Runs the tests in `root`, an existing empty directory. Some files stay there.
+/// Runs the tests in `root`, an existing empty directory. Some files are left behind.
 pub fn disk_conformance(disk: &dyn Disk, root: &Path) {
     opening(disk, root);
     reading_and_writing(disk, root);

@@ -131,8 +131,8 @@ pub fn is_full(error: &io::Error) -> bool {
     )
 }
 
-/// Lets a sync that ran out of space count as a full disk ([`is_full`]). Use this only if nothing relies on the pages
-/// that the sync may have dropped, for example because the next attempt writes the whole file again.
+/// Classifies a sync that ran out of space as a full disk ([`is_full`]). Use this only if nothing relies on the pages
+/// that the sync may have dropped, for example because the next attempt rewrites the whole file.
 pub fn retryable_if_full(error: io::Error) -> io::Error {
     match error.downcast::<DiskError>() {
         Ok(inner) => io::Error::new(inner.source.kind(), inner),
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lack_of_files_or_memory_does_not_mean_that_the_disk_has_failed() {
+    fn running_out_of_files_or_memory_is_not_a_disk_failure() {
         let told = |op, errno: Errno| is_exhausted(&DiskError::wrap(op, Path::new("/f"), errno));
         for errno in [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::AGAIN] {
             assert!(told(Op::Open, errno), "{errno}");

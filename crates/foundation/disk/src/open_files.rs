@@ -22,7 +22,7 @@ pub fn set_open_files_max(files: usize) {
     OF_PROCESS.set_max(files);
 }
 
-/// A shorter list of files is not searched for dropped ones.
+/// Lists shorter than this are not purged of dropped files.
 const PURGE_LEN_MIN: usize = 64;
 
 /// The files of a disk that are kept open.
@@ -30,7 +30,7 @@ const PURGE_LEN_MIN: usize = 64;
 pub struct OpenFiles {
     max: AtomicUsize,
     open: Arc<AtomicUsize>,
-    /// The files that can be closed, in the order of the next checks. Empty if there is no limit.
+    /// The files that can be closed, in eviction order. Empty if there is no limit.
     slots: Mutex<VecDeque<Weak<Slot>>>,
     /// The length of `slots` at which dropped files are removed from it.
     purge_len: AtomicUsize,
@@ -62,13 +62,13 @@ impl OpenFiles {
         self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Closes files until one more can be opened. Files in use stay open, so there may be a few too many for a while.
+    /// Closes files until one more can be opened. Files in use stay open, so the limit may be exceeded temporarily.
     fn make_room(&self) {
         let max = self.max.load(Ordering::Relaxed);
         if self.count() < max {
             return;
         }
-        // The first check of a file only notes that it was used.
+        // Second-chance eviction: the first pass only clears a file's used flag.
         let looks = 2 * self.slots().len();
         for _ in 0..looks {
             let Some(slot) = self.slots().pop_front() else {
@@ -100,7 +100,7 @@ impl OpenFiles {
     }
 }
 
-/// An open file. It counts while this value exists.
+/// An open file. It counts against the limit until it is dropped.
 #[derive(Debug)]
 struct Open {
     file: Arc<dyn File>,
@@ -134,12 +134,12 @@ struct Slot {
 struct State {
     open: Option<Open>,
     used: bool,
-    /// Whether the name belongs to another file now. Readers that still need this file keep it.
+    /// Whether the file must stay open for its readers, because its name now refers to another file.
     pinned: bool,
     is_listed: bool,
     /// Number of writes that are durable.
     synced: u64,
-    /// The error of a sync that nothing has waited for. The next sync would not report it again.
+    /// The error of a sync that no caller waited for. It is kept because the next sync would not report it again.
     failure: Option<String>,
 }
 
@@ -205,8 +205,8 @@ impl Slot {
     }
 }
 
-/// A file that is opened when it is needed, and closed when others need the room. The caller passes a function that
-/// opens it, since its name may change.
+/// A file that is opened on demand and closed when descriptors run short. The caller passes a function that opens it,
+/// because its name may change.
 #[derive(Debug, Default)]
 pub struct KeptFile {
     slot: OnceLock<Arc<Slot>>,
@@ -258,7 +258,7 @@ impl KeptFile {
         Ok(())
     }
 
-    /// Notes that the file has changed. Call this before the file is released.
+    /// Marks the file as modified. Call this before the file is released.
     pub fn note_written(&self) {
         self.slot().written.fetch_add(1, Ordering::AcqRel);
     }

@@ -20,21 +20,19 @@ use crate::{
 /// The largest number of parts for one pwritev (`IOV_MAX` on Linux).
 const WRITE_PARTS_MAX: usize = 1024;
 
-/// How a thread waits for a device. The function runs its argument once, after other threads have taken over its other
-/// work.
+/// A hook for blocking I/O. It hands the thread's other work to other threads and then runs its argument once.
 pub type WaitBy = fn(&mut dyn FnMut());
 
 thread_local! {
     static WAIT_BY: Cell<Option<WaitBy>> = const { Cell::new(None) };
 }
 
-/// Sets how this thread waits for a device. A thread that serves many connections uses it for reads that are not in the
-/// page cache.
+/// Sets this thread's hook for blocking I/O. A thread that serves many connections uses it for page cache misses.
 pub fn wait_by(wait: WaitBy) {
     WAIT_BY.set(Some(wait));
 }
 
-/// Runs `work`, which may take long, as this thread waits for a device ([`wait_by`]).
+/// Runs `work`, which may block, through this thread's hook ([`wait_by`]).
 pub fn wait<T>(work: impl FnOnce() -> T) -> T {
     let Some(wait) = WAIT_BY.get() else {
         return work();
@@ -201,7 +199,7 @@ impl OsFile {
         }
     }
 
-    /// Reads what is in the page cache; AGAIN if nothing is.
+    /// Reads from the page cache only. Fails with `EAGAIN` on a miss.
     fn read_cached(&self, buf: &mut [u8], position: u64) -> rustix::io::Result<usize> {
         let mut buffers = [io::IoSliceMut::new(buf)];
         let flags = rustix::io::ReadWriteFlags::NOWAIT;
@@ -212,7 +210,7 @@ impl OsFile {
         is_known_cached(self.read_cached(&mut [0], position))
     }
 
-    /// Reads once. If it has to wait, it does so as this thread waits for a device ([`wait_by`]).
+    /// Reads once. A blocking read goes through this thread's hook ([`wait_by`]).
     fn read_some(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         let Some(wait) = WAIT_BY.get() else {
             return self.file.read_at(buf, position);
@@ -232,8 +230,7 @@ fn cached_bytes(look: rustix::io::Result<usize>) -> Option<usize> {
     look.ok().filter(|read| *read > 0)
 }
 
-/// Whether the bytes are in the page cache, so that a read does not have to wait. If the file system does not know the
-/// flag, the answer is yes.
+/// Whether the bytes are in the page cache. Returns `true` if the file system does not support the flag.
 fn is_known_cached(look: rustix::io::Result<usize>) -> bool {
     !matches!(look, Ok(0) | Err(rustix::io::Errno::AGAIN))
 }

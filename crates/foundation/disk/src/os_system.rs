@@ -50,7 +50,7 @@ mod linux {
         }
     }
 
-    /// The file descriptor remembers since when failures are reported.
+    /// `syncfs` reports write failures that occurred since this file descriptor was opened.
     #[derive(Debug)]
     pub struct System {
         pub dir: std::fs::File,

@@ -56,18 +56,18 @@ pub struct Stat {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
     pub total: u64,
-    /// The space that this process can still use. A reserve for root does not count, unless the process is root's.
+    /// The space available to this process. The root reserve is excluded unless the process runs as root.
     pub free: u64,
 }
 
 /// How a file will be read. This is a hint, and never fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Advice {
-    /// From the beginning to the end, so read ahead.
+    /// The file will be read sequentially, so the kernel should read ahead.
     Sequential,
-    /// Soon, so read it into the page cache now.
+    /// The range will be read soon, so it should be loaded into the page cache now.
     WillNeed,
-    /// Not soon, so its pages can leave the page cache.
+    /// The range will not be read soon, so its pages may be evicted.
     DontNeed,
 }
 
@@ -86,8 +86,7 @@ pub trait Disk: Send + Sync + Debug {
     /// Opens a file. It can be used even after its name was changed or removed.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
 
-    /// Renames a file or directory in one step. It replaces an existing file at `to`, but an existing directory only if
-    /// that is empty.
+    /// Renames a file or directory atomically. It replaces an existing file at `to`, or an existing empty directory.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Removes a file. `NotFound` if there is none.
@@ -109,16 +108,16 @@ pub trait Disk: Send + Sync + Debug {
     /// The files of this disk that are kept open.
     fn open_files(&self) -> &OpenFiles;
 
-    /// The entries of a directory by name. Entries that are removed meanwhile are left out.
+    /// The entries of a directory, sorted by name. Entries that are removed concurrently are omitted.
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
 
     /// The properties of a path; `None` if it does not exist.
     fn stat(&self, path: &Path) -> io::Result<Option<Stat>>;
 
-    /// Makes a file read-only. It can still be written where it is open for writing.
+    /// Makes a file read-only. Handles that are already open for writing keep working.
     fn set_read_only(&self, path: &Path) -> io::Result<()>;
 
-    /// Keeps the files of a directory from everybody but its owner and group: those that are there, and those that come.
+    /// Restricts access to the directory's existing and future files to its owner and group.
     fn keep_private(&self, dir: &Path) -> io::Result<()>;
 
     /// Sets the time of a file's last change.
@@ -176,6 +175,6 @@ pub trait File: Send + Sync + Debug {
     /// page are checked. `true` if it is unknown.
     fn is_cached(&self, position: u64, len: u64) -> bool;
 
-    /// Says how `len` bytes from `position` on will be read; 0 stands for the rest of the file.
+    /// Hints how `len` bytes starting at `position` will be read. A `len` of 0 means the rest of the file.
     fn advise(&self, position: u64, len: u64, advice: Advice);
 }

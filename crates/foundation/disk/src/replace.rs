@@ -20,7 +20,7 @@ pub fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     disk.sync_dir(dir)
 }
 
-/// Opens a file without content, even if an earlier process has left some.
+/// Opens a file and discards any content left by a previous process.
 pub fn open_empty(disk: &dyn Disk, path: &Path) -> io::Result<Arc<dyn File>> {
     let file = disk.open(path, OpenMode::Create)?;
     // If a file was ever truncated to 0 bytes, ext4 writes its new content to the disk when it is closed.
@@ -43,8 +43,7 @@ pub fn place(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     disk.rename(&with_suffix(path, ".tmp"), path)
 }
 
-/// The content of a file with at most `len_max` bytes. `None` if there is no such file. `InvalidData` if it is larger,
-/// since a small file should not have grown.
+/// Reads a whole file, or returns `None` if it does not exist. Fails with `InvalidData` if it exceeds `len_max` bytes.
 pub fn read_all(disk: &dyn Disk, path: &Path, len_max: u64) -> io::Result<Option<Vec<u8>>> {
     let file = match disk.open(path, OpenMode::Read) {
         Ok(file) => file,

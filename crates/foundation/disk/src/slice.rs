@@ -30,8 +30,8 @@ impl Generation {
     }
 }
 
-/// `length` bytes of `file`, beginning at `position`. If the segment is deleted, the open file keeps the bytes. If the
-/// log is truncated, the generation shows it.
+/// `length` bytes of `file`, starting at `position`. The open file keeps them readable if the segment is deleted. The
+/// generation detects a truncation of the log.
 #[derive(Clone, Debug)]
 pub struct FileSlice {
     pub file: Arc<dyn File>,

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use milena_base::{Prng, Timestamp};
 
-/// The bytes that are written to the disk together, unless the page is torn.
+/// The unit of writeback, which is atomic unless the page is torn.
 pub(super) const PAGE: u64 = 4096;
-/// The bytes that are written together even if the page is torn.
+/// The unit that is written atomically even if the page is torn.
 const SECTOR: usize = 512;
 
 type Page = [u8; PAGE as usize];
@@ -142,7 +142,7 @@ pub(super) struct SimFileData {
     durable: Content,
     /// Pages that have changed since they were last written to the disk.
     dirty: BTreeSet<u64>,
-    /// Pages that could not be written. The page cache takes them for written, so a later sync ignores them.
+    /// Pages whose writeback failed. The page cache considers them clean, so a later sync skips them.
     never_written: BTreeSet<u64>,
     /// The smallest size of the file since the last sync. A truncation reaches the disk before all later writes, as
     /// with a journal, so old bytes never come back between new ones.
@@ -179,7 +179,7 @@ impl SimFileData {
         self.durable.set_len(self.now.len);
     }
 
-    /// A sync fails. The changed pages are lost, but count as written from now on.
+    /// Simulates a failed sync: dirty pages are marked clean without being written.
     pub fn sync_fails(&mut self) {
         self.never_written.append(&mut self.dirty);
     }

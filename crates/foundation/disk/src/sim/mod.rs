@@ -1,8 +1,8 @@
-//! A disk in memory with the faults of real ones. It loses unsynced data, writes only a part of a page, is full, fails,
-//! damages bits, and stops at any operation. All faults follow from a seed and the calls.
+//! An in-memory disk that simulates real faults: loss of unsynced data, torn pages, lack of space, I/O errors, bit
+//! flips, and a crash at any operation. All faults are determined by a seed and the sequence of calls.
 //!
-//! A test sets a crash ([`SimDisk::crash_at`]) and runs until the first error. Then the machine starts again, with its
-//! page cache ([`SimDisk::kill`]) or without it ([`SimDisk::power_cut`]). Old handles and locks do not work any more.
+//! A test schedules a crash ([`SimDisk::crash_at`]) and runs until the first error. The machine then restarts with its
+//! page cache ([`SimDisk::kill`]) or without it ([`SimDisk::power_cut`]). Old handles and locks become invalid.
 
 mod content;
 mod file;
@@ -56,8 +56,8 @@ impl SimDisk {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A copy of the disk with its synced and unsynced content, and with another seed. So a test can try many results
-    /// of one moment. Handles and locks stay with the old disk.
+    /// Copies the disk, including unsynced content, with another seed. This lets a test try many outcomes of one crash
+    /// point. Handles and locks stay with the original.
     pub fn fork(&self, seed: u64) -> SimDisk {
         let mut state = self.state().clone();
         state.prng = milena_base::Prng::new(seed);
@@ -84,14 +84,14 @@ impl SimDisk {
         self.state().restart();
     }
 
-    /// Stops the machine at the `nth` change from now on; 1 is the next one. This change is done completely, in part,
-    /// or not at all. After that, each call fails until `kill` or `power_cut`. Calls that change nothing do not count.
+    /// Crashes the machine at the `nth` mutation from now; 1 is the next one. That mutation is applied fully, partly,
+    /// or not at all. Every later call fails until `kill` or `power_cut`. Read-only calls are not counted.
     pub fn crash_at(&self, nth: u64) {
         let mut state = self.state();
         state.crash_at = Some(state.mutations + nth);
     }
 
-    /// Removes a crash that was set and has not happened yet.
+    /// Cancels a scheduled crash.
     pub fn disarm(&self) {
         self.state().crash_at = None;
     }
@@ -116,13 +116,13 @@ impl SimDisk {
         self.state().calls.get(&op).copied().unwrap_or(0)
     }
 
-    /// Lets the next call of `op` fail. A failed write has stored a part of its bytes. A failed sync has stored
-    /// nothing, and later syncs ignore its pages, as on Linux.
+    /// Makes the next call of `op` fail. A failed write stores part of its bytes. A failed sync stores nothing, and
+    /// later syncs skip its pages, as on Linux.
     pub fn fail_next(&self, op: Op, kind: ErrorKind) {
         self.fail(op, "", kind, 1);
     }
 
-    /// Lets the next `times` calls of `op` fail on paths that contain `path_part`; `u32::MAX` for all calls until
+    /// Makes the next `times` calls of `op` fail on paths that contain `path_part`. With `u32::MAX`, they fail until
     /// `heal`.
     pub fn fail(&self, op: Op, path_part: &str, kind: ErrorKind, times: u32) {
         let path_part = path_part.to_string();
@@ -134,7 +134,7 @@ impl SimDisk {
         });
     }
 
-    /// Ends all faults.
+    /// Clears all faults.
     pub fn heal(&self) {
         let mut state = self.state();
         state.faults.clear();
@@ -274,7 +274,7 @@ impl Disk for SimDisk {
         done.map_err(at(Op::SetReadOnly, path))
     }
 
-    /// There is one user alone.
+    /// The simulated machine has only one user.
     fn keep_private(&self, _: &Path) -> io::Result<()> {
         Ok(())
     }

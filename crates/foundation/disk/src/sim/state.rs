@@ -18,7 +18,7 @@ pub(super) enum PartDone {
     All,
 }
 
-/// The result of an operation: how much of it is done, and what the caller is told.
+/// The outcome of an operation: how much of it is applied, and what is returned to the caller.
 pub(super) struct CallResult {
     pub done: PartDone,
     pub error: Option<io::Error>,
@@ -94,7 +94,7 @@ impl MachineState {
         }
     }
 
-    /// Counts a call that changes something, and decides about its result.
+    /// Counts a mutating call and determines its outcome.
     pub fn change(&mut self, op: Op, path: &Path) -> io::Result<CallResult> {
         self.check_power()?;
         *self.calls.entry(op).or_default() += 1;
@@ -121,7 +121,7 @@ impl MachineState {
         })
     }
 
-    /// Counts a change that is done completely or not at all.
+    /// Counts an atomic mutation.
     pub fn change_whole(
         &mut self,
         op: Op,
@@ -195,7 +195,7 @@ impl MachineState {
         }
     }
 
-    /// The process has ended, and its handles and locks with it.
+    /// Simulates a process exit, which invalidates all handles and locks.
     pub fn restart(&mut self) {
         self.boot += 1;
         self.crash_at = None;

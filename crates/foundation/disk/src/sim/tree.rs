@@ -24,7 +24,7 @@ struct SimDir {
     durable: BTreeMap<String, NodeId>,
 }
 
-/// A change of a name that was not synced. It is stored completely or not at all.
+/// An unsynced directory entry change. It is persisted atomically.
 #[derive(Clone, Debug)]
 enum NameChange {
     Link(NodeId, String, NodeId),
@@ -240,7 +240,7 @@ impl Tree {
     /// Loses unsynced changes, each with its own chance.
     pub fn power_cut(&mut self, pages: SurvivalChance, entries: SurvivalChance, prng: &mut Prng) {
         let changes = std::mem::take(&mut self.changes);
-        // With a journal, the last changes are lost. On other file systems, any of them.
+        // A journaling file system loses a suffix of the changes. Others may lose any subset.
         let in_order = prng.chance(1, 2);
         let mut reached = true;
         for change in changes {

@@ -89,7 +89,7 @@ fn a_lock_is_refused_to_another_process() {
 /// On a file system that exists only in the page cache (tmpfs), the bytes never leave it, so only the first half is
 /// tested.
 #[test]
-fn bytes_outside_of_the_page_cache_are_noticed_and_read_into_it() {
+fn uncached_bytes_are_detected_and_read_into_the_page_cache() {
     const BYTES: usize = 3 << 20;
     let dir = tempfile::tempdir().unwrap();
     let file = OsDisk
@@ -115,7 +115,7 @@ fn evict(file: &dyn File) {
 }
 
 #[test]
-fn a_thread_waits_for_a_device_in_its_own_way() {
+fn a_blocking_read_uses_the_wait_hook_of_its_thread() {
     static WAITS: AtomicUsize = AtomicUsize::new(0);
     const BYTES: usize = 1 << 20;
     /// Pages that other processes use stay in the page cache, and a fast device may deliver a page before there is a

@@ -1,4 +1,4 @@
-//! What the simulated disk can lose, and what it must keep.
+//! Tests which data the simulated disk may lose and which it must keep.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
