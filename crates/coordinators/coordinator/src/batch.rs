@@ -14,7 +14,7 @@ const NO_SEQUENCE: i32 = -1;
 /// Version of `EndTxnMarker`, the value of a marker.
 const MARKER_VERSION: i16 = 0;
 
-/// Makes one batch of these records, with this timestamp. The log sets offsets and leader epoch. An error if the batch would be larger than
+/// Builds one batch with this timestamp. The log assigns offsets and the leader epoch. Fails if the batch would exceed
 /// 2 GiB.
 pub fn build_batch(
     records: &[KeyValue],
@@ -24,7 +24,7 @@ pub fn build_batch(
     fill(BatchBuilder::new(codec), records, now)
 }
 
-/// As [`build_batch`], as a part of a producer's open transaction, without a sequence number.
+/// Like [`build_batch`], but the batch belongs to a producer's open transaction and has no sequence number.
 pub fn build_transactional_batch(
     records: &[KeyValue],
     producer: Producer,
@@ -78,8 +78,8 @@ fn fill(
     Ok(builder.build())
 }
 
-/// Reads the records of complete batches, for [`crate::Event::Records`]. The error says what is damaged. The result shares the input's
-/// memory.
+/// Reads the records of complete batches for [`crate::Event::Records`]. The error describes the corruption. The result
+/// shares the input's memory.
 pub fn read_batches(bytes: Bytes, limits: Limits) -> Result<Vec<LoadedRecord>, String> {
     let mut loaded = Vec::new();
     for batch in batches(bytes) {

@@ -6,7 +6,7 @@ use milena_base::{Epoch, ErrorCode, Offset};
 
 use crate::{KeyValue, Marker, Producer, Response};
 
-/// Something that happened to a shard. `shard` is always the partition of the internal topic.
+/// An input to a shard. `shard` is always a partition index of the internal topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// This node leads the partition in `epoch`. [`Effect::Load`] follows, unless the shard is loaded already.
@@ -20,8 +20,8 @@ pub enum Event {
         records: Vec<LoadedRecord>,
         high_watermark: Offset,
     },
-    /// The log was read up to `log_end` (exclusive), or the read failed. A shard that could not be loaded answers `NOT_COORDINATOR` until
-    /// this node is elected again.
+    /// The log was read up to `log_end` (exclusive), or the read failed. A shard that failed to load returns
+    /// `NOT_COORDINATOR` until this node is elected again.
     Loaded {
         shard: i32,
         epoch: Epoch,

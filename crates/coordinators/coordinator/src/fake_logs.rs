@@ -13,7 +13,7 @@ pub struct FakeLogs {
     pub records: BTreeMap<i32, Vec<LoadedRecord>>,
     /// The error for every append.
     pub refuse: Option<ErrorCode>,
-    /// Whether the high watermark stays where it is.
+    /// Whether the high watermark is held back.
     pub hold: bool,
     high_watermarks: BTreeMap<i32, Offset>,
 }
@@ -86,14 +86,14 @@ impl FakeLogs {
         self.records.entry(shard).or_default().push(record);
     }
 
-    /// The high watermark reaches the end of each log.
+    /// Advances the high watermark to the end of each log.
     pub fn release(&mut self) -> Vec<Event> {
         self.hold = false;
         let shards: Vec<i32> = self.records.keys().copied().collect();
         shards.into_iter().map(|shard| self.raise(shard)).collect()
     }
 
-    /// The high watermark reaches the end of a log.
+    /// Advances the high watermark to the end of one log.
     pub fn raise(&mut self, shard: i32) -> Event {
         let offset = self.end(shard);
         self.high_watermarks.insert(shard, offset);

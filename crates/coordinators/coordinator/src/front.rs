@@ -15,16 +15,16 @@ use crate::turn::Output;
 type Finish = Box<dyn FnOnce(Outcome) -> Box<dyn Response> + Send>;
 type Compose = Box<dyn FnOnce(Vec<Outcome>) -> Box<dyn Response> + Send>;
 
-/// What to do with a shard's answer.
+/// The destination of a shard's result.
 enum AnswerRoute<To> {
-    /// It is the answer to the request, after `Finish`.
+    /// The result becomes the response, after conversion by `Finish`.
     Whole(To, Finish),
-    /// It is one part of a composed answer: the number of that answer, and the index of the part.
+    /// The result is one part of a combined response, identified by the response's number and the part's index.
     Part(u64, usize),
     Marker(To),
 }
 
-/// An answer that is composed of several shards' answers, in the order of the questions.
+/// A response that combines the results of several shards, in request order.
 struct Gather<To> {
     to: To,
     parts: Vec<Option<Outcome>>,
@@ -43,7 +43,7 @@ pub struct Front<S: Shard, To> {
     tickets: u64,
     asked: BTreeMap<u64, AnswerRoute<To>>,
     gathers: BTreeMap<u64, Gather<To>>,
-    /// Empty between two calls. It is a field so that its memory is used again.
+    /// A reusable buffer. It is empty between calls.
     outputs: Vec<Output<S::Task>>,
     effects: VecDeque<Effect<S::Task, To>>,
 }
@@ -62,7 +62,7 @@ impl<S: Shard, To> Front<S, To> {
         }
     }
 
-    /// What all shards share.
+    /// The state shared by all shards.
     pub fn shared(&self) -> &S::Shared {
         self.runtime.shared()
     }
@@ -87,7 +87,7 @@ impl<S: Shard, To> Front<S, To> {
         self.runtime.epoch(shard)
     }
 
-    /// When the next [`Event::Tick`] is due. An earlier one does no harm.
+    /// When the next [`Event::Tick`] is due. An earlier tick is harmless.
     pub fn next_deadline(&self) -> Option<Instant> {
         self.runtime.next_deadline()
     }
@@ -100,7 +100,7 @@ impl<S: Shard, To> Front<S, To> {
         self.effects.push_back(Effect::Answer { to, answer });
     }
 
-    /// Routes a question to one shard, whose answer is the response.
+    /// Routes an operation to one shard and responds with its result.
     pub fn ask<Q: Question<S>>(&mut self, to: To, shard: i32, question: Q, now: Now)
     where
         Q::Answer: Response,
@@ -110,7 +110,7 @@ impl<S: Shard, To> Front<S, To> {
         self.question(Some(asked), shard, question, now);
     }
 
-    /// Routes a question to one shard; `then` builds the response from its answer.
+    /// Routes an operation to one shard; `then` builds the response from its result.
     pub fn ask_then<Q: Question<S>, A: Response>(
         &mut self,
         to: To,
@@ -124,7 +124,8 @@ impl<S: Shard, To> Front<S, To> {
         self.question(Some(asked), shard, question, now);
     }
 
-    /// Routes questions to several shards; `compose` builds one response from their answers, given in question order.
+    /// Routes operations to several shards; `compose` builds one response from their results, which are in the same
+    /// order.
     pub fn ask_each<Q: Question<S>, A: Response>(
         &mut self,
         to: To,
@@ -135,7 +136,7 @@ impl<S: Shard, To> Front<S, To> {
         self.gather(to, questions, compose, false, now);
     }
 
-    /// As [`Front::ask_each`], if `compose` may take long: the owner calls it, by [`Effect::LargeAnswer`].
+    /// Like [`Front::ask_each`], for a slow `compose`. The owner runs it through [`Effect::LargeAnswer`].
     pub fn ask_each_large<Q: Question<S>, A: Response>(
         &mut self,
         to: To,
@@ -177,12 +178,12 @@ impl<S: Shard, To> Front<S, To> {
         }
     }
 
-    /// Notifies a shard and discards its answer.
+    /// Notifies a shard and discards the result.
     pub fn tell<Q: Question<S>>(&mut self, shard: i32, question: Q, now: Now) {
         self.question(None, shard, question, now);
     }
 
-    /// As [`Front::tell`], for all shards that are active.
+    /// Like [`Front::tell`], for all active shards.
     pub fn tell_all<Q: Question<S> + Clone>(&mut self, question: &Q, now: Now) {
         for shard in self.runtime.active().collect::<Vec<_>>() {
             self.tell(shard, question.clone(), now);
@@ -230,7 +231,7 @@ impl<S: Shard, To> Front<S, To> {
         self.deliver();
     }
 
-    // Driving.
+    // Event loop.
 
     /// Handles an event.
     pub fn step(&mut self, event: Event, now: Now) {

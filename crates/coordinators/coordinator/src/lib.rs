@@ -1,23 +1,23 @@
-//! `coordinator` runs replicated shards: state machines whose records live in one partition each of an internal
-//! topic, such as `__consumer_offsets`. It decides when a shard is loaded and can answer, in which order requests, timers and appends are
-//! handled, when an answer is sent, and what is answered after a failed append. It does not know what a record means, opens no file and no
-//! socket, and reads no clock.
+//! `coordinator` runs replicated shards. A shard is a state machine whose records are stored in one partition of an
+//! internal topic, such as `__consumer_offsets`. The crate loads shards, orders their requests, timers and appends,
+//! decides when a response is sent, and handles failed appends. It does not interpret records, does no I/O, and reads
+//! no clock.
 //!
-//! Start at [`Front`], the entry point of every kind of coordinator. Each kind has a state machine ([`Shard`]) and one file for each API,
-//! with a [`Request`] and a [`Question`]. The request is checked, and says which shards are asked. The question is what one shard decides.
-//! The owner of the `Front` carries out each [`Effect`].
+//! Start at [`Front`], the entry point of every coordinator type. Each type has a state machine ([`Shard`]) and one
+//! file per API, with a [`Request`] and a [`Question`]. The request is validated and routed to shards; the question is
+//! the operation on one shard. The owner of the `Front` performs each [`Effect`].
 //!
-//! In Kafka's `CoordinatorRuntime` a question is a closure. Here it is a value with two methods, since it is either decided or refused, and
-//! both need the whole request. Requests to a coordinator on another node are sent by the owner
-//! (`broker/coordinators/own_requests.rs`), which knows the leaders.
+//! In Kafka's `CoordinatorRuntime` an operation is a closure. Here it is a value with two methods, because it is either
+//! executed or rejected, and both need the whole request. Requests to a coordinator on another node are sent by the
+//! owner (`broker/coordinators/own_requests.rs`), which tracks the leaders.
 //!
 //! Rules:
-//! - A decision ([`Question::decide`], [`Shard::timer`]) does not change the replicated state. Only [`Shard::replay`] does, after the
-//!   append has succeeded. So nothing has to be undone after a failed append.
-//! - A shard has one append in progress at a time. Everything else waits for it.
-//! - An answer is sent when the high watermark has reached the end of its records. Answers without records ([`Turn::reply`]) use
-//!   [`Turn::committed`], the state at the high watermark.
-//! - When this node loses the leadership, the shard is dropped. It is loaded from the log again after the next election.
+//! - A decision ([`Question::decide`], [`Shard::timer`]) does not change the replicated state. Only [`Shard::replay`]
+//!   does, after the append has succeeded, so a failed append needs no rollback.
+//! - A shard has at most one append in progress. Everything else waits for it.
+//! - A response is sent once the high watermark reaches the end of its records. Responses without records
+//!   ([`Turn::reply`]) use [`Turn::committed`], the state at the high watermark.
+//! - When this node loses leadership, the shard is dropped. It is reloaded from the log after the next election.
 #![forbid(unsafe_code)]
 
 mod batch;

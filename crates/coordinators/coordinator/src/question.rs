@@ -30,7 +30,7 @@ pub struct RequestContext {
 }
 
 impl RequestContext {
-    /// For a request that the node makes itself.
+    /// The context of an internal request from this node.
     pub fn own(api_version: i16) -> RequestContext {
         RequestContext {
             api_version,
@@ -52,12 +52,12 @@ pub trait Request<S: Shard>: Debug + Send + Sized + 'static {
     fn ask<To>(self, front: &mut Front<S, To>, to: To, context: RequestContext, now: Now);
 }
 
-/// A question to one shard.
+/// An operation on one shard.
 pub trait Question<S: Shard>: Send + Sized + 'static {
     type Answer: Answer + Send + 'static;
 
-    /// Decides. The answer is given by [`crate::Turn::reply`], or by [`Write::answer`](crate::Write::answer) with the records. The shard may
-    /// also keep the ticket and answer later.
+    /// Executes the operation. The result is returned through [`crate::Turn::reply`], or together with records through
+    /// [`Write::answer`](crate::Write::answer). The shard may also keep the ticket and respond later.
     fn decide(
         self,
         shard: &mut S,
@@ -65,10 +65,10 @@ pub trait Question<S: Shard>: Send + Sized + 'static {
         turn: &mut TurnOf<'_, S>,
     ) -> Option<WriteOf<S>>;
 
-    /// The answer if the shard can't decide now: `NOT_COORDINATOR` or `COORDINATOR_LOAD_IN_PROGRESS`.
+    /// The result if the shard is unavailable: `NOT_COORDINATOR` or `COORDINATOR_LOAD_IN_PROGRESS`.
     fn refused(self, error: ErrorCode) -> Self::Answer;
 
-    /// The answer if the records of `answer` could not be committed.
+    /// The result if the records of `answer` could not be committed.
     fn failed(answer: Self::Answer, error: ErrorCode) -> Self::Answer {
         answer.failed(error)
     }
@@ -89,7 +89,7 @@ pub fn append_error(error: ErrorCode) -> ErrorCode {
     }
 }
 
-/// A handle for an unanswered question. `A` is the type of the answer. A shard may keep the ticket and answer later.
+/// A handle for a pending operation with result type `A`. A shard may keep the ticket and respond later.
 pub struct Ticket<A> {
     pub(crate) number: u64,
     answer: PhantomData<fn(A)>,
@@ -145,10 +145,10 @@ impl<M: Message + Send> Response for M {
     }
 }
 
-/// A shard's answer of any type, and the error if its records could not be committed.
+/// A shard's type-erased result, and the error if its records could not be committed.
 pub(crate) type Outcome = (Box<dyn Any + Send>, Result<(), ErrorCode>);
 
-/// The final answer to a question, after its records were committed or have failed.
+/// The final result of an operation, after its records were committed or have failed.
 pub(crate) fn settled<S: Shard, Q: Question<S>>((answer, result): Outcome) -> Box<Q::Answer> {
     let answer = answer.downcast::<Q::Answer>();
     let answer = answer.expect("a ticket is answered with its own type");
@@ -158,7 +158,7 @@ pub(crate) fn settled<S: Shard, Q: Question<S>>((answer, result): Outcome) -> Bo
     }
 }
 
-/// A question of any type, while it waits for the append in progress.
+/// A type-erased operation that waits for the append in progress.
 pub(crate) trait Waiting<S: Shard>: Send {
     fn decide_now(
         self: Box<Self>,

@@ -13,9 +13,9 @@ use crate::turn::Output;
 /// Options of the runtime.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// An answer waits this long for the high watermark (`offsets.commit.timeout.ms`).
+    /// How long a response waits for the high watermark (`offsets.commit.timeout.ms`).
     pub commit_timeout: Duration,
-    /// Records that may be in different batches are divided into batches of this size.
+    /// The maximum batch size for non-atomic writes.
     pub batch_bytes_max: usize,
 }
 
@@ -67,7 +67,7 @@ impl<S: Shard> Runtime<S> {
         &self.shared
     }
 
-    /// Handles an event, and adds what is to be done to `outputs`, in order.
+    /// Handles an event and appends the resulting actions to `outputs`.
     pub(crate) fn step(&mut self, event: Event, now: Now, outputs: &mut Vec<Output<S::Task>>) {
         match event {
             Event::Elected { shard, epoch } => self.elected(shard, epoch, outputs),
@@ -103,12 +103,12 @@ impl<S: Shard> Runtime<S> {
         }
     }
 
-    /// When the next [`Event::Tick`] is due. An earlier one does no harm.
+    /// When the next [`Event::Tick`] is due. An earlier tick is harmless.
     pub fn next_deadline(&self) -> Option<Instant> {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
-    /// Whether a shard can answer now. Errors: `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS`.
+    /// Checks that a shard can serve requests. Errors: `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS`.
     pub fn availability(&self, shard: i32) -> Result<(), ErrorCode> {
         match self.shards.get(&shard).map(|led| &led.stage) {
             Some(Stage::Active(_)) => Ok(()),
@@ -240,7 +240,7 @@ impl<S: Shard> Runtime<S> {
         }
     }
 
-    /// Calls a loaded shard and passes on its output: answers first, then the append.
+    /// Calls a loaded shard and forwards its output: responses first, then the append.
     pub(crate) fn with(
         &mut self,
         shard: i32,

@@ -36,16 +36,16 @@ pub struct KeyValue {
 
 /// The state machine of one partition.
 pub trait Shard: Sized + 'static {
-    /// Configuration, and whatever else all shards of this kind share.
+    /// The configuration and other state shared by all shards of this type.
     type Shared: Clone + Send + Sync;
     type Record: Debug + Send;
     /// The name of a timer. If a timer is scheduled again, its deadline moves.
     type Timer: Ord + Clone + Debug + Send;
-    /// What the shard does after a write was committed or has failed.
+    /// The follow-up action after a write is committed or has failed.
     type After: Debug + Send;
     /// A task for the owner; [`std::convert::Infallible`] if there are none.
     type Task: Debug + Send;
-    /// The replicated state at one offset. It is cheap to make and to clone.
+    /// The replicated state at one offset. It is cheap to create and clone.
     type Snapshot: Clone + Debug + Send + 'static;
 
     /// An empty shard for a partition of the internal topic.
@@ -53,7 +53,7 @@ pub trait Shard: Sized + 'static {
 
     fn options(shared: &Self::Shared) -> Options;
 
-    /// Decides what happens after a timer's deadline.
+    /// Handles an expired timer.
     fn timer(&mut self, timer: Self::Timer, turn: &mut TurnOf<'_, Self>) -> Option<WriteOf<Self>>;
 
     /// A write was committed or has failed. After `REQUEST_TIMED_OUT` its records may still be committed later. This is not called when the
@@ -68,13 +68,13 @@ pub trait Shard: Sized + 'static {
     /// Applies a record of the log to the replicated state. `producer_id` is −1 outside of transactions.
     fn replay(&mut self, offset: Offset, producer_id: i64, record: Self::Record);
 
-    /// The log has the end of a transaction.
+    /// Replays a transaction marker.
     fn end_transaction(&mut self, producer_id: i64, committed: bool);
 
-    /// The whole log was replayed. The shard sets its timers.
+    /// Called after the whole log was replayed, so that the shard can set its timers.
     fn loaded(&mut self, turn: &mut TurnOf<'_, Self>) -> Option<WriteOf<Self>>;
 
-    /// The shard is being dropped. It has to answer all tickets that it kept.
+    /// Called before the shard is dropped. It must complete all tickets that it kept.
     fn unloaded(&mut self, turn: &mut TurnOf<'_, Self>);
 
     /// The current replicated state.
@@ -83,14 +83,14 @@ pub trait Shard: Sized + 'static {
     /// Encodes a record. If this fails, for example because a string is too long, the whole write fails with `UNKNOWN_SERVER_ERROR`.
     fn encode(record: &Self::Record) -> Result<KeyValue, String>;
 
-    /// As [`Shard::encode`], if the shard's log needs another version of its records.
+    /// Like [`Shard::encode`], for a shard whose log needs another record version.
     fn encode_here(&self, record: &Self::Record) -> Result<KeyValue, String> {
         Self::encode(record)
     }
 
-    /// Decodes a record. `Ok(None)`: its type is unknown, a later release may have written it.
+    /// Decodes a record. Returns `Ok(None)` for an unknown type, which a later release may have written.
     fn decode(record: KeyValue) -> Result<Option<Self::Record>, String>;
 
-    /// Sees a record of the log before it is parsed, for a shard that writes in the versions that it finds.
+    /// Inspects a record before it is parsed, so that a shard can write the same versions that it finds in its log.
     fn look_at(&mut self, _record: &KeyValue) {}
 }

@@ -1,16 +1,19 @@
-//! One loaded shard with its queues. A request waits here while an append is in progress, and an answer until its records are committed.
+//! One loaded shard with its queues. Requests wait here while an append is in progress, and responses wait until their
+//! records are committed.
 //!
-//! # An example
-//! The shard's log ends at offset 40, and all of it is committed. Two OffsetCommit requests arrive, A and B.
-//! 1. The shard decides A: one record. [`Slot::ask`] returns it as a batch, and the caller appends it.
-//! 2. B arrives during that append. It waits in the queue, since it has to be decided on the state after A.
-//! 3. [`Slot::appended`] reports offset 40. The slot keeps a snapshot of the committed state, replays A's record, and parks A's answer
-//!    until the high watermark is 41. Then the shard decides B, whose answer will wait for 42.
-//! 4. An OffsetFetch now reads the snapshot: it sees neither A nor B, because a new leader may lack both.
-//! 5. [`Slot::high_watermark`] reports 41. A is answered, and the state after A is the committed one.
+//! # Example
 //!
-//! If A's append fails, nothing was replayed, and A gets the error. If 41 is not committed in time, A gets a time-out, and its record
-//! stays in the log and in the state. If the broker stops leading the partition, all that wait get NOT_COORDINATOR.
+//! The shard's log ends at offset 40 and is fully committed. Two OffsetCommit requests arrive, A and B.
+//! 1. The shard handles A and produces one record. [`Slot::ask`] returns it as a batch, and the caller appends it.
+//! 2. B arrives during that append. It is queued, because it must see the state after A.
+//! 3. [`Slot::appended`] reports offset 40. The slot snapshots the committed state, replays A's record, and parks A's
+//!    response until the high watermark is 41. The shard then handles B, whose response will wait for 42.
+//! 4. An OffsetFetch now reads the snapshot. It sees neither A nor B, because a new leader may lack both.
+//! 5. [`Slot::high_watermark`] reports 41. A's response is sent, and the state after A becomes the committed state.
+//!
+//! If A's append fails, nothing is replayed and A gets the error. If 41 is not committed in time, A gets a timeout, but
+//! its record stays in the log and in the state. If the broker loses leadership, all pending requests get
+//! NOT_COORDINATOR.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -24,15 +27,15 @@ use crate::shard::{KeyValue, Marker, Producer, Shard};
 use crate::timers::Timers;
 use crate::turn::{Output, PendingAnswer, Turn, TurnOf, WriteOf};
 
-/// A record in a batch is larger than its key and value by this many bytes at most.
+/// The maximum size of a record's overhead beyond its key and value.
 const RECORD_OVERHEAD_BYTES_MAX: usize = 32;
 
-/// Waits while an append is in progress.
+/// Work that is queued while an append is in progress.
 enum Work<S: Shard> {
-    /// With its ticket.
+    /// An operation and its ticket.
     Question(u64, Box<dyn Waiting<S>>),
     Write(WriteOf<S>),
-    /// With the ticket for the result.
+    /// A marker and the ticket for its result.
     EndTransaction(Marker, u64),
 }
 
@@ -55,7 +58,7 @@ struct Appending<S: Shard> {
     after: Option<S::After>,
 }
 
-/// An answer that waits until the high watermark reaches `end`. They are in the order of `end`, which is also that of `deadline`.
+/// A response that waits until the high watermark reaches `end`. The queue is sorted by `end`, and thus by `deadline`.
 struct Parked<S: Shard> {
     end: Offset,
     deadline: Instant,
@@ -81,7 +84,7 @@ pub(crate) struct Slot<S: Shard> {
     queue: VecDeque<Work<S>>,
 }
 
-/// What the runtime passes to every call.
+/// The context that the runtime passes to every call.
 pub(crate) struct Context<'a, K> {
     pub now: Now,
     pub prng: &'a mut Prng,
@@ -92,7 +95,7 @@ pub(crate) struct Context<'a, K> {
 
 type ContextOf<'a, S> = Context<'a, <S as Shard>::Task>;
 
-/// The answer to a marker. It has no contents.
+/// The empty result of a marker.
 fn ended(ticket: u64) -> PendingAnswer {
     (ticket, Box::new(()))
 }
@@ -215,7 +218,7 @@ impl<S: Shard> Slot<S> {
         self.drive(context)
     }
 
-    /// Fails answers that have waited too long, and handles timers that are due.
+    /// Fails responses that have timed out, and handles due timers.
     pub(crate) fn tick(&mut self, context: &mut ContextOf<'_, S>) -> Option<Batch> {
         while self
             .parked
@@ -267,7 +270,7 @@ impl<S: Shard> Slot<S> {
         }
     }
 
-    /// Answers all requests that wait, since the shard is dropped.
+    /// Fails all pending requests because the shard is being dropped.
     pub(crate) fn unload(mut self, context: &mut ContextOf<'_, S>) {
         let error = ErrorCode::NotCoordinator;
         let parked = self.parked.drain(..).filter_map(|p| p.answer);
@@ -456,7 +459,7 @@ impl<S: Shard> Slot<S> {
         self.commit(context);
     }
 
-    /// Updates the committed state, and sends the answers that waited for it.
+    /// Updates the committed state and sends the responses that waited for it.
     fn commit(&mut self, context: &mut ContextOf<'_, S>) {
         while self
             .snapshots

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use milena_base::Instant;
 
-/// Most timers are postponed again and again: each heartbeat postpones the timer of a member's session. So a postponed timer keeps its old
-/// position in `queue`, and moves only when its old deadline has come.
+/// Most timers are postponed repeatedly, for example a session timer on each heartbeat. A postponed timer therefore
+/// keeps its position in `queue` and is moved only when its old deadline is reached.
 ///
-/// Invariant: both maps have the same timers, and no deadline is earlier than its position in the queue. Timers with the same deadline are
-/// due in the order in which they were set.
+/// Invariant: both maps have the same timers, and no deadline is earlier than its position in the queue. Timers with
+/// the same deadline fire in the order in which they were set.
 #[derive(Debug)]
 pub(crate) struct Timers<K> {
     by_name: BTreeMap<K, Timer>,
@@ -116,9 +116,9 @@ mod tests {
         assert_eq!(timers.next_deadline(), None);
     }
 
-    /// Beside a list that is searched for the first.
+    /// Compares against a model that scans a list for the earliest timer.
     #[test]
-    fn any_timers_fire_in_their_order() {
+    fn random_timers_fire_in_order() {
         let mut prng = Prng::new(7);
         let (mut timers, mut list, mut fired) = (Timers::new(), Vec::new(), 0);
         for now in 0..5_000 {
@@ -132,7 +132,7 @@ mod tests {
                 list.push((deadline, name));
             }
             let now = Instant::from_millis(now);
-            // The first of the earliest, as they were set.
+            // Ties go to the timer that was set first.
             while let Some(&first) = list.iter().min_by_key(|timer| timer.0)
                 && first.0 <= now
             {

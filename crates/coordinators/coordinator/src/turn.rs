@@ -14,12 +14,12 @@ use crate::timers::Timers;
 pub type TurnOf<'a, S> = Turn<'a, <S as Shard>::Timer, <S as Shard>::Task>;
 pub type WriteOf<S> = Write<<S as Shard>::Record, <S as Shard>::After>;
 
-/// An answer with the number of its ticket.
+/// A result with its ticket number.
 pub(crate) type PendingAnswer = (u64, Box<dyn Any + Send>);
 
 /// A shard's output.
 pub(crate) enum Output<K> {
-    /// An answer, and the error if its records could not be committed.
+    /// A result, and the error if its records could not be committed.
     Answer(PendingAnswer, Result<(), ErrorCode>),
     Task(K),
     Load(i32, Epoch),
@@ -39,7 +39,7 @@ pub struct Turn<'a, T, K> {
 }
 
 impl<T: Ord + Clone, K> Turn<'_, T, K> {
-    /// The replicated state at the high watermark, for answers that are sent immediately.
+    /// The replicated state at the high watermark, for responses that are sent immediately.
     pub fn committed<S: Shard>(&self, shard: &S) -> S::Snapshot {
         let snapshot = self
             .committed
@@ -50,7 +50,7 @@ impl<T: Ord + Clone, K> Turn<'_, T, K> {
         }
     }
 
-    /// Answers immediately.
+    /// Responds immediately.
     pub fn reply<A: Send + 'static>(&mut self, ticket: Ticket<A>, answer: A) {
         let owed: PendingAnswer = (ticket.number, Box::new(answer));
         self.outputs.push(Output::Answer(owed, Ok(())));
@@ -89,7 +89,8 @@ pub struct Write<R, A> {
 }
 
 impl<R, A> Write<R, A> {
-    /// Records to append in one batch, and to replay. Without records, the answer waits until all earlier ones are committed.
+    /// Records to append in one batch and then replay. If there are none, the response waits until all earlier records
+    /// are committed.
     pub fn new(records: Vec<R>) -> Write<R, A> {
         Write {
             records,
@@ -101,7 +102,7 @@ impl<R, A> Write<R, A> {
         }
     }
 
-    /// Answers when the records are committed.
+    /// Responds once the records are committed.
     #[must_use]
     pub fn answer<T: Send + 'static>(mut self, ticket: Ticket<T>, answer: T) -> Write<R, A> {
         self.answer = Some((ticket.number, Box::new(answer)));

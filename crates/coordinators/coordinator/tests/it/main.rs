@@ -1,4 +1,4 @@
-//! The front with a toy shard: a table of numbers.
+//! Tests `Front` with a toy shard that stores a table of numbers.
 
 mod toy;
 
@@ -183,7 +183,7 @@ fn requests_are_queued_during_an_append() {
     assert_eq!(out, []);
     let (get, out) = bench.ask(Ask::Get("a"));
     assert_eq!(out, []);
-    // The second decides against what the first wrote.
+    // The second request sees the first one's write.
     assert_eq!(bench.appended(0), [puts(1, &[("a", 6)])]);
     assert_eq!(bench.committed(1), [reply(first, Answer::Done)]);
     assert_eq!(bench.appended(1), [reply(get, Answer::Value(Some(1)))]);
@@ -298,13 +298,13 @@ fn responses_time_out_and_timers_fire() {
         bench.front.next_deadline(),
         Some(Instant::from_millis(7000))
     );
-    // A timer waits for the append that is under way.
+    // A timer waits for the append in progress.
     bench.now_ms = 7000;
     bench.ask(Ask::Put("b", 1));
     assert_eq!(bench.step(Event::Tick), []);
     assert_eq!(bench.appended(1), [puts(1, &[("alarm", 1)])]);
     assert_eq!(bench.appended(2), []);
-    // The timed-out record is committed all the same.
+    // The timed-out record is still committed.
     bench.committed(3);
     let (get, out) = bench.ask(Ask::Get("a"));
     assert_eq!(out, [reply(get, Answer::Value(Some(1)))]);
@@ -441,7 +441,7 @@ fn a_response_combines_several_shards_in_request_order() {
     let questions = vec![(SHARD, Ask::Get("a")), (SHARD, Ask::Get("b"))];
     bench.front.ask_each_large(8, questions, join, now);
     assert_eq!(bench.seen(), [reply(8, Answer::Value(Some(10)))]);
-    // Without a question the answer is complete.
+    // With no operations, the response is sent immediately.
     bench.front.ask_each(8, Vec::<(i32, Ask)>::new(), join, now);
     assert_eq!(bench.seen(), [reply(8, Answer::Value(Some(0)))]);
 }
