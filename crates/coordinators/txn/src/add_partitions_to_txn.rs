@@ -1,5 +1,5 @@
-//! AddPartitionsToTxn: adds partitions to a transaction, or a partition's leader asks whether the partition is in it (KIP-890).
-//! v2: PRODUCER_FENCED. v4: from brokers, for several transactions.
+//! AddPartitionsToTxn: adds partitions to a transaction, or verifies for a partition leader that they were added
+//! (KIP-890). v2: PRODUCER_FENCED. v4: sent by brokers, with several transactions.
 
 use std::collections::BTreeSet;
 
@@ -144,7 +144,7 @@ pub(crate) struct AddPartitions {
     pub(crate) id: Str,
     pub(crate) producer: Producer,
     pub(crate) partitions: Vec<TopicPartition>,
-    /// The client's `transaction.version`, as the request's version shows it.
+    /// The client's `transaction.version`, inferred from the request version.
     pub(crate) client_version: i16,
     pub(crate) verify_only: bool,
 }

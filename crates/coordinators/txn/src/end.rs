@@ -9,7 +9,7 @@ use crate::transaction::Transaction;
 use crate::{EPOCH_BUMP_FROM, Turn, Write};
 
 impl TxnShard {
-    /// Decides to commit or abort. If the producer has no epochs left, it gets a new producer id.
+    /// Prepares a commit or abort. If the producer's epoch is exhausted, it gets a new producer id.
     pub(crate) fn decide_end(
         &self,
         transaction: &Transaction,
@@ -67,7 +67,7 @@ impl TxnShard {
             if !transaction.is_timed_out(now_ms) {
                 continue;
             }
-            // If there is no new producer id now, the next check tries again.
+            // If no new producer id is available, the next check retries.
             if let Ok(next) = self.abort(transaction, now_ms) {
                 reached("a transaction has timed out");
                 tracing::info!(%id, "aborting a transaction that has timed out");
@@ -78,7 +78,7 @@ impl TxnShard {
         (!ids.is_empty()).then(|| Write::new(records).divisible().after(After::Prepared(ids)))
     }
 
-    /// Writes that a transaction has ended.
+    /// Writes the completion record of a transaction.
     pub(crate) fn complete(&self, id: Str, now_ms: i64) -> Option<Write> {
         let next = self.transactions.get(&id)?.completed(now_ms);
         let write = Write::new(vec![self.record(id.clone(), next)]);

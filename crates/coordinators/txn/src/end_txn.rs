@@ -10,7 +10,7 @@ use crate::state::State;
 use crate::transaction::Transaction;
 use crate::{EPOCH_BUMP_FROM, FENCED_FROM, Turn, Write, known_error};
 
-/// The first version of clients with KIP-890.
+/// The first version that supports KIP-890 epoch bumps.
 const BUMPS_FROM: i16 = 5;
 
 impl Request<TxnShard> for EndTxnRequest {
@@ -55,7 +55,7 @@ struct End {
     client_version: i16,
 }
 
-/// What to do with an EndTxn.
+/// The action to take for an EndTxn request.
 enum Verdict {
     /// The transaction has already ended: repeat the previous response.
     Repeated,

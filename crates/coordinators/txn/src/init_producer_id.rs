@@ -11,7 +11,7 @@ use crate::state::State;
 use crate::transaction::{NO_EPOCH, NO_TIMEOUT_MS, Transaction, is_exhausted};
 use crate::{Turn, Write, known_error};
 
-/// The first version of clients that know PRODUCER_FENCED.
+/// The first version that supports PRODUCER_FENCED.
 const FENCED_FROM: i16 = 4;
 
 impl Request<TxnShard> for InitProducerIdRequest {
@@ -38,11 +38,11 @@ impl Request<TxnShard> for InitProducerIdRequest {
     }
 }
 
-/// A producer that starts.
+/// The initialization of a producer.
 struct Init {
     id: Str,
     timeout_ms: i32,
-    /// The producer id and epoch that it had.
+    /// The producer's previous id and epoch.
     expected: Option<Producer>,
 }
 

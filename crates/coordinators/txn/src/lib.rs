@@ -52,7 +52,7 @@ pub(crate) type Write = milena_coordinator::WriteOf<TxnShard>;
 /// The first `transaction.version` in which each transaction has its own epoch (KIP-890).
 pub const EPOCH_BUMP_FROM: i16 = 2;
 
-/// The first version of AddPartitionsToTxn, AddOffsetsToTxn and EndTxn whose clients know PRODUCER_FENCED.
+/// The first version of AddPartitionsToTxn, AddOffsetsToTxn and EndTxn that supports PRODUCER_FENCED.
 const FENCED_FROM: i16 = 2;
 
 /// Older clients get INVALID_PRODUCER_EPOCH instead of PRODUCER_FENCED.

@@ -27,7 +27,7 @@ impl Request<TxnShard> for ListTransactionsRequest {
     }
 }
 
-/// If one shard can't answer, the whole response is an error.
+/// If one shard fails, the whole request fails.
 fn answer(
     parts: Vec<Result<Vec<Listed>, ErrorCode>>,
     unknown_state_filters: Vec<Str>,

@@ -46,7 +46,7 @@ pub enum Timer {
     Prepared(Str),
 }
 
-/// What to do after a write was committed or has failed.
+/// The follow-up action after a write is committed or has failed.
 #[derive(Debug)]
 pub enum After {
     /// Write the markers of these prepared transactions.
@@ -55,10 +55,10 @@ pub enum After {
     Completed(Str),
 }
 
-/// The pause before a prepared transaction is checked again whose write has timed out.
+/// The delay before rechecking a prepared transaction whose write timed out.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// What all shards share.
+/// The state shared by all shards.
 #[derive(Clone)]
 pub struct TxnShared {
     pub config: Arc<TxnConfig>,

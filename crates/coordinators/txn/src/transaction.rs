@@ -25,7 +25,7 @@ pub struct Transaction {
     pub producer_id: i64,
     /// The producer id before the last change.
     pub previous_producer_id: i64,
-    /// The producer id after the markers are written, if the current one has no epochs left; −1 for none.
+    /// The producer id to use after the markers are written if the current epoch is exhausted, or −1.
     pub next_producer_id: i64,
     pub producer_epoch: i16,
     /// The previous epoch, which a retried InitProducerId can have; −1 for none. As in Kafka, it is not in the records.
@@ -40,7 +40,7 @@ pub struct Transaction {
     pub client_version: i16,
 }
 
-/// Whether a producer id has no epochs left.
+/// Whether the producer epoch is exhausted.
 pub(crate) fn is_exhausted(epoch: i16) -> bool {
     epoch >= CLIENT_EPOCH_MAX
 }
@@ -84,9 +84,9 @@ impl Transaction {
         }
     }
 
-    /// Gives the next epoch to a producer that starts. `expected` is the epoch that the producer had before.
+    /// Bumps the epoch for an initializing producer. `expected` is its previous epoch.
     ///
-    /// Errors: PRODUCER_FENCED if another producer has started since.
+    /// Errors: PRODUCER_FENCED if another producer has been initialized since.
     pub(crate) fn with_next_epoch(
         &self,
         timeout_ms: i32,
@@ -116,7 +116,7 @@ impl Transaction {
         })
     }
 
-    /// Gives a new producer id to a producer that starts, since the old one has no epochs left.
+    /// Rotates the producer id of an initializing producer whose epoch is exhausted.
     pub(crate) fn with_producer_id(
         &self,
         producer_id: i64,
@@ -164,7 +164,7 @@ impl Transaction {
         }
     }
 
-    /// Decides to commit or abort. `next_producer_id` is set if the producer id has no epochs left.
+    /// Prepares a commit or abort. `next_producer_id` is set if the epoch is exhausted.
     pub(crate) fn prepared(
         &self,
         committed: bool,

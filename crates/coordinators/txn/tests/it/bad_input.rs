@@ -35,7 +35,7 @@ struct Run {
     waiting: BTreeMap<Token, i16>,
     /// The last epoch in the log, by producer id.
     epochs: BTreeMap<i64, i16>,
-    /// Outcome of each end, by id, producer id and marker's epoch of a client of KIP-890.
+    /// The outcome of each KIP-890 transaction, by transactional id, producer id and marker epoch.
     outcomes: BTreeMap<(Str, i64, i16), bool>,
     answers: usize,
     ends: usize,
@@ -390,7 +390,7 @@ fn random_scenarios_preserve_the_invariants() {
 }
 
 #[test]
-fn nothing_in_a_log_makes_the_coordinator_panic() {
+fn arbitrary_log_content_does_not_cause_a_panic() {
     let mut read = 0;
     for_each_seed(100, |seed| {
         let mut prng = Prng::new(seed);

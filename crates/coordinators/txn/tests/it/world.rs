@@ -1,5 +1,5 @@
-//! A coordinator with logs under it: appends go to a list, the high watermark follows unless it is held back, and
-//! markers are written when the test says so.
+//! A coordinator with in-memory logs. The high watermark follows appends unless it is held back, and the test controls
+//! when markers are written.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI16, AtomicI64, Ordering};
@@ -152,7 +152,7 @@ impl World {
         (token, self.carry_out())
     }
 
-    /// All markers that are due are written.
+    /// Writes all pending markers.
     pub fn write_markers(&mut self) -> Vec<Seen> {
         let mut seen = Vec::new();
         for markers in std::mem::take(&mut self.due) {
@@ -177,7 +177,7 @@ impl World {
             .collect()
     }
 
-    /// Lets time pass, from deadline to deadline.
+    /// Advances the clock, stopping at each deadline.
     pub fn pass(&mut self, millis: u64) -> Vec<Seen> {
         let end = self.now_ms + millis;
         let mut seen = Vec::new();
@@ -193,7 +193,7 @@ impl World {
         seen
     }
 
-    /// The high watermark reaches the end of each log.
+    /// Advances the high watermark to the end of each log.
     pub fn release(&mut self) -> Vec<Seen> {
         let events = self.logs.release();
         self.steps(events)
