@@ -31,7 +31,7 @@ pub struct GroupConfig {
     pub share: ShareGroupConfig,
     /// Streams groups (KIP-1071).
     pub streams: StreamsGroupConfig,
-    /// Bytes of a batch that holds tombstones of many groups, below the topic's `max.message.bytes`.
+    /// The maximum size of a batch of tombstones for many groups. It is below the topic's `max.message.bytes`.
     pub batch_bytes_max: usize,
 }
 
@@ -70,7 +70,7 @@ pub struct ConsumerGroupConfig {
     pub defaults: ConsumerGroupSettings,
 }
 
-/// In which direction groups may change between the classic and the consumer protocol while they have members.
+/// The directions in which a non-empty group may migrate between the classic and consumer protocols.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MigrationPolicy {
     Disabled,
@@ -108,7 +108,7 @@ impl MigrationPolicy {
     }
 }
 
-/// `group.share.*`, as far as members are concerned. Defaults are Kafka's.
+/// The membership settings of `group.share.*`. Defaults are Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareGroupConfig {
     /// `group.share.max.size`: members of one group.
@@ -146,7 +146,7 @@ pub struct StreamsGroupSettings {
     pub standby_replicas: i32,
     pub task_offset_interval_ms: i32,
     pub acceptable_recovery_lag: i64,
-    /// `rack.aware.assignment.tags`: each member is to have all of them.
+    /// `rack.aware.assignment.tags`: the client tags that every member should have.
     pub rack_tags: Vec<Str>,
     /// `assignor.name`.
     pub assignor: Str,

@@ -7,9 +7,9 @@ use milena_protocol::{JoinGroupRequest, JoinGroupResponse, Str, SyncGroupRespons
 use crate::config::GroupConfig;
 use crate::turn::Turn;
 
-/// The protocol type of consumers: its metadata can be read.
+/// The protocol type of consumers, whose metadata the coordinator can parse.
 pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
-/// First version whose dynamic members learn their id before they are in the group (KIP-394).
+/// The first version in which dynamic members receive their id before they join (KIP-394).
 pub(crate) const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 
 /// A JoinGroup request with its context.

@@ -18,9 +18,9 @@ pub const LEAVE_STATIC_EPOCH: i32 = -2;
 /// When the retention period of a group's offsets starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ExpiresSince {
-    /// Each offset since it was committed: the group has no members, or none that subscribes to the topic.
+    /// At each offset's commit time. This applies if no member subscribes to the topic.
     Commit,
-    /// All offsets since the group became empty (milliseconds since 1970).
+    /// When the group became empty, in milliseconds since 1970.
     Empty(i64),
 }
 
@@ -58,16 +58,16 @@ impl Committing<'_> {
     }
 }
 
-/// A group of some kind.
+/// The operations common to all group types.
 pub(crate) trait GroupKind {
-    /// As in ListGroups.
+    /// The type name used in ListGroups.
     fn type_name(&self) -> &'static str;
 
     fn protocol_type(&self) -> Str;
 
     fn state_name(&self) -> &'static str;
 
-    /// How many members it has.
+    /// The number of members.
     fn members(&self) -> usize;
 
     /// The number of rebalances in which all members had to rejoin, or `None` if the group type has none.
@@ -78,7 +78,7 @@ pub(crate) trait GroupKind {
     /// Whether a topic's offsets are in use.
     fn is_subscribed_to(&self, topic: &Str) -> bool;
 
-    /// `None`: offsets do not expire now.
+    /// When offset retention starts, or `None` if offsets cannot expire now.
     fn offsets_expire_since(&self) -> Option<ExpiresSince>;
 
     /// Whether the group may be deleted once it has no offsets.

@@ -28,7 +28,7 @@ pub struct StateTaskId {
 /// The operation on one partition's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StateOperation {
-    /// It begins at `start_offset`; −1 leaves that to the partition's leader.
+    /// Initializes the state at `start_offset`. With −1, the partition leader chooses the offset.
     Initialize {
         state_epoch: i32,
         start_offset: i64,
@@ -38,7 +38,7 @@ pub enum StateOperation {
     Look,
 }
 
-/// Names of timers: a group, and a member where it is one's.
+/// Identifies a timer by its group id and, for member timers, the member id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
     /// A member's session timeout, or a pending member's deadline to join.

@@ -22,9 +22,9 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 #[global_allocator]
 static GLOBAL: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// The answer.
+/// One allocation for the response.
 const HEARTBEAT_MAX: usize = 1;
-/// Three offsets: keys, records, bytes and answers of each, and the batch.
+/// The keys, records, bytes and results of three offsets, plus the batch.
 const COMMIT_MAX: usize = 33;
 
 struct OneTopic;
@@ -63,7 +63,7 @@ impl Topics for OneTopic {
     }
 }
 
-/// A coordinator over a log that takes everything.
+/// A coordinator whose log accepts every append.
 struct World {
     coordinator: GroupCoordinator<()>,
     log_end: i64,
@@ -124,7 +124,7 @@ impl World {
         self.carry_out()
     }
 
-    /// The last answer.
+    /// Performs all effects and returns the last response.
     fn carry_out(&mut self) -> Option<Box<dyn Response>> {
         let mut last = None;
         while let Some(effect) = self.coordinator.poll() {

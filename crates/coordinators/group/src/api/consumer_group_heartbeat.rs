@@ -96,7 +96,8 @@ impl Heartbeat {
 const MEMBER_ID_FROM: i16 = 1;
 
 /// # Errors
-/// `INVALID_REQUEST` or `UNSUPPORTED_ASSIGNOR`, with Kafka's sentence.
+///
+/// Returns `INVALID_REQUEST` or `UNSUPPORTED_ASSIGNOR` with Kafka's message.
 fn check(
     request: &ConsumerGroupHeartbeatRequest,
     version: i16,

@@ -12,7 +12,7 @@ use crate::shard::{GroupShard, Write};
 use crate::turn::Turn;
 
 impl Request<GroupShard> for DeleteGroupsRequest {
-    /// Each group once, in the order of the request.
+    /// Duplicate groups are dropped, and the request order is kept.
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         let mut seen = BTreeSet::new();
         let mut groups = self.groups_names;

@@ -12,7 +12,7 @@ use crate::turn::Turn;
 
 /// The first version that distinguishes an unknown group from a dead one.
 const GROUP_ID_NOT_FOUND_FROM: i16 = 6;
-/// The state of a group that is not there.
+/// The state that is reported for a group that does not exist.
 const DEAD: &str = "Dead";
 
 impl Request<GroupShard> for DescribeGroupsRequest {

@@ -82,7 +82,7 @@ impl Question<GroupShard> for Describe {
     }
 }
 
-/// Partitions of which the group has read nothing.
+/// The entries for partitions that the group has never read.
 fn unread(
     topic_name: Str,
     topic_id: milena_base::Uuid,

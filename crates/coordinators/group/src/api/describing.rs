@@ -13,7 +13,7 @@ use crate::turn::Turn;
 /// A lookup of one group.
 pub(super) struct Describe<F> {
     pub id: Str,
-    /// As in "is not a share group".
+    /// The group type for error messages such as "is not a share group".
     pub kind: &'static str,
     /// Returns the committed group, or `None` if there is no group of this type.
     pub find: F,
@@ -21,7 +21,7 @@ pub(super) struct Describe<F> {
 
 /// A group's entry in a describe response.
 pub(super) trait Described: Answer + Send + 'static {
-    /// There is nothing to describe.
+    /// The entry for a group that cannot be described.
     fn missing(group_id: Str, error: ErrorCode, why: Option<Str>) -> Self;
 }
 

@@ -66,7 +66,7 @@ fn chosen(
     groups
 }
 
-/// The groups of one shard, as they are committed.
+/// Lists the committed groups of one shard.
 struct List;
 
 impl Question<GroupShard> for List {

@@ -1,4 +1,4 @@
-//! Joins the topics that were rejected early with those that the group answered.
+//! Merges the topics that were rejected early with the group's results.
 
 use std::collections::BTreeMap;
 

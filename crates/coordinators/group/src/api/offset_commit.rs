@@ -106,7 +106,7 @@ impl Commit {
         let request = &self.request;
         let Some(group) = shard.groups.get(&request.group_id) else {
             return match request.generation_id_or_member_epoch {
-                // An administrator, or a consumer without group management: the record of the offset creates the group.
+                // The client is an admin client or uses manual assignment. The offset record creates the group.
                 ..0 => Ok(()),
                 _ if self.version >= GROUP_ID_NOT_FOUND_FROM => Err(ErrorCode::GroupIdNotFound),
                 _ => Err(ErrorCode::IllegalGeneration),
@@ -153,7 +153,7 @@ pub(crate) fn split(
     refused
 }
 
-/// Completes name and id of a topic.
+/// Resolves a topic's missing name or id.
 fn identify(
     topic: &mut OffsetCommitRequestTopic,
     version: i16,

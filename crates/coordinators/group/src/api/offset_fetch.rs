@@ -121,7 +121,7 @@ struct GroupRefusals {
     refused: Vec<OffsetFetchResponseTopics>,
     /// The requested partitions, for versions that have no group-level error.
     asked: Vec<OffsetFetchRequestTopics>,
-    /// All topics were asked for.
+    /// Whether all topics were requested.
     all: bool,
 }
 
@@ -136,7 +136,7 @@ impl GroupRefusals {
     }
 }
 
-/// The question for each group, from a request of any version.
+/// Splits a request of any version into one operation per group.
 fn groups(
     request: OffsetFetchRequest,
     version: i16,

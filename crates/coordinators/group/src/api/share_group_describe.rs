@@ -1,4 +1,4 @@
-//! ShareGroupDescribe: share groups as they are committed.
+//! ShareGroupDescribe: returns the committed state of share groups.
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Request, RequestContext};

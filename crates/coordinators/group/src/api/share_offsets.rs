@@ -9,7 +9,7 @@ use crate::kind::Refusal;
 use crate::shard::{GroupShard, Write};
 use crate::turn::Turn;
 
-/// A change of a group without members.
+/// A request that changes the offsets of an empty group.
 pub(super) trait ChangesOffsets: Refuse + 'static {
     fn group_id(&self) -> &str;
 

@@ -33,11 +33,11 @@ impl Question<GroupShard> for TopicsDeleted {
     }
 }
 
-/// Topics were created, deleted, or have more partitions: assignments may have to change.
+/// Topics were created, deleted or expanded, so assignments may have to change.
 #[derive(Clone, Debug)]
 pub struct TopicsChanged {
     pub names: Arc<[Str]>,
-    /// Whether any was created.
+    /// Whether any topic was created.
     pub created: bool,
 }
 

@@ -19,7 +19,7 @@ use super::GroupCoordinator;
 use crate::api::offset_commit::{Commit, merge, split};
 use crate::shard::GroupShard;
 
-/// First version that names topics by id, and the version of OffsetCommit that does so, and one that does not.
+/// The first version with topic ids. The following constants are OffsetCommit versions with and without them.
 const TOPIC_IDS_FROM: i16 = 6;
 const WITH_TOPIC_IDS: i16 = 10;
 const WITH_TOPIC_NAMES: i16 = 9;
@@ -53,7 +53,7 @@ impl Request<GroupShard> for TxnOffsetCommitRequest {
     }
 }
 
-/// The offsets as an OffsetCommit, and its version.
+/// Converts the request to an OffsetCommit and its version.
 fn plain(request: TxnOffsetCommitRequest, version: i16) -> (OffsetCommitRequest, i16) {
     let version = match version >= TOPIC_IDS_FROM {
         true => WITH_TOPIC_IDS,

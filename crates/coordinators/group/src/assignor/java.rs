@@ -22,7 +22,7 @@ pub(crate) fn parts(id: Uuid) -> (i64, i64) {
     ((bits >> 64) as i64, bits as i64)
 }
 
-/// The table of a `HashSet` made of a collection.
+/// The table size of a `HashSet` that is constructed from a collection.
 pub(crate) fn capacity_for_copy(len: usize) -> usize {
     let wanted = (len as f32 / 0.75) as usize + 1;
     wanted.max(DEFAULT_CAPACITY).next_power_of_two()
@@ -57,7 +57,7 @@ impl Table {
         (self.len + 1) * 3 > self.slots.len() * 4
     }
 
-    /// A name that is in it stays where it is.
+    /// Inserts a name. An existing name keeps its position.
     pub(crate) fn put(&mut self, name: &Str) {
         if self.is_full() {
             let slots = self.slots.len() * 2;
@@ -175,7 +175,7 @@ impl<K: Key, V: Default> Bins<K, V> {
         self.len -= before - self.bins[bin].len();
     }
 
-    /// In Java's order.
+    /// The keys in Java's iteration order.
     pub(crate) fn keys(&self) -> Vec<K> {
         self.bins.iter().flatten().map(|(key, _)| *key).collect()
     }

@@ -10,11 +10,11 @@ use milena_base::Uuid;
 use crate::assignor::Partitions;
 use crate::assignor::{GroupSpec, java, members_in_order};
 
-/// Rounds over all topics, at most.
+/// The maximum number of passes over all topics.
 const ROUNDS_MAX: usize = 16;
 
 struct Topic {
-    /// Members in their order, as indices of `Builder::order`.
+    /// The subscribers in order, as indices into `Builder::order`.
     subscribers: Vec<usize>,
     owners: Vec<Option<usize>>,
 }
@@ -92,7 +92,7 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// Topics with most partitions for each subscriber first.
+    /// Sorts topics by partitions per subscriber, descending.
     fn sorted(&self, topics: impl Iterator<Item = Uuid>) -> Vec<Uuid> {
         let density = |id: &Uuid| {
             let topic = &self.topics[id];
@@ -146,7 +146,7 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// How many partitions have moved.
+    /// Balances one topic and returns the number of moved partitions.
     fn balance_topic(&mut self, id: Uuid) -> usize {
         let topic = &self.topics[&id];
         let mut loads = Loads::new(&topic.subscribers, &self.sizes);
@@ -208,7 +208,7 @@ struct Loads {
     most_start: usize,
     most_end: usize,
     most_size: i64,
-    /// One less than an index; −1 is none.
+    /// An index minus one; −1 means none.
     next_most: i64,
 }
 

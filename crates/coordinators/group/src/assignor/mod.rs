@@ -24,7 +24,7 @@ pub enum Assignor {
 }
 
 impl Assignor {
-    /// By its name.
+    /// Looks up an assignor by name.
     pub fn named(name: &str) -> Option<Assignor> {
         match name {
             "uniform" => Some(Assignor::Uniform),
@@ -50,9 +50,9 @@ impl Assignor {
     }
 }
 
-/// A group as an assignor sees it.
+/// The assignor's view of a group.
 pub struct GroupSpec<'a> {
-    /// In the order in which Kafka's group lists them.
+    /// The members in Kafka's iteration order.
     pub members: Vec<MemberSpec>,
     /// Whether all members subscribe to the same topics.
     pub homogeneous: bool,
@@ -62,14 +62,14 @@ pub struct GroupSpec<'a> {
     pub is_assigned: &'a dyn Fn(Uuid, i32) -> bool,
 }
 
-/// A member as an assignor sees it.
+/// The assignor's view of a member.
 #[derive(Clone, Debug)]
 pub struct MemberSpec {
     pub id: Str,
     pub instance_id: Option<Str>,
     /// The existing subscribed topics, in Kafka's iteration order.
     pub topics: Arc<[Uuid]>,
-    /// Its current target.
+    /// The member's current target assignment.
     pub target: Arc<Partitions>,
 }
 

@@ -1,5 +1,5 @@
-//! `range`: for each topic the members that subscribe to it, in the order of their names, get one run of partitions
-//! each. Static members come first, by their instance ids, so that they get the same after a restart.
+//! The `range` assignor. For each topic, the subscribers are sorted by name and each gets a contiguous range of
+//! partitions. Static members come first, sorted by instance id, so that they keep their range after a restart.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use milena_base::Uuid;
 use crate::assignor::GroupSpec;
 use crate::assignor::Partitions;
 
-/// A topic, with the partitions that are still to be given away.
+/// A topic with its unassigned partitions.
 struct Topic {
     partitions: i32,
     /// Members that have not had their turn.
@@ -46,7 +46,7 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Vec<Arc<Partitions>> {
     targets
 }
 
-/// `subscribed`: each topic as often as it has members.
+/// `subscribed` yields each topic once per subscriber.
 fn topics<'a>(
     group: &GroupSpec<'_>,
     subscribed: impl Iterator<Item = &'a Uuid>,

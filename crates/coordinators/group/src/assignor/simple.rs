@@ -10,16 +10,16 @@ use milena_base::Uuid;
 use crate::assignor::java::{self, Bins, Key};
 use crate::assignor::{MemberSpec, Partitions, partitions_in_order};
 
-/// The one name in `group.share.assignors`.
+/// The only valid value of `group.share.assignors`.
 pub(crate) const NAME: &str = "simple";
 
-/// A share group as its assignor sees it.
+/// The assignor's view of a share group.
 pub struct ShareSpec<'a> {
-    /// In the order in which Kafka's group lists them.
+    /// The members in Kafka's iteration order.
     pub members: Vec<MemberSpec>,
     /// Whether all members subscribe to the same topics.
     pub homogeneous: bool,
-    /// The partitions of a topic that may be assigned, ascending: their states are in the store.
+    /// The partitions of a topic whose share state is initialized, in ascending order. Only these may be assigned.
     pub assignable: &'a dyn Fn(Uuid) -> Vec<i32>,
 }
 
@@ -129,7 +129,7 @@ impl<K: Key, N: Fn(K) -> (Uuid, i32)> Deal<K, N> {
         }
     }
 
-    /// The member had it before.
+    /// Keeps a partition with its previous member.
     fn keep(&mut self, member: usize, partition: K) {
         self.holders.entry(partition).entry(member as i32);
         self.held.entry(member).or_default().entry(partition);

@@ -12,7 +12,7 @@ use crate::assignor::{GroupSpec, java, members_in_order, partitions_in_order};
 struct Builder<'a> {
     group: &'a GroupSpec<'a>,
     topics: BTreeSet<Uuid>,
-    /// Partitions in no member's target, or taken from a member that has too many; in the order in which they are given away.
+    /// Partitions that are unassigned or were taken from an overloaded member, in assignment order.
     free: Vec<(Uuid, i32)>,
     /// The members below their quota, with the number of partitions that they lack.
     unfilled: Vec<(usize, usize)>,

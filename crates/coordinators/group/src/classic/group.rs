@@ -30,7 +30,7 @@ pub enum ClassicState {
 }
 
 impl ClassicState {
-    /// As in ListGroups and DescribeGroups.
+    /// The name used in ListGroups and DescribeGroups.
     pub fn name(self) -> &'static str {
         match self {
             ClassicState::Empty => "Empty",
@@ -101,7 +101,7 @@ impl ClassicGroup {
         }
     }
 
-    /// A group of consumers that is about to get its members, in a generation that is settled.
+    /// Creates a stable consumer group in this generation. The caller adds the members.
     pub(crate) fn stable(id: Str, generation: i32, since: i64) -> ClassicGroup {
         ClassicGroup {
             state: ClassicState::Stable,
@@ -147,7 +147,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The group as it is, with these assignments.
+    /// The record of the current state with these assignments.
     pub(crate) fn to_record(&self, assignment: impl Fn(&Member) -> Bytes) -> GroupRecord {
         let protocol = self.protocol_name.clone().unwrap_or_default();
         let record = |member: &Member| member.to_record(&protocol, assignment(member));
@@ -300,7 +300,7 @@ impl ClassicGroup {
 
     // Protocols.
 
-    /// Whether a member with these protocols can be in the group.
+    /// Whether the member's protocols are compatible with the group.
     pub(crate) fn supports(&self, request: &JoinGroupRequest) -> bool {
         if self.state == ClassicState::Empty {
             return !request.protocol_type.is_empty() && !request.protocols.is_empty();
@@ -365,7 +365,7 @@ impl ClassicGroup {
         Some(topics)
     }
 
-    // Tables.
+    // Bookkeeping.
 
     pub(crate) fn transition(&mut self, state: ClassicState, turn: &Turn<'_>) {
         self.previous_state = self.state;
@@ -450,7 +450,7 @@ impl ClassicGroup {
         self.subscribed_topics = self.compute_subscribed_topics();
     }
 
-    /// Gives a member an assignment, made for its subscription.
+    /// Sets a member's assignment, encoded for its subscription.
     pub(crate) fn assign<E>(
         &mut self,
         member_id: &Str,

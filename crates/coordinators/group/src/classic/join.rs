@@ -21,7 +21,7 @@ impl ClassicGroup {
             });
             self.remove(member_id);
             joining.refuse(&Str::EMPTY, ErrorCode::GroupMaxSizeReached, turn);
-            // It may have been the last that the others waited for.
+            // This may have been the last member that the rebalance was waiting for.
             return self.maybe_complete_join(turn);
         }
         if !self.supports(request) {
@@ -146,7 +146,7 @@ impl ClassicGroup {
             awaiting_sync: None,
             is_new: true,
         });
-        // It has no id to send heartbeats with; a disconnect cannot be seen while its request waits.
+        // A new member has no id for heartbeats, and a disconnect is not detected while its request is parked.
         self.schedule_session(&member_id, joining.config.new_member_join_timeout_ms, turn);
         self.rebalance_or_complete_join(joining.config, turn)
     }

@@ -62,7 +62,7 @@ impl ClassicGroup {
         (response, write)
     }
 
-    /// Without a member id an administrator removes a static member.
+    /// An empty member id means that an administrator is removing a static member.
     fn leave_one(
         &mut self,
         leaving: &MemberIdentity,

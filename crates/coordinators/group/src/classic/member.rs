@@ -8,7 +8,7 @@ use milena_protocol::group_metadata_value::MemberMetadata;
 use milena_protocol::join_group_request::JoinGroupRequestProtocol;
 use milena_protocol::{JoinGroupResponse, Str, SyncGroupResponse};
 
-/// A protocol that a member can take part in, in its order of preference.
+/// A protocol that a member supports. Members list them in order of preference.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Protocol {
     pub(crate) name: Str,
@@ -58,7 +58,7 @@ impl Member {
         names.find(|name| is_candidate(name))
     }
 
-    /// Same protocols, same metadata, same order.
+    /// Whether the protocols, their metadata and their order are unchanged.
     pub(crate) fn matches(&self, protocols: &[JoinGroupRequestProtocol]) -> bool {
         let same = |(own, other): (&Protocol, &JoinGroupRequestProtocol)| {
             own.name == other.name && own.metadata == other.metadata
@@ -71,7 +71,7 @@ impl Member {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }
 
-    /// A member as it was recorded; it has the group's protocol alone.
+    /// Restores a member from its record, which contains only the group's selected protocol.
     pub(crate) fn from_record(member: MemberMetadata, protocol: Option<&Str>) -> Member {
         let protocol = Protocol {
             name: protocol.cloned().unwrap_or_default(),
@@ -121,10 +121,10 @@ impl Member {
     }
 }
 
-/// Bytes of a client id that go into a member id: the whole must fit into a string of the protocol.
+/// The maximum length of the client id prefix, so that the member id fits in a protocol string.
 const MEMBER_ID_PREFIX_BYTES_MAX: usize = 32_767 - 37;
 
-/// A new member's id: the client's or the instance's, and a random UUID.
+/// Generates a member id from the client id or instance id and a random UUID.
 pub(crate) fn member_id_for(prefix: &str, prng: &mut Prng) -> Str {
     let prefix = &prefix[..prefix.floor_char_boundary(MEMBER_ID_PREFIX_BYTES_MAX)];
     let mut uuid = [0; 16];

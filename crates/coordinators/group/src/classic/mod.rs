@@ -1,12 +1,12 @@
-//! Classic groups: the members agree on a leader, and the leader assigns (KIP-62, 134, 345, 394, 429, 800, 814).
+//! Classic groups: one member is the leader and computes the assignment (KIP-62, 134, 345, 394, 429, 800, 814).
 //!
-//! Members, their timers and the requests that wait are soft state: they are changed while deciding, and a
-//! `GroupMetadataValue` is written when a generation is settled, empties, or a static member changes its id.
-//! Source: Kafka's `ClassicGroup` and the classic half of `GroupMetadataManager`.
+//! Members, their timers and parked requests are soft state, which is changed directly. A `GroupMetadataValue` is
+//! written when a generation becomes stable, the group becomes empty, or a static member changes its id. Source:
+//! Kafka's `ClassicGroup` and the classic half of `GroupMetadataManager`.
 //!
-//! One generation: a member joins or leaves ([`join`], [`leave`]) → the group prepares a rebalance and waits for all
-//! members ([`rebalance`]) → a generation begins, each parked JoinGroup is answered → the leader's SyncGroup brings
-//! the assignment, which is written and handed out ([`sync`]) → the group is stable.
+//! When a member joins or leaves ([`join`], [`leave`]), the group prepares a rebalance and waits for all members
+//! ([`rebalance`]). A new generation then starts, and all parked JoinGroup requests are completed. The leader sends the
+//! assignment in its SyncGroup, which is written and distributed ([`sync`]), and the group becomes stable.
 
 mod group;
 mod join;

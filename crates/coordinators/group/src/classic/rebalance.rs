@@ -1,4 +1,4 @@
-//! From a changed membership to the next generation.
+//! The rebalance that leads from a membership change to the next generation.
 
 use milena_base::{ErrorCode, reached};
 use milena_protocol::Str;
@@ -107,7 +107,7 @@ impl ClassicGroup {
         self.complete_join(turn)
     }
 
-    /// Begins the next generation with those that have joined, and with the static members.
+    /// Starts the next generation with the members that have rejoined and all static members.
     pub(crate) fn complete_join(&mut self, turn: &mut Turn<'_>) -> Option<Write> {
         turn.cancel(&Timer::Join(self.id.clone()));
         self.initial_delay = None;

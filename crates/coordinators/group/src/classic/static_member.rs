@@ -77,7 +77,7 @@ impl ClassicGroup {
         })
     }
 
-    /// Notes the client id and host of a member: DescribeGroups shows them.
+    /// Records a member's client id and host for DescribeGroups.
     fn set_client(&mut self, member_id: &Str, (id, host): (Str, Str)) {
         if let Some(member) = self.members.get_mut(member_id) {
             (member.client_id, member.client_host) = (id, host);
@@ -93,8 +93,8 @@ impl ClassicGroup {
         self.cancel_session(member_id, turn);
     }
 
-    /// The new id is committed, or could not be written. If a rebalance began meanwhile, the JoinGroup is part of
-    /// that, and the next generation writes the id.
+    /// Handles the result of writing the new id. If a rebalance has started meanwhile, the JoinGroup becomes part of
+    /// it, and the next generation writes the id.
     pub(crate) fn static_replaced(
         &mut self,
         change: StaticReplaced,

@@ -64,7 +64,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Lets a member wait for the leader; the leader's assignment is written.
+    /// Parks a member's SyncGroup. If the member is the leader, writes its assignment.
     fn await_assignment(
         &mut self,
         ticket: Ticket<SyncGroupResponse>,

@@ -53,7 +53,7 @@ impl Subscription {
     }
 }
 
-/// The partitions of topics that exist in an assignment; none in one that was never made.
+/// Reads the partitions of existing topics from an assignment. An unset assignment has none.
 pub(crate) fn read_assignment(
     assignment: &Bytes,
     topics: &dyn Topics,

@@ -96,7 +96,7 @@ impl Change {
         }
     }
 
-    /// A static member has a new id.
+    /// Replaces a static member with one that has a new id.
     pub(crate) fn replace(&mut self, old: &ConsumerMember, new: &ConsumerMember) {
         self.remove(&old.id);
         let target = self.group.target_of(&old.id, None);

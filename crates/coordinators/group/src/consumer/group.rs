@@ -25,7 +25,7 @@ pub enum ConsumerState {
 }
 
 impl ConsumerState {
-    /// As in ListGroups and ConsumerGroupDescribe.
+    /// The name used in ListGroups and ConsumerGroupDescribe.
     pub fn name(self) -> &'static str {
         match self {
             ConsumerState::Empty => "Empty",
@@ -36,7 +36,7 @@ impl ConsumerState {
     }
 }
 
-/// The subscribers of a topic: members by its name, and regular expressions that match it.
+/// The number of subscriptions to a topic, by name and by regular expression.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Subscribers {
     pub names: usize,
@@ -68,7 +68,7 @@ pub struct ConsumerGroup {
     /// Member ids by instance id.
     pub(crate) static_members: OrdMap<Str, Str>,
     pub(crate) subscriptions: Subscriptions,
-    /// Members by the regular expression that they subscribe to.
+    /// The number of members per subscribed regular expression.
     pub(crate) regexes: Counts,
     pub(crate) assignors: Counts,
     /// The members in Kafka's order.
@@ -76,7 +76,7 @@ pub struct ConsumerGroup {
     pub(crate) classic_members: usize,
     pub(crate) classic_protocols: Counts,
     target_owners: OrdMap<(Uuid, i32), Str>,
-    /// The epoch of the member that has a partition.
+    /// The epoch of each partition's current owner.
     partition_epochs: OrdMap<(Uuid, i32), i32>,
 }
 
@@ -160,12 +160,12 @@ impl ConsumerGroup {
         self.target_owners.contains_key(&(topic, partition))
     }
 
-    /// The epoch of the member that has a partition.
+    /// The epoch of each partition's current owner.
     pub(crate) fn partition_epoch(&self, topic: Uuid, partition: i32) -> Option<i32> {
         self.partition_epochs.get(&(topic, partition)).copied()
     }
 
-    /// Everything that a member subscribes to, as far as it is resolved.
+    /// A member's subscribed topics, including those of its regular expression if it is resolved.
     pub(crate) fn topics_of(&self, member: &ConsumerMember) -> Arc<BTreeSet<Str>> {
         let resolved = member
             .subscribed_regex()
@@ -373,7 +373,7 @@ impl ConsumerGroup {
         self.members.insert(member.id.clone(), Arc::new(member));
     }
 
-    /// Members mostly subscribe to the same topics: equal sets are kept once.
+    /// Members usually subscribe to the same topics, so equal sets share one allocation.
     fn share_topics(&self, member: &mut ConsumerMember, old: Option<&ConsumerMember>) {
         let some = self.members.values().next().map(|some| &some.topics);
         let known = old.map(|old| &old.topics).into_iter().chain(some);

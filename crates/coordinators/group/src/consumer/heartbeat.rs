@@ -25,7 +25,7 @@ pub(crate) struct Change {
     pub(crate) records: Vec<GroupRecord>,
     /// Regular expressions to resolve once this is committed.
     pub(crate) resolve: Option<BTreeSet<Str>>,
-    /// A classic group becomes this one.
+    /// Whether the change upgrades a classic group.
     pub(crate) upgrades: bool,
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct Changed<'a> {
 
 /// The effect of a member's change on the group.
 pub(crate) struct Noted {
-    /// The group's epoch now.
+    /// The group epoch after the change.
     pub(crate) epoch: i32,
     /// Whether the subscriptions are homogeneous, or `None` if unchanged.
     homogeneous: Option<bool>,
@@ -255,7 +255,7 @@ impl ConsumerGroups {
         (epoch, target)
     }
 
-    /// Whether a new target may be computed now, by `consumer.assignment.interval.ms`.
+    /// Whether `consumer.assignment.interval.ms` allows a new target assignment now.
     pub(crate) fn may_assign(&self, group: &ConsumerGroup, turn: &Turn<'_>) -> bool {
         let interval_ms = self.settings_of(&group.id).assignment_interval_ms;
         may_assign(group.assignment_timestamp, interval_ms, turn.now)

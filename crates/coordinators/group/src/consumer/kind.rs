@@ -94,7 +94,7 @@ impl GroupKind for ConsumerGroup {
     fn validate_offset_commit(&self, commit: &Committing<'_>) -> Result<(), ErrorCode> {
         let committer = self.committer(commit)?;
         for topic in &commit.request.topics {
-            // Requests before v10, and those in transactions, name topics alone.
+            // Requests before v10 and transactional commits carry only topic names.
             let known = Some(topic.topic_id).filter(|id| !id.is_zero());
             let id = known.or_else(|| commit.topics.id(&topic.name));
             let taken = topic.partitions.iter();

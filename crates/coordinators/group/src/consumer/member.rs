@@ -89,7 +89,7 @@ impl ConsumerMember {
         }
     }
 
-    /// The regular expression that it subscribes to, if it does.
+    /// The subscribed regular expression, if any.
     pub fn subscribed_regex(&self) -> Option<&Str> {
         self.regex.as_ref().filter(|regex| !regex.is_empty())
     }

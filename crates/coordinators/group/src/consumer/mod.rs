@@ -46,7 +46,7 @@ pub enum After {
     Resolve(Resolve),
 }
 
-/// A group's regular expressions have to be matched with the cluster's topics.
+/// A request to resolve a group's regular expressions against the cluster's topics.
 #[derive(Debug)]
 pub struct Resolve {
     pub(crate) group: Str,

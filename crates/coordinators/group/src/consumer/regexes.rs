@@ -148,7 +148,7 @@ fn check(regex: &str) -> Result<(), Refusal> {
     }
 }
 
-/// A regular expression that cannot be read any more matches nothing.
+/// A stored expression that no longer parses matches nothing.
 fn matching(regex: &str, names: &[Str]) -> BTreeSet<Str> {
     match Regex::parse(regex) {
         Ok(regex) => {

@@ -12,7 +12,7 @@ use crate::consumer::member::ConsumerMember;
 use crate::record::{ConsumerRecord, GroupRecord};
 use crate::topics::{Ids, Topics};
 
-/// Whether all members subscribe to the same: by names alone, or by one regular expression alone.
+/// Whether all members have the same subscription, either only by names or only by one regular expression.
 pub(crate) fn is_homogeneous(regexes: &Counts, topics: &Subscriptions, members: usize) -> bool {
     match regexes.values().next() {
         None => topics.values().all(|topic| topic.names == members),
@@ -35,7 +35,7 @@ pub(crate) struct Targeting<'a> {
 
 /// The group's members, including the one that changes.
 struct Members<'a> {
-    /// In Kafka's order; one that is new comes last.
+    /// In Kafka's iteration order, with a new member last.
     all: Vec<&'a ConsumerMember>,
     /// The previous target of that member.
     target: Option<&'a Arc<Partitions>>,

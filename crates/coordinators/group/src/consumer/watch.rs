@@ -25,7 +25,7 @@ pub(crate) struct Watch {
 }
 
 impl ConsumerGroups {
-    /// The partition was loaded.
+    /// Resets the state after the partition is loaded.
     pub(crate) fn begin(&mut self) {
         self.watch = Watch {
             newest_topics: self.topics.version(),
@@ -52,7 +52,7 @@ impl ConsumerGroups {
         self.watch.seen.mark_fresh(group_id, epoch, now);
     }
 
-    /// Topics were created (`created`: one at least), deleted, or have more partitions.
+    /// Handles topics that were created, deleted or expanded. `created` is true if at least one is new.
     pub(crate) fn topics_changed(
         &mut self,
         names: &[Str],

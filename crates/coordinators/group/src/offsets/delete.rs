@@ -50,7 +50,7 @@ impl Offsets {
         self.table.get(key).is_some() || self.open.contains(key)
     }
 
-    /// Tombstones of all offsets of a group, also of those in open transactions.
+    /// Writes tombstones for all offsets of a group, including those pending in transactions.
     pub(crate) fn delete_group(&self, group: &Str, records: &mut Vec<GroupRecord>) {
         let committed = self.table.of_group(group).map(|(key, _)| key);
         let open = self.open.keys_of(group);
@@ -59,7 +59,7 @@ impl Offsets {
         records.extend(keys.map(GroupRecord::offset_tombstone));
     }
 
-    /// Tombstones of the offsets of deleted topics; those of a newer topic of the same name stay.
+    /// Returns tombstones for the offsets of deleted topics. Offsets of a recreated topic with the same name are kept.
     pub(crate) fn delete_topics(&self, topics: &[DeletedTopic]) -> Vec<GroupRecord> {
         let names: BTreeSet<&Str> = topics.iter().map(|topic| &topic.name).collect();
         let ids: BTreeSet<Uuid> = topics.iter().map(|topic| topic.id).collect();

@@ -1,7 +1,8 @@
-//! Committed offsets of all groups of a shard, and those of transactions that are still open.
+//! The committed offsets of a shard's groups, and the pending offsets of open transactions.
 //!
-//! Source: Kafka's `OffsetMetadataManager`. The folder decides what an offset commit, fetch or deletion writes and
-//! answers, and when an offset expires. Whether a member may commit is decided by its group ([`crate::kind::GroupKind`]).
+//! This module determines the records and responses for offset commits, fetches and deletions, and when offsets expire.
+//! The group validates whether a member may commit ([`crate::kind::GroupKind`]). Source: Kafka's
+//! `OffsetMetadataManager`.
 
 pub(crate) mod commit;
 mod delete;
@@ -16,13 +17,13 @@ use milena_protocol::{OffsetCommitValue, Str};
 
 pub use crate::record::OffsetKey;
 
-/// An offset as it was committed.
+/// A committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
     /// The offset of the commit record in `__consumer_offsets`.
     pub record_offset: Offset,
     pub offset: i64,
-    /// −1: none was given.
+    /// −1 if the client sent none.
     pub leader_epoch: i32,
     pub metadata: Str,
     /// Milliseconds since 1970.
@@ -79,8 +80,7 @@ impl OffsetTable {
     }
 }
 
-/// Offsets of open transactions. Invariant: `producers` holds a producer for a key exactly where `by_producer` holds
-/// the key for the producer.
+/// The offsets of open transactions. Invariant: `producers` is the inverse index of `by_producer`.
 #[derive(Debug, Default)]
 pub(crate) struct OpenTransactions {
     by_producer: BTreeMap<i64, BTreeMap<OffsetKey, CommittedOffset>>,

@@ -26,7 +26,7 @@ use crate::assignor::Partitions;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Resolved {
     pub topics: Arc<BTreeSet<Str>>,
-    /// Of the metadata: the offset of the image.
+    /// The offset of the metadata image that was used.
     pub version: i64,
     /// Milliseconds since 1970.
     pub timestamp: i64,
@@ -132,7 +132,7 @@ impl ConsumerRecord {
         }
     }
 
-    /// `None`: not the record of a consumer group. Everything is copied out of what was read.
+    /// Returns `None` if this is not a consumer group record. All data is copied out of the read buffer.
     pub(crate) fn parsed(
         key: &GroupCoordinatorKey,
         value: &mut Option<GroupCoordinatorValue>,

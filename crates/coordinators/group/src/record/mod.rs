@@ -1,6 +1,6 @@
 //! Records of `__consumer_offsets`, at the versions that Kafka 4.4 writes.
 
-/// Takes the value of a record if it is of the kind that belongs to the key.
+/// Extracts a record's value if its type matches the key.
 macro_rules! take {
     ($value:ident, $kind:ident) => {
         $value.take().and_then(|value| match value {
@@ -42,7 +42,7 @@ pub(crate) use topology::own as own_subtopology;
 const GROUP_METADATA_VERSION: i16 = 3;
 /// Version of `OffsetCommitValue` that is written.
 const OFFSET_COMMIT_VERSION: i16 = 4;
-/// The one version of `OffsetCommitValue` that has an expiry time of its own.
+/// The only version of `OffsetCommitValue` that has an expiry timestamp.
 const OFFSET_COMMIT_VERSION_WITH_EXPIRY: i16 = 1;
 
 /// The key of a committed offset. Ordered by group, then topic, then partition.
@@ -148,8 +148,8 @@ impl GroupRecord {
         Ok(KeyValue { key, value })
     }
 
-    /// Everything is copied out of the input, so that no read buffer is kept alive.
-    /// `Ok(None)`: a kind that this release does not know.
+    /// Copies all data out of the input, so that no read buffer is kept alive. Returns `Ok(None)` for an unknown record
+    /// type.
     pub(crate) fn decode(record: KeyValue) -> Result<Option<GroupRecord>, String> {
         let said = |error: DecodeError| error.to_string();
         let key = match GroupCoordinatorKey::decode(&record.key) {
@@ -186,7 +186,7 @@ impl GroupRecord {
     }
 }
 
-/// The one version of the values of consumer, share and streams groups.
+/// The only value version of consumer, share and streams group records.
 const MODERN_VERSION: i16 = 0;
 
 fn written<M: Message>(value: Option<&M>) -> Option<Result<Bytes, EncodeError>> {
@@ -210,7 +210,8 @@ fn from_topics<T>(topics: Vec<T>, parts: impl Fn(T) -> (Uuid, Vec<i32>)) -> Part
     of
 }
 
-/// A part of a consumer, share or streams group. Each kind takes the value only if the key is its own. `raw` are the value's bytes.
+/// Parses a consumer, share or streams group record. Each type consumes the value only if the key is one of its own.
+/// `raw` is the encoded value.
 fn of_modern_group(
     key: &GroupCoordinatorKey,
     value: &mut Option<GroupCoordinatorValue>,

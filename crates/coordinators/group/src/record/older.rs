@@ -1,5 +1,5 @@
-//! Values for older brokers. While a cluster that was taken over from ZooKeeper may go back, its old brokers must be able to read
-//! `__consumer_offsets`: one value that they do not know hides all groups of its partition from them.
+//! Record versions for older brokers. While a ZooKeeper migration can be rolled back, the old brokers must be able to
+//! read `__consumer_offsets`: one unknown value version makes them lose all groups of that partition.
 //!
 //! | Apache Kafka | `OffsetCommitValue` | `GroupMetadataValue` |
 //! |---|---|---|
@@ -7,7 +7,7 @@
 //! | 2.1, 2.2 | 3 | 2 |
 //! | 2.3 to 3.9 | 3 | 3 |
 //!
-//! Which of them the old brokers were is seen by what they have written into the partition.
+//! The old brokers' release is inferred from the records that they wrote to the partition.
 
 use milena_coordinator::KeyValue;
 use milena_protocol::OffsetCommitValue;

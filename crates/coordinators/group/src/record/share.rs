@@ -23,7 +23,7 @@ use crate::assignor::Partitions;
 /// Partitions of topics, by id, each with the topic's name.
 pub type NamedPartitions = BTreeMap<Uuid, (Str, BTreeSet<i32>)>;
 
-/// The partitions of which the share coordinator has the group's state, or is about to.
+/// The partitions for which the share coordinator stores, or is about to store, this group's state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShareTopics {
     /// The partitions whose states are being initialized.
@@ -33,7 +33,7 @@ pub struct ShareTopics {
     pub deleting: BTreeMap<Uuid, Str>,
 }
 
-/// What a member of a share group is assigned, and since when.
+/// A share group member's assignment and epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShareAssignment {
     pub epoch: i32,
@@ -105,7 +105,7 @@ impl ShareGroupRecord {
         }
     }
 
-    /// `None`: not the record of a share group. Everything is copied out of what was read.
+    /// Returns `None` if this is not a share group record. All data is copied out of the read buffer.
     pub(crate) fn parsed(
         key: &GroupCoordinatorKey,
         value: &mut Option<GroupCoordinatorValue>,

@@ -24,7 +24,7 @@ use super::written;
 pub struct CurrentTasks {
     pub epoch: i32,
     pub previous_epoch: i32,
-    /// Kafka's number of the state.
+    /// Kafka's numeric code for the state.
     pub state: i8,
     pub assigned: Arc<MemberTasks>,
     pub pending_revocation: Arc<MemberTasks>,
@@ -87,7 +87,8 @@ impl StreamsRecord {
         }
     }
 
-    /// `None`: not the record of a streams group. Everything is copied out of what was read; `raw` are the value's bytes.
+    /// Returns `None` if this is not a streams group record. `raw` is the encoded value. All data is copied out of the
+    /// read buffer.
     pub(crate) fn parsed(
         key: &GroupCoordinatorKey,
         value: &mut Option<GroupCoordinatorValue>,

@@ -21,7 +21,7 @@ pub struct TargetTasks {
 /// The tasks that a member owns or must revoke.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberTasks {
-    /// Each with the epoch in which the member got it.
+    /// The active tasks with their assignment epochs.
     pub active: BTreeMap<Task, i32>,
     pub standby: Tasks,
     pub warmup: Tasks,
@@ -33,7 +33,7 @@ impl MemberTasks {
     }
 }
 
-/// Tasks as records and answers list them: the partitions of each subtopology, ascending.
+/// Converts tasks to the form used in records and responses: ascending partitions per subtopology.
 pub(crate) fn to_lists<'a, T>(
     tasks: impl IntoIterator<Item = &'a Task>,
     list: impl Fn(Str, Vec<i32>) -> T,

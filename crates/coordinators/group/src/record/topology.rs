@@ -44,7 +44,7 @@ impl RecordedTopology {
         }
     }
 
-    /// `value` is what `raw` holds for Kafka.
+    /// `value` holds the standard Kafka fields decoded from `raw`.
     pub(crate) fn decoded(value: StreamsGroupTopologyValue, raw: &Bytes) -> RecordedTopology {
         let description = description(raw).ok().flatten();
         RecordedTopology {
@@ -72,7 +72,7 @@ fn description(raw: &Bytes) -> Result<Option<Bytes>, DecodeError> {
     Ok(None)
 }
 
-/// Copied out of what was read.
+/// Copies the data out of the read buffer.
 pub(crate) fn own(mut subtopology: Subtopology) -> Subtopology {
     let texts = [
         &mut subtopology.source_topics,

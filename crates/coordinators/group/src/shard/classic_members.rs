@@ -208,7 +208,7 @@ impl GroupShard {
         member.epoch < group.assignment_epoch || due
     }
 
-    /// Members of both protocols can leave so, and an administrator removes static members.
+    /// Handles LeaveGroup, which can remove members of either protocol. Administrators use it to remove static members.
     pub(crate) fn leave_classic(
         &mut self,
         group: &Arc<ConsumerGroup>,

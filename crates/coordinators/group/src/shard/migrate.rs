@@ -271,7 +271,7 @@ fn members_of(
     topics: &dyn Topics,
 ) -> Result<Vec<ConsumerMember>, Unusable> {
     let protocol = classic.protocol_name.clone();
-    // Before the first generation nothing was chosen.
+    // No protocol is selected before the first generation.
     let protocol = protocol.or_else(|| classic.select_protocol());
     let protocol = protocol.ok_or(Unusable::Malformed)?;
     let mut taken: BTreeSet<(Uuid, i32)> = BTreeSet::new();

@@ -85,11 +85,11 @@ pub struct GroupShared {
 pub struct Committed {
     /// The ids of committed groups. Membership changes are soft state and are read at their latest value.
     pub groups: OrdSet<Str>,
-    /// Consumer groups, all of which is replicated.
+    /// Consumer groups. Their entire state is replicated.
     pub consumers: OrdMap<Str, Arc<ConsumerGroup>>,
-    /// Share groups, all of which is replicated.
+    /// Share groups. Their entire state is replicated.
     pub shares: OrdMap<Str, Arc<ShareGroup>>,
-    /// Streams groups, all of which is replicated.
+    /// Streams groups. Their entire state is replicated.
     pub streams: OrdMap<Str, Arc<StreamsGroup>>,
     pub offsets: OffsetTable,
 }
@@ -107,7 +107,7 @@ pub struct GroupShard {
     pub(crate) consumer: ConsumerGroups,
     pub(crate) share: ShareGroups,
     pub(crate) streaming: StreamsGroups,
-    /// Of what was loaded.
+    /// The record versions found during loading.
     seen: SeenVersions,
 }
 
@@ -126,7 +126,7 @@ impl GroupShard {
         self.groups.iter()
     }
 
-    /// The offsets, with those that are not committed yet.
+    /// The offsets, including those above the high watermark.
     pub fn offsets(&self) -> &OffsetTable {
         &self.offsets.table
     }
@@ -136,7 +136,7 @@ impl GroupShard {
         self.put_group(id, group);
     }
 
-    /// `id` is in no map of a kind.
+    /// `id` must not be in any of the per-type maps.
     fn put_group(&mut self, id: Str, group: Group) {
         self.known.insert(id.clone());
         match &group {
@@ -191,7 +191,7 @@ impl GroupShard {
         (!group.is_empty()).then(|| group.clone())
     }
 
-    /// A consumer group as it is now.
+    /// The latest state of a consumer group.
     pub(crate) fn consumer_group(&self, id: &Str) -> Option<Arc<ConsumerGroup>> {
         self.consumers.get(id).cloned()
     }

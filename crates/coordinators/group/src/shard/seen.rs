@@ -15,7 +15,7 @@ pub struct SeenGroup {
     pub kind: &'static str,
     pub state: &'static str,
     pub members: usize,
-    /// Within the last hour.
+    /// The number of rebalances in the last hour.
     pub rebalances: Option<usize>,
 }
 

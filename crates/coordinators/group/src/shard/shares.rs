@@ -15,7 +15,7 @@ use crate::topics::DeletedTopic;
 use crate::turn::{StateOperation, Turn};
 
 impl GroupShard {
-    /// A share group as it is now.
+    /// The latest state of a share group.
     pub(crate) fn share_group(&self, id: &Str) -> Option<Arc<ShareGroup>> {
         self.shares.get(id).cloned()
     }

@@ -12,13 +12,13 @@ use crate::shard::{Group, GroupShard, Write};
 use crate::streams::{self, Change, StreamsGroup};
 use crate::turn::Turn;
 
-/// Nothing remains to be done after a write of streams groups.
+/// Streams group writes have no follow-up action.
 pub(crate) fn whole(write: streams::Write) -> Write {
     write.map_after(|never| match never {})
 }
 
 impl GroupShard {
-    /// A streams group as it is now.
+    /// The latest state of a streams group.
     pub(crate) fn streams_group(&self, id: &Str) -> Option<Arc<StreamsGroup>> {
         self.streams.get(id).cloned()
     }

@@ -28,7 +28,7 @@ pub struct ShareGroup {
     pub(crate) members: OrdMap<Str, Arc<ShareMember>>,
     pub(crate) targets: OrdMap<Str, Arc<Partitions>>,
     pub(crate) topics: Arc<ShareTopics>,
-    /// Sums over the members.
+    /// Aggregated over all members.
     pub(crate) subscriptions: Subscriptions,
     /// The members in Kafka's order.
     order: Arc<java::Table>,
@@ -199,7 +199,7 @@ impl ShareGroup {
 
     fn put_member(&mut self, mut member: ShareMember) {
         let old = self.members.get(&member.id).cloned();
-        // Members mostly subscribe to the same topics: equal sets are kept once.
+        // Members usually subscribe to the same topics, so equal sets share one allocation.
         if let Some(some) = self.members.values().next()
             && some.topics == member.topics
         {

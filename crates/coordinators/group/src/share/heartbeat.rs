@@ -1,4 +1,4 @@
-//! How a member joins a share group, stays, changes what it subscribes to, and leaves. Source: KIP-932.
+//! ShareGroupHeartbeat: joining, session renewal, subscription changes and leaving (KIP-932).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

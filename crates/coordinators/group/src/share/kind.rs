@@ -33,7 +33,7 @@ impl GroupKind for ShareGroup {
         None
     }
 
-    /// Its progress would be lost with it.
+    /// Deleting the group would lose its progress.
     fn may_be_forgotten(&self) -> bool {
         false
     }

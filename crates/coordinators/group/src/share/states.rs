@@ -73,7 +73,7 @@ pub(crate) struct StateResults {
 }
 
 impl ShareGroups {
-    /// The write of a heartbeat. Partitions that members subscribe to and that have no state yet get one.
+    /// Builds the write for a heartbeat, and initializes the state of subscribed partitions that have none.
     pub(super) fn write(
         &mut self,
         group: &ShareGroup,
@@ -195,7 +195,7 @@ impl ShareGroups {
         (waiting.epoch == Some(asked.epoch)).then_some(&waiting.group)
     }
 
-    /// The share coordinator has answered.
+    /// Handles the share coordinator's results.
     pub(crate) fn told(
         &mut self,
         told: &StateResults,

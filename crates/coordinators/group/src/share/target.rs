@@ -1,4 +1,4 @@
-//! A new target assignment of a share group, as records of what changes.
+//! Computes a share group's new target assignment and writes records for the changes.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::share::group::{ShareGroup, Subscriptions};
 use crate::share::member::ShareMember;
 use crate::topics::{Ids, Topics};
 
-/// Appends the records of the group with this member, new or changed; the member's own target.
+/// Appends the records and returns the target of the new or changed member.
 pub(super) fn assign(
     group: &ShareGroup,
     (member, subscriptions): (&ShareMember, &Subscriptions),
@@ -40,7 +40,7 @@ pub(super) fn assign(
     });
     let specs: Vec<MemberSpec> = specs.collect();
     let counts = ids.counts;
-    // Partitions without a state in the store are not assigned yet.
+    // Partitions are not assigned until their share state is initialized.
     let assignable = |id: Uuid| {
         let count = counts.get(&id).copied().unwrap_or(0);
         let initialized = group.topics.initialized.get(&id);

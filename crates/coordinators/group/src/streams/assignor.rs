@@ -73,7 +73,7 @@ impl Quota {
     }
 }
 
-/// Tasks for each member of a process; ties are broken by the process's place.
+/// A process's tasks per member. Ties are broken by process index.
 #[derive(Clone, Copy, Debug)]
 struct Load {
     tasks: usize,
@@ -82,7 +82,7 @@ struct Load {
 }
 
 impl Load {
-    /// Without the tie-break.
+    /// Compares loads without the tie-break.
     fn is_below(&self, other: &Load) -> bool {
         self.tasks * other.members < other.tasks * self.members
     }
@@ -120,14 +120,14 @@ struct Assigning {
     processes: Vec<Process>,
     /// The process of each member.
     process_of: Vec<usize>,
-    /// How many tasks each member has by now.
+    /// The number of tasks assigned to each member so far.
     counts: Vec<usize>,
     /// All processes, least loaded first.
     by_load: BTreeSet<Load>,
     targets: Vec<TargetTasks>,
     /// The member that runs a task now.
     runs: BTreeMap<Task, usize>,
-    /// Members that have a copy of a task's state: the best comes first.
+    /// The members that have a copy of each task's state, best first.
     copies: BTreeMap<Task, Vec<usize>>,
     active: Quota,
     all: Quota,

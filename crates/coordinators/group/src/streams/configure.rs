@@ -14,16 +14,16 @@ use crate::streams::status::{StatusCode, some_of};
 use crate::streams::topology::{Topology, copartitioned, sources_of};
 use crate::topics::Topics;
 
-/// A topology with its topics as they are now.
+/// A topology resolved against the current topic metadata.
 #[derive(Debug)]
 pub(crate) struct Configured {
-    /// Of the topology.
+    /// The topology epoch.
     pub(crate) epoch: i32,
-    /// Of its topics.
+    /// The metadata hash of the topology's topics.
     pub(crate) hash: i64,
     /// By id. Empty if source topics are missing or invalid.
     pub(crate) subtopologies: BTreeMap<Str, ConfiguredSubtopology>,
-    /// How many partitions each internal topic has, or is to have.
+    /// The actual or required partition count of each internal topic.
     pub(crate) partitions: BTreeMap<Str, i32>,
     /// The internal topics to create.
     pub(crate) missing: Vec<CreatableTopic>,
@@ -33,15 +33,15 @@ pub(crate) struct Configured {
 
 #[derive(Debug)]
 pub(crate) struct ConfiguredSubtopology {
-    /// As many as its largest source topic has partitions.
+    /// The number of tasks, which is the partition count of the largest source topic.
     pub(crate) tasks: i32,
     pub(crate) is_stateful: bool,
     pub(crate) sources: BTreeSet<Str>,
 }
 
-/// Why a topology can't be used as it is.
+/// The reason why a topology cannot be used.
 enum Wrong {
-    /// The topics can change.
+    /// A problem with the topics, which may be temporary.
     Topics(Status),
     /// The topology itself is invalid.
     Topology(String),
@@ -84,7 +84,7 @@ pub(crate) fn configure(
 struct Configuring<'a> {
     subtopologies: &'a [Subtopology],
     topics: &'a dyn Topics,
-    /// Partitions of internal topics, as far as they are known.
+    /// The partition counts of internal topics that are resolved so far.
     decided: BTreeMap<&'a Str, i32>,
 }
 
@@ -117,7 +117,7 @@ impl<'a> Configuring<'a> {
         Ok(())
     }
 
-    /// The partitions of a topic that is there, or is to be made.
+    /// The partition count of an existing or planned topic.
     fn partitions(&self, topic: &Str) -> Option<i32> {
         let there = self.topics.partitions(topic);
         there.or_else(|| self.decided.get(topic).copied())
@@ -185,7 +185,7 @@ impl<'a> Configuring<'a> {
         }
     }
 
-    /// Topics that are joined need the same number of partitions.
+    /// Copartitioned topics must have the same number of partitions.
     fn align_copartitioned(&mut self) -> Result<(), Wrong> {
         let internal = self.subtopologies.iter();
         let internal = internal.flat_map(|s| &s.repartition_source_topics);

@@ -18,7 +18,7 @@ use crate::streams::soft::{DescriptionRequests, StreamsGroups};
 use crate::streams::topology::Topology;
 
 const VERSION: i16 = 0;
-/// Kafka's numbers.
+/// Kafka's node type codes.
 const SOURCE: i8 = 1;
 const PROCESSOR: i8 = 2;
 const SINK: i8 = 3;
@@ -115,7 +115,7 @@ fn check(description: &sent::TopologyDescription) -> Result<(), Refusal> {
     }
 }
 
-/// `None`: a later release wrote it in a way that this one can't read.
+/// Returns `None` if a later release wrote the description in an unknown format.
 pub(crate) fn read(description: &Bytes) -> Option<told::TopologyDescription> {
     let read = decode_versioned::<StreamsGroupTopologyDescriptionUpdateRequest>(description);
     let description = read.ok()?.0.topology_description;

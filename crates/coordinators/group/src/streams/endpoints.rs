@@ -12,7 +12,7 @@ use crate::streams::member::StreamsMember;
 use crate::streams::soft::StreamsGroups;
 
 impl StreamsGroups {
-    /// `changed`: a member as it will be, which may take the place of another.
+    /// `changed` is the new state of a member, which may replace another member.
     pub(crate) fn endpoints(
         &self,
         group: &StreamsGroup,
@@ -39,7 +39,7 @@ impl StreamsGroups {
         with_endpoint.collect()
     }
 
-    /// A topic with fewer partitions than its subtopology has tasks is not in all of them.
+    /// A topic with fewer partitions than its subtopology has tasks is omitted from the remaining tasks.
     fn partitions<'a>(
         &self,
         tasks: impl Iterator<Item = &'a Task>,

@@ -147,7 +147,7 @@ impl Change {
         }
     }
 
-    /// A static member has a new id.
+    /// Replaces a static member with one that has a new id.
     pub(crate) fn replace(&mut self, old: &StreamsMember, new: &StreamsMember) {
         self.remove(&old.id);
         let target = self.group.targets.get(&old.id).cloned().unwrap_or_default();

@@ -17,7 +17,7 @@ type Holder = (Task, Str);
 #[derive(Clone, Debug)]
 pub struct StreamsGroup {
     pub(crate) id: Str,
-    /// The group's epoch, and what the last heartbeat that raised it saw.
+    /// The group epoch and the metadata as of its last bump.
     pub(crate) metadata: StreamsGroupMetadataValue,
     /// −1 if the target assignment was deleted and the group is about to be.
     pub(crate) assignment_epoch: i32,
@@ -90,7 +90,7 @@ impl StreamsGroup {
         }
     }
 
-    /// Whether its topology reads, writes or makes any of these topics.
+    /// Whether the topology reads, writes or creates any of these topics.
     pub(crate) fn needs_any_of(&self, names: &[Str]) -> bool {
         let topology = self.topology.as_ref();
         topology.is_none_or(|topology| names.iter().any(|name| topology.topics.contains(name)))

@@ -66,13 +66,13 @@ impl StreamsHeartbeat {
     }
 }
 
-/// A heartbeat that is being answered.
+/// A heartbeat that is being handled.
 struct Beat<'a> {
     request: &'a StreamsGroupHeartbeatRequest,
     version: i16,
     settings: StreamsGroupSettings,
     change: Change,
-    /// The static member whose place this one takes.
+    /// The static member that this one replaces.
     replaced: Option<Str>,
     old: StreamsMember,
     new: StreamsMember,

@@ -51,7 +51,7 @@ impl GroupKind for StreamsGroup {
         self.members.len()
     }
 
-    /// An empty group keeps its topology, and its offsets expire all the same.
+    /// An empty group keeps its topology, but its offsets still expire.
     fn is_subscribed_to(&self, topic: &Str) -> bool {
         let topology = self.topology.as_ref().filter(|_| !self.is_empty());
         topology.is_some_and(|topology| topology.sources.contains_key(topic))

@@ -16,7 +16,7 @@ pub enum MemberState {
     Stable,
     /// It must revoke tasks first.
     UnrevokedTasks,
-    /// It waits for tasks that others still have.
+    /// It is waiting for tasks that other members still own.
     UnreleasedTasks,
     /// Written by an unknown release.
     Unknown,
@@ -53,9 +53,9 @@ pub struct StreamsMember {
     pub rebalance_timeout_ms: i32,
     pub client_id: Str,
     pub client_host: Str,
-    /// Of the topology that the member has.
+    /// The epoch of the member's topology.
     pub topology_epoch: i32,
-    /// Members of one process share its disk: no task is there twice.
+    /// The members of one process share a state directory, so no two of them may have the same task.
     pub process_id: Str,
     /// The application's endpoint for interactive queries.
     pub user_endpoint: Option<Endpoint>,

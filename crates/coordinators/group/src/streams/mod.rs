@@ -40,7 +40,7 @@ use crate::record::GroupRecord;
 
 pub(crate) type Write = milena_coordinator::Write<GroupRecord, Infallible>;
 
-/// A change of a group that is being decided: the group as it is, and the records so far.
+/// A pending change of a group: its current state and the records so far.
 pub(crate) struct Change {
     pub(crate) group: Arc<StreamsGroup>,
     pub(crate) records: Vec<GroupRecord>,

@@ -34,14 +34,14 @@ impl<'a> Reported<'a> {
         self.active.is_empty() && self.standby.is_empty() && self.warmup.is_empty()
     }
 
-    /// Whether it still has any of these.
+    /// Whether the member still owns any of these tasks.
     fn overlaps(&self, tasks: &MemberTasks) -> bool {
         each(self.active).any(|task| tasks.active.contains_key(&task))
             || each(self.standby).any(|task| tasks.standby.contains(&task))
             || each(self.warmup).any(|task| tasks.warmup.contains(&task))
     }
 
-    /// Whether it has nothing but these.
+    /// Whether the member owns only these tasks.
     pub(crate) fn is_within(&self, tasks: &MemberTasks) -> bool {
         each(self.active).all(|task| tasks.active.contains_key(&task))
             && each(self.standby).all(|task| tasks.standby.contains(&task))
@@ -70,7 +70,7 @@ struct Difference {
     kept: Tasks,
     revoked: Tasks,
     free: Tasks,
-    /// Whether there is more in the target, which others have.
+    /// Whether other members still own part of the target.
     unreleased: bool,
 }
 
@@ -108,7 +108,7 @@ impl Reconciling<'_> {
             MemberState::UnrevokedTasks if self.still_has(&member.pending_revocation) => {
                 member.clone()
             }
-            // It has done what the last epoch asked of it.
+            // The member has completed the revocation from its last epoch.
             MemberState::UnrevokedTasks => self.next(member, member.epoch + 1),
             MemberState::Unknown => match self.reported.is_some_and(|reported| reported.is_empty())
             {

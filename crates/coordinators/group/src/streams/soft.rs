@@ -19,7 +19,7 @@ pub(crate) struct StreamsGroups {
     soft: BTreeMap<Str, Soft>,
 }
 
-/// Of one group.
+/// The soft state of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Soft {
     /// The topology with its topics as of the last refresh.

@@ -24,8 +24,8 @@ pub(crate) struct Targeting<'a> {
 }
 
 impl Targeting<'_> {
-    /// Appends the records; the target of the member that is new or changed. `changed`: that member, with the id of the static member
-    /// whose place it takes.
+    /// Appends the records and returns the target of the new or changed member. `changed` is that member, with the id
+    /// of the static member that it replaces.
     pub(crate) fn assign(
         &self,
         changed: Option<(&StreamsMember, Option<&Str>)>,

@@ -16,7 +16,7 @@ use crate::record::{RecordedTopology, own_subtopology};
 #[derive(Clone, Debug)]
 pub struct Topology {
     pub(crate) record: RecordedTopology,
-    /// All topics that have to be there.
+    /// All topics that must exist.
     pub(crate) topics: BTreeSet<Str>,
     /// Each source topic with the subtopology that reads it.
     pub(crate) sources: BTreeMap<Str, Str>,
@@ -63,7 +63,7 @@ pub(crate) fn sources_of(subtopology: &Subtopology) -> impl Iterator<Item = &Str
     subtopology.source_topics.iter().chain(internal)
 }
 
-/// The topics of a copartition group; `None` where it names one that its subtopology does not have.
+/// The topics of a copartition group. `None` stands for a topic that is not in the subtopology.
 pub(crate) fn copartitioned<'a>(
     subtopology: &'a Subtopology,
     group: &CopartitionGroup,

@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// Kafka's version of the scheme.
 const SCHEME: u8 = 0;
 
-/// `racks`: those of each partition's replicas, sorted.
+/// `racks` holds the sorted replica racks of each partition.
 pub(crate) fn topic_hash(id: Uuid, name: &str, racks: &[Vec<Str>]) -> u64 {
     let mut bytes = vec![SCHEME];
     for half in [&id.0[..8], &id.0[8..]] {
@@ -26,7 +26,7 @@ pub(crate) fn topic_hash(id: Uuid, name: &str, racks: &[Vec<Str>]) -> u64 {
     xxh3_64(&bytes)
 }
 
-/// Of the topics' hashes, in the order of their names; 0 for none.
+/// Combines topic hashes, which must be sorted by topic name. Returns 0 if there are none.
 pub(crate) fn group_hash(topics: impl Iterator<Item = u64>) -> i64 {
     let bytes: Vec<u8> = topics.flat_map(u64::to_le_bytes).collect();
     match bytes.is_empty() {

@@ -26,9 +26,9 @@ pub trait Topics {
     fn racks(&self, name: &str) -> Option<Vec<Vec<Str>>>;
     /// The names of all topics, ascending.
     fn names(&self) -> Vec<Str>;
-    /// Which metadata this is: the offset of its last record.
+    /// The metadata version, which is the offset of the image's last record.
     fn version(&self) -> i64;
-    /// Whether the consumer protocol (KIP-848) is served at all.
+    /// Whether the consumer protocol (KIP-848) is enabled.
     fn consumer_protocol(&self) -> bool {
         true
     }
@@ -39,7 +39,7 @@ pub trait Topics {
     }
     /// A consumer group's config overrides, if any.
     fn consumer_settings(&self, group_id: &str) -> Option<ConsumerGroupSettings>;
-    /// Whether share groups (KIP-932) are served at all.
+    /// Whether share groups (KIP-932) are enabled.
     fn share_protocol(&self) -> bool {
         true
     }
@@ -47,7 +47,7 @@ pub trait Topics {
     fn share_settings(&self, _group_id: &str) -> Option<ConsumerGroupSettings> {
         None
     }
-    /// Whether streams groups (KIP-1071) are served at all.
+    /// Whether streams groups (KIP-1071) are enabled.
     fn streams_protocol(&self) -> bool {
         true
     }

@@ -41,14 +41,14 @@ impl Seen {
         self.fresh.retain(|id, _| stays(id));
     }
 
-    /// These topics were created, deleted, or have more partitions.
+    /// Invalidates the cache for topics that were created, deleted or expanded.
     pub(crate) fn changed(&mut self, names: &[Str]) {
         for name in names {
             self.hashes.remove(name);
         }
     }
 
-    /// The hash of those topics that exist; `names` ascend.
+    /// The hash of the topics that exist. `names` must be sorted.
     pub(crate) fn metadata_hash<'a>(
         &mut self,
         topics: &dyn Topics,

@@ -1,4 +1,4 @@
-//! Nothing that a client sends, and nothing that stands in a log, makes the coordinator panic.
+//! Tests that no request and no log content makes the coordinator panic.
 
 use bytes::Bytes;
 use milena_base::{ErrorCode, Prng, Uuid};
@@ -79,7 +79,7 @@ fn random_requests_get_a_response_in_their_version() {
     assert!(answers > 1000);
 }
 
-/// An answer at once is in the version of the request: it must have bytes in it.
+/// Checks that each immediate response can be encoded in the request's version.
 fn encode_answers(version: i16, seen: Vec<Seen>) -> usize {
     let mut answers = 0;
     let last = seen.into_iter().rev().find_map(|seen| match seen {
@@ -88,7 +88,7 @@ fn encode_answers(version: i16, seen: Vec<Seen>) -> usize {
     });
     if let Some(response) = last {
         let bytes = match response {
-            // Others may have been answered by this request, each in its own version.
+            // This request may have completed other requests, which have their own versions.
             GroupResponse::JoinGroup(_) | GroupResponse::SyncGroup(_) => return 1,
             GroupResponse::Heartbeat(r) => r.to_bytes(version),
             GroupResponse::LeaveGroup(r) => r.to_bytes(version),
@@ -241,7 +241,7 @@ impl Nonsense<'_> {
         }
     }
 
-    /// In a group of its own, mostly: one of another kind stays what it is.
+    /// Usually a separate group, because a group of another type is never converted.
     fn share_group(&mut self) -> Str {
         match self.prng.chance(1, 5) {
             true => self.text(),
@@ -307,7 +307,7 @@ impl Nonsense<'_> {
         (version, request)
     }
 
-    /// Topologies contradict themselves as often as not.
+    /// About half of the generated topologies are inconsistent.
     fn streams(&mut self) -> (i16, GroupRequest) {
         let group_id = match self.prng.chance(1, 5) {
             true => self.text(),
@@ -528,7 +528,7 @@ impl Nonsense<'_> {
     }
 }
 
-/// A client id of the greatest length still makes a member id that fits into answers and records.
+/// A client id of maximum length still yields a member id that fits in responses and records.
 #[test]
 fn the_longest_client_id_can_be_a_member() {
     let config = GroupConfig {
@@ -576,7 +576,7 @@ fn the_longest_client_id_can_be_a_member() {
     }
 }
 
-/// Every record kind with its end cut off, or with a bit turned, loads or fails to; it never panics.
+/// Loading a truncated or bit-flipped record of any type succeeds or fails, but never panics.
 #[test]
 fn corrupt_records_load_or_are_rejected() {
     let kinds = [

@@ -1,4 +1,4 @@
-//! Consumer groups (KIP-848) in transcripts: what a line asks, and records and answers as lines.
+//! Transcript support for consumer groups (KIP-848): parses commands and formats records and responses.
 
 use std::fmt::Write as _;
 
@@ -23,8 +23,8 @@ fn consumer() {
     check_each("consumer", player);
 }
 
-/// `beat member=a epoch=0 topics=t,u`; `owns=t-0,t-1` with topics by the number of their id, `owns=none` for nothing.
-/// A member that joins says everything that it must.
+/// Parses `beat member=a epoch=0 topics=t,u`. In `owns=t-0,t-1`, topics are given by the number of their id;
+/// `owns=none` is the empty set. A joining member gets all required fields.
 pub fn beat(c: &Command, group_id: Str, member_id: Str, instance: Option<Str>) -> GroupRequest {
     let epoch: i32 = c.get("epoch");
     let joins = epoch == 0 && !c.find("bare").unwrap_or(false);
@@ -85,7 +85,7 @@ fn owned(text: &str) -> Vec<TopicPartitions> {
     topics
 }
 
-/// What a member of the classic protocol says it has.
+/// The owned partitions that a classic member reports.
 pub fn owned_by_name(c: &Command) -> Vec<subscription::TopicPartition> {
     let owned: Vec<String> = c.list("owns");
     let named = owned.iter().map(|partition| {
@@ -98,7 +98,7 @@ pub fn owned_by_name(c: &Command) -> Vec<subscription::TopicPartition> {
     named.collect()
 }
 
-/// An assignment as a leader makes it: `=t-0+t-1` in the form that consumers have, other text as it is.
+/// Builds a leader's assignment. `=t-0+t-1` is encoded in the consumer format, and other text is used verbatim.
 pub fn assignment(text: &str) -> Bytes {
     let Some(partitions) = text.strip_prefix('=') else {
         return text.as_bytes().to_vec().into();
@@ -120,7 +120,7 @@ pub fn assignment(text: &str) -> Bytes {
     encode_versioned(&assignment, 1).expect("short")
 }
 
-/// The other way.
+/// The inverse of `assignment`.
 pub fn assignment_text(assignment: &Bytes) -> Option<String> {
     let readable = assignment.first() == Some(&0) && assignment.get(1).is_some_and(|v| *v < 4);
     let (read, _) = readable

@@ -23,7 +23,7 @@ fn segment() -> Vec<LoadedRecord> {
 }
 
 #[test]
-fn a_directory_of_apache_kafka_is_served() {
+fn a_log_written_by_apache_kafka_is_served() {
     milena_testkit::check("foreign/kafka-4.4.0.txt", {
         let mut world = World::new(GroupConfig::default(), 1, 1);
         for record in segment() {
@@ -34,9 +34,9 @@ fn a_directory_of_apache_kafka_is_served() {
     });
 }
 
-/// Decoding and encoding again gives Kafka's bytes, so what we write Kafka reads.
+/// A round trip reproduces Kafka's bytes, so Kafka can read the records that Milena writes.
 #[test]
-fn records_have_apache_kafkas_bytes() {
+fn records_are_encoded_as_in_apache_kafka() {
     let mut kinds = [0; 5];
     for record in segment() {
         let Payload::Data(data) = record.payload else {
@@ -57,7 +57,7 @@ fn records_have_apache_kafkas_bytes() {
     assert_eq!(kinds, [9, 5, 5, 7, 0]);
 }
 
-/// What our own coordinator appends comes back from its batches.
+/// Batches that the coordinator appends can be loaded again.
 #[test]
 fn appended_batches_load_again() {
     let mut world = World::new(GroupConfig::default(), 1, 1);

@@ -136,6 +136,6 @@ fn a_large_group_moves_only_the_affected_members() {
         moved, SHARE,
         "each partition of the lost one goes to another"
     );
-    // A target for each that gets something, and for all the epoch that they reach.
+    // One target record per member that gains a partition, and one epoch record per member.
     assert!(records <= moved + MEMBERS + 1, "{records} records");
 }

@@ -23,7 +23,7 @@ use crate::world::{GroupResponse, Seen, Token, World};
 
 const PARTITIONS: i32 = 5;
 const ROUND_MS: u64 = 400;
-/// Rounds in which things change, and rounds at most until the group is settled.
+/// The number of rounds with changes, and the maximum number of rounds until the group converges.
 const RESTLESS: u64 = 60;
 const SETTLING: u64 = 400;
 
@@ -32,7 +32,7 @@ enum Next {
     Join,
     Sync,
     Beat,
-    /// A request is under way.
+    /// A request is in flight.
     Wait,
 }
 
@@ -40,11 +40,11 @@ enum Next {
 struct Client {
     classic: bool,
     id: Str,
-    /// Or the epoch of the member.
+    /// The generation or the member epoch.
     generation: i32,
     owned: BTreeSet<i32>,
     next: Next,
-    /// What a leader assigns.
+    /// The members that this client assigns as leader.
     members: Vec<Str>,
 }
 
@@ -191,7 +191,7 @@ impl Mixed {
                 self.world.request(1, "c", request)
             }
             (true, Next::Join) => {
-                // It gives everything up before it joins.
+                // The member revokes all partitions before it joins.
                 client.owned.clear();
                 let request = join(client);
                 self.world.request(9, "c", request)

@@ -39,7 +39,7 @@ const HEARTBEAT_MS: u64 = 3_000;
 enum Phase {
     Out,
     Joining(Token),
-    /// In a generation, to be synced.
+    /// The member has joined a generation and must send SyncGroup.
     Joined(Vec<(Str, String)>),
     Syncing(Token),
     Stable,
@@ -52,7 +52,7 @@ struct Client {
     member_id: Str,
     generation: i32,
     phase: Phase,
-    /// What it was last assigned, and in which generation.
+    /// The member's last assignment and its generation.
     assignment: Option<(i32, String)>,
     heartbeat: Option<Token>,
     last_heartbeat_ms: u64,
@@ -67,7 +67,7 @@ impl Client {
     }
 }
 
-/// What a committed offset may be: the last acknowledged, or one sent later whose fate is unknown.
+/// The valid values of a committed offset: the last acknowledged one, or a later one with an unknown outcome.
 #[derive(Debug, Default)]
 struct OffsetModel {
     sent: i64,
@@ -154,7 +154,7 @@ impl Run {
         run
     }
 
-    // The world.
+    // Fault injection.
 
     fn chaos(&mut self) {
         match self.prng.below(100) {
@@ -182,7 +182,7 @@ impl Run {
         self.take(seen);
         assert!(self.owners.is_empty() && self.commits.is_empty() && self.fetches.is_empty());
         if self.prng.chance(1, 2) {
-            // What was not committed is gone with the old leader.
+            // Uncommitted records are lost with the old leader.
             self.world.logs.truncate(0);
         }
         self.world.logs.hold = false;
@@ -598,7 +598,7 @@ impl Run {
         self.classic();
     }
 
-    /// Without faults, all members that are there get into one generation within bounded time.
+    /// Without faults, all live members must reach the same generation within a bounded time.
     fn heal(&mut self) {
         self.come_back();
         self.world.logs.refuse = None;

@@ -1,4 +1,4 @@
-//! Records and answers as one line each. Member ids are random: they are named `m1`, `m2`… as they turn up.
+//! Formats records and responses as single lines. Random member ids are named `m1`, `m2`… in order of appearance.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -290,7 +290,7 @@ fn assigned(assignment: &Bytes) -> String {
     consumer::assignment_text(assignment).unwrap_or_else(|| text(assignment))
 }
 
-/// What each partition was told, after `said`.
+/// Appends each partition's error to `said`.
 fn with_errors<'a>(said: &str, errors: impl Iterator<Item = (&'a Str, (i32, i16))>) -> String {
     errors.fold(said.to_string(), |line, (topic, (partition, error))| {
         format!("{line} {topic}-{partition}={}", code(error))

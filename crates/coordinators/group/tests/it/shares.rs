@@ -1,4 +1,5 @@
-//! Plays `tests/transcripts/share`: conversations about share groups. `store` answers what the share coordinator was asked last.
+//! Runs the share group transcripts in `tests/transcripts/share`. `store` completes the last request to the share
+//! coordinator.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -93,7 +94,7 @@ fn topic(id: Uuid) -> u8 {
     id.0[15]
 }
 
-/// `fail=1-0`: that partition has no answer in time.
+/// With `fail=1-0`, that partition times out.
 fn answer(c: &Command, asked: &StateTask) -> StateTaskResults {
     let failed: String = c.find("fail").unwrap_or_default();
     let result = |(of, wish): &(TopicIdPartition, StateOperation)| {
@@ -253,7 +254,7 @@ fn heartbeat(r: &milena_protocol::ShareGroupHeartbeatResponse) -> String {
     format!("epoch={}{assigned}{soon}", r.member_epoch)
 }
 
-/// An answer about share groups as one line.
+/// Formats a share group response as one line.
 pub fn response(response: &GroupResponse) -> String {
     match response {
         GroupResponse::ShareGroupHeartbeat(r) if r.error_code != 0 => {

@@ -231,7 +231,7 @@ fn heartbeat(c: &Command, group_id: Str, epochs: &BTreeMap<Str, i32>) -> GroupRe
     .into()
 }
 
-/// `0-1,1-0`: of each subtopology a partition.
+/// Parses `0-1,1-0` as pairs of subtopology and partition.
 fn tasks(c: &Command, key: &str) -> Option<Vec<beat::TaskIds>> {
     let tasks: String = c.find(key)?;
     let tasks = tasks.split(',').filter(|task| *task != "none");
@@ -393,7 +393,7 @@ fn current_line(v: &current::StreamsGroupCurrentMemberAssignmentValue) -> String
     )
 }
 
-/// An answer about streams groups; `None`: about others.
+/// Formats a streams group response. Returns `None` for other responses.
 pub fn response(response: &GroupResponse) -> Option<String> {
     Some(match response {
         GroupResponse::StreamsGroupHeartbeat(r) if r.response.error_code != 0 => {

@@ -204,7 +204,7 @@ impl Player {
         self.print(seen)
     }
 
-    /// Appends are refused from now on with the error that is named; `NONE` ends that.
+    /// Makes later appends fail with the named error. `NONE` clears it.
     fn refuse(&mut self, c: &Command) {
         let name: String = c.word(0);
         let error = ErrorCode::ALL.iter().find(|e| e.name() == name);
@@ -288,7 +288,7 @@ impl Player {
         }
     }
 
-    /// Records that an Apache Kafka broker left.
+    /// Appends records as if an Apache Kafka broker had written them.
     fn written(&mut self, c: &Command) {
         let producer = c.find("producer").unwrap_or(-1);
         let what: String = c.word(0);

@@ -1,4 +1,4 @@
-//! A coordinator with a log under it: appends go to a list, the high watermark follows unless it is held back.
+//! A coordinator with an in-memory log. The high watermark follows appends unless it is held back.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -62,7 +62,7 @@ pub struct FakeTopics(
     Mutex<BTreeMap<String, (Uuid, i32)>>,
     Mutex<BTreeMap<String, ConsumerGroupSettings>>,
     AtomicI64,
-    /// Whether the consumer protocol is not served.
+    /// Whether the consumer protocol is disabled.
     pub AtomicBool,
     /// The config overrides of streams groups.
     pub Mutex<Option<StreamsGroupSettings>>,
@@ -157,7 +157,7 @@ pub enum Seen {
     Reply(Token, GroupResponse),
     /// A request to the share coordinator.
     Task(StateTask),
-    /// The answer to the end of a transaction.
+    /// The result of writing a transaction marker.
     TransactionEnded(Token, ErrorCode),
 }
 
@@ -203,7 +203,7 @@ impl World {
         seen
     }
 
-    /// Gives the shard its log.
+    /// Loads the shard's log.
     pub fn finish_load(&mut self, shard: i32) -> Vec<Seen> {
         let events = self.logs.load(shard, Epoch(self.epoch));
         self.steps(events)
@@ -247,7 +247,7 @@ impl World {
             .collect()
     }
 
-    /// A topic is created, or has more partitions.
+    /// Creates or expands a topic.
     pub fn topic_changed(&mut self, name: &str, id: u64, partitions: i32) -> Vec<Seen> {
         let created = self.topics.id(name).is_none();
         self.topics.create(name, id, partitions);
@@ -261,7 +261,7 @@ impl World {
         self.carry_out()
     }
 
-    /// The share coordinator has answered.
+    /// Delivers the share coordinator's results.
     pub fn states_told(&mut self, told: StateTaskResults) -> Vec<Seen> {
         self.coordinator.tell(0, told, self.now());
         self.carry_out()
@@ -277,7 +277,7 @@ impl World {
         seen
     }
 
-    /// Lets time pass, from deadline to deadline.
+    /// Advances the clock, stopping at each deadline.
     pub fn pass(&mut self, millis: u64) -> Vec<Seen> {
         let end = self.now_ms + millis;
         let mut seen = Vec::new();
@@ -293,7 +293,7 @@ impl World {
         seen
     }
 
-    /// The high watermark reaches the end of each log.
+    /// Advances the high watermark to the end of each log.
     pub fn release(&mut self) -> Vec<Seen> {
         let events = self.logs.release();
         self.steps(events)
@@ -349,7 +349,7 @@ impl World {
         seen
     }
 
-    /// A transaction ends in a partition.
+    /// Writes a transaction marker to a partition.
     pub fn end_transaction(&mut self, shard: i32, marker: Marker) -> (Token, Vec<Seen>) {
         self.tokens += 1;
         let token = Token(self.tokens);

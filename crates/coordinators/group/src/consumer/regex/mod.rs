@@ -11,9 +11,9 @@ const STATES_MAX: usize = 10_000;
 
 #[derive(Clone, Copy, Debug)]
 enum State {
-    /// One character of the mask, then the next state.
+    /// Consumes one character in the mask and moves to the next state.
     Class(u128),
-    /// Either of two states, without a character.
+    /// An epsilon transition to either of two states.
     Fork(usize, usize),
     Begin,
     End,
@@ -22,7 +22,7 @@ enum State {
     Match,
 }
 
-/// A regular expression, ready to match.
+/// A compiled regular expression.
 #[derive(Clone, Debug)]
 pub struct Regex(Vec<State>);
 
@@ -37,7 +37,7 @@ impl Regex {
         Ok(Regex(states))
     }
 
-    /// Whether it matches all of a text.
+    /// Whether the whole text matches.
     pub fn matches(&self, text: &str) -> bool {
         let bytes = text.as_bytes();
         let mut now = Active::new(self.0.len());
@@ -59,7 +59,7 @@ impl Regex {
         now.has(self.0.len() - 1)
     }
 
-    /// Adds a state, and those that are reached from it without a character.
+    /// Adds a state and its epsilon closure.
     fn enter(&self, active: &mut Active, state: usize, text: &[u8], at: usize) {
         let mut waiting = vec![state];
         while let Some(state) = waiting.pop() {
@@ -275,9 +275,9 @@ mod tests {
         assert!(Regex::parse(&"(".repeat(100_000)).is_err());
     }
 
-    /// An expression that makes backtracking matchers run for ever.
+    /// Backtracking matchers take exponential time on this expression.
     #[test]
-    fn time_is_bounded() {
+    fn matching_time_is_bounded() {
         let regex = Regex::parse("(a*)*(a*)*(a|aa)*b").expect("it is one");
         assert!(!regex.matches(&"a".repeat(249)));
     }

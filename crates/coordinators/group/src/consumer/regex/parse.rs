@@ -1,4 +1,4 @@
-//! RE2's syntax, as far as it can match ASCII.
+//! Parses the subset of RE2 syntax that can match ASCII.
 
 use std::collections::BTreeSet;
 use std::iter::Peekable;
@@ -60,7 +60,7 @@ impl Parser<'_> {
         there
     }
 
-    /// Up to a closing bracket, which must be there; flags end with it.
+    /// Parses alternatives up to the required closing parenthesis, which also ends the scope of flags.
     fn either(&mut self) -> Result<Node, String> {
         if self.depth > DEPTH_MAX {
             return Err("expression nests too deeply".into());
@@ -216,7 +216,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Whether the flags stand alone.
+    /// Parses flags. Returns whether they form a group of their own, as in `(?i)`.
     fn flags(&mut self) -> Result<bool, String> {
         let (mut on, mut any) = (true, false);
         loop {
@@ -375,7 +375,7 @@ impl Parser<'_> {
             first = false;
             mask |= self.class_item()?;
         }
-        // Newlines are in no topic's name.
+        // Topic names contain no newlines.
         Ok(if negated { !mask } else { mask })
     }
 
@@ -420,7 +420,7 @@ impl Parser<'_> {
         }
     }
 
-    /// `[:alpha:]` and such within a class.
+    /// Parses a POSIX class such as `[:alpha:]`.
     fn posix(&mut self) -> Result<Option<u128>, String> {
         let mut ahead = self.rest.clone();
         if ahead.next() != Some('[') || ahead.next() != Some(':') {
@@ -467,7 +467,7 @@ fn bit(c: char) -> u128 {
     }
 }
 
-/// The two characters beyond ASCII that fold to one within.
+/// The two non-ASCII characters that case-fold to ASCII.
 fn beyond_ascii(c: char) -> u128 {
     match c {
         '\u{212a}' => bit('k'),
