@@ -17,7 +17,7 @@ impl Address {
         Address { host, port }
     }
 
-    /// One address: `host:port`, `[ipv6]:port`, also with a protocol name before it (`PLAINTEXT://host:port`).
+    /// Parses `host:port` or `[ipv6]:port`, optionally prefixed with a protocol (`PLAINTEXT://host:port`).
     pub fn parse(text: &str) -> Option<Address> {
         let rest = text.rsplit_once("://").map_or(text, |(_, rest)| rest);
         let (host, port) = rest.rsplit_once(':')?;
@@ -31,7 +31,7 @@ impl Address {
         Some(Address::new(host, port))
     }
 
-    /// The list of `bootstrap.servers`; at least one.
+    /// Parses `bootstrap.servers`, which must contain at least one address.
     pub fn parse_list(text: &str) -> Result<Vec<Address>, Error> {
         let parts = text
             .split(',')
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_taken_as_kafka_takes_them() {
+    fn addresses_are_parsed_as_in_kafka() {
         let text = |list: &str| {
             let parsed = Address::parse_list(list)?;
             Ok::<_, Error>(parsed.iter().map(Address::to_string).collect::<Vec<_>>())

@@ -32,8 +32,8 @@ pub enum Target {
     Any,
     /// The node with this id.
     Node(i32),
-    /// The node with this id, over a second connection. As in Kafka, a consumer has one for its coordinator. Responses come in order, so
-    /// that a fetch that waits for records would delay a heartbeat.
+    /// The node with this id, over a second connection. As in Kafka, a consumer uses a separate connection for its
+    /// coordinator, because responses arrive in order and a long-polling fetch would delay heartbeats.
     Coordinator(i32),
     /// The active controller, if the client is connected to controllers. Otherwise any broker, which forwards the request.
     Controller,
@@ -51,11 +51,12 @@ pub struct Client {
     nodes: BTreeMap<i32, Node>,
     /// −1 while unknown.
     controller: i32,
-    /// By whether it is the connection to a coordinator, and by node id. As in Kafka, bootstrap addresses have ids below 0.
+    /// Keyed by whether the connection is to a coordinator, and by node id. As in Kafka, bootstrap addresses have
+    /// negative ids.
     connections: BTreeMap<(bool, i32), Arc<Connection>>,
     topics: BTreeMap<Str, Topic>,
     notice: fn(&Error),
-    /// Whether `security.protocol` is known to fit: a request was answered, or the ports were checked.
+    /// Whether `security.protocol` is known to match the port, because a request succeeded or the ports were probed.
     ports_checked: bool,
     last_opened: Option<Address>,
 }
@@ -96,15 +97,14 @@ impl Client {
         }
     }
 
-    /// Calls `notice` for each error after which the client goes on: it retries, or reads from another offset after
-    /// OFFSET_OUT_OF_RANGE.
+    /// Calls `notice` for each non-fatal error, such as a retry or an offset reset after OFFSET_OUT_OF_RANGE.
     #[must_use]
     pub fn with_notice(mut self, notice: fn(&Error)) -> Client {
         self.notice = notice;
         self
     }
 
-    /// Reports an error after which the client goes on.
+    /// Reports a non-fatal error.
     pub(crate) fn report(&self, error: &Error) {
         (self.notice)(error);
     }
@@ -133,7 +133,7 @@ impl Client {
         self.topics.get(name)
     }
 
-    /// The leader of a partition, from the metadata. The error says what is missing.
+    /// The leader of a partition according to the metadata. The error describes what is missing.
     pub fn leader(&self, topic: &str, partition: i32) -> Result<Leader, Error> {
         let known = self.topic(topic);
         let partitions = known.map(|topic| &topic.partitions);
@@ -291,7 +291,8 @@ impl Client {
         Ok(connection)
     }
 
-    /// Finds out, once, whether the connection failed because `security.protocol` does not fit the port. Otherwise returns the error.
+    /// Checks, once, whether the connection failed because of a `security.protocol` mismatch. Otherwise returns the
+    /// original error.
     async fn cause(&mut self, address: &Address, error: Error) -> Error {
         let ended = matches!(error, Error::Disconnected { .. } | Error::Malformed { .. });
         if !ended || std::mem::replace(&mut self.ports_checked, true) {
@@ -301,8 +302,8 @@ impl Client {
         mismatch.unwrap_or(error)
     }
 
-    /// Removes connections that have ended. If a node did not answer, its other connections are closed, too, and so are those to bootstrap
-    /// addresses, which may lead to the same node. Each of them would cost another `request.timeout.ms`.
+    /// Removes closed connections. If a node timed out, its other connections are closed too, as are bootstrap
+    /// connections, which may lead to the same node. Each of them would cost another `request.timeout.ms`.
     fn remove_ended(&mut self) {
         let silent = self.connections.iter().filter(|(_, c)| c.fell_silent());
         let silent: BTreeSet<i32> = silent.map(|((_, id), _)| *id).collect();
@@ -337,7 +338,7 @@ impl Client {
         self.retry_within(call, within, attempt).await
     }
 
-    /// As [`Client::retry`], with another time limit.
+    /// Like [`Client::retry`], with a custom timeout.
     pub async fn retry_within<T>(
         &mut self,
         call: &'static str,
@@ -353,7 +354,7 @@ impl Client {
                     return Ok(value);
                 }
                 Ok(Err(error)) if error.is_retriable() => {
-                    // A port that requires a login closes the connection at the first request.
+                    // A port that requires authentication closes the connection on the first request.
                     let error = match self.last_opened.clone() {
                         Some(address) => self.cause(&address, error).await,
                         None => error,
@@ -382,8 +383,8 @@ impl Client {
         })
     }
 
-    /// As [`Client::retry`], for a change that can be made only once. If an earlier response was lost, the error `made` means that the
-    /// change was made then. For example, a topic that was created already can't be created again.
+    /// Like [`Client::retry`], for a non-idempotent change. If an earlier response was lost, the error `made` is
+    /// treated as success. For example, a retried topic creation fails because the first attempt created the topic.
     pub async fn change(
         &mut self,
         call: &'static str,
@@ -401,7 +402,7 @@ impl Client {
         self.retry(call, attempt).await
     }
 
-    /// Changes a pause randomly by up to 20 %, as Kafka does.
+    /// Adds up to 20% jitter to a backoff, as Kafka does.
     pub(crate) fn jittered(&mut self, pause: Duration) -> Duration {
         let thousandths = 800 + self.random.below(401) as u32;
         pause * thousandths / 1000
@@ -442,7 +443,7 @@ impl Client {
         Ok(answer)
     }
 
-    /// As [`Client::metadata_once`], with retries. Errors of single topics are in the response.
+    /// Like [`Client::metadata_once`], with retries. Per-topic errors are left in the response.
     pub async fn metadata(
         &mut self,
         call: &'static str,

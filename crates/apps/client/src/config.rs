@@ -24,7 +24,7 @@ impl fmt::Debug for Forwarding {
     }
 }
 
-/// The keys that all clients have.
+/// The settings common to all clients.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
     pub bootstrap: Vec<Address>,
@@ -38,7 +38,8 @@ pub struct ClientConfig {
     /// `retry.backoff.ms` and `retry.backoff.max.ms`.
     pub retry_backoff: Duration,
     pub retry_backoff_max: Duration,
-    /// `socket.connection.setup.timeout.ms`, limited by `socket.connection.setup.timeout.max.ms`. It counts for each address.
+    /// `socket.connection.setup.timeout.ms`, capped by `socket.connection.setup.timeout.max.ms`. It applies to each
+    /// address.
     pub connect_timeout: Duration,
     /// `metadata.max.age.ms`.
     pub metadata_age_max: Duration,
@@ -78,13 +79,13 @@ impl ClientConfig {
         })
     }
 
-    /// Connects to an address, or to the one that it is reached at.
+    /// Connects to an address, or to its replacement in `detours`.
     pub(crate) async fn reach(&self, address: &Address) -> Result<TcpStream, String> {
         let at = self.detours.get(address).unwrap_or(address);
         reach(&at.host, at.port, self.connect_timeout).await
     }
 
-    /// The pause before a retry; `attempt` 0 is the first one. As in Kafka, it doubles each time, up to `retry.backoff.max.ms`.
+    /// The backoff before a retry, with `attempt` starting at 0. As in Kafka, it doubles up to `retry.backoff.max.ms`.
     pub fn backoff(&self, attempt: u32) -> Duration {
         let doubled = self.retry_backoff.saturating_mul(1 << attempt.min(16));
         doubled.min(self.retry_backoff_max.max(self.retry_backoff))
@@ -152,7 +153,8 @@ impl Properties<'_> {
     }
 }
 
-/// Milliseconds of a duration like `P1DT2H3M4.5S`, as Java's `Duration` reads it. Each part is optional and may have a sign.
+/// Parses a duration such as `P1DT2H3M4.5S` to milliseconds, like Java's `Duration`. Each part is optional and may be
+/// signed.
 pub fn duration_ms(text: &str) -> Option<i64> {
     let (below, text) = sign(text);
     let text = text.strip_prefix(['P', 'p'])?;
@@ -233,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_double_up_to_their_maximum() {
+    fn the_backoff_doubles_up_to_its_maximum() {
         let config = config(&[]).unwrap();
         let pauses: Vec<u128> = (0..6).map(|n| config.backoff(n).as_millis()).collect();
         assert_eq!(pauses, [100, 200, 400, 800, 1000, 1000]);

@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use crate::security::{Security, Unsecured, tls_cause};
 use crate::{Address, ClientConfig, Error};
 
-/// What both tasks and all handles share.
+/// The state shared by both tasks and all handles.
 #[derive(Debug)]
 struct Shared {
     /// The peer's name in messages: `broker 1 host:9092`.
@@ -41,7 +41,7 @@ struct State {
     login_work: Option<LoginWork>,
     /// Notified once requests can be sent.
     opened: Option<oneshot::Sender<Arc<Versions>>>,
-    /// Why the connection ended.
+    /// The reason why the connection was closed.
     ended: Option<Error>,
     /// Whether the connection was closed because of a request timeout.
     silent: bool,
@@ -58,7 +58,7 @@ impl Shared {
         Instant::ZERO + self.started.elapsed()
     }
 
-    /// The next frame to write, or how long there is nothing to do.
+    /// Returns the next frame to write, or how long the writer may sleep.
     fn next_frame(&self) -> Result<Bytes, Duration> {
         let mut state = self.lock();
         let next = state.link.poll_transmit();
@@ -83,7 +83,7 @@ impl Shared {
         }
     }
 
-    /// Notes why it ended, and closes the socket.
+    /// Records the reason and closes the socket.
     fn close(&self, state: &mut State, why: Error) {
         state.ended.get_or_insert(why);
         state.opened = None;
@@ -164,7 +164,7 @@ impl Shared {
 pub struct Connection {
     shared: Arc<Shared>,
     request_timeout: Duration,
-    /// Wakes the task that writes, which ends with the last sender.
+    /// Wakes the writer task, which exits when the last sender is dropped.
     wake: mpsc::Sender<()>,
     versions: Arc<Versions>,
 }
@@ -252,7 +252,7 @@ impl Connection {
         &self.shared.peer
     }
 
-    /// What the peer answered to ApiVersions.
+    /// The peer's ApiVersions response.
     pub fn api_versions(&self) -> &ApiVersionsResponse {
         &self.versions.answer
     }
@@ -296,7 +296,7 @@ impl Connection {
         self.send_capped(request, i16::MAX)
     }
 
-    /// Sends a request and waits for its answer, at most `request.timeout.ms`.
+    /// Sends a request and waits up to `request.timeout.ms` for the response.
     pub async fn call<R: Request>(&self, request: &R) -> Result<R::Response, Error> {
         self.send(request)?.response().await
     }
@@ -428,7 +428,7 @@ async fn read(
                 if let Some(work) = state.login_work.take() {
                     tokio::spawn(log_in(work, wake.clone(), shared.clone()));
                 }
-                // The next message of a login follows from the answer.
+                // The response may have produced the next authentication message.
                 if (state.logs_in || state.opened.is_some())
                     && let Some(wake) = wake.upgrade()
                 {

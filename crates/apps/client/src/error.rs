@@ -17,11 +17,11 @@ pub enum Error {
         advertised: bool,
         why: String,
     },
-    /// The connection ended before the response.
+    /// The connection was closed before the response arrived.
     Disconnected { peer: String, why: String },
     /// The TLS handshake failed: a certificate was not accepted, or client and server support different versions or cipher suites.
     Tls { peer: String, why: String },
-    /// The login failed.
+    /// Authentication failed.
     Login { peer: String, why: String },
     /// There was no response within `request.timeout.ms`.
     NoAnswer {
@@ -37,9 +37,9 @@ pub enum Error {
     },
     /// The server does not support the API, or not in a version with the fields that are needed.
     Unsupported { peer: String, what: String },
-    /// The response can't be read.
+    /// The response cannot be decoded.
     Malformed { peer: String, what: String },
-    /// The server answered with an error code.
+    /// The server returned an error code.
     Refused {
         code: ErrorCode,
         message: Option<String>,
@@ -77,7 +77,7 @@ impl Error {
         Error::Refused { code, message }
     }
 
-    /// The server's error code, if it answered with one.
+    /// The server's error code, if it returned one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Error::Refused { code, .. } => Some(*code),
@@ -85,7 +85,7 @@ impl Error {
         }
     }
 
-    /// Whether the server may have carried out the request nevertheless.
+    /// Whether the server may have executed the request despite the error.
     pub fn may_be_done(&self) -> bool {
         match self {
             Error::Disconnected { .. } | Error::NoAnswer { .. } => true,
@@ -101,7 +101,7 @@ impl Error {
             | Error::Disconnected { .. }
             | Error::NoAnswer { .. }
             | Error::NotKnown(_) => true,
-            // The pause may be hours, so that the user has to decide.
+            // The throttle time may be hours, so retrying is left to the user.
             Error::Refused { code, .. } => {
                 code.is_retriable() && *code != ErrorCode::ThrottlingQuotaExceeded
             }
@@ -169,7 +169,7 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-/// Kafka's message for an error code. It has those that appear in the tools' output.
+/// Kafka's message for an error code. Only codes that appear in the tools' output are covered.
 fn sentence(code: ErrorCode) -> &'static str {
     use ErrorCode as E;
     match code {

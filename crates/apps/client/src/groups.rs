@@ -405,7 +405,8 @@ pub async fn delete(client: &mut Client, id: &str) -> Result<(), Error> {
     client.change("deleteConsumerGroups", made, delete).await
 }
 
-/// The committed offsets of several groups, by one request to each coordinator. Groups that can't be read are missing. It does not retry.
+/// Fetches the committed offsets of several groups with one request per coordinator, without retries. Groups that
+/// cannot be read are omitted.
 pub async fn committed_of(
     client: &mut Client,
     ids: Vec<Str>,
@@ -455,12 +456,12 @@ pub async fn committed_of(
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lag {
     pub records: i64,
-    /// How long the oldest of them had waited.
+    /// The age of the oldest unconsumed record.
     pub seconds: i32,
 }
 
-/// The group's lag in the last hour, by how many minutes ago that was. It is empty where an Apache Kafka broker coordinates the group.
-/// It does not retry.
+/// The group's lag over the last hour, keyed by age in minutes. It is empty if an Apache Kafka broker coordinates the
+/// group. The request is not retried.
 pub async fn lag_history(client: &mut Client, id: &str) -> Result<BTreeMap<i16, Lag>, Error> {
     let group_id = Str::copy(id);
     let node = client.coordinator_once(&group_id).await?;

@@ -64,6 +64,6 @@ fn block_on(future: Pin<&mut dyn Future<Output = ()>>) {
         .build()
         .expect("a runtime for one thread can be made");
     runtime.block_on(future);
-    // A look-up that was given up may wait for a silent name server for half a minute more.
+    // An abandoned DNS lookup may block on an unresponsive name server for another 30 seconds.
     runtime.shutdown_timeout(std::time::Duration::from_millis(100));
 }

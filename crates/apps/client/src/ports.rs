@@ -1,5 +1,5 @@
-//! Finds out whether a connection failed because `security.protocol` does not fit the port. Kafka's servers close such a connection
-//! without a reason, so this tries the other protocols. It sends no password.
+//! Detects whether a connection failed because `security.protocol` does not match the port. Kafka's servers close such
+//! a connection without a reason, so this probes the other protocols. No password is sent.
 
 use milena_base::ErrorCode;
 use milena_protocol::SaslHandshakeRequest;
@@ -8,7 +8,7 @@ use crate::connection::Connection;
 use crate::security::{Security, speaks_tls};
 use crate::{Address, ClientConfig, Error};
 
-/// If `security.protocol` does not fit the port: an error that says how to change it.
+/// Returns an error with the remedy if `security.protocol` does not match the port.
 pub async fn mismatch(address: &Address, config: &ClientConfig) -> Option<Error> {
     let ours = &config.security;
     let has_tls = match ours.has_tls() {

@@ -58,7 +58,7 @@ pub fn client_tls(properties: &BTreeMap<String, String>) -> Result<ClientTls, St
 }
 
 impl Security {
-    /// Reads the certificates and the login.
+    /// Reads the certificates and the SASL credentials.
     pub fn new(properties: &BTreeMap<String, String>) -> Result<Security, Error> {
         let text = properties.get(PROTOCOL).map_or("PLAINTEXT", |t| t.trim());
         let protocol = SecurityProtocol::from_name(text).ok_or_else(|| {
@@ -108,7 +108,7 @@ impl Security {
         self.protocol.name()
     }
 
-    /// Without TLS and login.
+    /// No TLS and no authentication.
     pub fn none() -> Security {
         Security {
             protocol: SecurityProtocol::Plaintext,
@@ -145,7 +145,7 @@ impl Security {
         self.renewals.as_ref()
     }
 
-    /// The login of one connection.
+    /// Creates the SASL exchange for one connection.
     pub fn login(&self, host: &str) -> Option<Box<dyn Login>> {
         let now = Now {
             mono: Instant::ZERO,
@@ -155,7 +155,7 @@ impl Security {
         Some(logins.begin(host, now))
     }
 
-    /// Makes the socket secure.
+    /// Performs the TLS handshake if TLS is enabled.
     pub async fn secure(
         &self,
         stream: TcpStream,
@@ -196,20 +196,20 @@ pub(crate) async fn speaks_tls(stream: TcpStream, host: &str, within: Duration) 
         renewals: None,
     };
     let secured = asking.secure(stream, host, within).await;
-    // Also a certificate that is not trusted shows that there is TLS.
+    // Even an untrusted certificate proves that the port uses TLS.
     !matches!(secured, Err(Unsecured::Ended(_)))
 }
 
 /// Why the TLS handshake failed.
 #[derive(Debug)]
 pub(crate) enum Unsecured {
-    /// One end does not accept the other.
+    /// One side rejected the other.
     Refused(String),
     /// The connection was closed, or the peer does not use TLS.
     Ended(String),
 }
 
-/// The section for clients of the file that `KAFKA_OPTS` names.
+/// The client section of the JAAS file named in `KAFKA_OPTS`.
 fn jaas_of_file(system: &SystemProperties) -> Result<Option<String>, String> {
     let Some(path) = &system.login_config else {
         return Ok(None);
@@ -275,7 +275,7 @@ fn certificate_cause(why: &CertificateError) -> String {
     }
 }
 
-/// A name of rustls's list: `DnsName("kafka")` or `IpAddress(…)`.
+/// Extracts the name from rustls's `DnsName("kafka")` or `IpAddress(…)`.
 fn bare(name: &str) -> &str {
     let inner = name
         .split_once('(')
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_do_not_show_in_a_client() {
+    fn passwords_are_hidden_in_debug_output() {
         let jaas = "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"a\" password=\"secret\";";
         let keys = [
             (PROTOCOL, "SASL_PLAINTEXT"),

@@ -1,4 +1,4 @@
-//! Users as an administrator sees them: their SCRAM credentials and their quotas.
+//! Admin requests for users' SCRAM credentials and quotas.
 
 use milena_base::{ErrorCode, ScramMechanism};
 use milena_protocol::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -96,7 +96,8 @@ fn salt(client: &mut Client) -> Vec<u8> {
     (0..ScramMechanism::SALT_BYTES).map(digit).collect()
 }
 
-/// Sets and removes quotas of one entity: pairs such as `user` and a name. An empty name is the default of all.
+/// Sets and removes the quotas of one entity, given as pairs such as `user` and a name. An empty name means the
+/// default.
 pub async fn alter_quotas(
     client: &mut Client,
     entity: &[(&'static str, &str)],

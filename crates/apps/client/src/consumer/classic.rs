@@ -25,7 +25,7 @@ const PROTOCOL_TYPE: &str = "consumer";
 const JOIN_GRACE: Duration = Duration::from_secs(5);
 
 impl Consumer {
-    /// Joins or sends a heartbeat, if it is time for it. Returns a time while nothing else is to be done before it.
+    /// Joins or sends a heartbeat if one is due. If it returns a time, no other group work may be done before then.
     pub(super) async fn tick_classic(&mut self, now: Instant) -> Result<Option<Instant>, Error> {
         let later = now + Duration::from_millis(500);
         let session_timeout = self.config.session_timeout;
@@ -379,7 +379,7 @@ impl Consumer {
                 Ok(())
             }
             Err(error) if error.is_retriable() => {
-                // The membership lasts until the session times out: another coordinator may answer before.
+                // The membership lasts until the session times out, and a new coordinator may be found before then.
                 group.coordinator = None;
                 group.next_heartbeat = Instant::now() + Duration::from_millis(100);
                 self.client.report(&error);

@@ -16,7 +16,7 @@ pub enum Reset {
     Latest,
     /// The first record that is not older than this many milliseconds, or else the end.
     Since(i64),
-    /// Nowhere: a missing offset is an error.
+    /// No reset: a missing offset is an error.
     None,
 }
 
@@ -32,12 +32,12 @@ impl Reset {
     }
 }
 
-/// `group.protocol`: who assigns partitions to the members.
+/// `group.protocol`, which determines where the assignment is computed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// One of the members.
+    /// The group's leader computes the assignment.
     Classic,
-    /// The coordinator (KIP-848).
+    /// The coordinator computes the assignment (KIP-848).
     Consumer,
 }
 
@@ -69,7 +69,7 @@ pub struct ConsumerConfig {
 }
 
 impl ConsumerConfig {
-    /// From properties, with Kafka's defaults.
+    /// Reads the properties, using Kafka's defaults.
     pub fn new(properties: &BTreeMap<String, String>) -> Result<ConsumerConfig, Error> {
         let read = Properties(properties);
         let protocol = protocol(&read)?;

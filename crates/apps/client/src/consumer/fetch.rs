@@ -177,7 +177,7 @@ impl Consumer {
                 let start = self.config.reset.timestamp();
                 position.start = start.ok_or_else(|| refused("and auto.offset.reset is none"))?;
                 position.offset = None;
-                // The user has to know, since records may be skipped.
+                // Report the reset, because records may be skipped.
                 self.client.report(&refused(
                     "so the position is reset according to auto.offset.reset",
                 ));

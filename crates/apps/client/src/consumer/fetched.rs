@@ -1,4 +1,4 @@
-//! Reads the records of a Fetch response, batch by batch. Control batches are left out, and so are aborted transactions.
+//! Reads the records of a Fetch response, batch by batch. Control batches and aborted transactions are skipped.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -20,7 +20,7 @@ pub struct ConsumerRecord {
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
     pub headers: Vec<Header>,
-    /// −1 where the batch has none.
+    /// −1 if the batch has none.
     pub leader_epoch: i32,
     /// The number of deliveries in a share group, including this one. `None` for other consumers.
     pub delivery_count: Option<i16>,

@@ -1,4 +1,5 @@
-//! Membership of a group: what both group protocols share. `classic` has the classic protocol, `heartbeat` the protocol `consumer`.
+//! Group membership code shared by both protocols. `classic` implements the classic protocol, and `heartbeat` the
+//! consumer protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +17,7 @@ use crate::{Client, Error};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// Has to join, but not before this time.
+    /// The consumer must join, but not before this time.
     JoinAt(Instant),
     Joining,
     Syncing,
@@ -84,7 +85,7 @@ impl Group {
         self.phase = Phase::JoinAt(at);
     }
 
-    /// The coordinator does not know this member.
+    /// Resets the membership after the coordinator has reported an unknown member.
     pub fn forget_membership(&mut self) {
         self.member_id = Str::EMPTY;
         self.generation = -1;
@@ -96,7 +97,7 @@ impl Consumer {
         self.group.as_mut().expect("only members come here")
     }
 
-    /// Does what is due in the group. Returns when to call it again.
+    /// Performs the group work that is due. Returns when to call it again.
     pub(super) async fn tick_group(&mut self) -> Result<Instant, Error> {
         let now = Instant::now();
         let wait = match self.config.protocol {
@@ -193,7 +194,7 @@ impl Consumer {
         let call = self
             .client
             .retry("offsetFetch", async |client: &mut Client| {
-                // After a failed try, the coordinator is looked up again.
+                // After a failed attempt, the coordinator is looked up again.
                 let at = match coordinator.take() {
                     Some(id) => id,
                     None => client.coordinator_once(&group).await?.id,

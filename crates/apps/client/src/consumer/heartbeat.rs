@@ -1,6 +1,6 @@
-//! Membership by the group protocol `consumer` (KIP-848). A heartbeat tells the coordinator what has changed in this member, and the
-//! response may have a new assignment. The member commits and revokes partitions that it lost, starts to read new ones, and confirms
-//! this with another heartbeat at once.
+//! Membership with the consumer protocol (KIP-848). A heartbeat reports the member's changes, and the response may
+//! contain a new assignment. The member commits and revokes the partitions that it lost, starts reading the new ones,
+//! and immediately acknowledges this with another heartbeat.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,14 +23,14 @@ const STATIC_MEMBER_LEAVES: i32 = -2;
 /// A partition by its topic's id.
 type IdAndPartition = (Uuid, i32);
 
-/// What this member has told the coordinator, and its assignment.
+/// The state that this member has reported to the coordinator, and its assignment.
 #[derive(Debug, Default)]
 pub struct HeartbeatState {
-    /// A new assignment that is not carried out yet.
+    /// A new assignment that has not been applied yet.
     target: Option<Vec<consumer_group_heartbeat_response::TopicPartitions>>,
     /// The partitions that this member owns.
     held: BTreeSet<IdAndPartition>,
-    /// What the coordinator knows, from the last successful heartbeat. `None`: the next heartbeat has to contain everything.
+    /// The state sent in the last successful heartbeat. If `None`, the next heartbeat must be a full one.
     reported: Option<Reported>,
     /// The contents of the heartbeat in flight.
     reporting: Option<Reported>,
@@ -55,7 +55,7 @@ fn grouped(held: &BTreeSet<IdAndPartition>) -> Vec<TopicPartitions> {
 }
 
 impl Consumer {
-    /// Sends a heartbeat, if it is time for it. Returns a time while nothing else is to be done before it.
+    /// Sends a heartbeat if one is due. If it returns a time, no other group work may be done before then.
     pub(super) async fn tick_heartbeat(&mut self, now: Instant) -> Result<Option<Instant>, Error> {
         if self.group().heartbeat_in_flight {
             // The response may have a new member epoch, which a commit needs.
@@ -199,8 +199,8 @@ impl Consumer {
         }
     }
 
-    /// Carries out a new assignment, as far as the metadata has its topics. This happens only between two batches of records, so that
-    /// the caller can commit one batch before a partition is revoked.
+    /// Applies a new assignment for the topics that are in the metadata. This happens only between record batches, so
+    /// that the caller can commit a batch before its partition is revoked.
     pub(super) async fn reconcile(&mut self) -> Result<(), Error> {
         let group = self.group.as_mut();
         let Some(target) = group.and_then(|group| group.heartbeat.target.take()) else {

@@ -53,7 +53,7 @@ fn encode_last_assignment((topic_partitions, generation): &LastAssignment) -> By
     data.into()
 }
 
-/// Reads the data of `sticky`. Data that can't be read counts as no assignment.
+/// Parses the user data of `sticky`. Malformed data is treated as an empty assignment.
 fn decode_last_assignment(data: Bytes) -> LastAssignment {
     let read = || -> Result<LastAssignment, DecodeError> {
         let mut reader = Reader::new(data);
@@ -132,7 +132,7 @@ pub fn member(assignor: Assignor, joined: &JoinGroupResponseMember) -> Result<Me
     })
 }
 
-/// An assignment, as SyncGroup has it.
+/// Encodes an assignment for SyncGroup.
 pub fn assignment(topic_partitions: &BTreeSet<TopicPartition>) -> Bytes {
     let assigned = grouped(topic_partitions)
         .into_iter()

@@ -1,5 +1,5 @@
-//! A consumer of assigned partitions, or a member of a group by either group protocol. Each request in flight is a task of its own, and
-//! its response comes back as an [`Event`]. So no response is lost when a call of the consumer times out.
+//! A consumer that reads manually assigned partitions or joins a group with either protocol. Each request in flight is
+//! a separate task whose response arrives as an [`Event`], so no response is lost when a consumer call times out.
 
 mod assignor;
 mod classic;
@@ -32,7 +32,7 @@ use group::Group;
 
 /// A missing topic is reported after this many metadata responses: before that, the broker may be creating it.
 const MISSING_REPORTED_AT: u32 = 3;
-/// [`Consumer::close`] may take this long.
+/// The timeout of [`Consumer::close`].
 const CLOSE_LIMIT: Duration = Duration::from_secs(5);
 
 /// The topics or partitions to read.
@@ -53,7 +53,7 @@ pub enum Start {
     Timestamp(i64),
 }
 
-/// How far a partition has been read.
+/// The read position in a partition.
 #[derive(Clone, Copy, Debug)]
 struct Position {
     /// Offset of the next record to return; `None` until it was looked up.
@@ -139,7 +139,7 @@ struct Totals {
 }
 
 impl Consumer {
-    /// `client` becomes the consumer's own. Must be called inside of [`crate::run`].
+    /// Takes ownership of `client`. Must be called within [`crate::run`].
     pub fn new(
         client: Client,
         config: ConsumerConfig,
@@ -183,7 +183,7 @@ impl Consumer {
         })
     }
 
-    /// The next record; `None` if there is none until this time. After an error the consumer can't be used any more.
+    /// Returns the next record, or `None` if none arrives by this time. After an error, the consumer is unusable.
     pub async fn next(&mut self, until: Instant) -> Result<Option<ConsumerRecord>, Error> {
         loop {
             if !self.has_buffered() {
@@ -201,8 +201,8 @@ impl Consumer {
         }
     }
 
-    /// As Kafka's `poll`: the records that are already here, `most` or `max.poll.records` at most. If there are none, it waits for the
-    /// first ones; the result is empty if none come within this time.
+    /// Like Kafka's `poll`: returns buffered records, limited by `most` and `max.poll.records`. If there are none, it
+    /// waits for some and returns an empty list on timeout.
     pub async fn poll(
         &mut self,
         within: Duration,
@@ -251,8 +251,8 @@ impl Consumer {
         self.positions.keys().cloned().collect()
     }
 
-    /// Whether the next record is certainly here. At the end of a batch this is false, even if another batch follows: a caller that
-    /// writes its output only when no further record is here must not wait for ever.
+    /// Whether the next record is certainly buffered. It is false at the end of a batch even if another batch follows,
+    /// so that a caller that flushes its output only when nothing is buffered does not wait forever.
     pub fn has_buffered(&self) -> bool {
         self.fetched.front().is_some_and(Fetched::is_within_batch)
     }
@@ -385,7 +385,7 @@ impl Consumer {
         }
     }
 
-    /// Reports topics that do not exist, since the consumer may wait for them for ever.
+    /// Reports topics that do not exist, because the consumer may wait for them forever.
     fn report_missing(&self) {
         let report = |what: String| self.client.report(&Error::NotKnown(what));
         match &self.subscription {
@@ -425,7 +425,7 @@ impl Consumer {
         self.close_within(CLOSE_LIMIT).await
     }
 
-    /// As [`Consumer::close`], with another time limit. It is no error if the limit is reached.
+    /// Like [`Consumer::close`], with a custom timeout. Reaching the timeout is not an error.
     pub async fn close_within(mut self, limit: Duration) -> Result<(), Error> {
         let deadline = Instant::now() + limit;
         let leaving = async {

@@ -30,7 +30,8 @@ fn by_topic<'a>(partitions: impl Iterator<Item = &'a TopicPartition>) -> BTreeMa
 /// An offset and its leader epoch; −1 if that is unknown.
 pub type OffsetAndEpoch = (i64, i32);
 
-/// Looks up offsets by timestamp at the partitions' leaders. It does not retry, and an error of one partition is an error of all.
+/// Looks up offsets by timestamp at the partition leaders, without retries. An error for one partition fails the whole
+/// call.
 pub async fn list_offsets(
     client: &mut Client,
     asked: &BTreeMap<TopicPartition, i64>,
@@ -77,8 +78,8 @@ pub async fn list_offsets(
     Ok(found)
 }
 
-/// The committed offsets of a group, for these partitions or for all (`None`). Partitions without an offset are left out. It asks the
-/// group's coordinator, and does not retry.
+/// Fetches a group's committed offsets from its coordinator, for these partitions or all (`None`), without retries.
+/// Partitions without an offset are omitted.
 pub async fn committed(
     client: &mut Client,
     coordinator: i32,
@@ -248,8 +249,8 @@ impl Consumer {
         }
     }
 
-    /// Commits the offsets of all returned records, and waits for the response. If the coordinator has moved, it is looked up again. This
-    /// ends after half of the session timeout, since no heartbeat is sent meanwhile.
+    /// Commits the offsets of all returned records and waits for the response. If the coordinator has moved, it is
+    /// looked up again. The call times out after half the session timeout, because no heartbeats are sent meanwhile.
     pub async fn commit(&mut self) -> Result<(), Error> {
         let bearable = self.config.session_timeout / 2;
         let deadline = Instant::now() + self.client.config().api_timeout.min(bearable);

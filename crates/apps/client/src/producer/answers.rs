@@ -59,7 +59,7 @@ impl Producer {
         }
     }
 
-    /// A request with acks=0 was sent: there is no response.
+    /// Completes a request with acks=0, which has no response.
     pub(super) fn unanswered(&mut self, id: u64) {
         let sent = self.in_flight.remove(&id);
         for tp in sent.map(|sent| sent.partitions).unwrap_or_default() {
@@ -97,7 +97,7 @@ impl Producer {
         }
     }
 
-    /// Whether a batch was refused only because an earlier batch was refused, or because the producer has a new id by now.
+    /// Whether a batch was rejected only because an earlier batch was, or because the producer id has changed since.
     fn is_out_of_turn(&self, tp: &TopicPartition, id: u64, code: ErrorCode) -> bool {
         let sequence = matches!(
             code,
@@ -112,7 +112,7 @@ impl Producer {
         self.config.idempotent && sequence && (at > 0 || over)
     }
 
-    /// Retries a batch. This does not count as a try, since the broker did not check the batch itself.
+    /// Retries a batch without counting the attempt, because the broker did not validate the batch itself.
     fn retry_uncounted(&mut self, tp: &TopicPartition, id: u64) {
         let pause = self.client.config().backoff(0);
         let resume = Instant::now() + self.client.jittered(pause);
@@ -197,8 +197,8 @@ impl Producer {
         }
     }
 
-    /// A batch will not be written. The broker would refuse later batches, since the sequence numbers of this one are missing. So the
-    /// producer asks for a new id. In a transaction, the whole transaction fails.
+    /// Fails a batch permanently. The gap in sequence numbers would make the broker reject later batches, so the
+    /// producer requests a new id. In a transaction, the whole transaction fails.
     pub(super) fn fail_batch(&mut self, tp: &TopicPartition, at: usize, error: Error) {
         let Some(batch) = self.take(tp, at) else {
             return;

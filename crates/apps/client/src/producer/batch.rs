@@ -88,7 +88,7 @@ impl QueuedBatch {
         self.sealed.is_some()
     }
 
-    /// Whether it is in flight and the first batch with its producer id.
+    /// Whether this is the first batch of its producer id and is in flight.
     pub fn is_first_of_producer(&self) -> bool {
         let sealed = self.sealed.as_ref().map(ValidBatch::header);
         let is_first = sealed.is_some_and(|header| header.base_sequence() == 0);

@@ -69,7 +69,7 @@ impl ProducerConfig {
     }
 }
 
-/// `enable.idempotence` is on by default. Another key can switch it off, unless it was set explicitly: then that is an error.
+/// `enable.idempotence` is on by default. A conflicting key disables it, or causes an error if it was set explicitly.
 fn idempotence(
     read: &Properties,
     acks: i16,
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn idempotence_is_on_unless_something_forbids_it() {
+    fn idempotence_is_enabled_unless_another_key_conflicts() {
         assert!(config(&[]).unwrap().idempotent);
         assert!(!config(&[("acks", "1")]).unwrap().idempotent);
         assert!(!config(&[("retries", "0")]).unwrap().idempotent);
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_value_is_named_as_kafka_names_it() {
+    fn invalid_values_produce_kafkas_messages() {
         assert_eq!(
             config(&[("acks", "7")]).unwrap_err().to_string(),
             "Invalid value 7 for configuration acks: String must be one of: all, -1, 0, 1"

@@ -1,6 +1,7 @@
-//! A producer. It collects records in one batch for each partition. A request has one batch of each partition that the broker leads, and
-//! `max.in.flight.requests.per.connection` limits the requests to one broker. A batch that failed is sent again, before later ones. With
-//! idempotence the broker keeps the order. Without it, only one request in flight does.
+//! A producer that batches records per partition. A request contains one batch for each partition that the broker
+//! leads, and `max.in.flight.requests.per.connection` limits the requests per broker. A failed batch is retried before
+//! later ones. With idempotence the broker preserves the order; without it, order is guaranteed only with one request
+//! in flight.
 
 mod answers;
 mod batch;
@@ -38,12 +39,12 @@ pub struct Record {
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
     pub headers: Vec<(Str, Option<Bytes>)>,
-    /// A number of the caller, which comes back with the result.
+    /// A caller-defined number that is returned with the result.
     pub tag: u64,
 }
 
 impl Record {
-    /// The largest size that it can have in a batch.
+    /// An upper bound on the record's size in a batch.
     fn bytes_max(&self) -> usize {
         let header = |(name, value): &(Str, Option<Bytes>)| {
             10 + name.len() + value.as_ref().map_or(0, Bytes::len)
@@ -136,7 +137,7 @@ struct Totals {
 }
 
 impl Producer {
-    /// `client` becomes the producer's own. Must be called inside of [`crate::run`].
+    /// Takes ownership of `client`. Must be called within [`crate::run`].
     pub fn new(client: Client, config: ProducerConfig) -> Producer {
         let transactions = config.transactional_id.clone().map(Transactions::new);
         Producer {
@@ -184,7 +185,7 @@ impl Producer {
         values.into_iter().map(metric).collect()
     }
 
-    /// Remembers written records for [`Producer::take_written`], which then has to be called.
+    /// Keeps receipts of written records. The caller must drain them with [`Producer::take_written`].
     #[must_use]
     pub fn with_receipts(mut self) -> Producer {
         self.written = Some(Vec::new());

@@ -82,9 +82,9 @@ pub fn murmur2(data: &[u8]) -> i32 {
 mod tests {
     use super::*;
 
-    /// Values of Kafka's own `UtilsTest`.
+    /// The expected values are from Kafka's `UtilsTest`.
     #[test]
-    fn keys_hash_as_kafkas_do() {
+    fn key_hashes_match_kafka() {
         for (key, hash) in [
             ("21", -973932308),
             ("foobar", -790332482),

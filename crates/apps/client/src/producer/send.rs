@@ -130,7 +130,7 @@ impl Producer {
         }
     }
 
-    /// A broker can't be reached. This does not count as a try: its batches wait, up to `delivery.timeout.ms`.
+    /// Handles an unreachable broker. Its batches wait up to `delivery.timeout.ms`, and no attempt is counted.
     fn wait_for_broker(&mut self, partitions: &[TopicPartition], error: &Error) {
         self.client.report(error);
         self.refresh_metadata = true;

@@ -24,7 +24,7 @@ const ADD_PARTITIONS_VERSION_MAX: i16 = 3;
 const END_VERSION_MAX: i16 = 4;
 const PRODUCE_VERSION_MAX: i16 = 11;
 
-/// A new transaction has to wait until the markers of the last one are written. This is the pause between two tries.
+/// The retry backoff while a new transaction waits for the previous one's markers to be written.
 const CONCURRENT_PAUSE: Duration = Duration::from_millis(20);
 
 /// The transactional state of a producer.
@@ -115,7 +115,7 @@ impl Producer {
         }
     }
 
-    /// If the transaction can't be committed, all batches fail that are not in flight.
+    /// Fails all batches that are not in flight if the transaction can no longer be committed.
     pub(super) fn fail_unsent(&mut self) {
         let Some(error) = self.transactions.as_ref().and_then(|t| t.failed.clone()) else {
             return;

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_that_are_acknowledged_alike_are_one_batch() {
+    fn adjacent_offsets_with_the_same_acknowledgement_form_one_batch() {
         use Acknowledge::{Accept, Gap, Release};
         let offsets = [
             (3, Accept),

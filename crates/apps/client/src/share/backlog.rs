@@ -16,7 +16,7 @@ use crate::{Client, Error, Target};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pile {
     pub records: i64,
-    /// Offset of the oldest.
+    /// The offset of the oldest record.
     pub first_offset: Option<i64>,
     /// The oldest record's timestamp. `None` if the log no longer contains it.
     pub first_made: Option<i64>,
@@ -86,7 +86,7 @@ async fn partitions(client: &mut Client, group: &Str) -> Result<Vec<TopicPartiti
     Ok(topics.collect())
 }
 
-/// Asks the leaders of these partitions.
+/// Queries the leaders of these partitions.
 async fn of_topic(
     client: &mut Client,
     group: &Str,

@@ -22,7 +22,7 @@ const NOT_FOR_SHARES: [&str; 10] = [
     "group.remote.assignor",
 ];
 
-/// What a share consumer does, by Kafka's keys.
+/// A share consumer's configuration, with Kafka's keys.
 #[derive(Clone, Debug)]
 pub struct ShareConfig {
     pub group_id: Str,
@@ -40,7 +40,7 @@ pub struct ShareConfig {
 }
 
 impl ShareConfig {
-    /// From properties, with Kafka's defaults.
+    /// Reads the properties, using Kafka's defaults.
     pub fn new(properties: &BTreeMap<String, String>) -> Result<ShareConfig, Error> {
         let read = Properties(properties);
         if let Some(key) = NOT_FOR_SHARES.iter().find(|key| read.text(key).is_some()) {

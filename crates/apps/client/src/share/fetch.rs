@@ -27,7 +27,7 @@ const CLOSES: i32 = -1;
 /// The share session with one leader.
 #[derive(Debug, Default)]
 pub(super) struct Session {
-    /// Of the next request.
+    /// The session epoch of the next request.
     epoch: i32,
     parts: BTreeSet<Part>,
 }
@@ -227,7 +227,7 @@ impl ShareConsumer {
         for lent in data.acquired_records {
             for offset in lent.first_offset..=lent.last_offset {
                 let Some(mut record) = found.remove(&offset) else {
-                    // A marker of a transaction, or what compaction has left out.
+                    // The offset is a transaction marker or was removed by compaction.
                     let acks = self.acks.entry(node).or_default();
                     acks.add(part, offset, Acknowledge::Gap);
                     continue;
@@ -250,7 +250,7 @@ impl ShareConsumer {
         self.refresh = self.fetch_resume;
     }
 
-    /// Sends what is to be acknowledged at this leader, and waits for the answer.
+    /// Sends the pending acknowledgements to this leader and waits for the response.
     pub(super) async fn send_acks(&mut self, node: i32) {
         let acks = self.acks.remove(&node).unwrap_or_default();
         let epoch = self

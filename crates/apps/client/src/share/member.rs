@@ -11,7 +11,7 @@ use super::acks::Part;
 use super::{Event, ShareConsumer};
 use crate::{Error, Target};
 
-/// Member epochs with a meaning of their own.
+/// Member epochs with a special meaning.
 const JOINS: i32 = 0;
 const LEAVES: i32 = -1;
 
@@ -20,7 +20,7 @@ pub(super) struct Membership {
     pub member_id: Str,
     epoch: i32,
     coordinator: Option<i32>,
-    /// What to read.
+    /// The assigned partitions.
     pub assigned: BTreeSet<Part>,
     is_asked: bool,
     next_heartbeat: Instant,
@@ -138,7 +138,7 @@ impl ShareConsumer {
         }
     }
 
-    /// Leaves the group at once instead of by its session timeout.
+    /// Leaves the group immediately instead of waiting for the session timeout.
     pub(super) async fn leave(&mut self) -> Result<(), Error> {
         let (Some(coordinator), 1..) = (self.member.coordinator, self.member.epoch) else {
             return Ok(());

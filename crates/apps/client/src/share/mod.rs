@@ -39,7 +39,7 @@ pub struct Delivery {
     part: Part,
 }
 
-/// An answer that came back.
+/// The response to a request in flight.
 enum Event {
     Fetched(i32, Acks, Result<ShareFetchResponse, Error>),
     Heartbeat(Result<ShareGroupHeartbeatResponse, Error>),
@@ -53,22 +53,22 @@ pub struct ShareConsumer {
     topics: Vec<Str>,
     member: Membership,
     sessions: BTreeMap<i32, Session>,
-    /// Leaders with a fetch under way.
+    /// Leaders with a fetch in flight.
     fetching: BTreeSet<i32>,
     under_way: JoinSet<Event>,
     ready: VecDeque<Delivery>,
-    /// Handed out, and not acknowledged yet.
+    /// Records that were returned to the caller and are not acknowledged yet.
     held: BTreeMap<(Part, i64), Delivery>,
-    /// To be handed out again when their time is extended.
+    /// Records to return again once their lock is renewed.
     renewing: BTreeMap<(Part, i64), Delivery>,
-    /// To be sent, by leader.
+    /// Pending acknowledgements by leader.
     acks: BTreeMap<i32, Acks>,
     settled: Vec<Settled>,
-    /// When to ask for metadata.
+    /// The time of the next metadata refresh.
     refresh: Instant,
     fetch_resume: Instant,
     failures: u32,
-    /// Answers about metadata in a row that lacked a topic.
+    /// The number of consecutive metadata responses that lacked a topic.
     missed: u32,
     figures: Figures,
 }
@@ -81,7 +81,7 @@ struct Figures {
 }
 
 impl ShareConsumer {
-    /// `client` becomes the consumer's own. Must be called inside of [`crate::run`].
+    /// Takes ownership of `client`. Must be called within [`crate::run`].
     pub fn new(mut client: Client, config: ShareConfig, topics: Vec<Str>) -> ShareConsumer {
         let id = Uuid::random(client.random()).to_string();
         ShareConsumer {
@@ -105,7 +105,7 @@ impl ShareConsumer {
         }
     }
 
-    /// What Kafka's consumer calls `consumer-share-fetch-manager-metrics`.
+    /// Kafka's `consumer-share-fetch-manager-metrics`.
     pub fn metrics(&self) -> Vec<Metric> {
         let figures = &self.figures;
         let values = [
@@ -168,12 +168,12 @@ impl ShareConsumer {
         acks.add(delivery.part, delivery.record.offset, what);
     }
 
-    /// Sends what was acknowledged and waits for the answers, which [`ShareConsumer::settled`] has.
+    /// Sends the pending acknowledgements and waits for the results, which [`ShareConsumer::settled`] returns.
     pub async fn commit(&mut self) -> Result<(), Error> {
         self.accept_held();
         while let Some(node) = self.acks.keys().next().copied() {
             match self.fetching.contains(&node) {
-                // Requests of a session are numbered: one after the other.
+                // A session's requests are numbered, so only one may be in flight.
                 true => self.wait(Instant::now() + Duration::from_secs(1)).await?,
                 false => self.send_acks(node).await,
             }
@@ -200,14 +200,14 @@ impl ShareConsumer {
         timeout_at(deadline, leaving).await.unwrap_or(Ok(()))
     }
 
-    /// Does what is due; returns when something will be.
+    /// Performs the work that is due. Returns when to call it again.
     async fn tick(&mut self) -> Result<Instant, Error> {
         self.refresh_if_needed().await?;
         let wake = self.tick_membership().await?;
         Ok(wake.min(self.send_fetches().await?))
     }
 
-    /// Takes the next answer, or sleeps.
+    /// Waits for the next response until `wake`.
     async fn wait(&mut self, wake: Instant) -> Result<(), Error> {
         if self.under_way.is_empty() {
             tokio::time::sleep_until(wake).await;

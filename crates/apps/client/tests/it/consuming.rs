@@ -1,4 +1,4 @@
-//! A consumer and a broker that vanishes without a word, and comes back.
+//! Tests a consumer against a broker that stops responding and later recovers.
 
 use std::collections::BTreeMap;
 use std::net::{TcpListener, TcpStream};
@@ -26,11 +26,11 @@ const APIS: &[(ApiKey, i16)] = &[
     (ApiKey::ApiVersions, 3),
 ];
 
-/// Every connection that is open when the first fetch comes is dead from then on; later ones are served.
+/// Connections that are open at the first fetch never respond again. Later connections are served.
 #[derive(Default)]
 struct Vanishing {
     vanished: AtomicBool,
-    /// Requests that dead connections got.
+    /// The number of requests received on dead connections.
     unheard: AtomicUsize,
 }
 
@@ -97,9 +97,9 @@ fn fetched() -> FetchResponse {
     }
 }
 
-/// The connection that metadata came by leads to the same broker: it does not cost the consumer a second time-out.
+/// The bootstrap connection leads to the same broker, so it must not cost the consumer a second timeout.
 #[test]
-fn a_broker_that_vanished_is_found_again_after_one_request_without_an_answer() {
+fn the_consumer_reconnects_after_a_single_request_timeout() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = listener.local_addr().expect("it is bound").port();
     let broker = Arc::new(Vanishing::default());

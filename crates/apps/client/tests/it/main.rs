@@ -1,4 +1,4 @@
-//! What the leader of a group decides, as text; and what clients do with a broker that answers by a script.
+//! Transcript tests of the assignors, and tests of clients against a scripted broker.
 
 mod consuming;
 mod producing;
@@ -22,7 +22,7 @@ fn tp(text: &str) -> TopicPartition {
 #[derive(Default)]
 struct World {
     topics: BTreeMap<Str, i32>,
-    /// In the order in which they joined.
+    /// The members in join order.
     members: Vec<Member>,
 }
 
@@ -60,7 +60,7 @@ impl World {
         }
     }
 
-    /// Assigns, and lets every member own what it got.
+    /// Runs the assignor and makes each member the owner of its result.
     fn assign(&mut self, assignor: Assignor) -> String {
         let assignment = assignor.assign(&self.members, &self.topics);
         let mut seen: BTreeSet<&TopicPartition> = BTreeSet::new();
@@ -85,7 +85,7 @@ impl World {
 }
 
 #[test]
-fn assignors_share_partitions_out() {
+fn assignors_distribute_partitions() {
     for file in [
         "range.txt",
         "round_robin.txt",

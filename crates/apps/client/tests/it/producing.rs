@@ -1,4 +1,4 @@
-//! A producer and a broker that gathers so many requests before it answers them, as its script says.
+//! Tests a producer against a scripted broker that collects a given number of requests before it responds.
 
 use std::collections::BTreeMap;
 use std::net::{TcpListener, TcpStream};
@@ -23,7 +23,7 @@ use milena_records::{CheckOptions, check};
 use crate::wire::{answer, next_request, versions};
 
 const TOPIC: &str = "t";
-/// Of the one topic.
+/// The partition count of the only topic.
 const PARTITIONS: i32 = 4;
 
 const CLOSED_PORT: i32 = 1;
@@ -35,10 +35,10 @@ const APIS: &[(ApiKey, i16)] = &[
     (ApiKey::ApiVersions, 3),
 ];
 
-/// Requests to gather, and what each is answered; after the last round each is answered well at once.
+/// One error code per request to collect. After the last round, every request succeeds immediately.
 type Round = Vec<ErrorCode>;
 
-/// A batch as the broker got it.
+/// A batch as the broker received it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Got {
     request: usize,
@@ -56,15 +56,15 @@ struct Broker {
     gathered: Vec<(RequestHeader, Bytes)>,
     got: Vec<Got>,
     requests: usize,
-    /// The last producer id that was given out, on any connection.
+    /// The last producer id issued on any connection.
     identities: Arc<AtomicI64>,
-    /// How often metadata was asked for. The first answer names a port where nobody listens.
+    /// The number of metadata requests. The first response names a closed port.
     asked: Arc<AtomicI64>,
-    /// Whether batches are answered only together with metadata that knows nothing of their topic.
+    /// Whether Produce responses are sent only together with metadata that lacks their topic.
     forgets: bool,
 }
 
-/// Serves one connection to its end.
+/// Starts the scripted broker and returns its port and thread.
 fn broker(rounds: &[&[ErrorCode]], forgets: bool) -> (u16, JoinHandle<Vec<Got>>) {
     let mut rounds: Vec<Round> = rounds.iter().map(|round| round.to_vec()).collect();
     rounds.reverse();
@@ -106,7 +106,7 @@ fn broker(rounds: &[&[ErrorCode]], forgets: bool) -> (u16, JoinHandle<Vec<Got>>)
 }
 
 impl Broker {
-    /// Whether the connection goes on.
+    /// Handles one request. Returns whether the connection is still open.
     fn step(&mut self) -> bool {
         let Some((api, header, body)) = next_request(&self.socket) else {
             return false;
@@ -246,7 +246,7 @@ impl Broker {
     }
 }
 
-/// Sends values to partitions, all at once; what the broker got, and which failed.
+/// Sends all values to their partitions. Returns the batches that the broker received and the failures.
 fn send(
     rounds: &[&[ErrorCode]],
     properties: &[(&str, &str)],
@@ -266,7 +266,7 @@ fn send_to(
         .collect();
     all.insert("bootstrap.servers".into(), format!("127.0.0.1:{port}"));
     all.insert("retry.backoff.ms".into(), "1".into());
-    // A script that waits for more than comes ends here.
+    // This timeout ends a script that waits for more requests than arrive.
     all.insert("delivery.timeout.ms".into(), "20000".into());
     let failed = milena_client::run(async {
         let client = Client::new(ClientConfig::new(&all).expect("good"), Prng::new(1));
@@ -310,7 +310,7 @@ const OK: ErrorCode = ErrorCode::None;
 const SINGLE: (&str, &str) = ("batch.size", "0");
 
 #[test]
-fn as_many_requests_are_under_way_as_the_config_says() {
+fn requests_in_flight_are_limited_by_the_config() {
     let values = [(0, "a"), (0, "b"), (0, "c"), (0, "d"), (0, "e")];
     let rounds: &[&[ErrorCode]] = &[&[OK], &[OK; 3], &[OK]];
     let three = ("max.in.flight.requests.per.connection", "3");
@@ -329,7 +329,7 @@ fn as_many_requests_are_under_way_as_the_config_says() {
 }
 
 #[test]
-fn a_request_takes_a_batch_of_every_partition() {
+fn a_request_contains_a_batch_of_every_partition() {
     let values = [(0, "a"), (1, "b"), (2, "c"), (0, "d"), (3, "e")];
     let linger = ("linger.ms", "10000");
     let (got, failed) = send(&[&[OK]], &[linger], &values);
@@ -346,7 +346,7 @@ fn a_request_takes_a_batch_of_every_partition() {
 }
 
 #[test]
-fn nothing_overtakes_the_first_batch_of_an_identity() {
+fn no_batch_overtakes_the_first_batch_of_a_producer_id() {
     let moved = ErrorCode::NotLeaderOrFollower;
     let (got, failed) = send(&[&[moved]], &[SINGLE], &[(0, "a"), (0, "b")]);
     let wanted = [
@@ -361,7 +361,7 @@ fn nothing_overtakes_the_first_batch_of_an_identity() {
 }
 
 #[test]
-fn batches_behind_one_that_failed_are_sent_again_after_it() {
+fn batches_after_a_failed_one_are_resent_in_order() {
     let values = [(0, "first"), (0, "a"), (0, "b"), (0, "c")];
     let (moved, behind) = (
         ErrorCode::NotLeaderOrFollower,
@@ -380,9 +380,9 @@ fn batches_behind_one_that_failed_are_sent_again_after_it() {
     assert_eq!(sequences, [(7, 0), (7, 1), (7, 2), (7, 3)]);
 }
 
-/// The broker has seen no record of the new identity: its sequences begin anew.
+/// The broker has no record of the new producer id, so its sequence numbers restart.
 #[test]
-fn batches_behind_one_that_was_given_up_are_sent_under_a_new_identity() {
+fn batches_after_an_abandoned_one_use_a_new_producer_id() {
     let values = [(0, "first"), (0, "a"), (0, "b"), (0, "c")];
     let (large, behind) = (
         ErrorCode::MessageTooLarge,
@@ -395,15 +395,15 @@ fn batches_behind_one_that_was_given_up_are_sent_under_a_new_identity() {
 }
 
 #[test]
-fn a_broker_that_cannot_be_reached_costs_no_try() {
+fn an_unreachable_broker_does_not_use_up_retries() {
     let once = [("retries", "0"), ("enable.idempotence", "false")];
     let (got, failed) = send(&[&[OK]], &once, &[(0, "a")]);
     assert_eq!((got.len(), failed), (1, vec![]));
 }
 
-/// A broker that has just started may not know a topic yet that its leader has records of.
+/// A broker that has just started may not have the metadata of an existing topic yet.
 #[test]
-fn an_answer_counts_also_when_metadata_has_lost_the_topic_meanwhile() {
+fn a_response_is_applied_even_if_the_topic_has_left_the_metadata() {
     let always = ("metadata.max.age.ms", "0");
     let (got, failed) = send_to(broker(&[&[OK]], true), &[always], &[(0, "a")]);
     assert_eq!(
@@ -414,9 +414,9 @@ fn an_answer_counts_also_when_metadata_has_lost_the_topic_meanwhile() {
 
 const TOO_LARGE: ErrorCode = ErrorCode::MessageTooLarge;
 
-/// The values stay in their order, and each keeps its sequence.
+/// The records keep their order and sequence numbers.
 #[test]
-fn a_batch_that_is_too_large_is_halved_until_it_is_taken() {
+fn an_oversized_batch_is_split_until_it_is_accepted() {
     let values = [(0, "a"), (0, "b"), (0, "c"), (0, "d")];
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
         let properties = [("linger.ms", "10000"), ("compression.type", codec)];
@@ -436,9 +436,9 @@ fn a_batch_that_is_too_large_is_halved_until_it_is_taken() {
     }
 }
 
-/// `kafka-verifiable-producer` allows for no retries.
+/// `kafka-verifiable-producer` disables retries.
 #[test]
-fn a_batch_is_halved_also_where_nothing_is_tried_again() {
+fn an_oversized_batch_is_split_even_without_retries() {
     let properties = [("linger.ms", "10000"), ("retries", "0")];
     let (got, failed) = send(&[&[TOO_LARGE]], &properties, &[(0, "a"), (0, "b")]);
     let wanted = [
@@ -453,7 +453,7 @@ fn a_batch_is_halved_also_where_nothing_is_tried_again() {
 }
 
 #[test]
-fn of_a_batch_that_is_too_large_only_the_large_record_is_lost() {
+fn only_the_oversized_record_of_a_batch_fails() {
     let linger = ("linger.ms", "10000");
     let rounds: &[&[ErrorCode]] = &[&[TOO_LARGE], &[TOO_LARGE]];
     let (got, failed) = send(rounds, &[linger], &[(0, "LARGE"), (0, "b")]);

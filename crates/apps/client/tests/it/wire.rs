@@ -1,4 +1,4 @@
-//! A broker's side of a connection, for brokers that answer by a script.
+//! The broker side of a connection, for scripted brokers.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -8,7 +8,7 @@ use milena_connection::{Frame, Part, call};
 use milena_protocol::api_versions_response::ApiVersion;
 use milena_protocol::{ApiKey, ApiVersionsResponse, Message, RequestHeader};
 
-/// The next request; none where the connection ends.
+/// Reads the next request. Returns `None` if the connection is closed.
 pub fn next_request(mut socket: &TcpStream) -> Option<(ApiKey, RequestHeader, Bytes)> {
     let mut length = [0; 4];
     socket.read_exact(&mut length).ok()?;
@@ -26,12 +26,12 @@ pub fn answer<M: Message>(mut socket: &TcpStream, header: &RequestHeader, body: 
         let Part::Bytes(bytes) = part else {
             panic!("no files here");
         };
-        // The client may have gone.
+        // The client may have disconnected.
         let _ = socket.write_all(&bytes);
     }
 }
 
-/// Each API in one version.
+/// An ApiVersions response with one version per API.
 pub fn versions(apis: &[(ApiKey, i16)]) -> ApiVersionsResponse {
     let version = |(api, version): &(ApiKey, i16)| ApiVersion {
         api_key: api.code(),

@@ -1,4 +1,4 @@
-//! Sticky assignment where all members subscribe to the same topics: their numbers of partitions differ by one at most.
+//! Sticky assignment for members with identical subscriptions. Their partition counts differ by at most one.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -14,9 +14,9 @@ struct EvenAssignment<'a> {
     extra_left: usize,
     members_below_quota: Vec<usize>,
     members_at_quota: VecDeque<usize>,
-    /// Partitions that are taken from their owner, with this owner.
+    /// Revoked partitions with their previous owner.
     revoked: BTreeMap<TopicPartition, usize>,
-    /// Partitions that change their owner, with the new one.
+    /// Moved partitions with their new owner.
     moving: BTreeMap<TopicPartition, usize>,
 }
 

@@ -1,5 +1,5 @@
-//! Partition assignors of classic groups: the group's leader decides with them which member gets which partitions. The result is the
-//! same as that of Kafka's assignors, except that racks are not considered.
+//! The client-side assignors that the leader of a classic group runs. The results match those of Kafka's assignors,
+//! except that racks are ignored.
 
 mod even;
 mod sticky;
@@ -17,7 +17,7 @@ pub type TopicPartition = (Str, i32);
 pub enum Assignor {
     /// Each member gets a range of each topic's partitions.
     Range,
-    /// The members take turns, with one partition at a time.
+    /// Partitions are assigned round-robin, one at a time.
     RoundRobin,
     /// Balanced, and as few partitions as possible change their owner.
     Sticky,
@@ -127,7 +127,7 @@ fn sorted(members: &[Member]) -> Vec<&Member> {
     sorted
 }
 
-/// Where a topic's partitions can't be divided evenly, the first members get one more.
+/// If a topic's partitions do not divide evenly, the first members get one more.
 fn range(members: &[Member], partitions: &BTreeMap<Str, i32>) -> Assignment {
     let mut assignment = empty(members);
     let members = sorted(members);

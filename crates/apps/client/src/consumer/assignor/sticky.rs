@@ -1,6 +1,6 @@
-//! Kafka's sticky assignors (`AbstractStickyAssignor`). First each member keeps the partitions that it claims. Then the free ones are
-//! assigned: `even` does it where all members subscribe to the same topics, `uneven` otherwise. Where several members could get a
-//! partition, the order of Java's `HashMap` decides, so that the result is Kafka's.
+//! Kafka's sticky assignors (`AbstractStickyAssignor`). Each member first keeps the partitions that it claims. The rest
+//! are assigned by `even` if all members have the same subscription, and by `uneven` otherwise. Ties are broken in the
+//! order of Java's `HashMap`, so that the result matches Kafka's.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use milena_protocol::Str;
 
 use super::{Assignment, Claim, Member, TopicPartition, empty, even, uneven};
 
-/// What both ways start from. Members are numbered by their index in `members`.
+/// The input to both algorithms. Members are identified by their index in `members`.
 pub struct AssignorInput<'a> {
     pub members: Vec<&'a Member>,
     pub partitions: &'a BTreeMap<Str, i32>,
@@ -110,7 +110,7 @@ pub fn assign(
     input.by_member_id(assigned)
 }
 
-/// As [`assign`], but partitions that another member still owns are left out: it has to revoke them first.
+/// Like [`assign`], but omits partitions that another member still owns and must revoke first.
 pub fn assign_cooperative(members: &[Member], partitions: &BTreeMap<Str, i32>) -> Assignment {
     if members.is_empty() {
         return empty(members);

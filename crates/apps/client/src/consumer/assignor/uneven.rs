@@ -1,5 +1,5 @@
-//! Sticky assignment where members subscribe to different topics. Members keep their partitions, and each free one goes to the member
-//! with the fewest. Then partitions move, one at a time, as long as this balances the members.
+//! Sticky assignment for members with different subscriptions. Members keep their partitions, and each unassigned one
+//! goes to the least loaded member. Partitions are then moved one at a time while this improves the balance.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ struct BalancedAssignment<'a> {
     subscribers: BTreeMap<&'a Str, Vec<usize>>,
     assigned: Vec<BTreeSet<TopicPartition>>,
     owners: BTreeMap<TopicPartition, usize>,
-    /// Members, with the number of their partitions first.
+    /// The members, sorted by partition count.
     by_partition_count: BTreeSet<(usize, &'a Str, usize)>,
     moves: Moves,
 }
@@ -106,7 +106,7 @@ impl<'a> BalancedAssignment<'a> {
         members.find(|at| self.input.members[*at].topics.contains(topic))
     }
 
-    /// Gives a partition to a member. Nothing else changes an owner.
+    /// Assigns a partition to a member. This is the only function that changes owners.
     fn give(&mut self, tp: &TopicPartition, to: usize) {
         if let Some(from) = self.owners.insert(tp.clone(), to) {
             self.change(from, |partitions| partitions.remove(tp));
@@ -194,7 +194,7 @@ impl<'a> BalancedAssignment<'a> {
         self.give(&tp, to);
     }
 
-    /// The sum of the differences between every two members. Members that can't exchange partitions don't count.
+    /// The sum of the pairwise differences in partition counts. Members that cannot exchange partitions are excluded.
     fn imbalance(&self, assigned: &[BTreeSet<TopicPartition>]) -> usize {
         let movable = self
             .subscribers
@@ -213,14 +213,14 @@ impl<'a> BalancedAssignment<'a> {
     }
 }
 
-/// The moves so far. They prevent that one partition of a topic moves from A to B, and another one from B to A.
+/// The moves so far. They are tracked to prevent two members from swapping partitions of the same topic.
 #[derive(Default)]
 struct Moves {
     moved: BTreeMap<TopicPartition, (usize, usize)>,
     between: BTreeMap<(Str, usize, usize), MovedPartitions>,
 }
 
-/// Partitions of one topic that moved between the same two members, as Java's `HashSet` has them: its table never shrinks.
+/// The partitions of one topic that moved between two members. It emulates Java's `HashSet`, whose table never shrinks.
 struct MovedPartitions {
     partitions: Vec<i32>,
     capacity: usize,
