@@ -117,7 +117,7 @@ fn words(name: &str) -> Vec<Word> {
             words = flags.map(|f| flag(f.name, f.help, takes(f.arg))).collect();
         }
         Some(Table::Commands(tool)) => {
-            // A single subcommand is not typed.
+            // The name of a tool's only subcommand is not part of the command line.
             let named = tool.commands.iter().filter(|_| tool.commands.len() > 1);
             words.extend(named.map(|command| Word {
                 text: command.name.to_owned(),

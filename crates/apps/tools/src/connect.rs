@@ -37,7 +37,7 @@ pub fn of_flags(options: &Options) -> Result<Properties, Stop> {
     Ok(properties)
 }
 
-/// As [`of_flags`], for a command line with subcommands.
+/// Like [`of_flags`], for a command line with subcommands.
 pub fn of_subcommand(parsed: &Parsed) -> Result<Properties, String> {
     let mut properties = match parsed.value("command-config").or(parsed.value("config")) {
         Some(path) => load(path)?,
@@ -105,7 +105,7 @@ fn resolvable(config: &ClientConfig) -> Result<(), Error> {
     )))
 }
 
-/// As [`admin`]. The message of an error begins as in Kafka's tools.
+/// Like [`admin`], but error messages have the same prefix as in Kafka's tools.
 pub fn open(properties: &Properties) -> Result<Client, Stop> {
     admin(properties)
         .map_err(|error| Stop::Message(format!("Failed to create new KafkaAdminClient\n{error}")))

@@ -44,7 +44,7 @@ pub fn check(options: &Options) -> Result<(), Stop> {
         .map_err(Stop::Usage)
 }
 
-/// Parses the file. It is an error if it has a partition twice.
+/// Parses the file. Duplicate partitions are an error.
 pub fn parse(text: &str) -> Result<BTreeMap<TopicPartition, i64>, String> {
     let root: Value = serde_json::from_str(text)
         .map_err(|error| format!("The input string is not a valid JSON: {error}"))?;

@@ -1,4 +1,4 @@
-//! `kafka-get-offsets`: the offsets of partitions at a time.
+//! `kafka-get-offsets`: looks up partition offsets by timestamp.
 
 use std::collections::{BTreeMap, BTreeSet};
 

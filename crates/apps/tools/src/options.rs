@@ -17,7 +17,7 @@ pub enum Arg {
 pub struct Flag {
     pub name: &'static str,
     pub arg: Arg,
-    /// This flag needs one of these flags (joptsimple's `availableIf`); empty: none.
+    /// The flag is valid only with one of these flags (joptsimple's `availableIf`). Empty means no restriction.
     pub needs: &'static [&'static str],
     pub default: Option<&'static str>,
     pub help: &'static str,
@@ -71,7 +71,7 @@ pub struct Spec {
     pub flags: &'static [Flag],
 }
 
-/// The flag of every tool.
+/// A flag that every tool has.
 pub const HELP: Flag = switch("help", "Print this help.");
 pub const VERSION: Flag = switch("version", "Print the version.");
 
@@ -265,7 +265,7 @@ impl Options {
         }
     }
 
-    /// Kafka's `checkInvalidArgs`: none of `others` beside `used`.
+    /// Kafka's `checkInvalidArgs`: none of `others` may be combined with `used`.
     pub fn exclude(&self, used: &str, others: &[&str]) -> Result<(), String> {
         let clash = others
             .iter()

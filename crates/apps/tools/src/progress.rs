@@ -15,7 +15,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// Whether the line is on the terminal now. The lock is held while it is printed.
 static DRAWN: Mutex<bool> = Mutex::new(false);
 
-/// Finished bytes, and all bytes.
+/// The completed and total bytes.
 #[derive(Debug, Default)]
 struct Done {
     done: AtomicU64,
@@ -59,7 +59,7 @@ impl Progress {
         }
     }
 
-    /// Sets the finished bytes and all bytes.
+    /// Sets the completed and total bytes.
     pub fn at(&self, done: u64, all: u64) {
         self.done.all.store(all, Ordering::Relaxed);
         self.done.done.store(done, Ordering::Relaxed);
@@ -70,7 +70,7 @@ impl Drop for Progress {
     fn drop(&mut self) {
         self.stop = None;
         if let Some(thread) = self.thread.take() {
-            // A panic of this thread does no harm.
+            // A panic in this thread is harmless.
             let _ = thread.join();
         }
     }

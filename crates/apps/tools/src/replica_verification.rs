@@ -176,7 +176,7 @@ struct Answer {
 
 type Read = BTreeMap<TopicPartition, BTreeMap<i32, Answer>>;
 
-/// Fetches from all brokers at once. A broker without a response has no batches.
+/// Fetches from all brokers concurrently. A broker that does not respond has no batches.
 async fn read(
     client: &mut Client,
     replicas: &BTreeMap<TopicPartition, BTreeSet<i32>>,
@@ -266,7 +266,7 @@ fn take(client: &Client, broker: i32, answer: FetchResponse, read: &mut Read) {
                 Some(Records::Bytes(records)) => records,
                 _ => bytes::Bytes::new(),
             };
-            // An incomplete batch at the end comes again with the next fetch.
+            // A trailing partial batch is fetched again in the next round.
             let whole = batches(records).map_while(Result::ok);
             let held = whole.map(|batch| BatchDigest {
                 last_offset: batch.header().last_offset().0,

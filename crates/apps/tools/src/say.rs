@@ -47,7 +47,7 @@ pub fn finish(spec: &Spec, ended: Result<i32, Stop>) -> i32 {
     }
 }
 
-/// `--help` and `--version`, as every tool has them.
+/// Handles `--help` and `--version`, which every tool supports.
 pub fn help_or_version(options: &Options) -> Result<(), Stop> {
     if options.has("help") {
         return Err(Stop::Usage(options.spec().about.to_string()));
@@ -59,7 +59,7 @@ pub fn help_or_version(options: &Options) -> Result<(), Stop> {
     Ok(())
 }
 
-/// As [`help_or_version`]. An empty command line prints the help, too.
+/// Like [`help_or_version`], but an empty command line also prints the help.
 pub fn help_when_empty(options: &Options) -> Result<(), Stop> {
     if options.is_empty() {
         return Err(Stop::Usage(options.spec().about.to_string()));
@@ -113,8 +113,7 @@ impl Reader {
     /// Must be called inside of [`milena_client::run`].
     pub fn new() -> Reader {
         let stdout = std::io::stdout().as_fd().try_clone_to_owned();
-        // A file has no reader. Nothing is written through this handle, so that it does not
-        // matter that writes may block.
+        // A regular file has no reader. Nothing is written through this handle, so blocking writes are not a concern.
         let stdout = stdout.and_then(Sender::from_owned_fd_unchecked);
         Reader(stdout.ok())
     }

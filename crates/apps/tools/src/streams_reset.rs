@@ -156,7 +156,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     })?;
     let mut client = connect::open(&properties)?;
     crate::progress::run(async {
-        // This comes before the offsets are set, since that creates the group.
+        // List the groups first, because setting the offsets creates the group.
         let groups = collect::list_all(&mut client).await.map_err(refused)?;
         let groups: Vec<String> = groups.into_iter().map(|group| group.id).collect();
         ensure_no_members(&mut client, group, options.has("force")).await?;
@@ -241,7 +241,7 @@ fn named(options: &Options, there: &BTreeSet<Str>) -> Named {
     }
 }
 
-/// Sets the offsets; whether all topics were found.
+/// Sets the offsets. Returns whether all topics were found.
 async fn reset(
     client: &mut Client,
     options: &Options,
@@ -424,7 +424,8 @@ fn of_longer_names<'a>(
     topics.iter().filter_map(owned).collect()
 }
 
-/// Leaves out topics of other applications. If there is no group of this application, it can't tell them apart and returns none.
+/// Excludes the topics of other applications. If this application has no group, they cannot be distinguished, and the
+/// result is empty.
 fn narrowed(options: &Options, fitting: Vec<Str>, groups: &[String]) -> Result<Vec<Str>, Stop> {
     let application = options.value("application-id")?.unwrap_or_default();
     let known = groups.iter().any(|group| group == application);

@@ -15,7 +15,7 @@ pub struct Arg {
     pub required: bool,
     /// If this other flag is given, this one is not required.
     pub unless: Option<&'static str>,
-    /// Only one flag with the same number can be given. If they are required, one has to be given.
+    /// Flags with the same number are mutually exclusive. If they are required, exactly one must be given.
     pub group: Option<u8>,
     pub help: &'static str,
 }

@@ -32,7 +32,7 @@ fn words(line: &str) -> Vec<String> {
     line.split_whitespace().map(str::to_string).collect()
 }
 
-/// Lines with their ends made visible.
+/// Makes line endings visible.
 fn framed(text: &str) -> String {
     text.lines().map(|line| format!("|{line}|\n")).collect()
 }
@@ -264,7 +264,7 @@ fn partitions(text: &str) -> BTreeSet<TopicPartition> {
         .collect()
 }
 
-/// A group of which some partitions are assigned, some only committed, and one has no end.
+/// A group with assigned partitions, partitions that only have a committed offset, and one without a log end offset.
 fn group(state: &str) -> Group {
     let member = |id: &str, assigned: &str| Member {
         id: id.to_string(),

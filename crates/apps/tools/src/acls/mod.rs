@@ -131,7 +131,7 @@ async fn add(mut client: Client, acls: Acls) -> Result<(), Error> {
     Ok(())
 }
 
-/// Asks the user to confirm. Without an answer nothing is removed.
+/// Prompts for confirmation. Nothing is removed without it.
 fn confirms(pattern: &Pattern, entries: &BTreeSet<Entry>) -> Result<bool, Stop> {
     let question: &dyn Display = match entries.is_empty() {
         true => {

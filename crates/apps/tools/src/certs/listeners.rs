@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn listeners_are_reached_where_they_are_advertised() {
+    fn listeners_are_reached_at_their_advertised_address() {
         let found = listeners(
             "k1",
             "SSL://:9092,C://0.0.0.0:9093,PLAINTEXT://10.0.0.1:1",

@@ -38,7 +38,7 @@ pub fn deleted(options: &Options) -> Vec<String> {
         .collect()
 }
 
-/// `k1=v1,k2=[v1,v2]`: brackets group, and are dropped.
+/// Parses `k1=v1,k2=[v1,v2]`. Brackets group a list value and are removed.
 pub fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
     let mut parts = split(text, ',');
     while parts.len() > 1 && parts.last().is_some_and(|part| part.is_empty()) {

@@ -153,7 +153,7 @@ fn begin(options: &Options, properties: &mut Properties) -> Result<(), Stop> {
     }
 }
 
-/// Where `--partition` begins.
+/// The start position for `--partition`.
 pub fn start(options: &Options) -> Result<Start, Stop> {
     if !options.has("offset") {
         let timestamp = if options.has("from-beginning") {

@@ -182,7 +182,7 @@ async fn one(
         if let Some(ended) = events.pending().await {
             return Err(ended);
         }
-        // A short time, so that a signal is handled soon.
+        // Poll briefly, so that a signal is handled promptly.
         let turn = Instant::now() + Duration::from_millis(100);
         let until = deadline.map_or(turn, |deadline| deadline.min(turn));
         let failed = |error: Error| Ended::Failed(say::with_exception(&error));

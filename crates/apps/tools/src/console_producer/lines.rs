@@ -186,7 +186,7 @@ fn split_once<'a>(text: &'a [u8], separator: &str) -> Option<(&'a [u8], &'a [u8]
     Some((&text[..at], &text[at + separator.len()..]))
 }
 
-/// Cuts bytes into lines as Java's `BufferedReader` does: after `\n`, `\r` or both.
+/// Splits bytes into lines at `\n`, `\r` or both, like Java's `BufferedReader`.
 #[derive(Debug, Default)]
 pub struct LineCutter {
     pending: Vec<u8>,

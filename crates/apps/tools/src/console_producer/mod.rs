@@ -18,7 +18,7 @@ use crate::options::Options;
 use crate::say::{self, Stop, out};
 
 const LOGGER: &str = "org.apache.kafka.clients.producer.internals.ErrorLoggingCallback";
-/// The reading thread is this many lines ahead of the producer at most.
+/// The maximum number of lines that the reader thread buffers ahead of the producer.
 const LINES_WAITING_MAX: usize = 1024;
 
 pub fn main(args: Vec<String>) -> i32 {

@@ -22,7 +22,7 @@ enum Scope {
     File,
 }
 
-/// Resets offsets, or shows the new ones. False if there were none, or if a group has members.
+/// Resets offsets, or shows the new ones. Returns false if there were none or a group is not empty.
 pub async fn reset(
     client: &mut Client,
     options: &Options,

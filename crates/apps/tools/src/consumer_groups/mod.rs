@@ -96,7 +96,7 @@ const STATES: [&str; 7] = [
 ];
 const TYPES: [&str; 2] = ["Consumer", "Classic"];
 
-/// The value of `--state` or `--type` as Kafka's names.
+/// Converts the value of `--state` or `--type` to Kafka's names.
 fn names(options: &Options, flag: &str, known: &[&str]) -> Result<Vec<String>, Stop> {
     let Some(text) = options.value(flag)?.filter(|text| !text.is_empty()) else {
         return Ok(Vec::new());
@@ -217,7 +217,7 @@ pub fn is_gone(error: &Error) -> bool {
     )
 }
 
-/// Deletes groups. False if some still exist.
+/// Deletes groups. Returns false if any still exist.
 async fn delete(client: &mut Client, groups: &[String]) -> bool {
     let (mut deleted, mut failed) = (Vec::new(), Vec::new());
     let mut all_gone = true;

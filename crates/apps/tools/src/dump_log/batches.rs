@@ -1,4 +1,4 @@
-//! Segments and snapshots, batch by batch.
+//! Dumps segments and snapshots batch by batch.
 
 use std::fmt::Write as _;
 use std::fs::File;

@@ -213,13 +213,13 @@ fn show_members(json: &mut Json, value: &GroupCoordinatorValue) {
     }
 }
 
-/// A body after its int16 version.
+/// Decodes a body that is prefixed with an int16 version.
 fn versioned(bytes: &Bytes, schema: &Schema) -> Option<Json> {
     let version = i16::from_be_bytes(*bytes.first_chunk()?);
     Json::of_bytes(schema, bytes.slice(2..), version).ok()
 }
 
-/// A control record after its sizes, as Kafka shows each kind.
+/// Formats the type-specific part of a control record, as Kafka does.
 pub fn control(record: &Record) -> String {
     let key = record.key.clone().unwrap_or_default();
     let value = record.value.clone().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Indexes, checked against their segment, and producer snapshots.
+//! Dumps producer snapshots and indexes, and verifies indexes against their segment.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -101,7 +101,7 @@ fn read(file: &Path) -> Result<Vec<u8>, String> {
     std::fs::read(file).map_err(|error| with_path(file, error))
 }
 
-/// As Java's `getAbsolutePath`.
+/// Equivalent to Java's `getAbsolutePath`.
 fn absolute(file: &Path) -> String {
     let path = std::path::absolute(file);
     path.unwrap_or_else(|_| file.to_path_buf())

@@ -15,7 +15,7 @@ const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
-/// What to update.
+/// The requested feature update.
 #[derive(Clone, Debug)]
 pub struct Update {
     pub command: String,
@@ -117,7 +117,7 @@ fn disabled(parsed: &Parsed) -> Result<BTreeMap<String, i16>, String> {
     Ok(levels)
 }
 
-/// The feature levels of a release. An upgrade leaves out those that are 0.
+/// The feature levels of a release. An upgrade omits levels of 0.
 fn of_release(release: &str, upgrade_type: i8) -> Result<BTreeMap<String, i16>, String> {
     let version = metadata_version(release)?;
     let mut levels = BTreeMap::from([(METADATA_VERSION.to_owned(), version.level())]);

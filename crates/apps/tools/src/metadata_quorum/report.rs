@@ -78,7 +78,7 @@ fn replicas(quorum: &DescribeQuorumResponse, replicas: &[ReplicaState]) -> Strin
     format!("[{}]", texts.join(", "))
 }
 
-/// `--replication`; with the time, how long ago each replica fetched.
+/// The output of `--replication`. If `now` is given, timestamps are shown as ages.
 pub fn replication(quorum: &DescribeQuorumResponse, now: Option<i64>) -> Result<String, String> {
     let partition = partition(quorum)?;
     let leader = leader(partition)?;

@@ -14,7 +14,7 @@ struct Command {
     shell_only: bool,
 }
 
-/// Blanks between two columns of names.
+/// The number of spaces between two columns of names.
 const GAP: usize = 2;
 
 const fn command(name: &'static str, follows: &'static str, does: &'static str) -> Command {
@@ -124,7 +124,7 @@ impl Shell {
         shown.collect()
     }
 
-    /// Names in columns, as many as fit.
+    /// Arranges names in as many columns as fit.
     pub fn table(&self, names: &[String]) -> String {
         let fits = |lines: &usize| {
             let widths = names.chunks(*lines).map(|column| width(column) + GAP);
@@ -384,7 +384,7 @@ fn width(names: &[String]) -> usize {
     widths.max().unwrap_or(0)
 }
 
-/// Splits a line into words at blanks. Quotes and backslashes work as in a shell.
+/// Splits a line into words at spaces. Quotes and backslashes work as in a shell.
 fn words(line: &str) -> Vec<String> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     let mut letters = line.chars();

@@ -46,7 +46,7 @@ pub struct Editor<'a> {
     before: &'a [String],
     /// The index of the line in the history that is shown; its length for the new line.
     shown: usize,
-    /// The new line, while one of the history is shown.
+    /// The new line, saved while a history entry is shown.
     new: Vec<char>,
 }
 
@@ -183,7 +183,7 @@ impl<'a> Editor<'a> {
         self.at = self.line.len();
     }
 
-    /// Completes the last word as far as all completions agree.
+    /// Completes the last word to the common prefix of all completions.
     fn complete(&mut self, complete: impl Fn(&str) -> Vec<String>) -> Pressed {
         let text: String = self.line[..self.at].iter().collect();
         let start = text.rfind(' ').map_or(0, |blank| blank + 1);

@@ -107,7 +107,7 @@ fn provenance(image: &Image) -> String {
     let time = say::timestamp(last.timestamp.0)
         .replace(' ', "T")
         .replace(',', ".");
-    // As in Java, zeros at the end are left out.
+    // As in Java, trailing zeros are omitted.
     let time = time.trim_end_matches('0').trim_end_matches('.');
     format!(
         "offset {}, epoch {}, time {time}Z[UTC]",
@@ -304,7 +304,7 @@ fn of_scram(credential: &UserScramCredentialRecord) -> String {
     )
 }
 
-/// The name of a code of ACLs, whose first two are UNKNOWN and ANY.
+/// The name of an ACL enum code. The first two codes are UNKNOWN and ANY.
 fn code(names: &[&'static str], code: i8) -> &'static str {
     let at = usize::try_from(code)
         .ok()

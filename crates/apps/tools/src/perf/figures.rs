@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-/// The percentiles are computed from this many latencies at most.
+/// The maximum number of latency samples for the percentiles.
 const SAMPLES_MAX: u64 = 500_000;
 
 /// Statistics since `start`, and for the current interval.
@@ -59,7 +59,7 @@ impl Stats {
         }
     }
 
-    /// Prints no more intervals.
+    /// Stops printing interval lines.
     pub fn silence(&mut self) {
         self.quiet = true;
     }

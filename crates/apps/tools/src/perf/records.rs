@@ -16,7 +16,7 @@ pub struct Records {
 }
 
 enum Payload {
-    /// This many random letters.
+    /// Random letters of this length.
     Letters(usize),
     OneOf(Vec<Bytes>),
     Monotonic,

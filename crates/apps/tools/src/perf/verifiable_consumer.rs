@@ -15,7 +15,7 @@ use crate::connect;
 use crate::say::{self, Stop, out};
 use crate::subcommands::{Arg, Command, Parsed, Tool, arg};
 
-/// After a signal, the current poll may take this long.
+/// How long the current poll may still take after a signal.
 const LAST_POLL: Duration = Duration::from_secs(1);
 const RANGE: &str = "org.apache.kafka.clients.consumer.RangeAssignor";
 

@@ -23,7 +23,7 @@ use crate::say::out;
 const BUSY: &str = "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create a new partition assignment in addition to the existing one. The --additional flag can also be used to change the throttle by resubmitting the current reassignment.";
 const VERIFY_LATER: &str = "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.";
 
-/// Pause before a move between directories is tried again.
+/// The backoff before a log directory move is retried.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The options of `--execute`. Throttles are in bytes per second; a negative number means none.
@@ -285,7 +285,7 @@ impl At {
         Ok(())
     }
 
-    /// Removes all throttles, since it is unknown by now which brokers had them.
+    /// Removes all throttles, because it is no longer known which brokers had them.
     async fn clear_throttles(&mut self, plan: &Plan) -> Result<(), Error> {
         let live = cluster::brokers(&mut self.client).await?;
         let mut brokers: BTreeSet<i32> = live.into_iter().map(|(id, _)| id).collect();

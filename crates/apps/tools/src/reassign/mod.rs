@@ -1,5 +1,5 @@
-//! `kafka-reassign-partitions`: proposes, starts, follows and cancels moves of replicas between brokers (KIP-455) and
-//! between the log directories of one broker (KIP-113).
+//! `kafka-reassign-partitions`: generates, executes, verifies and cancels reassignments between brokers (KIP-455) and
+//! between a broker's log directories (KIP-113).
 
 mod actions;
 mod cluster;

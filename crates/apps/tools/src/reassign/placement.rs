@@ -1,5 +1,5 @@
-//! Proposes brokers for replicas. The leaders are distributed over the brokers in turn. The distance between a leader and the
-//! other replicas grows with each round. Each rack gets a replica before one gets a second (KIP-36).
+//! Proposes a replica placement. Leaders are assigned round-robin, and the shift between a leader and its followers
+//! grows with each round. Every rack gets a replica before any gets a second (KIP-36).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -46,7 +46,7 @@ pub enum Strategy {
     File(BTreeMap<String, Plan>),
 }
 
-/// Why there is no plan.
+/// The reason why no plan could be built.
 #[derive(Clone, Debug)]
 pub enum Failure {
     /// The command line is wrong. The message is printed with the help.
@@ -204,7 +204,7 @@ async fn at(
     Ok(plan)
 }
 
-/// Limits the offsets to those that the logs have.
+/// Clamps the offsets to the range of each log.
 async fn within(client: &mut Client, plan: Plan) -> Result<Plan, Failure> {
     let partitions: BTreeSet<TopicPartition> = plan.keys().cloned().collect();
     let starts = look_up(client, &partitions, EARLIEST).await?;

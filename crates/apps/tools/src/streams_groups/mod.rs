@@ -55,7 +55,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     }
 }
 
-/// The value of `--state` by Kafka's names.
+/// Converts the value of `--state` to Kafka's names.
 fn states(options: &Options) -> Result<Vec<String>, Stop> {
     let text = options.value("state")?.unwrap_or_default();
     let name = |part: &str| {

@@ -10,11 +10,10 @@ use milena_protocol::{ApiKey, DeleteTopicsRequest, Str};
 
 use crate::say;
 
-/// The first version that takes ids.
+/// The first version that accepts topic ids.
 const BY_ID: Option<i16> = Some(6);
 
-/// Deletes topics by the ids in the metadata. So a retry, after a response was
-/// lost, does not delete a new topic with the same name.
+/// Deletes topics by their ids, so that a retry after a lost response does not delete a recreated topic.
 pub async fn delete_named(client: &mut Client, names: &[Str]) -> Result<(), Error> {
     let id = |name: &Str| client.topic(name).map_or(Uuid::ZERO, |topic| topic.id);
     let mut left: BTreeMap<Str, Uuid> = names.iter().map(|n| (n.clone(), id(n))).collect();
@@ -53,7 +52,7 @@ fn request(topics: &BTreeMap<Str, Uuid>, by_id: bool) -> DeleteTopicsRequest {
     }
 }
 
-/// A topic that is unknown now was deleted by an earlier try, or by another client.
+/// An unknown topic was deleted by an earlier attempt or by another client.
 fn gone(topic: &DeletableTopicResult) -> Result<(), Error> {
     match Error::check(topic.error_code, topic.error_message.as_deref()) {
         Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(()),

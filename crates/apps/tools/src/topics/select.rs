@@ -6,7 +6,7 @@ use crate::filter::{NameFilter, is_internal};
 use crate::options::Options;
 use crate::say;
 
-/// The names of existing topics, sorted. `--exclude-internal` leaves out internal topics.
+/// The sorted names of existing topics. `--exclude-internal` omits internal topics.
 async fn existing(client: &mut Client, options: &Options) -> Result<Vec<String>, Error> {
     let exclude_internal = options.has("exclude-internal");
     let metadata = client.metadata("listTopics", None).await?;
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_contains_a_character_that_names_cannot() {
+    fn a_pattern_contains_a_character_that_is_invalid_in_names() {
         assert!(could_be_name("orders.eu") && could_be_name("__a-B_9"));
         for pattern in ["orders.*", "(orders.eu)", "a|b", "a,b", "'a'", ""] {
             assert!(!could_be_name(pattern), "{pattern}");

@@ -2,7 +2,7 @@
 
 use milena_protocol::Json;
 
-/// By their ids in records.
+/// The state names, indexed by their id in records.
 const NAMES: [&str; 8] = [
     "Empty",
     "Ongoing",
