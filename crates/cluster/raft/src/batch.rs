@@ -132,7 +132,7 @@ pub(crate) fn control_batch(records: &[ControlRecord], now: Timestamp) -> BatchB
     builder
 }
 
-/// The largest number of bytes that a batch needs for a record beside the record's value, and for itself.
+/// An upper bound on the overhead of a batch, and of each record beyond its value.
 const OVERHEAD_BYTES_MAX: usize = 64;
 
 /// Splits values into batches that are not larger than [`BATCH_BYTES_MAX`]. `None` if one value is too large by itself.
@@ -190,8 +190,8 @@ pub struct MetadataBatch {
     pub values: Vec<Bytes>,
 }
 
-/// Reads all batches and verifies their checksums. It ends after the first error. An incomplete batch at the end is
-/// ignored.
+/// Iterates over all batches and verifies their checksums. It stops after the first error and ignores a trailing
+/// partial batch.
 pub fn walk(bytes: Bytes) -> impl Iterator<Item = Result<MetadataBatch, Fault>> {
     let mut failed = false;
     batches(bytes).map_while(move |batch| {
@@ -253,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_go_into_as_many_batches_as_their_bytes_need() {
+    fn values_are_split_into_batches_by_size() {
         let value = |bytes: usize| Bytes::from(vec![7; bytes]);
         let values: Vec<Bytes> = [3, 3, 3, 1, 8].map(|mib| value((mib << 20) - 200)).into();
         let batches = batches_of(&values).unwrap();

@@ -9,7 +9,7 @@ use crate::voters::Voter;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum ChangeKind {
-    /// The voter's `kraft_versions` are known once the replica has answered ApiVersions.
+    /// The voter's `kraft_versions` are set from the replica's ApiVersions response.
     Add(Voter),
     Remove,
 }
@@ -17,18 +17,18 @@ pub(crate) enum ChangeKind {
 #[derive(Debug)]
 pub(crate) struct VoterChange {
     pub kind: ChangeKind,
-    /// Names the request that waits for an answer; `None` after the answer.
+    /// Identifies the pending request. It is `None` once the response was sent.
     pub token: Option<u64>,
-    /// Whether the answer waits until the new voter set is committed.
+    /// Whether the response waits until the new voter set is committed.
     pub ack_when_committed: bool,
-    /// The time at which the request is answered with REQUEST_TIMED_OUT.
+    /// The deadline after which the request fails with REQUEST_TIMED_OUT.
     pub until: Instant,
     /// Offset of the record with the new voter set, once it was appended.
     pub written: Option<Offset>,
 }
 
 impl VoterChange {
-    /// Answers the request, unless it was answered before.
+    /// Sends the response, unless it was already sent.
     pub fn answer(&mut self, error: ErrorCode, message: Option<String>, out: &mut Vec<Effect>) {
         let Some(token) = self.token.take() else {
             return;

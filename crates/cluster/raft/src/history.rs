@@ -10,7 +10,7 @@ use crate::batch::{ControlRecord, walk};
 use crate::log::{Fault, ReplicatedLog, SnapshotId};
 use crate::voters::VoterSet;
 
-/// The log is read in pieces of this size when control records are looked for.
+/// The read size when the log is scanned for control records.
 const READ_BYTES: usize = 1 << 20;
 
 /// Voter sets and `kraft.version`s by offset.
@@ -97,7 +97,7 @@ impl ControlHistory {
         }
     }
 
-    /// Forgets the control records at and after `end`.
+    /// Drops the control records at and after `end`.
     pub fn truncate(&mut self, end: Offset) {
         if !self.voters.split_off(&end).is_empty() {
             reached("a truncation removes a voter set");

@@ -9,13 +9,13 @@ use milena_base::{BrokerId, Epoch, Instant, Now, Offset, Plant, Timestamp, plant
 use crate::change::VoterChange;
 use crate::voters::{ReplicaKey, Voter, VoterSet};
 
-/// An observer is forgotten when it has not fetched for this time.
+/// An observer is removed if it has not fetched for this long.
 const OBSERVER_SESSION: Duration = Duration::from_secs(300);
 
 /// A replica can only become a voter if it has fetched within this time.
 const CAUGHT_UP_SESSION: Duration = Duration::from_secs(3600);
 
-/// The largest number of observers. A fetch may name any replica id, so only the latest ones are remembered.
+/// The maximum number of tracked observers. A fetch may name any replica id, so only the most recent ones are kept.
 const OBSERVERS_MAX: usize = 10_000;
 
 /// The leader's state for one replica.
@@ -29,7 +29,7 @@ pub(crate) struct ReplicaState {
     /// The leader's log end offset at the replica's last fetch.
     leader_end_at_fetch: Option<Offset>,
     last_fetch_mono: Instant,
-    /// Whether the replica has answered BeginQuorumEpoch, or has fetched, in this epoch.
+    /// Whether the replica has acknowledged BeginQuorumEpoch or fetched in this epoch.
     pub acknowledged: bool,
     /// When this observer last requested to become a voter.
     asked_to_join: Option<Instant>,
@@ -150,7 +150,7 @@ impl Leader {
         self.voters.get(&replica.id).is_some_and(|s| s.is(replica))
     }
 
-    /// The leader has flushed its log up to `end`, while `voters` vote. Returns whether the high watermark moved.
+    /// Records that the leader has flushed its log up to `end`. Returns whether the high watermark advanced.
     pub fn on_flushed(&mut self, end: Offset, voters: &VoterSet) -> bool {
         let local = self.local;
         let state = self.state_mut(local);
@@ -185,7 +185,7 @@ impl Leader {
         self.is_voter(replica) && self.raise_high_watermark()
     }
 
-    /// A replica has fetched records or a snapshot. When a majority of the voters does so, the leader stays leader.
+    /// Records a Fetch or FetchSnapshot. Once a majority of voters has fetched, the check quorum timer is reset.
     pub fn on_contact(&mut self, replica: ReplicaKey, now: Instant) {
         if self.is_voter(replica) {
             self.fetched.insert(replica.id);
@@ -204,7 +204,8 @@ impl Leader {
         }
     }
 
-    /// Whether the leader has to resign: for too long, no majority of the voters has fetched. Never for a single voter.
+    /// Whether the leader must resign because no majority of voters has fetched in time. Always false for a single
+    /// voter.
     pub fn lost_quorum(&self, now: Instant) -> bool {
         self.needs_others() && self.check_quorum_at <= now
     }
@@ -245,7 +246,7 @@ impl Leader {
         state.is(self.local)
     }
 
-    /// Whether an observer had the whole log at one time, and has fetched within the last hour.
+    /// Whether an observer has caught up at some point and has fetched within the last hour.
     pub fn is_caught_up(&self, replica: ReplicaKey, now: Instant) -> bool {
         self.observers.get(&replica).is_some_and(|state| {
             state.last_caught_up > Timestamp(0)
@@ -334,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lone_leader_commits_what_it_flushed() {
+    fn a_single_voter_commits_flushed_records() {
         let mut leader = leader(&[1], 10);
         let set = voters(&[1]);
         assert!(
@@ -383,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn fetches_under_many_ids_take_bounded_memory() {
+    fn fetches_with_many_replica_ids_use_bounded_memory() {
         let mut leader = leader(&[1, 2, 3], 0);
         let mut fetch = |id: i32, millis: u64| {
             let now = Now::from_millis(millis, 1_000 + millis as i64);

@@ -1,25 +1,24 @@
-//! `raft` is KRaft, Kafka's quorum over the metadata log (KIP-595, KIP-630, KIP-853, KIP-996), as a state machine. It
-//! decides who leads, which records are committed, and which snapshots are kept. It reads its own control records; the
-//! controller's records are opaque bytes.
+//! `raft` implements KRaft, Kafka's metadata quorum (KIP-595, KIP-630, KIP-853, KIP-996), as a state machine. It
+//! determines the leader, the committed records, and the snapshots to keep. It interprets only its own control records;
+//! the controller's records are opaque bytes.
 //!
-//! It opens no socket or file, reads no clock and starts no thread. The log is behind the trait [`ReplicatedLog`].
-//! [`Raft::step`] takes what happens and returns [`Effect`]s: what to send, to answer and to make durable. The owner
-//! carries them out **in order**, so nothing is sent before it is on disk. Start at [`Raft`].
+//! It does no I/O, reads no clock and starts no thread. The log is accessed through [`ReplicatedLog`]. [`Raft::step`]
+//! takes an event and returns [`Effect`]s: requests and responses to send, and state to persist. The owner performs
+//! them **in order**, so nothing is sent before it is on disk. Start at [`Raft`].
 //!
 //! # Rules
-//! - An epoch has at most one leader, and each voter votes once in an epoch. Both are durable before any message
-//!   mentions them.
-//! - A replica that led an epoch never leads the same epoch again after a restart. It starts as resigned, and can win
-//!   the next epoch.
-//! - A record is committed when a majority of the voters has it on disk, together with a record of the leader's own
-//!   epoch.
+//! - An epoch has at most one leader, and each voter votes once per epoch. Both are durable before any message mentions
+//!   them.
+//! - After a restart, a replica never leads the same epoch again. It starts as resigned and can win the next epoch.
+//! - A record is committed when a majority of voters has it on disk, together with a record of the leader's own epoch.
 //! - The high watermark never decreases, and records below it are not truncated. The exception is a leader that has
-//!   lost them, because its disk is an older copy. Then [`Effect::Lost`] tells the owner which records are lost.
-//! - The log start offset is 0, or a snapshot holds everything below it. The bootstrap snapshot 0-0 is never sent to
-//!   another replica.
-//! - The voter set changes by one voter at a time, and only after the last change is committed. So any two majorities
-//!   have a voter in common. A new set counts from the moment its record is appended, until that record is truncated. A
-//!   leader that is removed leads until its removal is committed, without a vote of its own, and then resigns.
+//!   lost them because its disk was restored from an older copy. [`Effect::Lost`] then reports the lost records.
+//! - Either the log start offset is 0, or a snapshot holds everything below it. The bootstrap snapshot 0-0 is never
+//!   sent to another replica.
+//! - The voter set changes by one voter at a time, and only after the previous change is committed, so any two
+//!   majorities overlap. A new set takes effect when its record is appended, and is reverted if that record is
+//!   truncated. A removed leader continues to lead, without counting towards the majority, until its removal is
+//!   committed, and then resigns.
 #![forbid(unsafe_code)]
 
 mod batch;

@@ -1,8 +1,8 @@
-//! The interface of the metadata log and its snapshots. The crate `storage` implements it with files, the tests in
-//! memory.
+//! The interface to the metadata log and its snapshots. The crate `node-dirs` implements it with files, and the tests
+//! implement it in memory.
 //!
-//! An append is a write to the page cache. Only [`ReplicatedLog::flush`] waits for the disk. The owner of a `Raft`
-//! calls it, when [`crate::Effect::Flush`] asks for it.
+//! An append writes to the page cache. Only [`ReplicatedLog::flush`] waits for the disk. The owner of a `Raft` calls it
+//! in response to [`crate::Effect::Flush`].
 
 use std::fmt;
 use std::io;
@@ -58,7 +58,7 @@ pub const BOOTSTRAP_SNAPSHOT: SnapshotId = OffsetAndEpoch {
     epoch: Epoch::ZERO,
 };
 
-/// A failure that stops the node: the disk failed, or the log contradicts what the quorum knows.
+/// A fatal error: the disk failed, or the log is inconsistent with the quorum state.
 #[derive(Debug)]
 pub struct Fault {
     pub what: String,
@@ -145,7 +145,7 @@ pub trait ReplicatedLog: Send + fmt::Debug {
     /// whether it did.
     fn truncate_to_latest_snapshot(&mut self, now: Now) -> Result<bool, Fault>;
 
-    /// Notes that `epoch` starts at the log end offset.
+    /// Records that `epoch` starts at the log end offset.
     fn start_epoch(&mut self, epoch: Epoch) -> Result<(), Fault>;
 
     /// Sets the high watermark. It never decreases.
@@ -195,7 +195,7 @@ pub trait ReplicatedLog: Send + fmt::Debug {
         Ok(bytes.freeze())
     }
 
-    /// A snapshot was written and has its final name.
+    /// Registers a snapshot that was written and renamed to its final name.
     fn snapshot_frozen(&mut self, id: SnapshotId);
 
     /// Size of all segments in bytes.

@@ -1,4 +1,4 @@
-//! The events that go into the state machine, and the effects that come out.
+//! The inputs (events) and outputs (effects) of the state machine.
 
 use std::time::Duration;
 
@@ -33,11 +33,11 @@ pub struct RaftConfig {
     pub listener: String,
     /// `controller.quorum.voters`; empty in a dynamic quorum.
     pub static_voters: VoterSet,
-    /// `controller.quorum.bootstrap.servers`: asked for the leader if no leader is known.
+    /// `controller.quorum.bootstrap.servers`, which are queried if no leader is known.
     pub bootstrap: Vec<(String, u16)>,
-    /// Whether an observer asks to become a voter (`controller.quorum.auto.join.enable`).
+    /// Whether an observer requests to become a voter (`controller.quorum.auto.join.enable`).
     pub auto_join: bool,
-    /// It does so only while there are fewer voters (`controller.quorum.auto.join.voters.max`).
+    /// An observer joins only while there are fewer voters than this (`controller.quorum.auto.join.voters.max`).
     pub auto_join_voters_max: usize,
     /// Whether the leader accepts such observers only in pairs while the number of voters is odd
     /// (`controller.quorum.auto.join.voters.odd`).
@@ -119,7 +119,7 @@ pub enum RaftRequest {
     ApiVersions(ApiVersionsRequest),
 }
 
-/// The answer to the [`RaftRequest`] with the same name.
+/// The response to the [`RaftRequest`] of the same name.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RaftResponse {
     Vote(VoteResponse),
@@ -147,7 +147,7 @@ impl RaftResponse {
     }
 }
 
-/// Why there is no answer to a request.
+/// The reason why a request got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unanswered {
     /// There was no connection, or it was closed.
@@ -166,11 +166,11 @@ pub struct Peer {
     pub port: u16,
 }
 
-/// An event for a replica. Two more calls change a replica: [`crate::Raft::append`], since the controller needs the
-/// offsets at once, and [`crate::Raft::flush`].
+/// An event for a replica. Two other calls also change a replica: [`crate::Raft::append`], because the controller needs
+/// the offsets immediately, and [`crate::Raft::flush`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
-    /// The time [`crate::Raft::deadline`] has come. An early tick does no harm.
+    /// [`crate::Raft::deadline`] was reached. An early tick is harmless.
     Tick,
     /// A peer sent a request; for DescribeQuorum, also a client. [`Effect::Answer`] has the same `token`.
     Request {
@@ -178,7 +178,7 @@ pub enum Event {
         version: i16,
         request: RaftRequest,
     },
-    /// The answer to an [`Effect::Send`], or the reason why there is none.
+    /// The response to an [`Effect::Send`], or the reason why there is none.
     Response {
         correlation: u64,
         result: Result<RaftResponse, Unanswered>,
@@ -204,8 +204,8 @@ pub struct LeaderAndEpoch {
 pub enum Effect {
     /// Replace the file `quorum-state` by these bytes, durably. A failure stops the node.
     Persist(Vec<u8>),
-    /// Records were appended: call [`crate::Raft::flush`] soon. The records count only after that. Events that wait
-    /// already can go first, so that one fsync serves them all.
+    /// Records were appended, so call [`crate::Raft::flush`] soon. They cannot be committed before that. Queued events
+    /// may be handled first, so that one fsync covers them all.
     Flush,
     Send {
         to: Peer,
@@ -228,7 +228,7 @@ pub enum Effect {
         epoch: Epoch,
         next_offset: Offset,
     },
-    /// A snapshot has replaced the beginning of the log. Listeners that have not read so far load the snapshot first.
+    /// A snapshot has replaced the start of the log. Listeners that are behind it must load the snapshot first.
     SnapshotLoaded(SnapshotId),
     /// The leader has lost committed records, because its disk is an older copy. This log held them from `from` to
     /// `end`. Listeners begin again with the next committed records.

@@ -1,4 +1,4 @@
-//! The requests in flight: one for each peer, with a timeout, and with a pause after a failure. Kafka class:
+//! Tracks requests in flight: at most one per peer, with a timeout and a backoff after failures. Kafka class:
 //! `RequestManager`.
 
 use std::collections::BTreeMap;
@@ -14,12 +14,12 @@ enum Connection {
     BackingOff { until: Instant },
 }
 
-/// The request in flight to each peer, or the pause after it.
+/// Each peer's request in flight or backoff.
 #[derive(Debug)]
 pub(crate) struct Peers {
     connections: BTreeMap<BrokerId, Connection>,
     bootstrap: Vec<Peer>,
-    /// The bootstrap server to ask next.
+    /// The next bootstrap server to try.
     turn: usize,
     next_correlation: u64,
     request_timeout: Duration,
@@ -47,12 +47,12 @@ impl Peers {
         }
     }
 
-    /// Whether a request can go to this peer now.
+    /// Whether a request can be sent to this peer now.
     pub fn is_ready(&self, id: BrokerId, now: Instant) -> bool {
         self.busy_until(id).is_none_or(|until| until <= now)
     }
 
-    /// When a request can go to this peer; `None` if it can now.
+    /// When a request can be sent to this peer, or `None` if it can be sent now.
     pub fn busy_until(&self, id: BrokerId) -> Option<Instant> {
         self.connections
             .get(&id)
@@ -66,7 +66,7 @@ impl Peers {
         matches!(self.connections.get(&id), Some(Connection::Awaiting { until, .. }) if *until <= now)
     }
 
-    /// Whether the pause after a failed request to this peer is still running.
+    /// Whether this peer is in backoff after a failed request.
     pub fn is_backing_off(&self, id: BrokerId, now: Instant) -> bool {
         matches!(self.connections.get(&id), Some(Connection::BackingOff { until }) if *until > now)
     }
@@ -78,7 +78,7 @@ impl Peers {
             .any(|c| matches!(c, Connection::Awaiting { until, .. } if *until > now))
     }
 
-    /// When an observer stops waiting for an answer: the timeout of the request to its leader, or else the latest
+    /// When an observer stops waiting for a response: the timeout of the request to its leader, or else the latest
     /// timeout. `None` if no request is in flight.
     pub fn awaited_until(&self, leader: BrokerId) -> Option<Instant> {
         let until = |connection: &Connection| match connection {
@@ -89,7 +89,7 @@ impl Peers {
         of_leader.or_else(|| self.connections.values().filter_map(until).max())
     }
 
-    /// Notes a request to this peer. Returns its correlation id.
+    /// Records a request to this peer and returns its correlation id.
     pub fn sent(&mut self, id: BrokerId, now: Instant) -> u64 {
         let correlation = self.next_correlation;
         self.next_correlation += 1;
@@ -99,8 +99,8 @@ impl Peers {
         correlation
     }
 
-    /// Notes the answer to a request, or with `failed` that there is none. Returns the peer; `None` if the answer came
-    /// too late.
+    /// Records the response to a request, or its failure if `failed` is set. Returns the peer, or `None` for a late
+    /// response.
     pub fn settle(&mut self, correlation: u64, failed: bool, now: Instant) -> Option<BrokerId> {
         let id = *self.connections.iter().find_map(|(id, connection)| {
             matches!(connection, Connection::Awaiting { correlation: c, .. } if *c == correlation)
@@ -116,25 +116,25 @@ impl Peers {
         Some(id)
     }
 
-    /// The answer was invalid, so the next request to the peer waits for a pause.
+    /// Starts a backoff after an invalid response.
     pub fn pause(&mut self, id: BrokerId, now: Instant) {
         let until = now + self.retry_backoff;
         self.connections
             .insert(id, Connection::BackingOff { until });
     }
 
-    /// Removes the pauses that have ended.
+    /// Removes expired backoffs.
     pub fn end_pauses(&mut self, now: Instant) {
         self.connections
             .retain(|_, c| !matches!(c, Connection::BackingOff { until } if *until <= now));
     }
 
-    /// Forgets the request in flight to this peer.
+    /// Drops the request in flight to this peer.
     pub fn forget(&mut self, id: BrokerId) {
         self.connections.remove(&id);
     }
 
-    /// Forgets all requests in flight. Their answers will be ignored.
+    /// Drops all requests in flight. Their responses will be ignored.
     pub fn reset(&mut self) {
         self.connections.clear();
     }
@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_observer_waits_for_an_answer_and_not_for_a_pause_that_is_over() {
+    fn an_observer_waits_for_a_response_but_not_for_an_expired_backoff() {
         let ms = Instant::from_millis;
         let mut peers = Peers::new(&[], Duration::from_millis(500), Duration::from_millis(20));
         let (leader, other) = (BrokerId(1), BrokerId(-2));
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_gets_one_request_at_a_time_and_a_pause_after_a_failure() {
+    fn a_peer_gets_one_request_at_a_time_and_a_backoff_after_a_failure() {
         let at = Instant::from_millis;
         let mut peers = Peers::new(&[], Duration::from_millis(2000), Duration::from_millis(20));
         let id = BrokerId(2);
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn bootstrap_servers_take_turns() {
+    fn bootstrap_servers_are_tried_round_robin() {
         let servers = [("a".to_owned(), 1), ("b".to_owned(), 2)];
         let mut peers = Peers::new(&servers, Duration::from_secs(2), Duration::from_millis(20));
         let now = Instant::ZERO;

@@ -112,7 +112,7 @@ mod tests {
     const V1: &str = r#"{"leaderId":1,"leaderEpoch":2,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}"#;
 
     #[test]
-    fn quorum_state_files_have_kafkas_bytes() {
+    fn quorum_state_files_match_kafkas_encoding() {
         for (text, kraft_version, epoch) in [(V0, 0, 1), (V1, 1, 2)] {
             let state = QuorumState::from_file(text.as_bytes()).unwrap();
             assert_eq!(state.epoch, Epoch(epoch));
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_quorum_state_files_are_refused() {
+    fn corrupt_quorum_state_files_are_rejected() {
         for cut in 0..V0.len() {
             assert!(
                 QuorumState::from_file(&V0.as_bytes()[..cut]).is_err(),

@@ -1,4 +1,4 @@
-//! The roles of a replica. Each new role replaces the old one, and takes over only its vote and its leader.
+//! The roles of a replica. Each new role replaces the old one and inherits only its vote and leader.
 
 use std::collections::BTreeSet;
 
@@ -13,11 +13,11 @@ use crate::voters::{ReplicaKey, VoterSet};
 /// The role of this replica in its epoch.
 #[derive(Debug)]
 pub(crate) enum Role {
-    /// The replica knows no leader to fetch from.
+    /// The replica has no leader to fetch from.
     Unattached(Unattached),
-    /// The replica asks whether it would win (pre-vote, KIP-996), before it begins a new epoch.
+    /// The replica requests pre-votes (KIP-996) before it starts a new epoch.
     Prospective(Election),
-    /// The replica asks for votes.
+    /// The replica requests votes.
     Candidate(Election),
     Follower(Follower),
     Leader(Box<Leader>),
@@ -43,9 +43,9 @@ pub(crate) struct Election {
     pub granted: BTreeSet<BrokerId>,
     pub rejected: BTreeSet<BrokerId>,
     pub election_at: Instant,
-    /// A candidate that cannot win any more waits until then.
+    /// The end of the backoff of a candidate that can no longer win.
     pub back_off_until: Option<Instant>,
-    /// The number of elections in a row, with this one.
+    /// The number of consecutive elections, including this one.
     pub attempt: u32,
 }
 
@@ -61,7 +61,7 @@ impl Election {
         voters.len() - rejected < voters.majority()
     }
 
-    /// Whether this voter has not answered yet.
+    /// Whether this voter has not responded yet.
     pub fn is_unanswered(&self, id: BrokerId) -> bool {
         !self.granted.contains(&id) && !self.rejected.contains(&id)
     }
@@ -73,10 +73,10 @@ pub(crate) struct Follower {
     pub voted: Option<ReplicaKey>,
     /// The end of the fetch timeout.
     pub fetch_at: Instant,
-    /// Set after the leader was lost and while it has not answered again: the end of the fetch timeout that is still
-    /// running.
+    /// The end of the still-running fetch timeout. It is set while the leader is considered lost and has not responded
+    /// again.
     pub given_up_until: Option<Instant>,
-    /// Whether the leader has answered a fetch.
+    /// Whether the leader has responded to a fetch.
     pub has_fetched: bool,
     /// When a voter next reports to the leader, and when an observer next asks to become a voter.
     pub update_at: Instant,

@@ -144,7 +144,7 @@ impl SnapshotPolicy {
         }
     }
 
-    /// Counts committed bytes. Returns whether a snapshot is due now; the count then begins again.
+    /// Adds committed bytes. Returns whether a snapshot is due, in which case the counters are reset.
     pub fn loaded(&mut self, bytes: u64, now: Instant) -> bool {
         self.bytes += bytes;
         let by_time = self
@@ -157,7 +157,7 @@ impl SnapshotPolicy {
         due
     }
 
-    /// Begins the count again, after a snapshot was loaded or written for another reason.
+    /// Resets the counters after a snapshot was loaded or written for another reason.
     pub fn restart(&mut self, now: Instant) {
         self.bytes = 0;
         self.last = now;

@@ -1,4 +1,4 @@
-//! Answers from peers, and the fields that all messages have in common.
+//! Handles responses from peers, and the fields that all messages have in common.
 
 use milena_base::{BrokerId, Epoch, ErrorCode, Now, Uuid};
 use milena_protocol::{
@@ -11,7 +11,7 @@ use crate::log::Fault;
 use crate::message::{Effect, METADATA_TOPIC, Peer, RaftResponse, Unanswered};
 use crate::role::Role;
 
-/// The fields of an answer that name the leader and the epoch.
+/// The leader and epoch fields of a response.
 struct Common {
     error: Option<ErrorCode>,
     epoch: Epoch,
@@ -31,7 +31,7 @@ impl Common {
     }
 }
 
-/// The error code of an answer, or of the one partition in it.
+/// The error code of a response or of its only partition.
 fn error_of(response: &RaftResponse) -> Option<i16> {
     let (error, partition) = match response {
         RaftResponse::Vote(r) => {
@@ -134,7 +134,7 @@ impl Raft {
         out.push(Effect::Notice(text));
     }
 
-    /// Learns the leader and the epoch from an answer. Returns whether the rest of the answer still matters.
+    /// Updates the leader and epoch from a response. Returns whether the rest of the response is still relevant.
     fn take_common(
         &mut self,
         common: Common,
@@ -159,7 +159,7 @@ impl Raft {
         if news && !self.learn(epoch, leader, endpoint, now, out)? {
             return Ok(false);
         }
-        // An answer to a request of an older epoch does not matter any more.
+        // A response to a request from an older epoch is stale.
         Ok(epoch == current && !stale)
     }
 
@@ -187,8 +187,7 @@ impl Raft {
         );
         let granted = partition.vote_granted;
         let refused = common.error != Some(ErrorCode::None);
-        // A voter that refuses in an older epoch refuses all the same. An answer in a newer epoch is news about the
-        // epoch.
+        // A rejection counts even from an older epoch. A response from a newer epoch only updates the epoch.
         if self.take_common(common, now, out)? && !refused {
             self.on_vote_response(from, granted);
         }
@@ -336,7 +335,7 @@ impl Raft {
                 && (directory.is_zero() || directory == self.config.directory))
     }
 
-    /// Leader id and epoch, as answers carry them.
+    /// The leader id and epoch for responses.
     pub(super) fn leader_fields(&self) -> (i32, i32) {
         let leader = self.role.leader(self.config.node);
         (leader.map_or(-1, |id| id.0), self.epoch.0)

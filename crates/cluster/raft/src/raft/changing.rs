@@ -1,22 +1,22 @@
-//! Changes of the voter set, on the leader: AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter (KIP-853).
+//! Voter set changes on the leader: AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter (KIP-853).
 //!
 //! # One change at a time
-//! Nodes 1, 2 and 3 vote, so two of them are a majority. If nodes 4 and 5 became voters together, then 3, 4 and 5 would
-//! be a majority of the new set, and 1 and 2 one of the old set. Each could elect a leader in the same epoch. With one
-//! change at a time, any two majorities have a voter in common. So the leader refuses a change until the last one is
-//! committed.
 //!
-//! # How node 4 becomes a voter
-//! 1. AddRaftVoter names node 4, its directory id and its address. The leader checks them ([`Raft::on_add_voter`]), and
-//!    asks node 4 for its ApiVersions.
-//! 2. Node 4 answers. If it supports the `kraft.version` and has caught up with the log, the leader appends a record with
-//!    the voters 1, 2, 3 and 4, for example at offset 500 ([`Raft::on_api_versions`]). This voter set counts from here
-//!    on, so now three voters are a majority.
-//! 3. The high watermark reaches 501, so the change is committed. The leader answers AddRaftVoter, and takes the next
-//!    change. From version 1 on, a request can ask for the answer after step 2 already.
+//! Suppose that nodes 1, 2 and 3 are voters. If nodes 4 and 5 were added together, 3, 4 and 5 would be a majority of
+//! the new set, and 1 and 2 a majority of the old one. Each could elect a leader in the same epoch. With one change at
+//! a time, any two majorities overlap. The leader therefore rejects a change until the previous one is committed.
 //!
-//! RemoveRaftVoter begins with step 2. A leader that removes itself leads until step 3, without a vote of its own, and
-//! resigns then.
+//! # Adding node 4 as a voter
+//! 1. AddRaftVoter contains node 4's id, directory id and address. The leader validates them ([`Raft::on_add_voter`])
+//!    and sends ApiVersions to node 4.
+//! 2. If node 4 supports the `kraft.version` and has caught up, the leader appends a record with the voters 1, 2, 3 and
+//!    4, for example at offset 500 ([`Raft::on_api_versions`]). This set takes effect immediately, so a majority is now
+//!    three voters.
+//! 3. The high watermark reaches 501, which commits the change. The leader responds to AddRaftVoter and accepts the
+//!    next change. From version 1 on, a request can ask for the response right after step 2.
+//!
+//! RemoveRaftVoter starts at step 2. A leader that removes itself continues to lead until step 3, without counting
+//! towards the majority, and then resigns.
 
 use milena_base::{BrokerId, Epoch, ErrorCode, Now, Offset, reached};
 use milena_protocol::{
@@ -35,7 +35,7 @@ use crate::voters::{Endpoint, ReplicaKey, Voter, VoterSet};
 /// The feature that has to be at level 1 before voters can change.
 const KRAFT_VERSION: &str = "kraft.version";
 
-/// Why a request is refused, with Kafka's text.
+/// The error code and Kafka's message for a rejected request.
 type VoterRefusal = (ErrorCode, Option<String>);
 
 fn because(code: ErrorCode, why: impl Into<String>) -> VoterRefusal {
@@ -435,8 +435,7 @@ impl Raft {
         Ok(true)
     }
 
-    /// Appends a record with a voter set, and returns its offset. The set counts from now on, although it is not
-    /// committed.
+    /// Appends a voter set record and returns its offset. The set takes effect immediately, before it is committed.
     fn write_voters(
         &mut self,
         voters: &VoterSet,
@@ -450,7 +449,7 @@ impl Raft {
         Ok(last)
     }
 
-    /// Answers a voter change that is committed.
+    /// Responds to a voter change once it is committed.
     pub(super) fn settle_change(&mut self, out: &mut Vec<Effect>) {
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -466,7 +465,7 @@ impl Raft {
         }
     }
 
-    /// Answers a voter change that took too long. Its record may still be committed later.
+    /// Fails a voter change that has timed out. Its record may still be committed later.
     pub(super) fn expire_change(&mut self, now: Now, out: &mut Vec<Effect>) {
         let Role::Leader(leader) = &mut self.role else {
             return;

@@ -13,7 +13,7 @@ use crate::role::Role;
 use crate::voters::Voter;
 
 impl Raft {
-    /// The leader's view of the quorum. Other replicas answer NOT_LEADER_OR_FOLLOWER.
+    /// The leader's view of the quorum. Other replicas return NOT_LEADER_OR_FOLLOWER.
     pub fn describe_quorum(
         &mut self,
         version: i16,

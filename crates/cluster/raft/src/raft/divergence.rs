@@ -16,8 +16,8 @@ use crate::log::{BOOTSTRAP_SNAPSHOT, Fault, OffsetAndEpoch, SnapshotId};
 use crate::message::Effect;
 use crate::role::Role;
 
-/// No quorum ever gets this far. A later epoch in a request is an error, and accepting it would leave too few epochs
-/// for elections.
+/// No quorum ever reaches this epoch. A later one in a request is rejected, because it would leave too few epochs for
+/// elections.
 const EPOCH_MAX: Epoch = Epoch(i32::MAX / 2);
 
 impl Raft {
@@ -25,7 +25,7 @@ impl Raft {
     pub(super) fn fetch_offset(&self) -> Offset {
         let end = self.log.end_offset();
         match &self.role {
-            // A log that cannot be read is reported when the answer is compared.
+            // A read error is reported later, when the response is compared.
             Role::Follower(role) if !role.last_batch_matches => match self.last_batch() {
                 Ok(Some(last)) => last.header().base_offset(),
                 _ => end,
@@ -85,14 +85,14 @@ impl Raft {
         Ok(false)
     }
 
-    /// Notes whether the leader has the same last batch as this log.
+    /// Records whether the leader has the same last batch as this log.
     pub(super) fn set_last_batch_matches(&mut self, last_batch_matches: bool) {
         if let Role::Follower(role) = &mut self.role {
             role.last_batch_matches = last_batch_matches;
         }
     }
 
-    /// Truncates the log to the point up to which it is the same as the leader's, as far as the epochs show.
+    /// Truncates the log to the point where it diverges from the leader's, according to the leader epochs.
     pub(super) fn truncate_to(
         &mut self,
         leaders: OffsetAndEpoch,
@@ -137,8 +137,8 @@ impl Raft {
         latest.map_or(Offset::ZERO, |id| id.offset)
     }
 
-    /// The leader's log begins with a snapshot. If this log has later epochs, the leader does not know them, and the
-    /// whole log is removed.
+    /// Handles a leader whose log starts with a snapshot. If this log has later epochs, the leader does not have them,
+    /// and the whole log is removed.
     pub(super) fn remove_log_for(
         &mut self,
         id: SnapshotId,
@@ -176,8 +176,8 @@ impl Raft {
         Ok(())
     }
 
-    /// A replica of this cluster names a later epoch than this leader's. Another node leads by now, or this node's disk
-    /// is an older copy. In both cases this leader's epoch is over.
+    /// Resigns because a replica of this cluster reported a later epoch. Either another node leads now, or this node's
+    /// disk was restored from an older copy.
     pub(super) fn resign_for(
         &mut self,
         epoch: Epoch,

@@ -1,4 +1,4 @@
-//! Elections (KIP-595, KIP-996): pre-votes, votes, and the rules by which a replica gives its vote.
+//! Elections (KIP-595, KIP-996): pre-votes, votes, and the rules for granting them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,11 +15,11 @@ use crate::message::{Effect, METADATA_TOPIC, Peer, RaftRequest, Unanswered};
 use crate::role::{Election, Role, Unattached};
 use crate::voters::ReplicaKey;
 
-/// The unit of the random pause before another election.
+/// The unit of the random backoff before another election.
 const BACKOFF_BASE: Duration = Duration::from_millis(100);
 
 impl Raft {
-    /// Becomes prospective: asks the other voters whether they would vote for this replica (pre-vote).
+    /// Transitions to Prospective and requests pre-votes from the other voters.
     pub(super) fn become_prospective(
         &mut self,
         leader: Option<Peer>,
@@ -40,7 +40,7 @@ impl Raft {
         self.become_role(Role::Prospective(new_election), out)
     }
 
-    /// Becomes candidate: begins a new epoch, votes for itself, and asks the others for their votes.
+    /// Transitions to Candidate: starts a new epoch, votes for itself, and requests votes.
     pub(super) fn become_candidate(
         &mut self,
         now: Now,
@@ -78,15 +78,14 @@ impl Raft {
         }
     }
 
-    /// Becomes unattached: there is a later epoch, and its leader is unknown.
+    /// Transitions to Unattached in a later epoch whose leader is unknown.
     pub(super) fn become_unattached(
         &mut self,
         epoch: Epoch,
         now: Now,
         out: &mut Vec<Effect>,
     ) -> Result<(), Fault> {
-        // A replica that waits for an election keeps its election time. Otherwise a stream of candidates could prevent
-        // its election.
+        // Keep the running election timer. Otherwise a stream of candidates could prevent this replica's election.
         let election_at = match &self.role {
             Role::Unattached(role) => role.election_at,
             Role::Prospective(role) | Role::Candidate(role) => role.election_at,
@@ -138,9 +137,9 @@ impl Raft {
         Ok(false)
     }
 
-    /// Returns to the role before the pre-vote. If the fetch timeout is still running, the follower keeps it. The other
-    /// voters refuse until their own fetch timeout has ended. A replica that restarted its timeout would always be the
-    /// last to ask again.
+    /// Returns to the role before the pre-vote. A follower keeps a fetch timeout that is still running. The other
+    /// voters reject pre-votes until their own fetch timeout expires, so a replica that restarted its timeout would
+    /// always be the last to retry.
     fn give_up_pre_vote(&mut self, now: Now, out: &mut Vec<Effect>) -> Result<(), Fault> {
         let Role::Prospective(role) = &self.role else {
             return Ok(());
@@ -222,8 +221,8 @@ impl Raft {
         })
     }
 
-    /// Won the election: begins the epoch with a control batch. Records of earlier epochs are committed only together
-    /// with it.
+    /// Transitions to Leader and starts the epoch with a control batch. Records of earlier epochs are committed only
+    /// together with it.
     fn become_leader(&mut self, now: Now, out: &mut Vec<Effect>) -> Result<(), Fault> {
         let Role::Candidate(role) = &self.role else {
             return Ok(());
@@ -323,10 +322,9 @@ impl Raft {
         }
     }
 
-    /// Counts a pre-vote request as a granted pre-vote. For example, nodes 1 and 2 have both lost the leader, and their
-    /// logs are equal. Node 2 refused node 1's request earlier, because its fetch timeout was still running. When node
-    /// 2 asks for a pre-vote itself, it has lost the leader, too, and would now vote for node 1. Returns whether this
-    /// replica has a majority now.
+    /// Treats a pre-vote request as a granted pre-vote. For example, nodes 1 and 2 have lost the leader and have equal
+    /// logs. Node 2 rejected node 1's request earlier because its fetch timeout was still running. Node 2's own request
+    /// shows that it would now vote for node 1. Returns whether this replica now has a majority.
     fn wins_by_request_of(
         &mut self,
         asker: BrokerId,
@@ -355,8 +353,8 @@ impl Raft {
         Ok(wins)
     }
 
-    /// Decides which of two replicas becomes candidate when both could, and their logs are equal. The order changes
-    /// with each epoch, so that each voter has its turn.
+    /// Breaks the tie between two prospective replicas with equal logs. The order rotates with the epoch, so that no
+    /// voter is always preferred.
     fn has_precedence_over(&self, other: BrokerId) -> bool {
         let voters = self.control.voters();
         let place = |id| {
@@ -369,11 +367,11 @@ impl Raft {
         }
     }
 
-    /// Whether this replica gives its vote to the candidate.
+    /// Whether this replica would grant its vote to the candidate.
     fn would_vote(&self, candidate: ReplicaKey, up_to_date: bool, pre_vote: bool) -> bool {
         match &self.role {
             Role::Leader(_) => false,
-            // A follower whose leader answers does not need another leader.
+            // A follower with a responsive leader rejects pre-votes.
             Role::Follower(role) => pre_vote && up_to_date && !role.has_fetched,
             _ if pre_vote => up_to_date,
             Role::Unattached(_) | Role::Prospective(_) => {
@@ -387,7 +385,7 @@ impl Raft {
         }
     }
 
-    /// Gives the vote. It is durable before the answer is sent.
+    /// Grants the vote. It is persisted before the response is sent.
     fn vote_for(
         &mut self,
         candidate: ReplicaKey,
@@ -448,7 +446,7 @@ impl Raft {
         }
     }
 
-    /// A voter without KIP-996 does not know pre-votes, so its pre-vote counts as granted.
+    /// A voter without KIP-996 does not support pre-votes, so its pre-vote is treated as granted.
     pub(super) fn on_vote_unanswered(&mut self, from: BrokerId, why: Unanswered) {
         if let (Role::Prospective(role), Unanswered::UnsupportedVersion) = (&mut self.role, why) {
             role.granted.insert(from);

@@ -15,8 +15,8 @@ use crate::role::Role;
 use crate::voters::ReplicaKey;
 
 impl Raft {
-    /// Learns the leader and the epoch from a message. A message that contradicts the known leader of this epoch is
-    /// ignored, and the result is `false`.
+    /// Updates the leader and epoch from a message. Returns `false` and ignores a message that contradicts the known
+    /// leader of this epoch.
     pub(super) fn learn(
         &mut self,
         epoch: Epoch,
@@ -296,7 +296,7 @@ impl Raft {
         })
     }
 
-    /// Why a leader's message is refused.
+    /// The error, if any, with which to reject a leader's message.
     fn refuse_from_voter(&self, leader: BrokerId, epoch: Epoch) -> Option<ErrorCode> {
         if epoch < self.epoch {
             Some(ErrorCode::FencedLeaderEpoch)

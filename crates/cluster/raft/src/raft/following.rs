@@ -17,7 +17,7 @@ use crate::message::{Effect, METADATA_TOPIC, Peer, RaftRequest, Unanswered};
 use crate::role::{Download, Follower, Role};
 use crate::voters::ReplicaKey;
 
-/// How long the leader may wait for new records before it answers a fetch.
+/// The maximum time that the leader may wait for new records before it responds to a fetch.
 const FETCH_WAIT: Duration = Duration::from_millis(500);
 
 impl Raft {
@@ -62,7 +62,7 @@ impl Raft {
         }
     }
 
-    /// Fetches from a bootstrap server. Any replica answers with the leader's address.
+    /// Fetches from a bootstrap server. Any replica responds with the leader's address.
     pub(super) fn fetch_from_bootstrap(&mut self, now: Now, out: &mut Vec<Effect>) {
         if let Some(server) = self.peers.bootstrap(now.mono) {
             self.send(server, Raft::fetch_request, now, out);
@@ -118,7 +118,7 @@ impl Raft {
         })
     }
 
-    /// The leader's answer to a fetch. Returns `false` if the answer is invalid.
+    /// Handles a Fetch response. Returns `false` if it is invalid.
     pub(super) fn on_fetched(
         &mut self,
         from: BrokerId,
@@ -166,8 +166,8 @@ impl Raft {
         }
     }
 
-    /// The connection to the leader was refused, so its process has ended. This replica does not wait for its fetch
-    /// timeout. The other voters grant a pre-vote only when they have lost the leader, too.
+    /// Handles a failed request to the leader. A refused connection means that its process has exited, so this replica
+    /// does not wait for its fetch timeout. The other voters grant a pre-vote only once they have also lost the leader.
     pub(super) fn on_leader_unanswered(&mut self, from: BrokerId, why: Unanswered, now: Now) {
         let Role::Follower(role) = &mut self.role else {
             return;
@@ -175,7 +175,7 @@ impl Raft {
         if role.leader.id != from {
             return;
         }
-        // The leader's next process may have another log.
+        // The leader may restart with a different log.
         role.last_batch_matches = false;
         if role.has_fetched && why == Unanswered::Refused {
             role.given_up_until = Some(role.fetch_at);
@@ -197,7 +197,7 @@ impl Raft {
             return Ok(false);
         };
         if batches.is_empty() && self.fetch_offset() < self.log.end_offset() {
-            // The leader does not send the batch to compare yet. Fetch again after a pause.
+            // The leader has not sent the batch to compare yet. Fetch again after a backoff.
             self.leader_answered(now);
             return Ok(false);
         }
@@ -226,11 +226,11 @@ impl Raft {
         Ok(!is_full)
     }
 
-    /// Takes over the leader's high watermark, as far as this log reaches.
+    /// Adopts the leader's high watermark, capped at the log end offset.
     fn take_high_watermark(&mut self, leaders: Offset, out: &mut Vec<Effect>) {
         let end = self.log.end_offset();
         if self.fetch_offset() < end {
-            return; // the leader may have another log
+            return; // The leader may have a different log.
         }
         let high_watermark = leaders.min(end);
         let rises = self
@@ -265,7 +265,7 @@ impl Raft {
         Ok(())
     }
 
-    /// The leader's answer to FetchSnapshot. Returns `false` if the answer is invalid.
+    /// Handles a FetchSnapshot response. Returns `false` if it is invalid.
     pub(super) fn on_snapshot_fetched(
         &mut self,
         part: fetch_snapshot_response::PartitionSnapshot,
@@ -281,7 +281,7 @@ impl Raft {
         let not_found = part.error_code == ErrorCode::SnapshotNotFound.code();
         if not_found || part.snapshot_id.end_offset < 0 || part.snapshot_id.epoch < 0 {
             reached("a metadata snapshot was deleted while it was fetched");
-            // The answer to the next fetch names another snapshot.
+            // The next Fetch response will name another snapshot.
             role.download = None;
             self.leader_answered(now);
             return Ok(true);

@@ -15,7 +15,7 @@ use crate::role::Role;
 use crate::voters::ReplicaKey;
 
 impl Raft {
-    /// Sends the report to the leader, if it is time.
+    /// Sends the report to the leader if it is due.
     pub(super) fn report_to_leader(&mut self, leader: &Peer, now: Now, out: &mut Vec<Effect>) {
         let Role::Follower(role) = &self.role else {
             return;
@@ -61,8 +61,8 @@ impl Raft {
         if !dynamic || !self.config.auto_join || self.has_voted {
             return None;
         }
-        // A node id votes with one directory. After a disk was replaced, the voter with the old directory id is removed
-        // first.
+        // A node id can be a voter with only one directory. After a disk replacement, the voter with the old directory
+        // id is removed first.
         match known {
             Some(voter) => Some(self.remove_request(voter.key)),
             None => {
@@ -117,7 +117,7 @@ impl Raft {
         })
     }
 
-    /// The leader's answer to AddRaftVoter or RemoveRaftVoter. Returns `false` for an error.
+    /// Handles the response to AddRaftVoter or RemoveRaftVoter. Returns `false` for an error.
     pub(super) fn on_change_answered(&mut self, error: i16, expected: ErrorCode, now: Now) -> bool {
         let good = [ErrorCode::None, ErrorCode::RequestTimedOut, expected];
         let good = good.iter().any(|code| code.code() == error);

@@ -1,4 +1,4 @@
-//! The leader's answers to Fetch and FetchSnapshot, and the high watermark that follows from them.
+//! The leader's handling of Fetch and FetchSnapshot, and the resulting high watermark.
 
 use std::time::Duration;
 
@@ -22,9 +22,9 @@ const TOPIC_IDS_FROM: i16 = 13;
 /// The first Fetch version whose response names the leader. Replicas never use an older one, which could not describe
 /// their log.
 const FETCH_LEADER_FROM: i16 = 12;
-/// The first version of Fetch and FetchSnapshot whose answer has the leader's address.
+/// The first version of Fetch and FetchSnapshot whose response has the leader's address.
 const FETCH_ENDPOINTS_FROM: i16 = 17;
-/// The longest time that a fetch waits for new records, whatever it asks for.
+/// The maximum time that a fetch waits for new records, regardless of the requested wait.
 const FETCH_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// A fetch that waits for new records.
@@ -109,7 +109,7 @@ impl Raft {
         }
     }
 
-    /// The answer to a fetch, and whether it is worth sending before the fetch's time is up.
+    /// Builds a fetch response, and returns whether it should be sent before the fetch's wait expires.
     fn try_fetch(
         &mut self,
         fetch: &ParkedFetch,
@@ -144,9 +144,9 @@ impl Raft {
         Ok((response, complete))
     }
 
-    /// Whether the records from `offset` on are not sent yet. The leader may still collect records, or it has not
-    /// flushed a new voter set yet. If other replicas used that set and the leader lost it, there might be no replica
-    /// that can win an election.
+    /// Whether the records from `offset` on are withheld, because the leader is still lingering or has not flushed a
+    /// new voter set. If other replicas used that set and the leader lost it, no replica might be able to win an
+    /// election.
     pub(super) fn is_withheld(&self, offset: Offset) -> bool {
         let voters = self.control.voters_offset();
         let is_gathered = self.collects_until.is_some() && offset >= self.flushed;
@@ -172,7 +172,7 @@ impl Raft {
         Ok(())
     }
 
-    /// The leader's high watermark moved, and becomes that of this replica.
+    /// Applies an advance of the leader's high watermark.
     pub(super) fn on_high_watermark(
         &mut self,
         now: Now,
@@ -206,7 +206,7 @@ impl Raft {
         }
     }
 
-    /// Answers the waiting fetches for which there is something new.
+    /// Completes the parked fetches that have new data.
     pub(super) fn answer_parked(&mut self, now: Now, out: &mut Vec<Effect>) -> Result<(), Fault> {
         let waiting = std::mem::take(&mut self.parked);
         for fetch in waiting {
@@ -238,7 +238,7 @@ impl Raft {
         }
     }
 
-    /// Why a follower's request is refused.
+    /// The error, if any, with which to reject a follower's request.
     pub(super) fn refuse_to_follower(&self, epoch: Epoch) -> Option<ErrorCode> {
         if epoch < self.epoch {
             Some(ErrorCode::FencedLeaderEpoch)

@@ -1,4 +1,4 @@
-//! One replica of the quorum: its state, the way in for events, and the changes of its role.
+//! One replica of the quorum: its state, the entry point for events, and role transitions.
 
 mod answers;
 mod changing;
@@ -41,7 +41,7 @@ pub struct AppendedRecords {
 /// Why no records were appended.
 #[derive(Debug)]
 pub enum NotAppended {
-    /// This node does not lead that epoch, or [`Effect::Active`] has not come yet.
+    /// This node does not lead that epoch, or [`Effect::Active`] has not been emitted yet.
     NotLeader,
     /// The records do not fit into one batch ([`crate::BATCH_BYTES_MAX`]). Append them in parts.
     TooLarge,
@@ -90,7 +90,7 @@ pub struct Raft {
     flush_asked: bool,
     /// The log end offset at the last flush.
     flushed: Offset,
-    /// The end of the time in which the leader collects records before a flush; `None` while it does not collect any.
+    /// The end of the leader's append linger, or `None` if it is not lingering.
     collects_until: Option<Instant>,
     stopping: bool,
     stopped: bool,
@@ -100,8 +100,8 @@ pub struct Raft {
 }
 
 impl Raft {
-    /// Opens the replica with its log. `stored` has the bytes of the file `quorum-state`, if there is one. A single
-    /// voter elects itself at once. The owner carries out the effects before it does anything else.
+    /// Opens the replica with its log. `stored` is the content of the `quorum-state` file, if any. A single voter
+    /// elects itself immediately. The owner must perform the effects before anything else.
     pub fn open(
         config: RaftConfig,
         mut log: Box<dyn ReplicatedLog>,
@@ -135,7 +135,7 @@ impl Raft {
             peers,
             parked: Vec::new(),
             prng: seed,
-            // After a process was killed, the log may be in the page cache only. It counts after a flush.
+            // After a process crash, the log may be only in the page cache, so it must be flushed first.
             flush_asked: log.end_offset() > log.start_offset(),
             flushed: Offset::NONE,
             collects_until: None,
@@ -192,7 +192,7 @@ impl Raft {
         self.become_role(role, out)
     }
 
-    /// Takes an event. After an error the replica cannot be used any more, and the node stops.
+    /// Handles an event. After an error, the replica is unusable and the node must stop.
     pub fn step(&mut self, event: Event, now: Now, out: &mut Vec<Effect>) -> Result<(), Fault> {
         self.resign_if_overdue(now, out)?;
         match event {
@@ -213,8 +213,8 @@ impl Raft {
         self.poll(now, out)
     }
 
-    /// A leader that was paused resigns before it handles the events that waited. An old fetch, or an answer to one,
-    /// does not show that the others still follow.
+    /// A leader that was paused resigns before it handles queued events. A stale fetch or response does not prove that
+    /// the others still follow it.
     fn resign_if_overdue(&mut self, now: Now, out: &mut Vec<Effect>) -> Result<(), Fault> {
         match &self.role {
             Role::Leader(role) if role.lost_quorum(now.mono) => self.poll(now, out),
@@ -246,7 +246,7 @@ impl Raft {
         Ok(AppendedRecords { first, last })
     }
 
-    /// Makes the log durable, which lets its records count. [`Effect::Flush`] asks for this call, and it waits for the
+    /// Makes the log durable, so that its records can be committed. Call this after [`Effect::Flush`]. It blocks on the
     /// disk.
     pub fn flush(&mut self, now: Now, out: &mut Vec<Effect>) -> Result<(), Fault> {
         self.flush_asked = false;
@@ -439,7 +439,7 @@ impl Raft {
         if self.persisted.as_ref() != Some(&state) {
             let version = self.control.kraft_version();
             let bytes = state.to_file(version, self.control.voters().ids());
-            // No message went out since the last state, so only the new state has to be written.
+            // No message was sent since the previous state, so only the new state must be persisted.
             if matches!(out.last(), Some(Effect::Persist(_))) {
                 out.pop();
             }
@@ -447,7 +447,7 @@ impl Raft {
             self.persisted = Some(state);
         }
         if led {
-            // The answers name the leader, so the waiting fetches are refused after the change of the role.
+            // The responses name the leader, so parked fetches are rejected after the role transition.
             self.refuse_parked(ErrorCode::NotLeaderOrFollower, out);
         }
         Ok(())
@@ -535,7 +535,7 @@ impl Raft {
             RaftRequest::UpdateRaftVoter(request) => {
                 RaftResponse::UpdateRaftVoter(self.on_update_voter(&request, now, out)?)
             }
-            // The listener of the asked node answers ApiVersions.
+            // ApiVersions is handled by the node's listener.
             RaftRequest::ApiVersions(_) => return Ok(()),
         };
         if version == 0 {

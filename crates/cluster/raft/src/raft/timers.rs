@@ -9,7 +9,7 @@ use crate::log::Fault;
 use crate::message::{Effect, Peer, RaftRequest};
 use crate::role::{Role, Unattached};
 
-/// The largest number of role changes after one event. More would be an endless loop.
+/// The maximum number of role transitions per event. More would indicate an infinite loop.
 const TRANSITIONS_MAX: usize = 8;
 
 impl Raft {
@@ -22,7 +22,7 @@ impl Raft {
             Role::Resigned(role) if self.stopping => {
                 self.next_retry(role.unacknowledged.iter().copied())
             }
-            // A replica that stops does not become candidate. It waits for the end of the process.
+            // A stopping replica does not become a candidate. It waits for the process to exit.
             _ if self.stopping => Instant::NEVER,
             Role::Unattached(role) if self.is_voter() => role.election_at,
             Role::Unattached(role) if self.may_become_candidate() => {
@@ -150,7 +150,7 @@ impl Raft {
         Ok(false)
     }
 
-    /// An observer whose leader does not answer asks the bootstrap servers, until one answers.
+    /// An observer with an unresponsive leader queries the bootstrap servers until one responds.
     fn stop_fetching_from_leader(&mut self) {
         if let Role::Follower(role) = &mut self.role {
             role.fetch_at = Instant::NEVER;

@@ -61,7 +61,7 @@ impl Kafka {
         asked.replica_epoch == self.epoch && asked.pre_vote && up_to_date && !follows
     }
 
-    /// Its timeout has ended. Returns whether it asks for pre-votes now.
+    /// Handles the timeout. Returns whether the voter now requests pre-votes.
     fn on_time(&mut self, now: u64) -> bool {
         match self.role {
             Role::Prospective => self.take_role(Role::Follower { has_fetched: false }, now),
@@ -70,7 +70,7 @@ impl Kafka {
         self.role == Role::Prospective
     }
 
-    /// It got a vote. Returns whether it asks for votes now.
+    /// Handles a granted vote. Returns whether the voter now requests votes.
     fn on_granted(&mut self, now: u64) -> bool {
         match self.role {
             Role::Prospective => {
@@ -175,7 +175,7 @@ impl Quorum {
         quorum
     }
 
-    /// Lets one millisecond pass.
+    /// Advances the clock by one millisecond.
     fn step(&mut self) {
         self.now += 1;
         while self.mail.front().is_some_and(|(at, _)| *at <= self.now) {
@@ -234,11 +234,11 @@ impl Quorum {
         self.mail.push_back((self.now + 1, event));
     }
 
-    /// A peer's answer to this replica, and when it arrives.
+    /// A peer's response to this replica, and its arrival time.
     fn ask(&mut self, to: i32, request: RaftRequest) -> (u64, Result<RaftResponse, Unanswered>) {
         let soon = self.now + 1;
         match request {
-            // The leader answers one fetch, and dies while the next one waits.
+            // The leader responds to one fetch and crashes while the next one is parked.
             RaftRequest::Fetch(request) if to == self.dead && self.now == 0 => {
                 (soon, Ok(RaftResponse::Fetch(self.fetched(&request))))
             }

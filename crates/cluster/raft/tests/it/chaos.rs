@@ -1,7 +1,6 @@
-//! Random faults from a seed: networks are cut, nodes are killed, power fails, flushes are delayed, snapshots are
-//! taken, and in a dynamic quorum voters change. After each step, an epoch has one leader, high watermarks have not
-//! decreased, and committed batches are unchanged. At the end all faults stop, and a leader has to bring all logs
-//! together.
+//! Seeded random faults: network partitions, crashes, power cuts, delayed flushes, snapshots, and voter changes in a
+//! dynamic quorum. After each step, every epoch has at most one leader, high watermarks have not decreased, and
+//! committed batches are unchanged. At the end all faults stop, and all logs must converge.
 
 use milena_base::Prng;
 

@@ -27,7 +27,7 @@ fn hex(text: &str) -> Bytes {
 }
 
 #[test]
-fn a_snapshot_has_kafkas_bytes() {
+fn a_snapshot_matches_kafkas_encoding() {
     let kafka = hex(KAFKA);
     assert_eq!(kafka.len(), 411);
     let batches: Vec<_> = walk(kafka.clone()).collect::<Result<_, _>>().unwrap();
@@ -85,7 +85,7 @@ fn a_dynamic_quorum_names_its_voters_in_the_header() {
 }
 
 #[test]
-fn a_flipped_bit_in_a_snapshot_is_found() {
+fn a_flipped_bit_in_a_snapshot_is_detected() {
     let kafka = hex(KAFKA);
     for at in (0..kafka.len()).step_by(7) {
         let mut broken = kafka.to_vec();

@@ -8,16 +8,16 @@ fn check(folder: &str) {
 }
 
 #[test]
-fn transcripts_of_a_single_voter_hold() {
+fn single_voter_transcripts_match() {
     check("alone");
 }
 
 #[test]
-fn transcripts_of_several_voters_hold() {
+fn multi_voter_transcripts_match() {
     check("quorum");
 }
 
 #[test]
-fn transcripts_of_voter_changes_hold() {
+fn voter_change_transcripts_match() {
     check("voters");
 }

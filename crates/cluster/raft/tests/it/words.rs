@@ -12,7 +12,7 @@ pub fn endpoint(id: i32) -> Endpoint {
     }
 }
 
-/// The ApiVersions answer of this release.
+/// The ApiVersions response of this release.
 pub fn supports_reconfiguration() -> ApiVersionsResponse {
     ApiVersionsResponse {
         supported_features: vec![api_versions_response::SupportedFeatureKey {

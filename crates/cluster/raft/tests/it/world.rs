@@ -48,7 +48,7 @@ pub struct World {
     dynamic: bool,
     mail: BTreeMap<(Instant, u64), (i32, Mail)>,
     next: u64,
-    /// Requests that wait for an answer, by token: the asking node, its correlation id, and the asked node.
+    /// Pending requests by token: the sender, its correlation id, and the receiver.
     asked: BTreeMap<u64, (i32, u64, i32)>,
     cut: BTreeSet<(i32, i32)>,
     trace: bool,
@@ -56,19 +56,19 @@ pub struct World {
     held: BTreeSet<i32>,
     /// Nodes whose address changes at their next start.
     moved: BTreeSet<i32>,
-    /// Whether a connection to a dead node is refused, and not just unanswered.
+    /// Whether a connection to a dead node is refused instead of timing out.
     refuses: bool,
     /// `controller.quorum.auto.join.voters.odd`.
     keeps_odd: bool,
-    /// Nodes that get a refused connection where others get no answer.
+    /// Nodes that get a refused connection when others get no response.
     refused: BTreeSet<i32>,
-    /// How long a leader collects records, for nodes that start from now on.
+    /// The append linger of nodes that start from now on.
     linger: Duration,
     /// How often each node got a new disk.
     disks: BTreeMap<i32, u64>,
-    /// Copies of disks that can be put back.
+    /// Disk backups that can be restored.
     copies: BTreeMap<i32, Disk>,
-    /// Set after an older disk was put back, since committed records may be lost then.
+    /// Set after an older disk was restored, because committed records may then be lost.
     may_lose: bool,
     out: String,
     /// The longest committed log that any replica had. Committed batches never change.
@@ -224,7 +224,7 @@ impl World {
         self.copies.insert(id, disk);
     }
 
-    /// Replaces the node's disk by the copy that was made earlier.
+    /// Restores the node's disk from its backup.
     fn put_back(&mut self, id: i32) {
         let copy = self.copies[&id].clone();
         *self.nodes[&id].log.disk() = copy;
@@ -283,7 +283,7 @@ impl World {
         }
     }
 
-    /// Closes the connections of a dead process. Requests that wait for its answer end.
+    /// Closes the connections of a dead process and fails the requests that wait for it.
     fn hang_up(&mut self, id: i32) {
         let lost: Vec<u64> = self
             .asked
@@ -552,7 +552,7 @@ impl World {
         self.note(id, &voters.join(" "));
     }
 
-    /// Lets time pass, event by event.
+    /// Advances the clock, event by event.
     fn run(&mut self, millis: u64) {
         let end = self.now + millis;
         for _ in 0..STEPS_MAX {
@@ -597,7 +597,7 @@ impl World {
         );
     }
 
-    /// Whether a deadline in the past does not change by a tick. It would stop the clock.
+    /// Whether a tick leaves a past deadline unchanged, which would stall the clock.
     fn is_idle(&self, id: i32) -> bool {
         let raft = self.nodes[&id].raft.as_ref();
         raft.is_some_and(|raft| raft.deadline().as_millis() < self.now)
