@@ -5,7 +5,7 @@ use std::fmt;
 /// The default port.
 const PORT: u16 = 2181;
 
-/// The servers of one ZooKeeper, and the path under which everything is kept; empty for its root.
+/// The servers of a ZooKeeper ensemble and the chroot, which is empty for the root.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
     pub servers: Vec<(String, u16)>,
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_chroot_holds_for_all_servers() {
+    fn one_chroot_applies_to_all_servers() {
         for (text, shown) in [
             ("zookeeper:2181", "zookeeper:2181"),
             ("zookeeper", "zookeeper:2181"),

@@ -7,7 +7,7 @@ use std::fmt;
 pub enum Code {
     /// The connection closed before the response, so the outcome of a change is unknown.
     ConnectionLoss,
-    /// No server answered in time.
+    /// No server responded in time.
     TimedOut,
     NoNode,
     NoAuth,

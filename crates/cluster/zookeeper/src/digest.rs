@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use md5::{Digest, Md5};
 
-/// Java's client names this service and host, whatever the server's are.
+/// The Java client always sends this service and host, regardless of the server.
 const URI: &str = "zookeeper/zk-sasl-md5";
-/// Each exchange has a nonce of its own.
+/// The nonce count is always 1, because each exchange uses a new nonce.
 const COUNT: &str = "00000001";
 
 /// The client's response, and the server's expected reply.
@@ -61,7 +61,7 @@ fn hex(bytes: &[u8]) -> String {
     digits.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// What can be written in ISO 8859-1 is hashed in it.
+/// Text that is representable in ISO 8859-1 is hashed in that encoding.
 fn narrow(text: &str) -> Vec<u8> {
     let bytes: Result<Vec<u8>, _> = text.chars().map(|c| u8::try_from(u32::from(c))).collect();
     bytes.unwrap_or_else(|_| text.as_bytes().to_vec())
@@ -91,7 +91,7 @@ fn fields(text: &str) -> Option<BTreeMap<String, String>> {
     Some(fields)
 }
 
-/// The text before the closing quote, and what stands behind it.
+/// Splits the text at the closing quote into the value and the rest.
 fn within_quotes(text: &str) -> Option<(String, &str)> {
     let mut value = String::new();
     let mut letters = text.char_indices();
@@ -110,10 +110,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_password_is_proven_and_not_sent() {
+    fn the_digest_proves_the_password_without_sending_it() {
         let challenge = b"realm=\"zk-sasl-md5\",nonce=\"abc\",charset=utf-8,algorithm=md5-sess,qop=\"auth,auth-int\"";
         let proof = prove(challenge, "kafka", "secret", "xyz").expect("it can be read");
-        // Both were calculated by another program.
+        // Both digests were computed by an independent implementation.
         assert!(
             proof
                 .message

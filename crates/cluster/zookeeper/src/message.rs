@@ -4,14 +4,14 @@ use crate::code::Code;
 use crate::jute::{Malformed, Reader, Writer};
 use crate::nodes::{BROKER_CONFIGS, CONSUMERS, TOKENS, USERS};
 
-/// A change that is made whatever version the node has.
+/// Matches any znode version.
 pub const ANY_VERSION: i32 = -1;
 
-/// How long a node lives.
+/// The lifetime of a znode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     Persistent,
-    /// Until the session that made it ends.
+    /// The znode is deleted when the session that created it ends.
     Ephemeral,
 }
 
@@ -44,16 +44,16 @@ pub enum Request {
         path: String,
         watch: bool,
     },
-    /// Within a [`Request::Multi`]: the node has this version.
+    /// Asserts a znode's version within a [`Request::Multi`].
     Check {
         path: String,
         version: i32,
     },
-    /// Changes that are made together or not at all.
+    /// Changes that are applied atomically.
     Multi(Vec<Request>),
 }
 
-/// A node without its data.
+/// The metadata of a znode.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stat {
     pub created_zxid: i64,
@@ -81,7 +81,7 @@ pub enum Answer {
     Multi(Vec<Answer>),
 }
 
-/// A node that was watched has changed.
+/// A watch event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     pub path: String,
@@ -98,7 +98,7 @@ const SET: i32 = 5;
 const CHILDREN: i32 = 12;
 const CHECK: i32 = 13;
 const MULTI: i32 = 14;
-/// The type of a result that is an error, and of what ends a list.
+/// The operation type of an error result, and of the terminator of a multi.
 const NO_OPERATION: i32 = -1;
 /// The result of the operations in a multi request that were not attempted or were rolled back.
 const NOT_TRIED: i32 = -2;
@@ -223,7 +223,7 @@ impl Request {
 
 /// Writes the ACL of a new node, as Kafka brokers do with `zookeeper.set.acl`.
 fn write_rights(path: &str, owned: bool, to: &mut Writer) {
-    // Old clients write their offsets themselves.
+    // Old consumers write their offsets directly to ZooKeeper.
     if !owned || path.starts_with(CONSUMERS) {
         to.int(1).int(ALL_RIGHTS).string("world").string("anyone");
         return;
@@ -264,7 +264,7 @@ impl Stat {
 }
 
 impl Answer {
-    /// The body behind an answer's header.
+    /// Decodes the body of a response.
     pub(crate) fn read(
         operation: i32,
         chroot: &str,
@@ -335,7 +335,7 @@ impl Answer {
         }
     }
 
-    /// What ZooKeeper answers to a list that has failed at one of its requests.
+    /// Encodes the response to a multi in which one operation failed.
     pub(crate) fn write_failed(count: usize, culprit: usize, code: Code, to: &mut Writer) {
         for at in 0..count {
             let code = match at.cmp(&culprit) {

@@ -1,4 +1,4 @@
-//! The texts in the tree: what Apache Kafka's brokers and tools write and read there, and three kinds of nodes of our own under
+//! The formats of the znodes that Apache Kafka's brokers and tools use, and of Milena's three znode types under
 //! [`CLUSTER`].
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ pub const CONTROLLER: &str = "/controller";
 pub const CONTROLLER_EPOCH: &str = "/controller_epoch";
 pub const BROKER_IDS: &str = "/brokers/ids";
 pub const BROKER_TOPICS: &str = "/brokers/topics";
-/// Its version is the last broker id that was given, less `reserved.broker.max.id`.
+/// Its version is the last generated broker id minus `reserved.broker.max.id`.
 pub const BROKER_SEQUENCE: &str = "/brokers/seqid";
 pub const TOPIC_CONFIGS: &str = "/config/topics";
 pub const BROKER_CONFIGS: &str = "/config/brokers";
@@ -51,7 +51,7 @@ pub const FOLDERS: &[&str] = &[
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cluster {
     pub id: String,
-    /// The node that founded it, as it names itself before it has a number.
+    /// The identity of the founding node, which exists before it has a node id.
     pub founder: Uuid,
     pub founder_id: i32,
     pub state: State,
@@ -65,7 +65,8 @@ pub enum State {
     Running,
     /// Its only node has shut down cleanly.
     Left,
-    /// `kafka-storage format` has taken an old cluster over. Its nodes start by their own files, and need no ZooKeeper.
+    /// `kafka-storage format` has migrated the cluster. Its nodes start from their own properties files, without
+    /// ZooKeeper.
     Formatted,
 }
 
@@ -92,7 +93,7 @@ impl State {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Running {
     pub identity: Uuid,
-    /// Where its controller is reached.
+    /// The address of the node's controller.
     pub host: String,
     pub port: u16,
 }
@@ -162,7 +163,7 @@ pub fn read_cluster_id(data: &[u8]) -> Option<String> {
     Some(value["id"].as_str()?.to_owned())
 }
 
-/// The number in [`CONTROLLER_EPOCH`]; 0 where it is none.
+/// Parses [`CONTROLLER_EPOCH`]. Returns 0 if it is not a number.
 pub fn controller_epoch(data: &[u8]) -> i32 {
     let text = std::str::from_utf8(data).unwrap_or_default();
     text.trim().parse().unwrap_or(0)
@@ -175,20 +176,21 @@ pub fn controller(broker: i32, now_ms: i64) -> Vec<u8> {
     text.to_string().into_bytes()
 }
 
-/// Whether a node like Milena's has written this.
+/// Whether Milena wrote this controller znode.
 pub fn is_own_controller(data: &[u8]) -> bool {
     let value: Option<Value> = serde_json::from_slice(data).ok();
     value.is_some_and(|value| value["milena"] == true)
 }
 
-/// Whether the node [`CONTROLLER`] is of Apache Kafka's own migration, in which a KRaft controller leads the old brokers.
+/// Whether [`CONTROLLER`] was written during Apache Kafka's own migration, in which a KRaft controller manages the old
+/// brokers.
 pub fn is_kraft_controller(data: &[u8]) -> bool {
     let value: Option<Value> = serde_json::from_slice(data).ok();
     let epoch = value.and_then(|value| value["kraftControllerEpoch"].as_i64());
     epoch.is_some_and(|epoch| epoch >= 0)
 }
 
-/// Where a broker below [`BROKER_IDS`] listens, for people to read.
+/// The human-readable address of a broker under [`BROKER_IDS`].
 pub fn address(data: &[u8]) -> Option<String> {
     let value: Value = serde_json::from_slice(data).ok()?;
     match (value["host"].as_str(), value["port"].as_u64()) {
@@ -209,7 +211,8 @@ pub struct Listener {
     pub port: u16,
 }
 
-/// A node below [`BROKER_IDS`]. Old tools read `host` and `port`, which are those of the first listener without encryption and login.
+/// The content of a znode under [`BROKER_IDS`]. Old tools read `host` and `port`, which are those of the first
+/// PLAINTEXT listener.
 pub fn broker(listeners: &[Listener], rack: Option<&str>, now_ms: i64) -> Vec<u8> {
     let plain = listeners.iter().find(|l| l.protocol == "PLAINTEXT");
     let endpoints = listeners
@@ -265,7 +268,7 @@ pub fn config<'a>(values: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<u8> {
     text.to_string().into_bytes()
 }
 
-/// The values in such a node. Numbers may stand there without quotes.
+/// Parses the values of a config znode. Numbers may be unquoted.
 pub fn config_values(data: &[u8]) -> Option<BTreeMap<String, String>> {
     let value: Value = serde_json::from_slice(data).ok()?;
     let values = value["config"].as_object()?.iter();
@@ -281,7 +284,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn own_nodes_are_read_as_they_were_written() {
+    fn milena_znodes_round_trip() {
         let cluster = Cluster {
             id: "264ArAIOSASfhPoEOzGEVA".into(),
             founder: Uuid::from_parts(1, 2),
@@ -302,7 +305,7 @@ mod tests {
         }
     }
 
-    /// The same values as a node that Apache Kafka 2.5.0 has made.
+    /// The values match a znode written by Apache Kafka 2.5.0.
     #[test]
     fn a_broker_znode_matches_apache_kafkas() {
         let listener = |name: &str, protocol, port| Listener {

@@ -1,14 +1,15 @@
-//! A session with a ZooKeeper. It outlives its connections: within its timeout it goes on at any server, and its ephemeral nodes
-//! stay. The owner moves the bytes and tells the time:
+//! A ZooKeeper session. It outlives its connections: within its timeout it can resume on any server and keeps its
+//! ephemeral znodes. The owner transfers the bytes and supplies the time:
 //!
 //! ```text
-//! while let Some(next) = session.poll(now) { connect, write, close, or give an answer to whoever waits }
+//! while let Some(next) = session.poll(now) { connect, write, close, or deliver a response }
 //! wait for bytes, for a request, or until session.deadline()
 //! ```
 //!
-//! - Every request is answered once. What was under way when a connection ended is answered with [`Code::ConnectionLoss`], and
-//!   nobody knows whether it was carried out.
-//! - Watches belong to a connection here: after [`Do::Began`] and [`Do::Resumed`] the owner reads again what it watches.
+//! - Every request completes exactly once. Requests in flight when a connection closes fail with
+//!   [`Code::ConnectionLoss`], and their outcome is unknown.
+//! - Watches are not restored on a new connection. After [`Do::Began`] and [`Do::Resumed`], the owner must reread the
+//!   znodes that it watches.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -20,12 +21,12 @@ use crate::code::Code;
 use crate::jute::{Malformed, Reader, Writer, next_frame};
 use crate::message::{Answer, CLOSE, Change, PING, Request, SASL, within};
 
-/// What Java's client takes (`jute.maxbuffer`).
+/// The Java client's limit (`jute.maxbuffer`).
 const FRAME_BYTES_MAX: usize = 4 << 20;
 const PASSWORD_BYTES: usize = 16;
 const NOTIFICATION_XID: i32 = -1;
 const PING_XID: i32 = -2;
-/// Before the next server is tried once all have been.
+/// The backoff after all servers have been tried.
 const PAUSE: Duration = Duration::from_millis(500);
 /// The initial timeout for the server's greeting. A starting ZooKeeper accepts connections that it never serves, so
 /// the first retry must come early. The timeout doubles with each retry, so that a slow server is still reached.
@@ -35,22 +36,22 @@ const GREETING_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// lost their data.
 const TURNED_AWAY_MAX: usize = 2;
 
-/// What the owner has to do.
+/// An action that the owner must perform.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Do {
-    /// Open a connection to this server, then say [`Session::connected`] or [`Session::ended`].
+    /// Open a connection to this server, then call [`Session::connected`] or [`Session::ended`].
     Connect(String, u16),
     Write(Vec<u8>),
     /// Close the connection, for this reason.
     Close(String),
     /// A SASL challenge from the server on this host, or `None` at the start. Respond with [`Session::prove`].
     Prove(String, Option<Vec<u8>>),
-    /// The answer to the request with this tag.
+    /// The response to the request with this tag.
     Answer(u64, Result<Answer, Code>),
     Changed(Change),
-    /// A new session: ephemeral nodes of an earlier one are gone, or will be.
+    /// A new session has started. The ephemeral znodes of the previous one are or will be deleted.
     Began,
-    /// The same session at another connection.
+    /// The session has resumed on a new connection.
     Resumed,
 }
 
@@ -91,7 +92,7 @@ pub struct Session {
     id: i64,
     password: Vec<u8>,
     last_zxid: i64,
-    /// Connections in a row that ended before the server's greeting.
+    /// The number of consecutive connections that closed before the handshake.
     turned_away: usize,
     greeting_timeout: Duration,
     state: State,
@@ -104,12 +105,12 @@ pub struct Session {
     out: VecDeque<Do>,
     logs_in: bool,
     owns: bool,
-    /// Whether the connection goes on with an earlier session.
+    /// Whether the connection resumes an existing session.
     resumes: bool,
 }
 
 impl Session {
-    /// `turn` chooses the first server, so that not all begin with the same one.
+    /// `turn` selects the first server, to spread clients over the ensemble.
     pub fn new(address: Address, timeout: Duration, turn: usize) -> Session {
         Session {
             address,
@@ -136,17 +137,17 @@ impl Session {
         }
     }
 
-    /// From the next connection on a login by SASL comes before everything else.
+    /// Enables SASL authentication, which precedes all requests from the next connection on.
     pub fn log_in(&mut self) {
         self.logs_in = true;
     }
 
-    /// `zookeeper.set.acl`: from now on only this client may change what it makes.
+    /// Enables `zookeeper.set.acl`: only this client's identity may modify the znodes that it creates from now on.
     pub fn own_nodes(&mut self) {
         self.owns = true;
     }
 
-    /// 0 before the first one.
+    /// The session id, or 0 before the first session.
     pub fn id(&self) -> i64 {
         self.id
     }
@@ -159,7 +160,7 @@ impl Session {
         &self.address
     }
 
-    /// Another path under which everything is; returns the one before.
+    /// Sets the chroot and returns the previous one.
     pub fn set_chroot(&mut self, chroot: String) -> String {
         std::mem::replace(&mut self.address.chroot, chroot)
     }
@@ -177,7 +178,7 @@ impl Session {
         self.waiting.retain(|(waiting, _)| *waiting != tag);
     }
 
-    /// Ends the session, and its ephemeral nodes with it.
+    /// Closes the session, which deletes its ephemeral znodes.
     pub fn close(&mut self) {
         if self.state == State::Open {
             let mut message = Writer::new();
@@ -215,7 +216,7 @@ impl Session {
         self.out.push_back(Do::Write(message.frame()));
     }
 
-    /// The connection was refused, or has ended.
+    /// Reports that the connection was refused or closed.
     pub fn ended(&mut self, now: Instant) {
         if self.state == State::Over {
             return;
@@ -241,7 +242,7 @@ impl Session {
         self.ended(now);
     }
 
-    /// Bytes have come over the connection.
+    /// Handles bytes received on the connection.
     pub fn received(&mut self, bytes: &[u8], now: Instant) {
         self.input.extend_from_slice(bytes);
         while matches!(
@@ -273,7 +274,7 @@ impl Session {
         self.turned_away = 0;
         self.greeting_timeout = GREETING_TIMEOUT_MIN;
         let Some(timeout) = u64::try_from(timeout).ok().filter(|ms| *ms > 0 && id != 0) else {
-            // The session is over: the next greeting asks for a new one, at the same server.
+            // The session has expired. The next handshake requests a new one from the same server.
             (self.id, self.password) = (0, vec![0; PASSWORD_BYTES]);
             for (tag, _) in std::mem::take(&mut self.waiting) {
                 let expired = Do::Answer(tag, Err(Code::SessionExpired));
@@ -317,7 +318,7 @@ impl Session {
         self.out.push_back(Do::Write(frame.frame()));
     }
 
-    /// The server's answer to a message of the login.
+    /// Handles the server's response to a SASL message.
     fn be_challenged(&mut self, frame: &[u8]) -> Result<(), Malformed> {
         let mut from = Reader(frame);
         let (_, _, code) = (from.int()?, from.long()?, from.int()?);
@@ -409,7 +410,7 @@ impl Session {
         self.out.pop_front()
     }
 
-    /// Two thirds of the timeout: the last one is for another server.
+    /// Give up after two thirds of the timeout, leaving the rest to reach another server.
     fn silent_at(&self) -> Instant {
         self.last_heard + self.timeout * 2 / 3
     }

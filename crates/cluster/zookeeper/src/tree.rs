@@ -15,10 +15,10 @@ pub trait Tree {
         asked.collect()
     }
 
-    /// The session that ephemeral nodes live with; 0 before the first one.
+    /// The id of the session that owns ephemeral znodes, or 0 before the first session.
     fn session(&self) -> i64;
 
-    /// Whether a watched node has changed since the last look, or may have.
+    /// Whether a watched znode may have changed since the last call.
     fn has_changed(&mut self) -> bool;
 
     /// A node's data, or `None` if it does not exist.

@@ -1,4 +1,4 @@
-//! A ZooKeeper in memory, for tests: the tree, its sessions and its watches, as far as [`crate::Request`] asks for them.
+//! An in-memory ZooKeeper for tests, with the znodes, sessions and watches that [`crate::Request`] needs.
 
 mod wire;
 
@@ -23,7 +23,7 @@ struct Node {
 pub struct ZooKeeper {
     nodes: BTreeMap<String, Node>,
     zxid: i64,
-    /// The sessions that live, and the paths that each has watched and that have changed.
+    /// The live sessions, each with its triggered watch paths.
     sessions: BTreeMap<i64, Vec<String>>,
     watches: BTreeSet<(String, i64)>,
 }
@@ -39,7 +39,7 @@ impl Default for ZooKeeper {
     }
 }
 
-/// The root is the empty path, so that every other's parent ends before its last slash.
+/// The root is the empty path, so that the parent of any other path ends before its last slash.
 fn key(path: &str) -> &str {
     path.trim_end_matches('/')
 }
@@ -59,14 +59,14 @@ impl ZooKeeper {
         self.sessions.contains_key(&session)
     }
 
-    /// The session is over, and its ephemeral nodes are gone.
+    /// Ends a session and deletes its ephemeral znodes.
     pub fn end_session(&mut self, session: i64) {
         self.sessions.remove(&session);
         let nodes = self.nodes.iter();
         let own = nodes.filter(|(_, node)| node.stat.owner == session && session != 0);
         let own: Vec<String> = own.map(|(path, _)| path.clone()).collect();
         for path in own {
-            // They have no children.
+            // Ephemeral znodes have no children.
             let _ = self.delete(&path, ANY_VERSION);
         }
     }
@@ -78,7 +78,7 @@ impl ZooKeeper {
             .for_each(|session| self.end_session(session));
     }
 
-    /// Forgets the whole tree, as a new volume does. Sessions are over.
+    /// Drops all znodes and sessions, as if the volume had been replaced.
     pub fn forget(&mut self) {
         *self = ZooKeeper {
             zxid: self.zxid,
@@ -86,7 +86,7 @@ impl ZooKeeper {
         };
     }
 
-    /// Every path with its data, for a look from outside.
+    /// Every path with its data, for assertions.
     pub fn listed(&self) -> BTreeMap<String, String> {
         let nodes = self.nodes.iter().skip(1);
         let text = |data: &Option<Vec<u8>>| match data {
@@ -113,7 +113,7 @@ impl ZooKeeper {
         self.carry_out(session, request).map_err(|(_, code)| code)
     }
 
-    /// With the number of the culprit, where several were asked.
+    /// Executes a request. An error includes the index of the failed operation of a multi.
     fn carry_out(&mut self, session: i64, request: &Request) -> Result<Answer, (usize, Code)> {
         let Request::Multi(requests) = request else {
             return self.one(session, request).map_err(|code| (0, code));
@@ -255,13 +255,13 @@ impl ZooKeeper {
     }
 }
 
-/// One that several nodes of a test ask, each in a session of its own.
+/// A ZooKeeper that several test nodes share, each with its own session.
 pub type Shared = Rc<RefCell<ZooKeeper>>;
 
 /// A hook that runs before each request. It returns an error to simulate a crash of the node.
 pub type Before = Box<dyn FnMut(u32, &Shared) -> Result<(), Code>>;
 
-/// A node's way to a shared ZooKeeper.
+/// A node's client of a shared ZooKeeper.
 pub struct Visitor {
     zookeeper: Shared,
     session: i64,
@@ -274,7 +274,7 @@ impl Visitor {
         Visitor::with(zookeeper, Box::new(|_, _| Ok(())))
     }
 
-    /// `before` is told how many questions there were.
+    /// `before` receives the number of requests so far.
     pub fn with(zookeeper: &Shared, before: Before) -> Visitor {
         Visitor {
             session: zookeeper.borrow_mut().begin_session(),

@@ -1,4 +1,4 @@
-//! The simulated ZooKeeper's end of a connection: bytes in, bytes out.
+//! The server side of a connection to the simulated ZooKeeper.
 
 use super::ZooKeeper;
 use crate::code::Code;
@@ -19,10 +19,11 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Answers what has come.
+    /// Handles received bytes and returns the responses.
     ///
     /// # Errors
-    /// The connection is to be closed.
+    ///
+    /// After an error, the connection must be closed.
     pub fn received(
         &mut self,
         zookeeper: &mut ZooKeeper,

@@ -16,7 +16,7 @@ fn greeting() -> Vec<u8> {
     frame(&[&[0; 4], &timeout, &id, &password])
 }
 
-/// An answer to the request with this number.
+/// Encodes a response to the request with this xid.
 fn answer(xid: i32, code: i32, body: &[u8]) -> Vec<u8> {
     frame(&[&xid.to_be_bytes(), &[0; 8], &code.to_be_bytes(), body])
 }

@@ -1,4 +1,4 @@
-//! Sessions against the simulated ZooKeeper, over bytes alone.
+//! Tests sessions against the simulated ZooKeeper at the wire level.
 
 mod login;
 
@@ -47,7 +47,7 @@ impl Pair {
                         continue;
                     };
                     let events = server.events(zookeeper);
-                    // Pieces of any size are the same to the session.
+                    // The session must handle arbitrarily fragmented input.
                     for byte in [events, answer].concat() {
                         self.session.received(&[byte], self.now);
                     }
@@ -79,7 +79,7 @@ fn create(path: &str, mode: Mode) -> Request {
 }
 
 #[test]
-fn a_session_lives_in_its_chroot() {
+fn a_session_is_confined_to_its_chroot() {
     let mut zookeeper = ZooKeeper::default();
     let mut whole = Pair::new("a:1");
     for path in ["/k", "/k/one"] {
@@ -135,7 +135,7 @@ fn a_connection_without_a_greeting_is_retried_with_a_growing_timeout() {
 }
 
 #[test]
-fn several_changes_are_made_together_or_not_at_all() {
+fn a_multi_is_atomic() {
     let mut zookeeper = ZooKeeper::default();
     let mut pair = Pair::new("a:1");
     let both = |second: &str| {
@@ -152,14 +152,14 @@ fn several_changes_are_made_together_or_not_at_all() {
 }
 
 #[test]
-fn a_session_outlives_its_connection_and_not_its_timeout() {
+fn a_session_survives_a_disconnect_but_not_its_timeout() {
     let mut zookeeper = ZooKeeper::default();
     let mut pair = Pair::new("a:1");
     let made = pair.ask(&mut zookeeper, create("/mine", Mode::Ephemeral));
     assert!(made.is_ok());
     let (first, began) = (pair.session.id(), std::mem::take(&mut pair.seen));
     assert_eq!(began, [Do::Began]);
-    // What is under way when the connection ends is answered.
+    // A request in flight is completed when the connection closes.
     pair.session
         .call(7, create("/lost", Mode::Persistent), pair.now);
     pair.session.ended(pair.now);
@@ -179,7 +179,7 @@ fn a_session_outlives_its_connection_and_not_its_timeout() {
 }
 
 #[test]
-fn a_server_that_has_lost_its_data_gives_a_new_session() {
+fn a_server_that_has_lost_its_data_starts_a_new_session() {
     let mut pair = Pair::new("a:1");
     let made = pair.ask(&mut ZooKeeper::default(), create("/a", Mode::Persistent));
     assert!(made.is_ok());
@@ -204,7 +204,7 @@ fn an_unresponsive_server_causes_a_failover() {
     assert!(matches!(session.poll(now), Some(Do::Close(_))));
     assert_eq!(session.poll(now), Some(Do::Connect("b".into(), 2)));
     session.ended(now);
-    // All were tried: a pause.
+    // All servers were tried, so the session backs off.
     assert_eq!(session.poll(now), None);
     assert!(session.deadline() > now && session.deadline() < now + TIMEOUT);
 }
