@@ -33,7 +33,7 @@ impl Changes {
         *self == Changes::default()
     }
 
-    /// Notes what `record` will change in `image`.
+    /// Records which parts of `image` the record will change.
     pub(crate) fn note(&mut self, image: &Image, record: &MetadataRecord) {
         use MetadataRecord as R;
         match record {

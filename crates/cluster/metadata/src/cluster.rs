@@ -94,8 +94,8 @@ impl Broker {
     }
 
     /// Whether the broker can serve a replica in this log directory (Kafka's `DirectoryId.isOnline`). Unassigned and
-    /// migrating directories count as online, lost ones do not. If the broker has not named its directories, they are
-    /// all online.
+    /// migrating directories are online, and lost ones are not. If the broker has reported no directories, all are
+    /// online.
     pub fn has_online_dir(&self, directory: Uuid) -> bool {
         match directory {
             Uuid::DIRECTORY_UNASSIGNED | Uuid::DIRECTORY_MIGRATING => true,

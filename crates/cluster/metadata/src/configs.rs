@@ -8,7 +8,7 @@ use crate::image::VersionedRecord;
 /// A cluster-wide dynamic broker config that marks a ZooKeeper migration that can still be rolled back.
 pub const MIGRATION_UNFINISHED: &str = "zookeeper.metadata.migration.enable";
 
-/// A configured resource: a type (with Kafka's numbers) and a name. A broker without a name stands for all brokers.
+/// A config resource: Kafka's type code and a name. An empty broker name denotes the cluster-wide default.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfigResource {
     pub kind: i8,

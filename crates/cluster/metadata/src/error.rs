@@ -21,7 +21,7 @@ impl fmt::Display for ReplayError {
 
 impl std::error::Error for ReplayError {}
 
-/// The image has something that an older `metadata.version` cannot express. The text names the first such thing.
+/// The image contains data that an older `metadata.version` cannot represent. The message names the first such item.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loss(pub String);
 

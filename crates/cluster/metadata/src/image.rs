@@ -20,7 +20,7 @@ pub struct Provenance {
 }
 
 impl Default for Provenance {
-    /// Of the empty image.
+    /// The provenance of the empty image.
     fn default() -> Provenance {
         Provenance {
             offset: Offset::NONE,
@@ -39,7 +39,7 @@ pub struct Image {
     pub topics: Topics,
     pub configs: Configs,
     pub quotas: Quotas,
-    /// The first producer id that no broker has yet; `None` before the first block of ids.
+    /// The first unallocated producer id, or `None` before the first block is allocated.
     pub next_producer_id: Option<i64>,
     pub security: Security,
 }

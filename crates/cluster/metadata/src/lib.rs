@@ -1,14 +1,14 @@
-//! `image` holds the cluster's metadata, and says what each metadata record means:
+//! `metadata` holds the cluster's metadata and defines the effect of each metadata record:
 //! - [`Image::replay`] applies a record. Nothing else changes an image.
-//! - [`Delta`] has the changes between two images.
-//! - [`Loader`] makes images from committed batches and snapshots, but never from a part of a metadata transaction.
-//! - [`Image::to_records`] gives the records of a snapshot.
+//! - [`Delta`] holds the changes between two images.
+//! - [`Loader`] builds images from committed batches and snapshots, but never from a partial metadata transaction.
+//! - [`Image::to_records`] returns the records of a snapshot.
 //!
 //! The crate `controller` decides what to change. This crate reads no clock and does no I/O.
 //!
 //! An [`Image`] consists of persistent maps, so a clone is cheap, and a reader can keep one for a long time. Broker ids
-//! are `i32`, as in the records; −1 means none. Records of features that are not supported yet are kept, too. An
-//! unknown record cannot be decoded, and stops the node.
+//! are `i32`, as in the records; −1 means none. Records of unsupported features are preserved. An unknown record cannot
+//! be decoded and stops the node.
 //!
 //! Start at [`Image`]. [`MetadataVersion`] has the levels of `metadata.version`, and [`FEATURES`] the other features.
 #![forbid(unsafe_code)]

@@ -32,7 +32,7 @@ impl Default for Loader {
 }
 
 impl Loader {
-    /// Begins with an image without an open metadata transaction.
+    /// Starts from an image with no open metadata transaction.
     pub fn new(image: Image) -> Loader {
         Loader {
             pending: Delta::new(&image),
@@ -50,9 +50,9 @@ impl Loader {
         matches!(self.transaction, Transaction::Open)
     }
 
-    /// Replays a committed batch. `last` has the batch's last offset, epoch and time. A control batch has no records.
-    /// Returns what to publish, the oldest first: nothing while a metadata transaction is open, and two deltas if a
-    /// transaction begins after other records and ends within the batch.
+    /// Replays a committed batch. `last` holds its last offset, epoch and time. A control batch has no records. Returns
+    /// the deltas to publish, oldest first: none while a metadata transaction is open, and two if a transaction begins
+    /// after other records and ends within the batch.
     pub fn load_batch(
         &mut self,
         records: &[MetadataRecord],

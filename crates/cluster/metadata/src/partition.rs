@@ -183,7 +183,7 @@ fn recovery_state(value: i8) -> Result<LeaderRecoveryState, ReplayError> {
         .ok_or_else(|| ReplayError::new(format!("invalid leader recovery state {value}")))
 }
 
-/// The log directory of each replica. If none are named, as before 3.7-IV2, all are `MIGRATING`.
+/// The log directory of each replica. If the record has none, as before 3.7-IV2, all are `MIGRATING`.
 fn directories(named: &[Uuid], replicas: usize) -> Result<Vec<Uuid>, ReplayError> {
     if named.iter().all(|d| *d == Uuid::DIRECTORY_MIGRATING) {
         return Ok(vec![Uuid::DIRECTORY_MIGRATING; replicas]);

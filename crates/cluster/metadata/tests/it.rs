@@ -1,4 +1,4 @@
-//! Thousands of random sequences of valid records. The image is the same for every way in which they are loaded.
+//! Tests with thousands of random sequences of valid records. The image must not depend on how they are loaded.
 
 mod it {
     pub mod generator;

@@ -1,4 +1,4 @@
-//! Random records. Each one fits the image before it.
+//! Generates random records that are valid for the current image.
 
 use milena_base::{Prng, Uuid};
 use milena_metadata::{Image, MetadataVersion};

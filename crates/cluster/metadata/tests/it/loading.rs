@@ -1,4 +1,4 @@
-//! Which images are published, and when.
+//! Tests which images are published, and when.
 
 use milena_base::{Epoch, Offset, Prng, Timestamp};
 use milena_metadata::{Loader, Provenance};
@@ -94,7 +94,7 @@ fn misplaced_transaction_markers_are_errors() {
 }
 
 #[test]
-fn a_feature_level_of_a_later_release_is_refused() {
+fn a_feature_level_of_a_later_release_is_rejected() {
     for level in [6, 34] {
         let mut loader = Loader::default();
         let error = loader

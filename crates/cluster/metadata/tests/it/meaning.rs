@@ -116,7 +116,7 @@ fn deleting_a_topic_deletes_its_configuration() {
 }
 
 #[test]
-fn records_that_do_not_fit_the_metadata_are_errors() {
+fn records_inconsistent_with_the_metadata_are_errors() {
     let refused = |records: &[MetadataRecord], last: MetadataRecord| {
         image(records).replay(&last).unwrap_err().to_string()
     };
@@ -145,7 +145,7 @@ fn records_that_do_not_fit_the_metadata_are_errors() {
 }
 
 #[test]
-fn writing_an_image_for_a_lower_level_names_what_would_be_lost() {
+fn writing_an_image_for_a_lower_level_reports_the_loss() {
     let with_dir = PartitionRecord {
         directories: vec![ID, ID],
         ..partition()
@@ -158,7 +158,7 @@ fn writing_an_image_for_a_lower_level_names_what_would_be_lost() {
     );
 }
 
-/// Apache Kafka 4.4.0 may lose every user of a mechanism by that.
+/// In this case Apache Kafka 4.4.0 may lose every user of the mechanism.
 #[test]
 fn deleting_a_scram_user_leaves_the_others() {
     let user = |name: &'static str, mechanism| UserScramCredentialRecord {
@@ -182,7 +182,7 @@ fn deleting_a_scram_user_leaves_the_others() {
         let others = others.map(|name| (1, Str::from(name)));
         let others: Vec<_> = others.chain([(2, Str::from(gone))]).collect();
         assert_eq!(kept, others, "{gone} was deleted");
-        // A start replays them in one batch.
+        // At startup, the records are replayed in one batch.
         let mut loader = Loader::default();
         let last = Provenance::default();
         loader.load_batch(&records, last).expect("good records");

@@ -1,4 +1,4 @@
-//! The image is the same for every way in which the records are loaded.
+//! Tests that the image does not depend on how the records are loaded.
 
 use milena_base::Prng;
 use milena_metadata::{Delta, Image, MetadataVersion};
@@ -8,7 +8,7 @@ use super::generator::{history, random_record};
 
 const LATEST: MetadataVersion = MetadataVersion::LATEST_PRODUCTION;
 
-/// The image without what a snapshot does not hold: the ELR, while the feature is off.
+/// The image after a snapshot round trip, which drops the ELR while that feature is disabled.
 fn as_snapshot(image: &Image) -> Image {
     let mut loaded = Image::default();
     for (record, version) in image.to_records(LATEST).unwrap() {
@@ -57,7 +57,7 @@ fn a_delta_from_records_equals_the_difference_of_the_images() {
     }
 }
 
-/// All differences were noted, and both deltas have the same topics and partitions.
+/// Checks that all differences were recorded, and that both deltas have the same topics and partitions.
 fn check_covers(noted: &Delta, exact: &Delta, seed: u64) {
     let (n, e) = (noted.changes(), exact.changes());
     assert!(n.features.is_superset(&e.features), "seed {seed}");
