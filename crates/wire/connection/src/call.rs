@@ -22,10 +22,11 @@ pub fn encode<R: Request>(
     encode_with(header, |w| request.encode(w, version))
 }
 
-/// As [`encode`], with a function that writes the body.
+/// Like [`encode`], with a function that writes the body.
 ///
 /// # Panics
-/// If the header's API key is unknown.
+///
+/// Panics if the header's API key is unknown.
 pub fn encode_with(
     header: RequestHeader,
     body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,

@@ -50,9 +50,9 @@ pub enum Expects {
     /// A request, as large as the connection's limits allow.
     #[default]
     Request,
-    /// A request of a client that has not logged in yet. `sasl.server.max.receive.size` limits it.
+    /// A request from an unauthenticated client, limited by `sasl.server.max.receive.size`.
     Login { bytes_max: usize },
-    /// A message of a SASL mechanism, which is not in a request after SaslHandshake v0. It is treated as SaslAuthenticate v0.
+    /// A raw SASL token, as sent after SaslHandshake v0. It is treated as SaslAuthenticate v0.
     Token { bytes_max: usize },
 }
 
@@ -88,11 +88,11 @@ enum Slot {
     Done(Option<Frame>),
 }
 
-/// The state of a connection. Its owner appends received bytes to [`Connection::input`], takes requests, and settles them in any order. Then
-/// it sends the frames of [`Connection::poll_transmit`], and asks [`Connection::next_step`] what to do next.
+/// The state of a connection. Its owner appends received bytes to [`Connection::input`], takes requests, and completes
+/// them in any order. It then sends the frames from [`Connection::poll_transmit`] and calls [`Connection::next_step`].
 pub struct Connection {
     pub input: Input,
-    /// Whether the client has closed its direction of the connection.
+    /// Whether the client has half-closed the connection.
     input_ended: bool,
     /// Why no further request is executed.
     refused: Option<Refused>,
@@ -105,11 +105,11 @@ pub struct Connection {
     mute: Option<Mute>,
 }
 
-/// The throttling of a client: nothing is read from it (KIP-219).
+/// The state of a throttled client, whose requests are not read (KIP-219).
 #[derive(Clone, Copy, Default)]
 struct Mute {
     until: Instant,
-    /// A pause that begins at the next call with a time.
+    /// A throttle time that starts at the next call that supplies the clock.
     pause: Duration,
 }
 
@@ -146,8 +146,8 @@ impl Connection {
         self.input.buffer()
     }
 
-    /// Whether another request can be executed now. It has to wait while an earlier request must be answered first, while too many requests are
-    /// in flight, while too many bytes are unsent, and while the client is throttled.
+    /// Whether another request can be executed now. This is false while an earlier request must complete first, too
+    /// many requests are in flight, too many bytes are unsent, or the client is throttled.
     pub fn wants_requests(&self) -> bool {
         self.refused.is_none()
             && self.mute.is_none()
@@ -173,7 +173,7 @@ impl Connection {
         until.since(now)
     }
 
-    /// Throttles the client. If several pauses overlap, the longest applies.
+    /// Throttles the client. If several throttle times overlap, the longest applies.
     fn mute(&mut self, pause: Duration) {
         if !pause.is_zero() {
             let mute = self.mute.get_or_insert_default();
@@ -186,7 +186,8 @@ impl Connection {
         !self.input_ended && self.wants_requests()
     }
 
-    /// The client has closed its direction of the connection. As in Kafka, requests that have arrived completely are still answered.
+    /// Reports that the client has half-closed the connection. As in Kafka, fully received requests still get
+    /// responses.
     pub fn end_input(&mut self) {
         self.input_ended = true;
     }
@@ -207,10 +208,10 @@ impl Connection {
         self.refused.as_ref()
     }
 
-    /// The next request, if it has arrived completely and can be executed now.
+    /// The next request, if it is fully received and can be executed now.
     ///
-    /// `serves` says whether this listener supports an API in a version. If the bytes are no valid request, the connection is closed after the
-    /// answers to earlier requests ([`Connection::refused`]).
+    /// `serves` returns whether this listener supports an API version. If the bytes are not a valid request, the
+    /// connection is closed after the responses to earlier requests ([`Connection::refused`]).
     pub fn next_request(&mut self, serves: impl Fn(ApiKey, i16) -> bool) -> Option<Incoming> {
         if !self.wants_requests() {
             return None;
@@ -258,7 +259,7 @@ impl Connection {
         }
     }
 
-    /// Executes no later request before this one is answered.
+    /// Blocks later requests until this one is complete.
     fn hold(&mut self, sequence: u64) {
         let index = sequence.checked_sub(self.first).map(|index| index as usize);
         let slot = index.and_then(|index| self.slots.get_mut(index));
@@ -302,7 +303,7 @@ impl Connection {
         None
     }
 
-    /// Whether the request with this sequence was answered.
+    /// Whether the request with this sequence number has a response.
     pub fn has_answered(&self, sequence: u64) -> bool {
         let index = sequence.checked_sub(self.first);
         let slot = index.and_then(|index| self.slots.get(index as usize));
@@ -320,7 +321,7 @@ impl Connection {
     }
 }
 
-/// Puts a message of a SASL mechanism into a request.
+/// Wraps a raw SASL token in a request.
 fn token(message: Bytes, sequence: u64) -> Incoming {
     let mut body = BytesMut::with_capacity(4 + message.len());
     body.put_i32(message.len() as i32);
@@ -350,13 +351,13 @@ fn parse(
         return Err(Refused::Api { key, version });
     };
     let served = serves(api, version);
-    // If even version 0 is refused, the version is not the reason: the client's session has expired, for example.
+    // If even version 0 is rejected, the cause is not the version but, for example, an expired session.
     let unsupported_version = !served && api == ApiKey::ApiVersions && serves(api, 0);
     if !served && !unsupported_version {
         return Err(Refused::Api { key, version });
     }
     let header_version = if unsupported_version {
-        1 // only the correlation id is needed; the rest may have a form that we do not know
+        1 // Only the correlation id is needed. The rest of the header may have an unknown format.
     } else {
         api.request_header_version(version)
     };

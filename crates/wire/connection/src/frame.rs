@@ -52,7 +52,7 @@ impl Frame {
         Ok(Frame::assemble(api, encoded, slices))
     }
 
-    /// As [`Frame::response`], with a function that writes the body.
+    /// Like [`Frame::response`], with a function that writes the body.
     pub fn response_with(
         api: ApiKey,
         version: i16,
@@ -63,7 +63,7 @@ impl Frame {
         Ok(Frame::assemble(api, encoded, Vec::new()))
     }
 
-    /// A message of a SASL mechanism that is not in a response.
+    /// A raw SASL token that is not wrapped in a response.
     pub fn raw(message: &[u8]) -> Frame {
         let mut bytes = BytesMut::with_capacity(4 + message.len());
         bytes.put_i32(message.len() as i32);

@@ -47,7 +47,7 @@ impl fmt::Display for Refused {
     }
 }
 
-/// Bytes received and not yet handed out. Holds no memory while it is empty.
+/// Received bytes that have not been consumed yet. It holds no memory while it is empty.
 #[derive(Debug)]
 pub struct Input {
     buffer: BytesMut,
@@ -117,14 +117,14 @@ impl Input {
         (announced <= self.frame_bytes_max).then_some(announced)
     }
 
-    /// Bytes held that belong to no finished frame.
+    /// The number of buffered bytes that have not been returned as a frame.
     pub fn pending_bytes(&self) -> usize {
         self.buffer.len()
     }
 
     /// Releases the buffer when nothing is pending, so that an idle connection holds no memory.
     pub fn release_if_idle(&mut self) {
-        // Without capacity it may still share the block of the frame that it was filled by.
+        // Even with zero capacity, the buffer may still share the allocation of the last frame.
         if self.buffer.is_empty() {
             self.buffer = BytesMut::new();
         }
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_outside_the_limit_are_refused_before_their_bytes_arrive() {
+    fn oversized_frames_are_rejected_before_their_bytes_arrive() {
         for (announced, taken) in [(-1, false), (101, false), (i32::MAX, false), (100, true)] {
             let mut input = Input::new(100);
             input.buffer().put_slice(&i32::to_be_bytes(announced));

@@ -46,7 +46,7 @@ use crate::{
 #[cfg(test)]
 mod tests;
 
-/// The version of ApiVersions that is tried first; from version 5 on it names cluster and node.
+/// The ApiVersions version that is tried first. Version 5 and later carry the cluster id and node id.
 const API_VERSIONS_MAX: i16 = 4;
 /// The SaslHandshake version after which the mechanism's messages are wrapped in SaslAuthenticate.
 const HANDSHAKE_VERSION: i16 = 1;
@@ -123,7 +123,7 @@ pub enum Closed {
     Malformed(ApiKey, String),
     /// The response does not match the request.
     Unexpected(String),
-    /// The login failed.
+    /// Authentication failed.
     Login(String),
 }
 
@@ -174,14 +174,14 @@ enum By<W> {
     Authenticate,
 }
 
-/// A request in its frame.
+/// An encoded request.
 struct FramedCall<W> {
     correlation_id: i32,
     version: i16,
     deadline: Instant,
     /// `None` if no response is expected.
     by: Option<By<W>>,
-    /// Empty once the owner has it.
+    /// Empty once the owner has taken it.
     frame: Bytes,
 }
 
@@ -193,15 +193,15 @@ pub struct Link<W> {
     forwarded_client: Option<Bytes>,
     state: State,
     input: Input,
-    /// Calls that came before the peer's versions were known.
+    /// Calls that were submitted before the peer's versions were known.
     queued: VecDeque<Call<W>>,
-    /// Requests in the order in which they go over the connection.
+    /// Requests in wire order.
     asked: VecDeque<FramedCall<W>>,
-    /// How many of them, from the front, the owner has taken to write them.
+    /// The number of requests at the front that the owner has taken for writing.
     taken: usize,
     next_correlation_id: i32,
     to_do: VecDeque<Do<W>>,
-    /// The last pause after a failure; zero since a connection was open.
+    /// The last reconnect backoff. It is reset to zero when a connection opens.
     pause: Duration,
     /// The time of the last call or response, or `None` if no idle timeout applies.
     used: Option<Instant>,
@@ -282,7 +282,7 @@ impl<W> Link<W> {
         self.input.buffer()
     }
 
-    /// There are new bytes in the buffer.
+    /// Handles new bytes in the buffer.
     pub fn received(&mut self, now: Instant) {
         let mut largest = 0;
         loop {
@@ -299,7 +299,7 @@ impl<W> Link<W> {
             }
         }
         if largest > READ_AHEAD_BYTES {
-            // What is left of a small block is used again; a large one must not stay with an idle connection.
+            // The rest of a small buffer is reused, but an idle connection must not keep a large one.
             self.input.release_if_idle();
         }
     }
@@ -315,7 +315,7 @@ impl<W> Link<W> {
         }
     }
 
-    /// The connection could not be opened, or has ended.
+    /// Reports that the connection could not be opened or was closed.
     pub fn ended(&mut self, why: Unanswered, now: Instant) {
         if !matches!(self.state, State::Closed { .. }) {
             self.end(why, now);
@@ -345,7 +345,7 @@ impl<W> Link<W> {
         Some(frame)
     }
 
-    /// When [`Link::poll`] has to be called at the latest.
+    /// The latest time at which [`Link::poll`] must be called.
     pub fn deadline(&self) -> Instant {
         let queued = self.queued.iter().map(|call| call.deadline);
         let asked = self.asked.iter().map(|asked| asked.deadline);
@@ -459,7 +459,7 @@ impl<W> Link<W> {
         }
     }
 
-    /// Queues a caller's request last.
+    /// Appends a caller's request to the queue.
     fn put_call(
         &mut self,
         request: &dyn PeerRequest,
@@ -475,7 +475,7 @@ impl<W> Link<W> {
             .map_err(NotSent::Form)
     }
 
-    /// Puts a request into a frame, and the frame into its place.
+    /// Encodes a request and inserts it into the queue.
     fn put(
         &mut self,
         place: usize,

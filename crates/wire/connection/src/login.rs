@@ -57,7 +57,7 @@ impl fmt::Debug for LoginWork {
 /// A [`Login`] and its progress.
 pub(crate) struct Session {
     login: Box<dyn Login>,
-    /// An exchange is under way: no other request may be sent before it ends.
+    /// Whether an exchange is in progress. No other request may be sent until it completes.
     pub under_way: bool,
     /// When to re-authenticate.
     again_at: Instant,
@@ -89,7 +89,7 @@ impl Session {
         self.waits_until = None;
     }
 
-    /// When the next exchange has to begin, or the one that is under way has waited too long.
+    /// When the next exchange must start, or when the current one times out.
     pub fn due(&self) -> Instant {
         match self.under_way {
             true => self.waits_until.unwrap_or(Instant::NEVER),

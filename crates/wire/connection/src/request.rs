@@ -1,4 +1,4 @@
-//! What a [`Link`](crate::Link) is asked to send, and what became of it.
+//! The requests that a [`Link`](crate::Link) sends, and their results.
 
 use std::fmt;
 
@@ -7,11 +7,11 @@ use milena_protocol::{ApiKey, EncodeError, Request, Str};
 
 use crate::call;
 
-/// A request that can be put into a frame: every [`Request`] of the protocol.
+/// A request that can be encoded as a frame. Every protocol [`Request`] implements this.
 pub trait PeerRequest: fmt::Debug + Send {
     fn api(&self) -> ApiKey;
 
-    /// The whole frame. Fails where this version can't carry what the request says.
+    /// Encodes the whole frame. Fails if this version cannot represent the request.
     fn frame(
         &self,
         version: i16,
@@ -35,7 +35,7 @@ impl<R: Request> PeerRequest for R {
     }
 }
 
-/// A response, still in its frame: whoever asked knows its type.
+/// An undecoded response. Only the caller knows its type.
 #[derive(Clone, Debug)]
 pub struct Answered {
     /// The version in which the request was sent.
@@ -54,27 +54,27 @@ impl Answered {
         call::body(self.frame, api, self.version).map_err(|_| Unanswered::Malformed)
     }
 
-    /// The response to the `R` that was sent.
+    /// Decodes the response to a request of type `R`.
     pub fn decode<R: Request>(self) -> Result<R::Response, Unanswered> {
         call::decode::<R>(self.frame, self.version).map_err(|_| Unanswered::Malformed)
     }
 }
 
-/// Why a request brought no answer. The peer may have carried it out all the same, except after [`Unanswered::Unknown`],
+/// The reason why a request got no response. The peer may still have executed it, except after [`Unanswered::Unknown`],
 /// [`Unanswered::Refused`], [`Unanswered::UnsupportedVersion`] and [`Unanswered::Overloaded`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unanswered {
     /// No address is known.
     Unknown,
-    /// Nobody listens at the address: the process is gone, or has not started yet.
+    /// The connection was refused: the process has exited or has not started yet.
     Refused,
-    /// The connection failed or ended.
+    /// The connection failed or was closed.
     Unreachable,
     TimedOut,
-    /// The peer does not serve the API, or not in a version that can carry the request.
+    /// The peer does not support the API in a version that can represent the request.
     UnsupportedVersion,
-    /// As many calls wait as may.
+    /// The maximum number of pending calls was reached.
     Overloaded,
-    /// The answer does not have the form of its API and version.
+    /// The response cannot be decoded in its API version.
     Malformed,
 }

@@ -1,10 +1,10 @@
-//! Which versions of which APIs a peer serves.
+//! The API versions that a peer supports.
 
 use std::collections::BTreeMap;
 
 use milena_protocol::{ApiKey, ApiVersionsResponse};
 
-/// What a peer answered to ApiVersions.
+/// A peer's ApiVersions response.
 #[derive(Debug)]
 pub struct Versions {
     pub answer: ApiVersionsResponse,
@@ -22,7 +22,7 @@ impl Versions {
         }
     }
 
-    /// The highest version of an API that both ends know, `version_max` at most; `None` where there is none.
+    /// The highest version of an API up to `version_max` that both sides support, if any.
     pub fn common(&self, api: ApiKey, version_max: i16) -> Option<i16> {
         let &(min, max) = self.ranges.get(&api.code())?;
         let version = max.min(api.max_version()).min(version_max);

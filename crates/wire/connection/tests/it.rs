@@ -1,4 +1,4 @@
-//! Conversations on one connection, as bytes.
+//! Tests the server side of a connection at the wire level.
 
 use std::time::Duration;
 
@@ -110,7 +110,7 @@ fn an_unknown_api_closes_the_connection_but_an_unknown_api_versions_version_does
 }
 
 #[test]
-fn a_header_cut_short_is_refused() {
+fn a_truncated_header_is_rejected() {
     for length in 0..12usize {
         let mut connection = Connection::new(Limits::default());
         let header = [0, 3, 0, 12, 0, 0, 0, 1, 0, 5, b'a', b'b'];
@@ -171,7 +171,7 @@ fn requests_beyond_the_limit_become_available_once_responses_are_sent() {
     assert_eq!(connection.next_step(), Next::Wait);
 }
 
-/// Three requests, of which the second waits and the third ends the connection; `end` is how it does so.
+/// Sends three requests. The second is parked, and `end` makes the third close the connection.
 fn answered_before(end: impl FnOnce(&mut Connection)) {
     let mut connection = Connection::new(Limits::default());
     send(&mut connection, &MetadataRequest::default(), 12, 1);

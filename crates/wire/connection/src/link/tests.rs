@@ -1,4 +1,4 @@
-//! Conversations between a link and a peer that answers by hand. Calls are known by a number.
+//! Tests a link against a manually driven peer. Calls are identified by numbers.
 
 use milena_protocol::api_versions_response::ApiVersion;
 use milena_protocol::{
@@ -35,7 +35,7 @@ fn heartbeat(number: u32, deadline: Instant) -> Call<u32> {
     }
 }
 
-/// Each API in one version.
+/// An ApiVersions response with one version per API.
 fn versions(apis: &[(ApiKey, i16)]) -> ApiVersionsResponse {
     let api = |(api, version): &(ApiKey, i16)| ApiVersion {
         api_key: api.code(),
@@ -52,7 +52,7 @@ fn versions(apis: &[(ApiKey, i16)]) -> ApiVersionsResponse {
 struct Talk(Link<u32>);
 
 impl Talk {
-    /// Connected, and the peer serves these versions.
+    /// A connected link whose peer supports these versions.
     fn open(apis: &[(ApiKey, i16)]) -> Talk {
         let mut talk = Talk(Link::new(options(), None));
         talk.0.connected(at(0));
@@ -116,7 +116,7 @@ fn frame<M: Message>(to: &RequestHeader, body: &M) -> Vec<u8> {
 }
 
 #[test]
-fn a_call_connects_learns_the_versions_and_is_answered() {
+fn a_call_connects_negotiates_versions_and_gets_its_response() {
     let mut talk = Talk(Link::new(options(), None));
     assert_eq!(talk.says(at(0)), [""; 0]);
     talk.0.call(heartbeat(1, at(30)), at(0));
@@ -223,7 +223,7 @@ fn a_produce_without_a_response_can_be_between_two_calls() {
 }
 
 #[test]
-fn frames_may_arrive_in_any_pieces() {
+fn frames_may_arrive_in_any_fragments() {
     let mut talk = Talk::open(&[(ApiKey::Heartbeat, 4)]);
     talk.0.call(heartbeat(1, at(30)), at(0));
     talk.0.call(heartbeat(2, at(30)), at(0));
@@ -290,7 +290,7 @@ fn an_idle_connection_is_closed() {
     assert_eq!(talk.says(at(260)), ["connect"], "without a pause");
 }
 
-/// An invented mechanism: the server asks for a colour, and the client knows it.
+/// A toy mechanism in which the server asks for a colour.
 struct Colour;
 
 impl Login for Colour {
@@ -341,7 +341,7 @@ impl Talk {
 }
 
 #[test]
-fn a_login_comes_before_the_first_call_and_again_before_its_session_ends() {
+fn authentication_precedes_the_first_call_and_repeats_before_expiry() {
     let mut talk = Talk::with_login();
     assert_eq!(talk.says(at(0)), [""; 0]);
     talk.lets_in(at(0));
@@ -349,7 +349,7 @@ fn a_login_comes_before_the_first_call_and_again_before_its_session_ends() {
     let first = talk.asked();
     assert_eq!(first.request_api_key, ApiKey::Heartbeat.code());
     talk.answers(&first, &HeartbeatResponse::default(), at(40));
-    // One call is under way and another one waits when the session has to be prolonged.
+    // One call is in flight and another is queued when re-authentication becomes due.
     talk.0.call(heartbeat(2, at(99)), at(84));
     let second = talk.asked();
     assert_eq!(talk.says(at(84)), ["1 answered"]);
