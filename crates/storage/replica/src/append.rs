@@ -17,7 +17,7 @@ pub struct Appended {
     /// The log end offset after the batch. A produce with acks=all waits until the high watermark has reached it.
     pub end: Offset,
     pub leader_epoch: Epoch,
-    /// −1 except where the topic stamps records itself (`message.timestamp.type=LogAppendTime`).
+    /// −1 unless the topic uses `message.timestamp.type=LogAppendTime`.
     pub log_append_time: Timestamp,
     pub log_start: Offset,
     /// Whether the high watermark moved. Then fetches and produces that wait for it may complete.
@@ -36,8 +36,8 @@ pub enum AppendRefused {
 }
 
 impl Partition {
-    /// Appends a checked batch. With `all` (acks=all) it is refused unless enough replicas are in sync. With
-    /// `flush.messages=1` this call waits for the disk, after it has released the partition's lock.
+    /// Appends a validated batch. With `all` (acks=all), it is rejected unless enough replicas are in sync. With
+    /// `flush.messages=1`, this call waits for the disk after releasing the partition's lock.
     pub fn append_as_leader(
         &self,
         batch: ValidBatch,
@@ -48,10 +48,9 @@ impl Partition {
         self.append_transactional(batch, all, origin, TransactionCheck::NotNeeded, now)
     }
 
-    /// Appends a transactional batch; `check` is what is known of its transaction.
+    /// Appends a transactional batch; `check` is its verification state.
     ///
-    /// Errors: INVALID_TXN_STATE if a transaction of the producer ended in this partition after the coordinator was
-    /// asked.
+    /// Errors: INVALID_TXN_STATE if a transaction of the producer ended in this partition after the verification began.
     pub fn append_transactional(
         &self,
         batch: ValidBatch,
@@ -64,8 +63,8 @@ impl Partition {
         self.finish_append(appended, now)
     }
 
-    /// Appends a coordinator's records on every in-sync replica, but only in the given leader epoch. In a later epoch
-    /// the coordinator has loaded its state again, without these records.
+    /// Appends a coordinator's records with acks=all, but only in the given leader epoch. In a later epoch, the
+    /// coordinator has reloaded its state without these records.
     pub fn append_in_epoch(
         &self,
         epoch: Epoch,
@@ -161,10 +160,9 @@ impl Partition {
         Ok(self.advance_high_watermark(&mut inner))
     }
 
-    /// Whether the batches of an acks=all produce are on all in-sync replicas. `end` and `leader_epoch` are those of
-    /// its append.
-    /// `None`: it still waits. NOT_LEADER_OR_FOLLOWER: another leader epoch has begun.
-    /// NOT_ENOUGH_REPLICAS_AFTER_APPEND: too few replicas are still in sync.
+    /// The result of an acks=all produce, or `None` while it is still waiting. `end` and `leader_epoch` come from its
+    /// append. Fails with NOT_LEADER_OR_FOLLOWER if the leader epoch has changed, and with
+    /// NOT_ENOUGH_REPLICAS_AFTER_APPEND if the ISR has become too small.
     pub fn replicated(&self, end: Offset, leader_epoch: Epoch) -> Option<Result<(), ErrorCode>> {
         match self.leader_view() {
             Err(code) => return Some(Err(code)),
@@ -214,8 +212,7 @@ impl Partition {
         Ok(self.reader().log_start())
     }
 
-    /// The smallest log start offset of this replica and of those in `alive`. DeleteRecords waits for it and answers
-    /// with it.
+    /// The smallest log start offset of this replica and those in `alive`. DeleteRecords waits for it and returns it.
     pub fn low_watermark(&self, alive: impl Fn(milena_base::BrokerId) -> bool) -> Offset {
         let inner = self.lock();
         let own = self.reader().log_start();

@@ -11,13 +11,13 @@ use milena_records::check_replicated;
 use crate::follow::truncation_point;
 use crate::{Divergence, Partition};
 
-/// The copy replaces the log only when no more bytes than these are missing, since no producer can append meanwhile.
+/// The maximum lag in bytes at which the copy may replace the log. Producers are blocked while the rest is copied.
 const LAST_BYTES_MAX: u32 = 256 * 1024;
 
 /// Why no batches were copied, or why the copy did not replace the log.
 #[derive(Debug)]
 pub enum CopyError {
-    /// Too many batches are still missing in the copy.
+    /// The copy is still too far behind.
     Behind,
     /// The partition has no log on this broker any more.
     Gone,
@@ -41,12 +41,12 @@ impl From<AppendError> for CopyError {
     }
 }
 
-/// Copies the next batches, about `bytes_max` bytes, and returns how many bytes it copied. It needs no lock of the
-/// partition. Batches keep their offsets, leader epochs and timestamps.
+/// Copies about `bytes_max` bytes of batches without the partition's lock, and returns the number of bytes copied.
+/// Batches keep their offsets, leader epochs and timestamps.
 ///
-/// If the log was truncated since the last call, the copy is truncated too. The leader epochs show this, as between a
-/// leader and a follower. They are compared after the read: a truncation that came before the read has changed them by
-/// then.
+/// If the log was truncated since the last call, the copy is truncated too. As between a leader and a follower, this is
+/// detected from the leader epochs. They are compared after the read, so that any truncation before the read is
+/// visible.
 pub fn copy_some(
     from: &LogReader,
     copy: &mut Log,

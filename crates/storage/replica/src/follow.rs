@@ -1,8 +1,8 @@
-//! Appends and truncations as a follower of a partition.
+//! Appends and truncations on a follower.
 //!
-//! Each call names the leader epoch in which the leader answered. An answer that arrives after another election is
-//! refused with FENCED_LEADER_EPOCH. An answer to a fetch from another state of the log is refused with
-//! OFFSET_OUT_OF_RANGE: for a moment, two fetchers may copy the same partition.
+//! Each call names the leader epoch of the fetch. A response that arrives after another election is rejected with
+//! FENCED_LEADER_EPOCH. A response to a fetch from another state of the log is rejected with OFFSET_OUT_OF_RANGE,
+//! because two fetchers may briefly copy the same partition.
 
 use milena_base::{Epoch, ErrorCode, Now, Offset, reached};
 use milena_log::{Flush, Log};

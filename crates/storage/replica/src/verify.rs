@@ -33,9 +33,9 @@ use milena_records::BatchHeader;
 use crate::Partition;
 use crate::append::AppendRefused;
 
-/// The largest number of verifications at a time. More are refused.
+/// The maximum number of concurrent verifications. Further ones are rejected.
 const VERIFYING_MAX: usize = 100_000;
-/// With fewer entries than this, it is not worth looking for verifications that have ended.
+/// Below this number of entries, finished verifications are not swept.
 const VERIFYING_FEW: usize = 64;
 
 /// The first `transaction.version` in which a marker carries the epoch of the next transaction.
@@ -51,8 +51,7 @@ pub struct VerificationGuard(Arc<()>);
 pub enum Verification {
     /// The producer's transaction has batches in this partition already.
     NotNeeded,
-    /// The caller has to ask the coordinator, and appends the batch with this guard if the coordinator confirms the
-    /// transaction.
+    /// The caller must verify the transaction with the coordinator, and then append the batch with this guard.
     Ask(VerificationGuard),
 }
 
@@ -61,13 +60,13 @@ pub enum Verification {
 pub enum TransactionCheck {
     /// The batch needs no verification.
     NotNeeded,
-    /// The transaction had batches in this partition when the request came.
+    /// The transaction already had batches in this partition when the request arrived.
     AlreadyOpen,
     /// The coordinator confirmed the transaction.
     Verified(VerificationGuard),
 }
 
-/// The verifications by producer id. An entry without a guard is over, and makes room for others.
+/// The verifications by producer id. An entry without a guard is finished and can be removed.
 #[derive(Debug, Default)]
 pub(crate) struct PendingVerifications {
     entries: BTreeMap<i64, (i16, Weak<()>)>,
@@ -127,7 +126,7 @@ impl PendingVerifications {
 }
 
 impl Partition {
-    /// Forgets idempotent producers that have been idle for too long, and verifications that have ended.
+    /// Expires idle idempotent producers and removes finished verifications.
     pub fn expire_producers(&self, now: Timestamp) {
         let mut inner = self.lock();
         inner.verifying.sweep();
@@ -136,10 +135,9 @@ impl Partition {
         }
     }
 
-    /// Begins the verification of a producer's transaction. Batches of the same producer epoch share a guard.
+    /// Starts the verification of a producer's transaction. Batches of the same producer epoch share a guard.
     ///
-    /// Errors: as for an append, and NOT_ENOUGH_REPLICAS if there are too many verifications. The producer tries again
-    /// after that one.
+    /// Errors: those of an append, and the retriable NOT_ENOUGH_REPLICAS if there are too many verifications.
     pub fn begin_verification(
         &self,
         producer_id: i64,
@@ -163,7 +161,7 @@ fn has_open(log: &Log, producer_id: i64, epoch: i16) -> bool {
     entry.is_some_and(|entry| entry.producer_epoch == epoch && entry.txn_first_offset.is_some())
 }
 
-/// Refuses a transactional batch whose transaction is neither open in this log nor verified.
+/// Rejects a transactional batch whose transaction is neither open in this log nor verified.
 pub(crate) fn check(
     log: &Log,
     verifying: &PendingVerifications,
@@ -191,12 +189,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_marker_of_the_transaction_before_leaves_a_verification_valid() {
+    fn only_the_previous_transactions_marker_leaves_a_verification_valid() {
         let mut verifying = PendingVerifications::default();
         let marker = |transaction_version| AppendOrigin::Marker {
             transaction_version,
         };
-        // From `transaction.version` 2 on, the marker of the transaction before has the epoch of the next one.
+        // From `transaction.version` 2 on, the previous transaction's marker has the epoch of the next one.
         let guard = verifying.begin(7, 3).unwrap();
         verifying.end_up_to(7, 3, marker(2));
         assert!(verifying.is_valid(7, &guard));
@@ -238,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn verifications_beyond_the_limit_are_refused() {
+    fn verifications_beyond_the_limit_are_rejected() {
         let mut verifying = PendingVerifications::default();
         let begin = |id| verifying.begin(id, 0);
         let all: Option<Vec<VerificationGuard>> = (0..VERIFYING_MAX as i64).map(begin).collect();

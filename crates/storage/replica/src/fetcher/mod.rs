@@ -1,21 +1,21 @@
-//! A fetcher plans the requests of a follower to one leader, and says what each answer means for the follower's logs.
-//! It has no connection and no log of its own. Kafka class: `AbstractFetcherThread`.
+//! A fetcher plans a follower's requests to one leader, and turns each response into actions on the follower's logs. It
+//! owns no connection and no log. Kafka class: `AbstractFetcherThread`.
 //!
-//! The owner calls, in this order:
+//! The owner calls these functions in order:
 //! 1. [`Fetcher::follow`] for each partition that this broker follows.
-//! 2. [`Fetcher::next`], and sends the [`NextRequest`] that it returns. There is one request at a time.
-//! 3. [`Fetcher::fetched`] once for the answer.
-//! 4. [`Fetcher::on_partition_answer`] for each partition of the answer. It returns a [`FollowerAction`]: append, or
+//! 2. [`Fetcher::next`], and sends the returned [`NextRequest`]. At most one request is in flight.
+//! 3. [`Fetcher::fetched`] once per response.
+//! 4. [`Fetcher::on_partition_answer`] for each partition in the response. It returns a [`FollowerAction`]: append or
 //!    truncate.
-//! 5. [`Fetcher::on_action_done`] when the action has been carried out.
+//! 5. [`Fetcher::on_action_done`] after performing the action.
 //!
-//! A leader that finds another leader epoch at the fetch offset says in its answer where the logs diverge (KIP-595). A
-//! fetch offset can also lie outside of the leader's log. For example, the follower's log ends at 100, and the leader
-//! answers OFFSET_OUT_OF_RANGE. Then the follower asks for the leader's log end offset. If that is 80, an unclean
-//! election made a shorter log the leader's, and the follower truncates to 80. Otherwise the follower asks for the log
-//! start offset. If that is 150, the follower drops its log and begins again at 150.
+//! If the leader has another epoch at the fetch offset, its response contains the diverging epoch (KIP-595). The fetch
+//! offset can also be outside the leader's log. For example, the follower's log ends at 100, and the leader returns
+//! OFFSET_OUT_OF_RANGE. The follower then requests the leader's log end offset. If that is 80, an unclean election has
+//! chosen a shorter log, and the follower truncates to 80. Otherwise it requests the log start offset. If that is 150,
+//! the follower drops its log and restarts at 150.
 //!
-//! A partition with an error is left out of the fetches for a while; the others are fetched.
+//! A partition with an error is excluded from fetches for a backoff period, without affecting the others.
 
 mod session;
 
@@ -28,10 +28,10 @@ use milena_log::LogReader;
 use crate::Divergence;
 use session::Session;
 
-/// Partitions that a replication quota holds back are checked again after this time.
+/// The interval at which throttled partitions are rechecked.
 const THROTTLED_LOOK: Duration = Duration::from_millis(100);
 
-/// The state of a follower's log when it fetches: the leader's answer is valid for this state only.
+/// The state of a follower's log at the time of a fetch. The response is valid only for this state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPosition {
     /// The log end offset of the follower, which is the fetch offset.
@@ -60,11 +60,11 @@ pub struct LogState {
     pub log_end: Offset,
     pub log_start: Offset,
     pub last_epoch: Option<Epoch>,
-    /// Whether the follower's replication quota is spent and applies to this replica.
+    /// Whether this replica is throttled and the follower's replication quota is exceeded.
     pub throttled: bool,
 }
 
-/// A fetch request. In session epoch 0 `wanted` has all partitions of the fetch session, later only those that changed.
+/// A fetch request. In session epoch 0, `wanted` has all partitions of the session; later it has only the changed ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NextFetch {
     pub session_id: i32,
@@ -91,12 +91,12 @@ pub enum NextRequest {
 /// The outcome of a whole request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestOutcome {
-    /// The leader answered, with this fetch session; 0 means none.
+    /// The leader responded with this fetch session id; 0 means no session.
     Answered {
         session_id: i32,
     },
     Refused(ErrorCode),
-    /// There was no answer.
+    /// There was no response.
     Lost,
 }
 
@@ -111,26 +111,26 @@ pub struct PartitionAnswer {
 /// `Nothing`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FollowerAction {
-    /// Append the batches to the log, if that still ends at `fetched_from`. An answer without batches has a high
-    /// watermark, too.
+    /// Append the batches if the log still ends at `fetched_from`. A response without batches still updates the high
+    /// watermark.
     Append {
         leader_epoch: Epoch,
         fetched_from: Offset,
     },
-    /// Truncate the log. `position` is that of the fetch that the leader answered.
+    /// Truncate the log. `position` is the position of the fetch.
     Truncate {
         position: FetchPosition,
         divergence: Divergence,
     },
     /// Truncate the log to its high watermark. Its last records have no leader epoch, as in message formats 0 and 1, so
-    /// the leader cannot say where the logs diverge. This happens once in each leader epoch.
+    /// the leader cannot determine the divergence. This happens once per leader epoch.
     TruncateToHighWatermark { position: FetchPosition },
-    /// There is nothing to do: the partition has another leader epoch by now, or the fetcher has dealt with the error.
+    /// No action is needed: the leader epoch has changed, or the fetcher has handled the error.
     Nothing,
 }
 
-/// What the owner does once the leader's log start or log end offset is known, after OFFSET_OUT_OF_RANGE. Then it calls
-/// [`Fetcher::on_action_done`], except after `Nothing`. `position` is that of the refused fetch.
+/// The owner's action after OFFSET_OUT_OF_RANGE, once the leader's log start or end offset is known. Afterwards it
+/// calls [`Fetcher::on_action_done`], except after `Nothing`. `position` is that of the rejected fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OutOfRangeAction {
     /// The leader's log ends before the follower's log.
@@ -149,18 +149,18 @@ pub enum OutOfRangeAction {
 /// The outcome of an action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ActionOutcome {
-    /// The action is done; `lag` is the number of records that the follower lacks up to the leader's high watermark.
+    /// The action succeeded. `lag` is the number of records by which the follower trails the leader's high watermark.
     Done { lag: i64 },
-    /// The batches were damaged, or the log had changed meanwhile. Fetch again after a pause.
+    /// The batches were corrupt, or the log changed concurrently. Fetch again after a backoff.
     Again,
-    /// The log takes no more batches until the partition is followed again.
+    /// The log accepts no more batches until the partition is followed again.
     Failed,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FetchState {
     Fetching,
-    /// The leader answered OFFSET_OUT_OF_RANGE to a fetch from this position.
+    /// The leader returned OFFSET_OUT_OF_RANGE for a fetch from this position.
     OutOfRange(LeaderOffset, FetchPosition),
     Failed,
 }
@@ -169,14 +169,14 @@ enum FetchState {
 struct Progress {
     leader_epoch: Epoch,
     state: FetchState,
-    /// The partition is left out of the fetches until then.
+    /// The partition is excluded from fetches until this time.
     until: Instant,
     lag: Option<i64>,
     /// Whether a log without leader epochs may still differ from the leader's.
     may_differ: bool,
 }
 
-/// See the module's description.
+/// The fetch state for one leader. See the module documentation.
 #[derive(Debug)]
 pub struct Fetcher {
     partitions: BTreeMap<TopicIdPartition, Progress>,
@@ -188,7 +188,7 @@ pub struct Fetcher {
     throttled: BTreeSet<TopicIdPartition>,
     throttled_until: Instant,
     in_flight: bool,
-    /// After a request without an answer, no request is sent before this time.
+    /// The end of the backoff after a request without a response.
     not_before: Instant,
     backoff: Duration,
 }
@@ -220,7 +220,7 @@ impl Fetcher {
         self.unfollow(id);
         let asked = self.session.position(id);
         if asked.is_some_and(|position| position.leader_epoch == leader_epoch) {
-            self.session.ask_for_new_session(); // the partition was removed and added again between two requests
+            self.session.ask_for_new_session(); // The partition was removed and added again between two requests.
         }
         self.partitions.insert(
             id,
@@ -307,8 +307,7 @@ impl Fetcher {
         (!asked.is_empty()).then_some(NextRequest::Offsets(asked))
     }
 
-    /// The offset that a partition needs from its leader after OFFSET_OUT_OF_RANGE, except while the partition is left
-    /// out.
+    /// The leader offset that a partition needs after OFFSET_OUT_OF_RANGE, unless the partition is in backoff.
     fn needed_offset(
         &self,
         id: TopicIdPartition,
@@ -336,7 +335,7 @@ impl Fetcher {
             self.session.forget(id);
             return;
         };
-        // A quota never holds back a replica that has caught up, since that replica would leave the ISR.
+        // A replica that has caught up is never throttled, because it would fall out of the ISR.
         if log.throttled && progress.lag.is_none_or(|lag| lag > 0) {
             self.throttled.insert(id);
             self.throttled_until = now + THROTTLED_LOOK;
@@ -352,7 +351,7 @@ impl Fetcher {
         self.session.set_position(id, position);
     }
 
-    /// A fetch request has ended.
+    /// Reports that a fetch request has completed.
     pub fn fetched(&mut self, end: RequestOutcome, now: Instant) {
         self.in_flight = false;
         match end {
@@ -365,7 +364,7 @@ impl Fetcher {
         }
     }
 
-    /// A ListOffsets request ([`NextRequest::Offsets`]) has ended, with or without an answer.
+    /// Reports that a ListOffsets request ([`NextRequest::Offsets`]) has completed, with or without a response.
     pub fn offsets_answered(&mut self, answered: bool, now: Instant) {
         self.in_flight = false;
         if !answered {
@@ -423,7 +422,7 @@ impl Fetcher {
         }
     }
 
-    /// What to do once the leader's log start or log end offset is known, after OFFSET_OUT_OF_RANGE.
+    /// Returns the action after OFFSET_OUT_OF_RANGE, once the leader's log start or end offset is known.
     pub fn on_leader_offset(
         &mut self,
         id: TopicIdPartition,
@@ -470,7 +469,7 @@ impl Fetcher {
         }
     }
 
-    /// The owner has carried out an action, which was meant for `leader_epoch`.
+    /// Reports that the owner has performed an action for `leader_epoch`.
     pub fn on_action_done(
         &mut self,
         id: TopicIdPartition,
@@ -493,7 +492,7 @@ impl Fetcher {
                 }
             }
             ActionOutcome::Again => {
-                progress.may_differ = true; // a truncation to the high watermark may not have happened
+                progress.may_differ = true; // The truncation to the high watermark may not have happened.
                 self.pause(id, now);
             }
             ActionOutcome::Failed => self.fail(id),

@@ -11,15 +11,15 @@ use super::{FetchPosition, NextFetch};
 pub(super) struct Session {
     /// 0 means that there is no fetch session.
     id: i32,
-    /// The session epoch of the next request; 0 asks for a new session.
+    /// The session epoch of the next request; 0 requests a new session.
     epoch: i32,
     /// All partitions to fetch, with their positions.
     wanted: BTreeMap<TopicIdPartition, FetchPosition>,
-    /// Partitions whose position the leader does not know yet.
+    /// Partitions whose position has not been sent to the leader yet.
     changed: BTreeSet<TopicIdPartition>,
-    /// Partitions that the leader still has in the session, and should not.
+    /// Partitions to remove from the leader's session.
     forgotten: BTreeSet<TopicIdPartition>,
-    /// Whether the next request asks for a new session.
+    /// Whether the next request creates a new session.
     asks_for_new_session: bool,
 }
 
@@ -42,8 +42,8 @@ impl Session {
         }
     }
 
-    /// The next request asks for a new session. It is needed where an answer was ignored, since the leader does not
-    /// repeat it.
+    /// Makes the next request create a new session. This is needed if a response was ignored, because the leader does
+    /// not repeat it.
     pub fn ask_for_new_session(&mut self) {
         self.asks_for_new_session = true;
     }
@@ -83,7 +83,7 @@ impl Session {
         })
     }
 
-    /// The leader answered. If it has no room for another session, it answers with session 0.
+    /// Handles a response. A leader whose session cache is full returns session id 0.
     pub fn answered(&mut self, session_id: i32) {
         match (session_id, self.epoch) {
             (0, _) => (self.id, self.epoch) = (0, 0),
@@ -93,7 +93,7 @@ impl Session {
         }
     }
 
-    /// The leader does not know the session in this state. The next request closes it and asks for a new one.
+    /// Handles a session error. The next request closes the session and creates a new one.
     pub fn refused(&mut self, code: ErrorCode) {
         self.epoch = 0;
         if code == ErrorCode::FetchSessionIdNotFound {
@@ -101,7 +101,7 @@ impl Session {
         }
     }
 
-    /// There was no answer, so the leader may or may not have seen the last request.
+    /// Handles a lost response. The leader may or may not have received the last request.
     pub fn lost(&mut self) {
         self.epoch = 0;
     }

@@ -1,13 +1,12 @@
-//! How a follower joins the in-sync replicas (ISR) while producers write without a pause. The leader lets the high
-//! watermark wait for a follower that has nearly caught up.
+//! Lets a follower join the ISR under continuous produce load, by holding back the high watermark for a follower that
+//! has nearly caught up.
 //!
-//! For example, a follower fetches up to offset 100. When that fetch arrives, the high watermark is already at 110. The
-//! next fetch reaches 110, and the high watermark is at 120. So the follower would never reach the high watermark,
-//! which it has to do before it can join. The leader therefore leaves the high watermark at 110 until the follower has
-//! reached it, and proposes the new ISR.
+//! For example, a follower fetches up to offset 100, but the high watermark is already at 110. When the next fetch
+//! reaches 110, it is at 120. The follower would never reach the high watermark, which it must do to join. The leader
+//! therefore holds the high watermark at 110 until the follower reaches it, and then proposes the new ISR.
 //!
-//! Source: Kafka's `shouldWaitForReplicaToJoinIsr`. Kafka waits until the follower is fenced or lags. This leader waits
-//! for a few fetches only: producers wait meanwhile, and the follower may just have died.
+//! Source: Kafka's `shouldWaitForReplicaToJoinIsr`. Kafka waits until the follower is fenced or lags. Milena waits only
+//! for a few fetches, because producers are blocked meanwhile and the follower may have died.
 
 use std::time::Duration;
 
@@ -17,11 +16,11 @@ use super::{Leader, ReplicaProgress};
 
 /// One fetch brings the records up to the high watermark, and the next one shows that they have arrived.
 const FETCHES: u32 = 4;
-/// After a wait without success, the next wait for the same follower begins after this many times its length.
+/// The backoff after an unsuccessful wait for a follower, as a multiple of the wait's length.
 const PAUSES: u32 = 10;
 /// The minimum wait. A shorter interval between two fetches is not a reliable measure of the follower.
 const PATIENCE_MIN: Duration = Duration::from_millis(20);
-/// The longest wait is this part of `replica.lag.time.max.ms`.
+/// The maximum wait is `replica.lag.time.max.ms` divided by this number.
 const LAG_PART: u32 = 8;
 
 /// The follower for which the high watermark waits.
@@ -52,7 +51,7 @@ impl Leader {
             && peer.is_some_and(|peer| peer.nearly_caught_up(now))
     }
 
-    /// Ends a wait that is over, and begins the next one. `eligible` is that of
+    /// Ends an expired wait and starts the next one. For `eligible`, see
     /// [`Partition::propose_isr`](crate::Partition::propose_isr).
     pub(crate) fn wait_for_followers(
         &mut self,

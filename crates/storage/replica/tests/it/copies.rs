@@ -11,7 +11,7 @@ use milena_replica::copy_some;
 use crate::machine::records;
 
 #[test]
-fn a_log_whose_start_offset_lies_within_a_batch_is_copied() {
+fn a_log_whose_start_offset_is_within_a_batch_is_copied() {
     let disk = SimDisk::new(3);
     let now = Now::from_millis(0, 1_000_000);
     let open = |dir: &str| {

@@ -40,7 +40,7 @@ fn append(partition: &Partition) -> Result<bool, AppendRefused> {
 }
 
 #[test]
-fn an_append_is_committed_once_the_disk_has_it() {
+fn an_append_is_committed_once_it_is_flushed() {
     let disk = SimDisk::new(2);
     let partition = leading(&disk);
     assert!(append(&partition).unwrap());

@@ -74,7 +74,7 @@ impl Machine {
         Now::from_millis(self.mono, START + self.mono as i64)
     }
 
-    /// What the partition answers, and its offsets if they changed.
+    /// Runs a command. Returns its result, and the partition's offsets if they changed.
     pub fn answer(&mut self, line: &str) -> String {
         let command = Command::parse(line);
         let mut out = self.act(&command);
@@ -337,7 +337,7 @@ impl Machine {
         done(self.partition.truncate_to(position, to, self.now()))
     }
 
-    /// The position of a fetch. It is that of the log now, unless `from` and `last` say how the log was.
+    /// The position of a fetch: the log's current one, unless `from` and `last` override it.
     fn position(&self, command: &Command, leader_epoch: &str) -> FetchPosition {
         let is = FetchPosition::of(&self.partition.reader(), Epoch(command.get(leader_epoch)));
         FetchPosition {

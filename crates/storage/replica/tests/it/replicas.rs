@@ -30,7 +30,7 @@ fn id() -> TopicIdPartition {
     TopicIdPartition::new(Uuid([7; 16]), 0)
 }
 
-/// An answer on its way to a follower.
+/// A response in flight to a follower.
 enum Reply {
     Fetch(Result<(ReadAnswer, Vec<u8>), ErrorCode>),
     Offsets(Vec<Result<Offset, ErrorCode>>),
@@ -198,7 +198,7 @@ impl World {
         });
     }
 
-    /// One step of a fetch: send the request, read at the leader, or take the answer. Each of them may get lost.
+    /// One step of a fetch: send the request, read at the leader, or handle the response. Each may be lost.
     fn fetch(&mut self, broker: i32) {
         let now = self.now();
         let lost = self.prng.chance(1, 20);
@@ -272,7 +272,7 @@ impl World {
         }
     }
 
-    /// One step of an ISR change: the leader's proposal, the controller's decision, or the answer.
+    /// One step of an ISR change: the leader's proposal, the controller's decision, or the response.
     fn propose(&mut self, broker: i32) {
         let now = self.now();
         match self.proposal.take() {
@@ -289,7 +289,7 @@ impl World {
             }
             Some((leader, proposal, None)) => {
                 let answer = self.decide(leader, &proposal);
-                // If the answer is lost, the leader sends the proposal again.
+                // If the response is lost, the leader resends the proposal.
                 let answer = (!self.prng.chance(1, 10)).then_some(answer);
                 self.proposal = Some((leader, proposal, answer));
             }
@@ -334,7 +334,7 @@ impl World {
         alive.map(|(id, _)| *id).collect()
     }
 
-    /// A broker gets some more of the metadata.
+    /// Delivers more of the metadata to a broker.
     fn learn(&mut self, broker: i32) {
         let known = self.nodes[&broker].known;
         if self.nodes[&broker].alive && known + 1 < self.metadata.len() {
@@ -343,7 +343,7 @@ impl World {
         }
     }
 
-    /// Pauses or stops a broker, or brings it back. Its page cache stays.
+    /// Pauses, stops or resumes a broker. Its page cache is preserved.
     fn toggle(&mut self, broker: i32) {
         let node = self.nodes.get_mut(&broker).unwrap();
         node.alive = !node.alive;
@@ -392,7 +392,7 @@ impl World {
         });
     }
 
-    /// Ends all faults. Every broker comes back, gets all metadata, and fetches until its log is complete.
+    /// Clears all faults. Every broker resumes, receives all metadata, and fetches until it has caught up.
     fn heal(&mut self) {
         let last = self.metadata.len() - 1;
         for broker in BROKERS {
@@ -477,7 +477,7 @@ fn bytes(partition: &Partition) -> Vec<u8> {
     bytes
 }
 
-/// The leader's answer to a request.
+/// The leader's response to a request.
 fn serve(leader: &Partition, follower: i32, order: &NextRequest, now: Now) -> Reply {
     match order {
         NextRequest::Fetch(order) => {
@@ -525,7 +525,7 @@ fn serve(leader: &Partition, follower: i32, order: &NextRequest, now: Now) -> Re
     }
 }
 
-/// Takes a fetch answer. Returns whether the log was truncated.
+/// Handles a fetch response. Returns whether the log was truncated.
 fn take_fetch(
     partition: &Partition,
     fetcher: &mut Fetcher,
