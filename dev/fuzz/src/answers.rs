@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use milena_auth::{Kerberos, Logins};
 use milena_base::{ErrorCode, Instant, Now};
-use milena_connection::{Call, Do, Link, LinkOptions};
+use milena_connection::{Action, Call, Link, LinkOptions};
 use milena_protocol::api_versions_response::ApiVersion;
 use milena_protocol::{
     ApiKey, ApiVersionsResponse, Message, MetadataRequest, SaslAuthenticateResponse,
@@ -134,9 +134,9 @@ pub fn hear(input: &[u8]) {
         link.received(now);
         while let Some(next) = link.poll(now) {
             match next {
-                Do::LogIn(work) => link.go_on(work.carry_out(), now),
-                Do::Close(_) | Do::Opened(_) if end.is_none() => return,
-                Do::Close(_) => return,
+                Action::LogIn(work) => link.go_on(work.carry_out(), now),
+                Action::Close(_) | Action::Opened(_) if end.is_none() => return,
+                Action::Close(_) => return,
                 _ => {}
             }
         }
@@ -169,7 +169,7 @@ pub fn zookeeper_examples() -> Vec<Vec<u8>> {
 }
 
 pub fn hear_zookeeper(input: &[u8]) {
-    use milena_zookeeper::Do;
+    use milena_zookeeper::Action;
     let address = Address::parse("zk:2181/a").expect("an address");
     let mut session = Session::new(address, Duration::from_secs(6), 0);
     session.log_in();
@@ -181,7 +181,7 @@ pub fn hear_zookeeper(input: &[u8]) {
         let Some(next) = session.poll(now) else {
             return;
         };
-        if let Do::Prove(_, Some(challenge)) = next {
+        if let Action::Prove(_, Some(challenge)) = next {
             let proof = digest::prove(&challenge, "alice", "secret", "nonce");
             // Authentication is assumed to succeed here, so that the remaining input is parsed too.
             session.prove(proof.as_ref().map(|proof| proof.message.as_bytes()), now);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use milena_base::{BrokerId, Instant};
 use milena_broker::{AskedBy, Lane, PeerCall, Unanswered};
-use milena_connection::{Closed, Do, Link, LinkOptions, Login, call};
+use milena_connection::{Action, Closed, Link, LinkOptions, Login, call};
 use milena_protocol::ProduceRequest;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 
@@ -165,22 +165,22 @@ impl World {
         let now = self.clock_of(opener);
         while let Some(next) = self.line(opener).and_then(|line| line.link.poll(now)) {
             match next {
-                Do::Connect => self.open(opener),
-                Do::Opened(_) => {}
-                Do::LogIn(_) => unreachable!("a password is known at once"),
-                Do::Close(why) => {
+                Action::Connect => self.open(opener),
+                Action::Opened(_) => {}
+                Action::LogIn(_) => unreachable!("a password is known at once"),
+                Action::Close(why) => {
                     assert!(
                         !matches!(why, Closed::Login(_)),
                         "all have passwords: {why}"
                     );
                     self.hang_up(opener);
                 }
-                Do::Answer(Waits::Mailbox(node, by), result) => {
+                Action::Answer(Waits::Mailbox(node, by), result) => {
                     let post = by.told(result).into_post();
                     self.digest_post(node, &post);
                     self.post(node, post);
                 }
-                Do::Answer(Waits::Actor(index, tag), result) => {
+                Action::Answer(Waits::Actor(index, tag), result) => {
                     let is_served = !matches!(result, Err(Unanswered::UnsupportedVersion));
                     assert!(is_served, "clients know what nodes serve");
                     self.turn(index, |actor, cx| actor.answered(tag, result.ok(), cx));

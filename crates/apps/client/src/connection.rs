@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_base::{ErrorCode, Instant};
 use milena_connection::{
-    Answered, Closed, Do, Link, LinkOptions, LoginWork, NotSent, Unanswered, Versions, call,
+    Action, Answered, Closed, Link, LinkOptions, LoginWork, NotSent, Unanswered, Versions, call,
 };
 use milena_protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, Request};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -70,15 +70,15 @@ impl Shared {
         while let Some(next) = state.link.poll(self.now()) {
             match next {
                 // The caller may have stopped waiting.
-                Do::Answer(waits, Ok(answered)) => drop(waits.send(answered)),
+                Action::Answer(waits, Ok(answered)) => drop(waits.send(answered)),
                 // The caller looks up why the connection closed.
-                Do::Answer(_, Err(_)) | Do::Connect => {}
-                Do::LogIn(work) => state.login_work = Some(work),
-                Do::Opened(versions) => {
+                Action::Answer(_, Err(_)) | Action::Connect => {}
+                Action::LogIn(work) => state.login_work = Some(work),
+                Action::Opened(versions) => {
                     let opened = state.opened.take();
                     drop(opened.map(|opened| opened.send(versions)));
                 }
-                Do::Close(why) => self.close(state, self.error(why)),
+                Action::Close(why) => self.close(state, self.error(why)),
             }
         }
     }

@@ -8,7 +8,7 @@ use std::path::Path;
 use milena_config::NodeConfig;
 use milena_node_dirs::format::FormatRequest;
 use milena_zk_migration::{
-    FindOldCluster, Look, OldCluster, Options, Place, TakenOver, ZooKeeperStart,
+    FindOldCluster, MigratedMetadata, MigrationPreview, OldCluster, Options, Place, ZooKeeperStart,
 };
 
 use crate::say::out;
@@ -76,7 +76,7 @@ fn tell_port(cluster: &dyn OldCluster) {
 }
 
 /// Describes which failures the cluster survives after the takeover.
-fn quorum_limit(look: &Look) -> &'static str {
+fn quorum_limit(look: &MigrationPreview) -> &'static str {
     if look.found.brokers.len().max(look.running.len()) < 3 {
         "Metadata quorum: with fewer than three nodes, only the node that starts first is a voter. While it is down, no \
          leader is elected and metadata cannot change. Add a third node to survive the failure of any one node."
@@ -103,8 +103,8 @@ fn by_hand(
     Ok(0)
 }
 
-fn tell(look: &Look, connect: &str) {
-    let found: &TakenOver = &look.found;
+fn tell(look: &MigrationPreview, connect: &str) {
+    let found: &MigratedMetadata = &look.found;
     out(format_args!(
         "Apache Kafka cluster {} in {connect}: {}\nMigrated: {}\n",
         found.cluster_id,

@@ -2,7 +2,7 @@
 //! such a cluster back to its old brokers. It has no socket and no clock: it reaches ZooKeeper through
 //! `milena_zookeeper::Tree`. The crate `broker` does not depend on it.
 //!
-//! Start at [`ZooKeeperStart`] for the properties file, [`Home`] for how a node enters its cluster, [`Register`] for a
+//! Start at [`ZooKeeperStart`] for the properties file, [`NodeStorage`] for how a node enters its cluster, [`Register`] for a
 //! running node, and [`OldCluster`] for what the tools need.
 //!
 //! # Adapters
@@ -31,11 +31,11 @@ mod membership;
 mod old_cluster;
 mod properties;
 
-pub use convert::{LeftOut, Options, TakenOver, unfinished};
+pub use convert::{MigratedMetadata, OmittedData, Options, unfinished};
 pub use give_back::give_back;
 pub use membership::{
-    Addresses, Home, Member, OwnListener, Register, RunningNode, Trouble, Visit, cluster_id,
-    format_by_hand, look, note_returned, running, tell_last,
+    Addresses, Member, MembershipError, NextSync, NodeStorage, OwnListener, Register, RunningNode,
+    cluster_id, format_by_hand, look, note_returned, running, tell_last,
 };
-pub use old_cluster::{FindOldCluster, Look, OldCluster};
+pub use old_cluster::{FindOldCluster, MigrationPreview, OldCluster};
 pub use properties::{ADD_SCRAM, Place, ZooKeeperStart, listeners_of_old_keys};

@@ -7,15 +7,15 @@ use milena_config::NodeConfig;
 use milena_metadata::Image;
 use milena_node_dirs::format::{FormatRequest, Formatted};
 
-use crate::convert::{Options, TakenOver};
+use crate::convert::{MigratedMetadata, Options};
 use crate::properties::ZooKeeperStart;
 
 /// Connects to the ZooKeeper in a properties file, or returns why it is unreachable.
 pub type FindOldCluster = fn(ZooKeeperStart) -> Result<Box<dyn OldCluster>, String>;
 
 /// A preview of the migration.
-pub struct Look {
-    pub found: TakenOver,
+pub struct MigrationPreview {
+    pub found: MigratedMetadata,
     /// The ids and addresses of the old brokers that are running.
     pub running: Vec<(String, String)>,
 }
@@ -32,14 +32,18 @@ pub trait OldCluster {
     fn count_brokers(self: Box<Self>) -> Result<usize, String>;
 
     /// Previews the migration without changing anything.
-    fn look(&mut self, request: &FormatRequest, options: &Options) -> Result<Look, String>;
+    fn look(
+        &mut self,
+        request: &FormatRequest,
+        options: &Options,
+    ) -> Result<MigrationPreview, String>;
 
     /// Formats the directories of a node that starts without ZooKeeper.
     fn format(
         self: Box<Self>,
         request: FormatRequest,
         options: &Options,
-    ) -> Result<(Arc<TakenOver>, Formatted), String>;
+    ) -> Result<(Arc<MigratedMetadata>, Formatted), String>;
 
     /// Writes a stopped node's metadata to ZooKeeper. A killed node appears to run until its session expires; `say`
     /// reports that wait.

@@ -18,5 +18,5 @@ mod tree;
 pub use address::{Address, BadAddress};
 pub use code::Code;
 pub use message::{ANY_VERSION, Answer, Change, Mode, Request, Stat};
-pub use session::{Do, Session};
+pub use session::{Action, Session};
 pub use tree::Tree;

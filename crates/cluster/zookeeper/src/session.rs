@@ -8,7 +8,7 @@
 //!
 //! - Every request completes exactly once. Requests in flight when a connection closes fail with
 //!   [`Code::ConnectionLoss`], and their outcome is unknown.
-//! - Watches are not restored on a new connection. After [`Do::Began`] and [`Do::Resumed`], the owner must reread the
+//! - Watches are not restored on a new connection. After [`Action::Began`] and [`Action::Resumed`], the owner must reread the
 //!   znodes that it watches.
 
 use std::collections::VecDeque;
@@ -38,7 +38,7 @@ const TURNED_AWAY_MAX: usize = 2;
 
 /// An action that the owner must perform.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Do {
+pub enum Action {
     /// Open a connection to this server, then call [`Session::connected`] or [`Session::ended`].
     Connect(String, u16),
     Write(Vec<u8>),
@@ -102,7 +102,7 @@ pub struct Session {
     next_xid: i32,
     last_sent: Instant,
     last_heard: Instant,
-    out: VecDeque<Do>,
+    out: VecDeque<Action>,
     logs_in: bool,
     owns: bool,
     /// Whether the connection resumes an existing session.
@@ -183,7 +183,7 @@ impl Session {
         if self.state == State::Open {
             let mut message = Writer::new();
             message.int(0).int(CLOSE);
-            self.out.push_back(Do::Write(message.frame()));
+            self.out.push_back(Action::Write(message.frame()));
         }
         self.state = State::Over;
     }
@@ -194,7 +194,7 @@ impl Session {
         let mut message = Writer::new();
         message.int(xid).int(operation);
         request.write(&self.address.chroot, self.owns, &mut message);
-        self.out.push_back(Do::Write(message.frame()));
+        self.out.push_back(Action::Write(message.frame()));
         self.sent.push_back(Sent {
             xid,
             tag,
@@ -213,7 +213,7 @@ impl Session {
         message.int(0).long(self.last_zxid);
         message.int(self.timeout.as_millis().min(i32::MAX as u128) as i32);
         message.long(self.id).buffer(Some(&self.password));
-        self.out.push_back(Do::Write(message.frame()));
+        self.out.push_back(Action::Write(message.frame()));
     }
 
     /// Reports that the connection was refused or closed.
@@ -232,13 +232,13 @@ impl Session {
         let pause = if all_tried { PAUSE } else { Duration::ZERO };
         self.state = State::Apart { until: now + pause };
         for sent in std::mem::take(&mut self.sent) {
-            let lost = Do::Answer(sent.tag, Err(Code::ConnectionLoss));
+            let lost = Action::Answer(sent.tag, Err(Code::ConnectionLoss));
             self.out.push_back(lost);
         }
     }
 
     fn give_up(&mut self, why: &str, now: Instant) {
-        self.out.push_back(Do::Close(why.to_owned()));
+        self.out.push_back(Action::Close(why.to_owned()));
         self.ended(now);
     }
 
@@ -277,11 +277,11 @@ impl Session {
             // The session has expired. The next handshake requests a new one from the same server.
             (self.id, self.password) = (0, vec![0; PASSWORD_BYTES]);
             for (tag, _) in std::mem::take(&mut self.waiting) {
-                let expired = Do::Answer(tag, Err(Code::SessionExpired));
+                let expired = Action::Answer(tag, Err(Code::SessionExpired));
                 self.out.push_back(expired);
             }
             self.out
-                .push_back(Do::Close("the session has expired".to_owned()));
+                .push_back(Action::Close("the session has expired".to_owned()));
             self.state = State::Apart { until: now };
             return Ok(());
         };
@@ -297,10 +297,10 @@ impl Session {
         Ok(())
     }
 
-    fn asks_for_proof(&self, challenge: Option<Vec<u8>>) -> Do {
+    fn asks_for_proof(&self, challenge: Option<Vec<u8>>) -> Action {
         let servers = &self.address.servers;
         let host = servers[self.turn % servers.len()].0.clone();
-        Do::Prove(host, challenge)
+        Action::Prove(host, challenge)
     }
 
     /// Sends the next SASL message. `None` means that both sides are authenticated.
@@ -315,7 +315,7 @@ impl Session {
         self.next_xid = xid.checked_add(1).unwrap_or(1);
         let mut frame = Writer::new();
         frame.int(xid).int(SASL).buffer(Some(message));
-        self.out.push_back(Do::Write(frame.frame()));
+        self.out.push_back(Action::Write(frame.frame()));
     }
 
     /// Handles the server's response to a SASL message.
@@ -332,8 +332,8 @@ impl Session {
 
     fn open(&mut self, now: Instant) {
         self.out.push_back(match self.resumes {
-            true => Do::Resumed,
-            false => Do::Began,
+            true => Action::Resumed,
+            false => Action::Began,
         });
         self.state = State::Open;
         self.last_sent = now;
@@ -352,7 +352,7 @@ impl Session {
                 from.int()?;
                 from.int()?;
                 let path = within(&self.address.chroot, from.string()?);
-                self.out.push_back(Do::Changed(Change { path }));
+                self.out.push_back(Action::Changed(Change { path }));
                 return Ok(());
             }
             _ => {}
@@ -365,7 +365,7 @@ impl Session {
         };
         // The caller gets a result even if the response is malformed.
         let told = answer.clone().unwrap_or(Err(Code::ConnectionLoss));
-        self.out.push_back(Do::Answer(sent.tag, told));
+        self.out.push_back(Action::Answer(sent.tag, told));
         match answer? {
             Err(Code::SessionExpired) => Err(Malformed("the session has expired")),
             _ => Ok(()),
@@ -373,7 +373,7 @@ impl Session {
     }
 
     /// The next action. Call this until it returns `None`.
-    pub fn poll(&mut self, now: Instant) -> Option<Do> {
+    pub fn poll(&mut self, now: Instant) -> Option<Action> {
         if let Some(next) = self.out.pop_front() {
             return Some(next);
         }
@@ -385,7 +385,7 @@ impl Session {
                 let servers = &self.address.servers;
                 let (host, port) = servers[self.turn % servers.len()].clone();
                 self.state = State::Connecting { since: now };
-                return Some(Do::Connect(host, port));
+                return Some(Action::Connect(host, port));
             }
             State::Greeting { since } => {
                 self.greeting_timeout = self.timeout.min(2 * self.greeting_timeout);
@@ -403,7 +403,7 @@ impl Session {
                 let mut message = Writer::new();
                 message.int(PING_XID).int(PING);
                 self.last_sent = now;
-                return Some(Do::Write(message.frame()));
+                return Some(Action::Write(message.frame()));
             }
             State::Over => {}
         }

@@ -38,7 +38,7 @@ pub use fake_logs::FakeLogs;
 pub use front::Front;
 pub use place::partition_for;
 pub use question::{
-    Question, Request, RequestContext, Response, Ticket, TopicRights, append_error,
+    Question, Request, RequestContext, Response, Ticket, TopicAuthorizer, append_error,
 };
 pub use runtime::{Options, Runtime};
 pub use shard::{KeyValue, Marker, Producer, Shard};

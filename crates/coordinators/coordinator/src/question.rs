@@ -14,7 +14,7 @@ use crate::shard::Shard;
 use crate::turn::{TurnOf, WriteOf};
 
 /// Decides which topics a client may see among those that its request does not name.
-pub trait TopicRights: Debug + Send + Sync {
+pub trait TopicAuthorizer: Debug + Send + Sync {
     fn may_describe(&self, topic: &str) -> bool;
 }
 
@@ -26,7 +26,7 @@ pub struct RequestContext {
     pub client_id: Str,
     pub client_host: IpAddr,
     /// `None` if the client may see every topic.
-    pub rights: Option<Arc<dyn TopicRights>>,
+    pub rights: Option<Arc<dyn TopicAuthorizer>>,
 }
 
 impl RequestContext {

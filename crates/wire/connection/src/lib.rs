@@ -18,7 +18,7 @@ mod versions;
 pub use connection::{Connection, Expects, Incoming, Limits, Next, Reply};
 pub use frame::{Frame, Part};
 pub use input::{Input, READ_AHEAD_BYTES, Refused};
-pub use link::{Call, Closed, Do, Link, LinkOptions, NotSent};
+pub use link::{Action, Call, Closed, Link, LinkOptions, NotSent};
 pub use login::{Login, LoginStep, LoginWork};
 pub use request::{Answered, PeerRequest, Unanswered};
 pub use versions::Versions;

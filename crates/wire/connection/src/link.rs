@@ -3,11 +3,11 @@
 //!
 //! For example, a Metadata request on a new link proceeds as follows:
 //!
-//! 1. The owner submits the request with [`Link::call`]. The link queues it and returns [`Do::Connect`].
+//! 1. The owner submits the request with [`Link::call`]. The link queues it and returns [`Action::Connect`].
 //! 2. The owner opens a socket and calls [`Link::connected`]. The first frame to write is ApiVersions.
 //! 3. The response arrives in [`Link::buffer`]: the broker supports Metadata up to version 12, and we support 13. The
 //!    next frame to write is the Metadata request in version 12, with a correlation id.
-//! 4. The response with this id arrives, and the link returns [`Do::Answer`].
+//! 4. The response with this id arrives, and the link returns [`Action::Answer`].
 //!
 //! The owner runs this loop:
 //!
@@ -96,7 +96,7 @@ pub struct Call<W> {
 
 /// An action that the owner of a link must perform.
 #[derive(Debug)]
-pub enum Do<W> {
+pub enum Action<W> {
     /// Open a connection, then call [`Link::connected`] or [`Link::ended`].
     Connect,
     /// No action is needed. Version negotiation and authentication or re-authentication are complete, so calls are
@@ -200,7 +200,7 @@ pub struct Link<W> {
     /// The number of requests at the front that the owner has taken for writing.
     taken: usize,
     next_correlation_id: i32,
-    to_do: VecDeque<Do<W>>,
+    to_do: VecDeque<Action<W>>,
     /// The last reconnect backoff. It is reset to zero when a connection opens.
     pause: Duration,
     /// The time of the last call or response, or `None` if no idle timeout applies.
@@ -235,7 +235,7 @@ impl<W> Link<W> {
         }
     }
 
-    /// Sets the login for the next connection. Call this at [`Do::Connect`].
+    /// Sets the login for the next connection. Call this at [`Action::Connect`].
     pub fn log_in_by(&mut self, login: Option<Box<dyn Login>>) {
         self.session = login.map(Session::new);
     }
@@ -304,7 +304,7 @@ impl<W> Link<W> {
         }
     }
 
-    /// Resumes authentication with the result of [`Do::LogIn`].
+    /// Resumes authentication with the result of [`Action::LogIn`].
     pub fn go_on(&mut self, step: Result<LoginStep, String>, now: Instant) {
         if !self.session.as_ref().is_some_and(Session::is_waiting) {
             return;
@@ -323,7 +323,7 @@ impl<W> Link<W> {
     }
 
     /// The next action, or `None` if there is none before [`Link::deadline`].
-    pub fn poll(&mut self, now: Instant) -> Option<Do<W>> {
+    pub fn poll(&mut self, now: Instant) -> Option<Action<W>> {
         if self.to_do.is_empty() && self.deadline() <= now {
             self.on_time(now);
         }
@@ -378,7 +378,7 @@ impl<W> Link<W> {
             State::Closed { until } if *until <= now && !self.queued.is_empty() => {
                 let until = now + self.options.step_max;
                 self.state = State::Connecting { until };
-                self.to_do.push_back(Do::Connect);
+                self.to_do.push_back(Action::Connect);
             }
             State::Connecting { until } if *until <= now => self.close(Closed::Silent, now),
             State::Open(_) if self.session.as_ref().is_some_and(|s| s.due() <= now) => {
@@ -403,7 +403,7 @@ impl<W> Link<W> {
         self.queued.retain_mut(|call| {
             let is_late = call.deadline <= now;
             if let Some(waits) = call.waits.take_if(|_| is_late) {
-                to_do.push_back(Do::Answer(waits, Err(Unanswered::TimedOut)));
+                to_do.push_back(Action::Answer(waits, Err(Unanswered::TimedOut)));
             }
             !is_late
         });
@@ -411,11 +411,11 @@ impl<W> Link<W> {
 
     fn answer(&mut self, waits: Option<W>, result: Result<Answered, Unanswered>) {
         self.to_do
-            .extend(waits.map(|waits| Do::Answer(waits, result)));
+            .extend(waits.map(|waits| Action::Answer(waits, result)));
     }
 
     fn close(&mut self, why: Closed, now: Instant) {
-        self.to_do.push_back(Do::Close(why));
+        self.to_do.push_back(Action::Close(why));
         self.end(Unanswered::Unreachable, now);
     }
 
@@ -431,7 +431,7 @@ impl<W> Link<W> {
             .extend(asked.chain(queued).filter_map(|(waits, deadline)| {
                 let is_late = deadline <= now;
                 let why = if is_late { Unanswered::TimedOut } else { why };
-                Some(Do::Answer(waits?, Err(why)))
+                Some(Action::Answer(waits?, Err(why)))
             }));
         self.taken = 0;
         self.input = Input::new(self.options.answer_bytes_max);
@@ -583,7 +583,7 @@ impl<W> Link<W> {
     fn opened(&mut self) {
         if let State::Open(versions) = &self.state {
             self.pause = Duration::ZERO;
-            self.to_do.push_back(Do::Opened(versions.clone()));
+            self.to_do.push_back(Action::Opened(versions.clone()));
         }
     }
 
@@ -613,7 +613,7 @@ impl<W> Link<W> {
             }
             NextStep::Wait(work) => {
                 session.wait_until(now + self.options.step_max);
-                self.to_do.push_back(Do::LogIn(work));
+                self.to_do.push_back(Action::LogIn(work));
             }
             NextStep::In => self.opened(),
         }

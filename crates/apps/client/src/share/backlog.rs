@@ -14,7 +14,7 @@ use crate::{Client, Error, Target};
 
 /// The records of a partition that are in one state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Pile {
+pub struct BacklogRecords {
     pub records: i64,
     /// The offset of the oldest record.
     pub first_offset: Option<i64>,
@@ -26,13 +26,13 @@ pub struct Pile {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Backlog {
     /// Available for delivery.
-    pub ready: Pile,
+    pub ready: BacklogRecords,
     /// Acquired by a member.
-    pub locked: Pile,
+    pub locked: BacklogRecords,
     /// Released, and waiting for their redelivery delay.
-    pub delayed: Pile,
+    pub delayed: BacklogRecords,
     /// Abandoned by the group.
-    pub dead: Pile,
+    pub dead: BacklogRecords,
 }
 
 /// The backlog of each partition of a share group. `None` if an Apache Kafka broker leads the partition.
@@ -121,7 +121,7 @@ async fn of_topic(
 }
 
 fn told(part: &PartitionResponse) -> Option<Backlog> {
-    let pile = |told: &ShareRecords| Pile {
+    let pile = |told: &ShareRecords| BacklogRecords {
         records: told.records,
         first_offset: Some(told.first_offset).filter(|offset| *offset >= 0),
         first_made: Some(told.first_timestamp).filter(|made| *made >= 0),

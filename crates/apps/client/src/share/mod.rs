@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout_at};
 
 pub use acks::{Acknowledge, Settled};
-pub use backlog::{Backlog, Pile, backlog};
+pub use backlog::{Backlog, BacklogRecords, backlog};
 pub use config::ShareConfig;
 
 use crate::consumer::ConsumerRecord;

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use milena_client::now_millis;
-use milena_client::share::{Backlog, Pile, backlog};
+use milena_client::share::{Backlog, BacklogRecords, backlog};
 use milena_web::path;
 
 use crate::parts::{count, left, right, span, table};
@@ -58,7 +58,7 @@ fn piles(told: Option<&Backlog>) -> Vec<Markup> {
         // An Apache Kafka broker leads the partition.
         return vec![html! { "–" }; 4];
     };
-    let cell = |pile: Pile| {
+    let cell = |pile: BacklogRecords| {
         let age = pile
             .first_made
             .map(|made| span(now_millis().saturating_sub(made)));

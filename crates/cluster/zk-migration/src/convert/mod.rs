@@ -28,7 +28,7 @@ use milena_zookeeper::nodes::{self, CLUSTER_ID, CONSUMERS, PRODUCER_IDS};
 use serde_json::Value;
 
 pub use configs::key_of_today;
-pub use tree::{OldTree, Unread};
+pub use tree::{OldTree, TreeReadError};
 
 /// The options from the old brokers' properties file.
 #[derive(Clone, Debug)]
@@ -58,21 +58,21 @@ impl Options {
 }
 
 /// A cluster's metadata as records. Some contain secrets, so only their counts are printed.
-pub struct TakenOver {
+pub struct MigratedMetadata {
     pub cluster_id: String,
     pub records: Vec<MetadataRecord>,
-    pub left_out: LeftOut,
+    pub left_out: OmittedData,
     /// Brokers that have replicas.
     pub brokers: BTreeSet<i32>,
 }
 
-impl OldMetadata for TakenOver {
+impl OldMetadata for MigratedMetadata {
     fn records(&self) -> &[MetadataRecord] {
         &self.records
     }
 }
 
-impl fmt::Debug for TakenOver {
+impl fmt::Debug for MigratedMetadata {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "TakenOver({}, {})", self.cluster_id, self.counts())
     }
@@ -80,13 +80,13 @@ impl fmt::Debug for TakenOver {
 
 /// Obsolete data that is not migrated: resource types and names, by the omitted item.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LeftOut(BTreeMap<(String, &'static str), BTreeSet<String>>);
+pub struct OmittedData(BTreeMap<(String, &'static str), BTreeSet<String>>);
 
 /// The accumulated result of converting the tree.
 #[derive(Default)]
 struct Findings {
     records: Vec<MetadataRecord>,
-    left_out: LeftOut,
+    left_out: OmittedData,
     stops: Vec<String>,
 }
 
@@ -105,7 +105,7 @@ impl Findings {
 ///
 /// # Errors
 /// Everything that would be lost or wrong, each with its remedy.
-pub fn metadata(tree: &OldTree, options: &Options) -> Result<TakenOver, Vec<String>> {
+pub fn metadata(tree: &OldTree, options: &Options) -> Result<MigratedMetadata, Vec<String>> {
     let mut found = Findings::default();
     let id = tree.0.get(CLUSTER_ID);
     let id = id.and_then(|node| nodes::read_cluster_id(&node.data));
@@ -127,7 +127,7 @@ pub fn metadata(tree: &OldTree, options: &Options) -> Result<TakenOver, Vec<Stri
     }
     found.records.push(unfinished::record());
     match found.stops.is_empty() {
-        true => Ok(TakenOver {
+        true => Ok(MigratedMetadata {
             cluster_id,
             brokers: brokers(&found.records),
             records: found.records,
@@ -170,7 +170,7 @@ fn brokers(records: &[MetadataRecord]) -> BTreeSet<i32> {
     replicas.flatten().copied().collect()
 }
 
-impl TakenOver {
+impl MigratedMetadata {
     fn count(&self, is_one: impl Fn(&MetadataRecord) -> bool) -> usize {
         self.records.iter().filter(|record| is_one(record)).count()
     }
@@ -221,7 +221,7 @@ fn number(count: usize, what: &str) -> String {
     }
 }
 
-impl LeftOut {
+impl OmittedData {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -237,7 +237,7 @@ impl LeftOut {
 }
 
 /// `message.format.version of 2 topics`.
-impl fmt::Display for LeftOut {
+impl fmt::Display for OmittedData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, ((what, kind), names)) in self.0.iter().enumerate() {
             let comma = if at == 0 { "" } else { ", " };

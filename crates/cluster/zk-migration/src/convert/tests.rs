@@ -8,7 +8,7 @@ use milena_metadata::{ConfigResource, Image, NO_LEADER, Partition};
 
 use super::tree::OldNode;
 use super::way_back::{FOLDERS, nodes_of};
-use super::{OldTree, Options, TakenOver, features, metadata};
+use super::{MigratedMetadata, OldTree, Options, features, metadata};
 
 const TREE: &str = r#"
 /cluster/id {"version":"1","id":"264ArAIOSASfhPoEOzGEVA"}
@@ -57,7 +57,7 @@ fn options(secret: &str) -> Options {
     }
 }
 
-fn image(taken: &TakenOver) -> Image {
+fn image(taken: &MigratedMetadata) -> Image {
     let mut image = Image::default();
     for record in &taken.records {
         // Round-trip the record through the encoding of the bootstrap snapshot.

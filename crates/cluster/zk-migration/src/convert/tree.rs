@@ -24,12 +24,12 @@ pub struct OldTree(pub BTreeMap<String, OldNode>);
 
 /// A znode that could not be read. Its content is unknown, so the rest of the tree must not be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unread {
+pub struct TreeReadError {
     pub path: String,
     pub code: Code,
 }
 
-impl fmt::Display for Unread {
+impl fmt::Display for TreeReadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.code {
             Code::NoAuth => write!(
@@ -44,7 +44,7 @@ impl fmt::Display for Unread {
 
 impl OldTree {
     /// Reads the tree in a few rounds, each of which waits for ZooKeeper once.
-    pub fn read(tree: &mut dyn Tree) -> Result<OldTree, Unread> {
+    pub fn read(tree: &mut dyn Tree) -> Result<OldTree, TreeReadError> {
         let mut reading = Reading {
             tree,
             found: OldTree::default(),
@@ -138,7 +138,7 @@ struct Reading<'a> {
 
 impl Reading<'_> {
     /// Reads these znodes, skipping those that do not exist.
-    fn get(&mut self, paths: Vec<String>) -> Result<(), Unread> {
+    fn get(&mut self, paths: Vec<String>) -> Result<(), TreeReadError> {
         let ask = |path: &String| Request::Get {
             path: path.clone(),
             watch: false,
@@ -155,14 +155,14 @@ impl Reading<'_> {
                     self.found.0.insert(path, node);
                 }
                 Ok(_) | Err(Code::NoNode) => {}
-                Err(code) => return Err(Unread { path, code }),
+                Err(code) => return Err(TreeReadError { path, code }),
             }
         }
         Ok(())
     }
 
     /// The paths of the direct children of these znodes.
-    fn children(&mut self, folders: &[String]) -> Result<Vec<String>, Unread> {
+    fn children(&mut self, folders: &[String]) -> Result<Vec<String>, TreeReadError> {
         let ask = |path: &String| Request::Children {
             path: path.clone(),
             watch: false,
@@ -177,7 +177,7 @@ impl Reading<'_> {
                 Ok(_) | Err(Code::NoNode) => {}
                 Err(code) => {
                     let path = folder.clone();
-                    return Err(Unread { path, code });
+                    return Err(TreeReadError { path, code });
                 }
             }
         }

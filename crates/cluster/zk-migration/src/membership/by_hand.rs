@@ -9,17 +9,17 @@ use milena_node_dirs::format::{Ensemble, FormatRequest, Formatted, OldBroker, fo
 use milena_zookeeper::Tree;
 use milena_zookeeper::nodes::{Running, State};
 
-use super::entry::{Member, TRIES_MAX, Trouble, busy, read_cluster};
+use super::entry::{Member, MembershipError, TRIES_MAX, busy, read_cluster};
 use super::home::refused;
 use super::takeover::{check_stopped, cluster_of, look};
-use crate::convert::{self, Options, TakenOver};
+use crate::convert::{self, MigratedMetadata, Options};
 
 /// Reads the old cluster's id from the directories, or from ZooKeeper if all are new, as on a dedicated controller.
 pub fn cluster_id(
     tree: &mut dyn Tree,
     disk: &dyn Disk,
     request: &FormatRequest,
-) -> Result<String, Trouble> {
+) -> Result<String, MembershipError> {
     let ensemble = Ensemble::load(disk, &request.directories()).map_err(refused)?;
     verify(&ensemble, None, Some(request.node)).map_err(refused)?;
     cluster_of(tree, disk, &ensemble)
@@ -33,7 +33,7 @@ pub fn format_by_hand(
     options: &Options,
     prng: &mut Prng,
     now: Now,
-) -> Result<(Arc<TakenOver>, Formatted), Trouble> {
+) -> Result<(Arc<MigratedMetadata>, Formatted), MembershipError> {
     request.cluster_id = cluster_id(tree, &**disk, &request)?;
     look(tree, &request.cluster_id, options)?;
     fence(tree, &request, prng, now)?;
@@ -56,7 +56,7 @@ fn fence(
     request: &FormatRequest,
     prng: &mut Prng,
     now: Now,
-) -> Result<(), Trouble> {
+) -> Result<(), MembershipError> {
     let member = Member {
         cluster_id: request.cluster_id.clone(),
         node: request.node.0,
@@ -71,7 +71,7 @@ fn fence(
             None => check_stopped(tree)?,
             Some((cluster, _)) if cluster.state == State::Formatted => return Ok(()),
             Some((cluster, _)) => {
-                return Err(Trouble::Refused(format!(
+                return Err(MembershipError::Refused(format!(
                     "a node of Milena has taken cluster {} over by itself. Start this one as it was, and it joins",
                     cluster.id
                 )));

@@ -25,7 +25,7 @@ pub type Addresses = BTreeMap<i32, (String, u16)>;
 
 /// A node without metadata.
 #[derive(Clone, Debug)]
-pub struct Newcomer {
+pub struct NewNode {
     /// The node's identity and address. The identity is already stored on disk.
     pub running: Running,
     /// The cluster id to use if this node becomes the founder.
@@ -50,7 +50,7 @@ pub struct Member {
 
 /// The result of founding or joining a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entered {
+pub struct JoinResult {
     pub member: Member,
     /// Whether this is the cluster's first node. It must call [`Member::appear`] before it serves.
     pub is_founder: bool,
@@ -59,7 +59,7 @@ pub struct Entered {
 
 /// The reason why a node could not enter a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub enum MembershipError {
     /// ZooKeeper did not respond, or returned an unexpected error.
     Unheard(Code),
     /// A temporary condition. The caller should retry.
@@ -69,31 +69,33 @@ pub enum Trouble {
     Refused(String),
 }
 
-impl From<Code> for Trouble {
-    fn from(code: Code) -> Trouble {
-        Trouble::Unheard(code)
+impl From<Code> for MembershipError {
+    fn from(code: Code) -> MembershipError {
+        MembershipError::Unheard(code)
     }
 }
 
-impl fmt::Display for Trouble {
+impl fmt::Display for MembershipError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Trouble::Unheard(code) => code.fmt(f),
-            Trouble::Waits(why) | Trouble::Left(why) | Trouble::Refused(why) => f.write_str(why),
+            MembershipError::Unheard(code) => code.fmt(f),
+            MembershipError::Waits(why)
+            | MembershipError::Left(why)
+            | MembershipError::Refused(why) => f.write_str(why),
         }
     }
 }
 
-pub(super) fn busy() -> Trouble {
-    Trouble::Waits("others change its tree all the time".into())
+pub(super) fn busy() -> MembershipError {
+    MembershipError::Waits("others change its tree all the time".into())
 }
 
 /// Founds a cluster or joins the existing one. A generated node id is kept for the next attempt.
 pub fn enter(
     tree: &mut dyn Tree,
-    newcomer: &mut Newcomer,
+    newcomer: &mut NewNode,
     now_ms: i64,
-) -> Result<Entered, Trouble> {
+) -> Result<JoinResult, MembershipError> {
     for _ in 0..TRIES_MAX {
         let known = read_cluster(tree)?;
         if let Some((cluster, _)) = &known {
@@ -105,7 +107,7 @@ pub fn enter(
                 return join(tree, newcomer, cluster);
             }
         } else if let Some(id) = old_cluster(tree)? {
-            return Err(Trouble::Waits(format!(
+            return Err(MembershipError::Waits(format!(
                 "it belongs to a cluster of Apache Kafka{id}, and there is no data of that cluster here. Start Milena on the \
                  directories of its brokers first. For a new cluster beside it name a path of its own, as in \
                  zookeeper.connect=HOST:2181/milena"
@@ -118,7 +120,7 @@ pub fn enter(
         let member = newcomer.member(node, &newcomer.cluster_id);
         let version = known.map(|(_, version)| version);
         if member.establish(tree, State::Founding, version, now_ms)? {
-            return Ok(Entered {
+            return Ok(JoinResult {
                 member,
                 is_founder: true,
                 controllers: Addresses::new(),
@@ -129,17 +131,17 @@ pub fn enter(
 }
 
 /// Reads the cluster that owns this tree, and the version of its znode.
-pub(super) fn read_cluster(tree: &mut dyn Tree) -> Result<Option<(Cluster, i32)>, Trouble> {
+pub(super) fn read_cluster(tree: &mut dyn Tree) -> Result<Option<(Cluster, i32)>, MembershipError> {
     let Some((data, stat)) = tree.get(nodes::CLUSTER)? else {
         return Ok(None);
     };
     let cluster = Cluster::read(&data);
-    let unread = || Trouble::Refused(format!("{} there can't be read", nodes::CLUSTER));
+    let unread = || MembershipError::Refused(format!("{} there can't be read", nodes::CLUSTER));
     Ok(Some((cluster.ok_or_else(unread)?, stat.version)))
 }
 
 /// Whether the tree belongs to this cluster.
-pub(super) fn is_of(tree: &mut dyn Tree, cluster_id: &str) -> Result<bool, Trouble> {
+pub(super) fn is_of(tree: &mut dyn Tree, cluster_id: &str) -> Result<bool, MembershipError> {
     let known = read_cluster(tree)?;
     Ok(known.is_some_and(|(cluster, _)| cluster.id == cluster_id))
 }
@@ -152,7 +154,7 @@ pub(super) fn read_cluster_id(tree: &mut dyn Tree) -> Result<Option<String>, Cod
 
 /// The id, in brackets, of an Apache Kafka cluster that uses this tree. Znodes mirrored by Milena are not such a
 /// cluster.
-fn old_cluster(tree: &mut dyn Tree) -> Result<Option<String>, Trouble> {
+fn old_cluster(tree: &mut dyn Tree) -> Result<Option<String>, MembershipError> {
     let controller = tree.get(nodes::CONTROLLER)?;
     if let Some((data, _)) = &controller
         && nodes::is_own_controller(data)
@@ -173,12 +175,12 @@ fn old_cluster(tree: &mut dyn Tree) -> Result<Option<String>, Trouble> {
 /// Resumes founding after a restart. The founder may not have formatted its disk yet.
 pub(super) fn go_on(
     tree: &mut dyn Tree,
-    newcomer: &Newcomer,
+    newcomer: &NewNode,
     cluster: &Cluster,
-) -> Result<Entered, Trouble> {
+) -> Result<JoinResult, MembershipError> {
     let member = newcomer.member(cluster.founder_id, &cluster.id);
     member.claim(tree)?;
-    Ok(Entered {
+    Ok(JoinResult {
         member,
         is_founder: true,
         controllers: Addresses::new(),
@@ -189,9 +191,9 @@ pub(super) fn go_on(
 /// served, its only node stopped and did not return, or the operator declared its disks lost.
 pub(super) fn may_replace(
     tree: &mut dyn Tree,
-    newcomer: &Newcomer,
+    newcomer: &NewNode,
     cluster: &Cluster,
-) -> Result<bool, Trouble> {
+) -> Result<bool, MembershipError> {
     let is_over = match cluster.state {
         State::Founding => true,
         State::Running | State::Formatted => false,
@@ -203,18 +205,18 @@ pub(super) fn may_replace(
 
 pub(super) fn join(
     tree: &mut dyn Tree,
-    newcomer: &mut Newcomer,
+    newcomer: &mut NewNode,
     cluster: &Cluster,
-) -> Result<Entered, Trouble> {
+) -> Result<JoinResult, MembershipError> {
     let id = &cluster.id;
     if cluster.state == State::Founding {
         let founder = cluster.founder_id;
-        return Err(Trouble::Waits(format!(
+        return Err(MembershipError::Waits(format!(
             "broker {founder} founds cluster {id} there and is not ready"
         )));
     }
     if cluster.state == State::Formatted {
-        return Err(Trouble::Refused(format!(
+        return Err(MembershipError::Refused(format!(
             "cluster {id} was taken over by kafka-storage.sh format --from-zookeeper, so its nodes start without ZooKeeper. \
              Format this one in the same way"
         )));
@@ -223,8 +225,8 @@ pub(super) fn join(
     if controllers.is_empty() {
         let why = format!("it belongs to cluster {id}, and none of that cluster's nodes runs");
         return Err(match cluster.state {
-            State::Left => Trouble::Left(why),
-            _ => Trouble::Waits(format!(
+            State::Left => MembershipError::Left(why),
+            _ => MembershipError::Waits(format!(
                 "{why}. If their disks are lost, zookeeper.forget.cluster={id} founds a new one"
             )),
         });
@@ -238,7 +240,7 @@ pub(super) fn join(
     };
     let member = newcomer.member(node, id);
     member.claim(tree)?;
-    Ok(Entered {
+    Ok(JoinResult {
         member,
         is_founder: false,
         controllers,
@@ -249,9 +251,9 @@ pub(super) fn join(
 /// ids in `used`.
 fn generate_id(
     tree: &mut dyn Tree,
-    newcomer: &mut Newcomer,
+    newcomer: &mut NewNode,
     used: &BTreeSet<i32>,
-) -> Result<i32, Trouble> {
+) -> Result<i32, MembershipError> {
     tree.make(nodes::BROKER_SEQUENCE)?;
     for _ in 0..=used.len() {
         let next = Request::Set {
@@ -260,7 +262,7 @@ fn generate_id(
             version: ANY_VERSION,
         };
         let Answer::Stat(stat) = tree.ask(next)? else {
-            return Err(Trouble::Unheard(Code::NoNode));
+            return Err(MembershipError::Unheard(Code::NoNode));
         };
         let node = newcomer.reserved_id_max.saturating_add(stat.version);
         if !used.contains(&node) {
@@ -268,7 +270,7 @@ fn generate_id(
             return Ok(node);
         }
     }
-    Err(Trouble::Refused(
+    Err(MembershipError::Refused(
         "there is no unused broker id above reserved.broker.max.id: set broker.id".into(),
     ))
 }
@@ -278,7 +280,7 @@ fn running_path(node: i32) -> String {
 }
 
 /// Reads the controller addresses of the running nodes and sets a watch on the list.
-pub(super) fn read_running(tree: &mut dyn Tree) -> Result<Addresses, Trouble> {
+pub(super) fn read_running(tree: &mut dyn Tree) -> Result<Addresses, MembershipError> {
     let mut running = Addresses::new();
     for name in tree.children(nodes::RUNNING, true)? {
         let data = tree.get(&format!("{}/{name}", nodes::RUNNING))?;
@@ -307,7 +309,7 @@ pub(super) fn set(path: &str, data: Vec<u8>, version: i32) -> Request {
 }
 
 /// Whether a conditional write succeeded. Returns `false` if another client changed the znodes first.
-pub(super) fn decided(asked: Result<Answer, Code>) -> Result<bool, Trouble> {
+pub(super) fn decided(asked: Result<Answer, Code>) -> Result<bool, MembershipError> {
     match asked {
         Ok(_) => Ok(true),
         Err(Code::NodeExists | Code::BadVersion | Code::NoNode) => Ok(false),
@@ -315,7 +317,7 @@ pub(super) fn decided(asked: Result<Answer, Code>) -> Result<bool, Trouble> {
     }
 }
 
-impl Newcomer {
+impl NewNode {
     pub(super) fn member(&self, node: i32, cluster_id: &str) -> Member {
         Member {
             cluster_id: cluster_id.to_owned(),
@@ -330,7 +332,7 @@ impl Member {
     /// ZooKeeper has lost them.
     ///
     /// # Errors The tree belongs to another cluster, so this node must not serve.
-    pub fn appear(&self, tree: &mut dyn Tree, now_ms: i64) -> Result<Addresses, Trouble> {
+    pub fn appear(&self, tree: &mut dyn Tree, now_ms: i64) -> Result<Addresses, MembershipError> {
         for _ in 0..TRIES_MAX {
             let told = match read_cluster(tree)? {
                 None => {
@@ -349,7 +351,9 @@ impl Member {
                         && cluster.founder != self.running.identity =>
                 {
                     let founder = cluster.founder_id;
-                    return Err(Trouble::Waits(format!("broker {founder} takes it over")));
+                    return Err(MembershipError::Waits(format!(
+                        "broker {founder} takes it over"
+                    )));
                 }
                 Some((cluster, version)) => mark(tree, cluster, version, State::Running)?,
             };
@@ -361,8 +365,8 @@ impl Member {
         Err(busy())
     }
 
-    fn is_elsewhere(&self, other: &str) -> Trouble {
-        Trouble::Refused(format!(
+    fn is_elsewhere(&self, other: &str) -> MembershipError {
+        MembershipError::Refused(format!(
             "it belongs to {other}, and this node's disk to cluster {}. Name that cluster's own ZooKeeper and path in \
              zookeeper.connect. A path that nobody uses does as well, as in HOST:2181/again: the disk has all that counts",
             self.cluster_id
@@ -377,7 +381,7 @@ impl Member {
         state: State,
         version: Option<i32>,
         now_ms: i64,
-    ) -> Result<bool, Trouble> {
+    ) -> Result<bool, MembershipError> {
         for folder in nodes::FOLDERS.iter().chain(&["/cluster"]) {
             tree.make(folder)?;
         }
@@ -398,7 +402,7 @@ impl Member {
         ] {
             requests.push(match tree.get(path)? {
                 Some((_, stat)) if stat.owner != 0 => {
-                    return Err(Trouble::Waits(
+                    return Err(MembershipError::Waits(
                         "it still has a controller of Apache Kafka".into(),
                     ));
                 }
@@ -424,7 +428,7 @@ impl Member {
     }
 
     /// The requests that register this node as running, replacing any znode left by its previous session.
-    fn claims(&self, tree: &mut dyn Tree) -> Result<Vec<Request>, Trouble> {
+    fn claims(&self, tree: &mut dyn Tree) -> Result<Vec<Request>, MembershipError> {
         let path = running_path(self.node);
         let data = Some(self.running.write());
         let own = create(&path, data, Mode::Ephemeral);
@@ -437,7 +441,7 @@ impl Member {
         }
         if let Some(other) = earlier.filter(|other| other.identity != self.running.identity) {
             let (node, host, port) = (self.node, other.host, other.port);
-            return Err(Trouble::Waits(format!(
+            return Err(MembershipError::Waits(format!(
                 "another node, at {host}:{port}, runs as broker {node}: each needs a broker.id of its own"
             )));
         }
@@ -445,7 +449,7 @@ impl Member {
         Ok(vec![Request::Delete { path, version }, own])
     }
 
-    fn claim(&self, tree: &mut dyn Tree) -> Result<(), Trouble> {
+    fn claim(&self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
         for _ in 0..TRIES_MAX {
             let claims = self.claims(tree)?;
             if claims.is_empty() || decided(tree.ask(Request::Multi(claims)))? {
@@ -456,7 +460,7 @@ impl Member {
     }
 
     /// Records the clean shutdown of the cluster's only node.
-    pub(super) fn leave(&self, tree: &mut dyn Tree) -> Result<(), Trouble> {
+    pub(super) fn leave(&self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
         if let Some((cluster, version)) = read_cluster(tree)?
             && cluster.id == self.cluster_id
         {
@@ -471,7 +475,7 @@ fn mark(
     cluster: Cluster,
     version: i32,
     state: State,
-) -> Result<bool, Trouble> {
+) -> Result<bool, MembershipError> {
     let cluster = Cluster { state, ..cluster };
     decided(tree.ask(set(nodes::CLUSTER, cluster.write(), version)))
 }

@@ -14,32 +14,32 @@ use milena_node_dirs::format::{
 use milena_zookeeper::Tree;
 use milena_zookeeper::nodes::Running;
 
-use super::entry::{Addresses, Entered, Member, Newcomer, Trouble, enter, is_of};
-use super::own::Own;
+use super::entry::{Addresses, JoinResult, Member, MembershipError, NewNode, enter, is_of};
+use super::own::LocalState;
 use super::takeover::cluster_of;
-use crate::convert::{self, TakenOver};
+use crate::convert::{self, MigratedMetadata};
 use crate::properties::{Place, ZooKeeperStart};
 
 /// The directories and identity of a node that starts with `zookeeper.connect`.
-pub struct Home {
+pub struct NodeStorage {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) start: ZooKeeperStart,
     pub(super) dirs: Vec<PathBuf>,
     pub(super) metadata_dir: PathBuf,
-    pub(super) own: Own,
+    pub(super) own: LocalState,
     /// The address at which other nodes reach this one.
     pub host: String,
     /// The node id generated through ZooKeeper, kept between attempts.
     given: Option<i32>,
     /// The metadata that this node migrated, for the caller to report.
-    pub taken_over: Option<Arc<TakenOver>>,
+    pub taken_over: Option<Arc<MigratedMetadata>>,
 }
 
-pub(super) fn refused(why: impl std::fmt::Display) -> Trouble {
-    Trouble::Refused(why.to_string())
+pub(super) fn refused(why: impl std::fmt::Display) -> MembershipError {
+    MembershipError::Refused(why.to_string())
 }
 
-impl Home {
+impl NodeStorage {
     /// Reads the state on disk without changing it. `free_port` chooses the controller port, preferring the previous
     /// one.
     pub fn open(
@@ -47,23 +47,23 @@ impl Home {
         start: ZooKeeperStart,
         free_port: impl FnOnce(&ZooKeeperStart, Option<u16>) -> u16,
         prng: &mut Prng,
-    ) -> Result<Home, String> {
+    ) -> Result<NodeStorage, String> {
         // Report configuration errors before contacting ZooKeeper.
         let config = start.node_properties(&Place::default());
         let config = NodeConfig::from_properties(&config).map_err(|error| error.to_string())?;
         let (dirs, metadata_dir) = (config.0.log_dirs(), config.0.metadata_log_dir());
-        let own = Own::read(&*disk, metadata_dir).map_err(|error| error.to_string())?;
+        let own = LocalState::read(&*disk, metadata_dir).map_err(|error| error.to_string())?;
         let controller_port = free_port(&start, own.as_ref().map(|own| own.controller_port));
-        let own = own.unwrap_or_else(|| Own {
+        let own = own.unwrap_or_else(|| LocalState {
             identity: Uuid::random(prng),
             controller_port,
             founding: None,
         });
-        let own = Own {
+        let own = LocalState {
             controller_port,
             ..own
         };
-        let home = Home {
+        let home = NodeStorage {
             dirs: dirs.to_vec(),
             metadata_dir: metadata_dir.to_owned(),
             own,
@@ -155,7 +155,7 @@ impl Home {
         replaces_left: bool,
         prng: &mut Prng,
         now: Now,
-    ) -> Result<(Member, Addresses), Trouble> {
+    ) -> Result<(Member, Addresses), MembershipError> {
         self.undo_if_replaced(tree)?;
         if let Some(node) = self.old_broker().map_err(refused)? {
             let ensemble = self.formatted().map_err(refused)?;
@@ -171,7 +171,7 @@ impl Home {
         self.keep()?;
         let known = self.identified().map_err(refused)?;
         let id = self.start.node.or(self.given);
-        let mut newcomer = Newcomer {
+        let mut newcomer = NewNode {
             running: self.running(),
             cluster_id,
             node: id.or(known.as_ref().map(|(_, node)| *node)),
@@ -205,12 +205,12 @@ impl Home {
         tree: &mut dyn Tree,
         member: Member,
         now: Now,
-    ) -> Result<(Member, Addresses), Trouble> {
+    ) -> Result<(Member, Addresses), MembershipError> {
         // Another founder may have won while this disk was being formatted. The next attempt joins its cluster.
         let others = member
             .appear(tree, now.wall.0)
             .map_err(|trouble| match trouble {
-                Trouble::Refused(why) => Trouble::Waits(why),
+                MembershipError::Refused(why) => MembershipError::Waits(why),
                 other => other,
             })?;
         self.own.founding = None;
@@ -218,18 +218,18 @@ impl Home {
         Ok((member, others))
     }
 
-    pub(super) fn keep(&self) -> Result<(), Trouble> {
+    pub(super) fn keep(&self) -> Result<(), MembershipError> {
         let kept = self.own.write(&*self.disk, &self.metadata_dir);
         kept.map_err(refused)
     }
 
     pub(super) fn format(
         &self,
-        entered: &Entered,
+        entered: &JoinResult,
         old: Option<OldBroker>,
         prng: &mut Prng,
         now: Now,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), MembershipError> {
         let member = &entered.member;
         // Directories formatted for a cluster that never ran contain no client data.
         let ensemble = self.formatted().map_err(refused)?;

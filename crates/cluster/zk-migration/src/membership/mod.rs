@@ -16,8 +16,8 @@ mod used_ids;
 mod way_back;
 
 pub use by_hand::{cluster_id, format_by_hand};
-pub use entry::{Addresses, Member, Trouble};
-pub use home::Home;
-pub use register::{OwnListener, Register, RunningNode, Visit};
+pub use entry::{Addresses, Member, MembershipError};
+pub use home::NodeStorage;
+pub use register::{NextSync, OwnListener, Register, RunningNode};
 pub use takeover::{look, running};
 pub use way_back::{note_returned, tell_last};

@@ -13,8 +13,8 @@ use milena_node_dirs::metadata_log::metadata_partition_dir;
 use milena_zookeeper::Tree;
 use tracing::info;
 
-use super::entry::{Addresses, Member, Newcomer, Trouble, read_cluster};
-use super::home::{Home, refused};
+use super::entry::{Addresses, Member, MembershipError, NewNode, read_cluster};
+use super::home::{NodeStorage, refused};
 use super::takeover::{check_cluster, check_stopped, enter, give_back, look};
 use crate::convert::Options;
 use crate::properties::Place;
@@ -22,7 +22,7 @@ use crate::properties::Place;
 /// The lock file of an old broker's log directory.
 const LOCK: &str = ".lock";
 
-impl Home {
+impl NodeStorage {
     /// Migrates the old cluster, or joins it if another node has already done so.
     pub(super) fn take_over(
         &mut self,
@@ -31,7 +31,7 @@ impl Home {
         node: i32,
         prng: &mut Prng,
         now: Now,
-    ) -> Result<(Member, Addresses), Trouble> {
+    ) -> Result<(Member, Addresses), MembershipError> {
         self.check_id(node).map_err(refused)?;
         let locked = self.lock_all()?;
         let options = self.old_options(now).map_err(refused)?;
@@ -42,7 +42,7 @@ impl Home {
         }
         self.own.founding = Some(cluster_id.clone());
         self.keep()?;
-        let mut newcomer = Newcomer {
+        let mut newcomer = NewNode {
             running: self.running(),
             cluster_id: cluster_id.clone(),
             node: Some(node),
@@ -57,7 +57,7 @@ impl Home {
             // An old broker may have started before the fence was in place.
             check_stopped(tree)?;
             let found = look(tree, &cluster_id, &options);
-            if matches!(found, Err(Trouble::Refused(_))) {
+            if matches!(found, Err(MembershipError::Refused(_))) {
                 give_back(tree)?;
             }
             let found = found?;
@@ -77,13 +77,13 @@ impl Home {
     }
 
     /// Locks the directories, because an old broker that lost its ZooKeeper session may still be using them.
-    fn lock_all(&self) -> Result<Vec<Box<dyn DirLock>>, Trouble> {
+    fn lock_all(&self) -> Result<Vec<Box<dyn DirLock>>, MembershipError> {
         let locked = self.dirs.iter().filter(|dir| self.is_there(dir));
         let locked = locked.map(|dir| {
             self.disk.lock(&dir.join(LOCK)).map_err(|error| {
                 let dir = dir.display();
                 match error.kind() {
-                    std::io::ErrorKind::WouldBlock => Trouble::Waits(format!(
+                    std::io::ErrorKind::WouldBlock => MembershipError::Waits(format!(
                         "{dir} is in use by another process: stop the old broker"
                     )),
                     _ => refused(format!("{dir}: {error}")),
@@ -109,7 +109,7 @@ impl Home {
     /// Handles a previous process that formatted old directories but crashed before the cluster ran. If another node
     /// has migrated the cluster since, this node's bootstrap metadata is invalid, and the directories are rolled back
     /// first.
-    pub(super) fn undo_if_replaced(&self, tree: &mut dyn Tree) -> Result<(), Trouble> {
+    pub(super) fn undo_if_replaced(&self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
         let kept = self
             .dirs
             .iter()

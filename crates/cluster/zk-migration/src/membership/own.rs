@@ -13,7 +13,7 @@ const BYTES_MAX: u64 = 1 << 16;
 
 /// The content of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Own {
+pub struct LocalState {
     /// Identifies this node's znodes, even before it has a node id.
     pub identity: Uuid,
     /// The controller port. It is persisted because other nodes have recorded it.
@@ -22,8 +22,8 @@ pub struct Own {
     pub founding: Option<String>,
 }
 
-impl Own {
-    pub fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Own>> {
+impl LocalState {
+    pub fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<LocalState>> {
         let path = dir.join(FILE);
         let Some(bytes) = read_all(disk, &path, BYTES_MAX)? else {
             return Ok(None);
@@ -37,7 +37,7 @@ impl Own {
         let identity = get("identity").and_then(|text| text.parse().ok());
         let port = get("controller.port").and_then(|text| text.parse().ok());
         let (identity, controller_port) = identity.zip(port).ok_or_else(invalid)?;
-        Ok(Some(Own {
+        Ok(Some(LocalState {
             identity,
             controller_port,
             founding: get("founding").map(str::to_owned),

@@ -11,7 +11,7 @@ use milena_zookeeper::nodes::{self, Listener};
 use milena_zookeeper::{Code, Mode, Request, Tree};
 use tracing::info;
 
-use super::entry::{Addresses, Member, Trouble, read_running};
+use super::entry::{Addresses, Member, MembershipError, read_running};
 use super::mirror::{Mirror, put};
 use super::used_ids;
 use super::way_back::raise_epoch;
@@ -41,7 +41,7 @@ pub struct OwnListener {
 
 /// When [`Register::visit`] should be called next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Visit {
+pub enum NextSync {
     AtOnce,
     /// This broker is about to serve.
     Soon,
@@ -80,8 +80,8 @@ impl Register {
     /// Brings ZooKeeper up to date, and this node's addresses of others.
     ///
     /// # Errors
-    /// [`Trouble::Refused`]: it belongs to another cluster, and this node must not go on. Everything else may pass.
-    pub fn visit(&mut self, tree: &mut dyn Tree, now: Now) -> Result<Visit, Trouble> {
+    /// [`MembershipError::Refused`]: it belongs to another cluster, and this node must not go on. Everything else may pass.
+    pub fn visit(&mut self, tree: &mut dyn Tree, now: Now) -> Result<NextSync, MembershipError> {
         let view = &self.node;
         let has_changed = tree.has_changed();
         if self.session == 0 || self.session != tree.session() {
@@ -97,13 +97,13 @@ impl Register {
         self.tell_broker(tree, now)?;
         self.say_if_same_address();
         match self.tell_cluster(tree, has_changed, now)? {
-            Visit::Later if self.told.is_none() => Ok(Visit::Soon),
+            NextSync::Later if self.told.is_none() => Ok(NextSync::Soon),
             visit => Ok(visit),
         }
     }
 
     /// Publishes the ids of all brokers. Metadata from before this process's registration may lack some of them.
-    fn publish_ids(&mut self, tree: &mut dyn Tree) -> Result<(), Trouble> {
+    fn publish_ids(&mut self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
         let view = &self.node;
         let image = view.image();
         let own = image.cluster.broker(self.member.node);
@@ -190,11 +190,11 @@ impl Register {
         tree: &mut dyn Tree,
         has_changed: bool,
         now: Now,
-    ) -> Result<Visit, Trouble> {
+    ) -> Result<NextSync, MembershipError> {
         let view = &self.node;
         if view.active_controller() != self.member.node {
             self.mirror = None;
-            return Ok(Visit::Later);
+            return Ok(NextSync::Later);
         }
         let image = view.image();
         if self.mirror.is_none() {
@@ -205,14 +205,14 @@ impl Register {
         }
         let mirror = self.mirror.get_or_insert_default();
         match mirror.step(tree, &image, has_changed)? {
-            true => Ok(Visit::AtOnce),
-            false => Ok(Visit::Later),
+            true => Ok(NextSync::AtOnce),
+            false => Ok(NextSync::Later),
         }
     }
 
     /// Handles a clean shutdown. If this was the only node, the cluster is marked as left, and a new one may claim the
     /// tree. This is skipped while a rollback is possible, because the tree is the old brokers' only metadata.
-    pub fn leave(&self, tree: &mut dyn Tree) -> Result<(), Trouble> {
+    pub fn leave(&self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
         let image = self.node.image();
         let mut brokers = image.cluster.brokers.keys();
         let is_alone = brokers.all(|id| *id == self.member.node);

@@ -17,16 +17,16 @@ use milena_zookeeper::nodes::{self, MIGRATION, State};
 use milena_zookeeper::{Code, Request, Tree};
 
 use super::entry::{
-    Entered, Newcomer, TRIES_MAX, Trouble, busy, go_on, join, may_replace, read_cluster,
+    JoinResult, MembershipError, NewNode, TRIES_MAX, busy, go_on, join, may_replace, read_cluster,
     read_cluster_id,
 };
-use crate::convert::{OldTree, Options, TakenOver, Unread, metadata};
+use crate::convert::{MigratedMetadata, OldTree, Options, TreeReadError, metadata};
 
-impl From<Unread> for Trouble {
-    fn from(unread: Unread) -> Trouble {
+impl From<TreeReadError> for MembershipError {
+    fn from(unread: TreeReadError) -> MembershipError {
         match unread.code.is_unheard() {
-            true => Trouble::Unheard(unread.code),
-            false => Trouble::Refused(unread.to_string()),
+            true => MembershipError::Unheard(unread.code),
+            false => MembershipError::Refused(unread.to_string()),
         }
     }
 }
@@ -36,11 +36,11 @@ pub fn look(
     tree: &mut dyn Tree,
     cluster_id: &str,
     options: &Options,
-) -> Result<TakenOver, Trouble> {
+) -> Result<MigratedMetadata, MembershipError> {
     check_cluster(tree, cluster_id)?;
     check_migration(tree)?;
     let old = OldTree::read(tree)?;
-    metadata(&old, options).map_err(|stops| Trouble::Refused(stops.join("; ")))
+    metadata(&old, options).map_err(|stops| MembershipError::Refused(stops.join("; ")))
 }
 
 /// The id of the cluster that these directories belong to. Before Kafka 2.4 it was stored only in ZooKeeper. In that
@@ -50,14 +50,14 @@ pub(super) fn cluster_of(
     tree: &mut dyn Tree,
     disk: &dyn Disk,
     ensemble: &Ensemble,
-) -> Result<String, Trouble> {
+) -> Result<String, MembershipError> {
     if let Some(id) = ensemble.cluster_id() {
         return Ok(id.to_owned());
     }
     let id = read_cluster_id(tree)?;
-    let id = id.ok_or_else(|| Trouble::Refused("it knows of no cluster".into()))?;
+    let id = id.ok_or_else(|| MembershipError::Refused("it knows of no cluster".into()))?;
     let here = ensemble.partitions(disk, DirectoryKind::Current);
-    let here = here.map_err(|fault| Trouble::Refused(fault.to_string()))?;
+    let here = here.map_err(|fault| MembershipError::Refused(fault.to_string()))?;
     let here = here.into_iter().map(|dir| dir.partition.topic);
     // Internal topics exist in every cluster, so they prove nothing.
     let here: BTreeSet<String> = here.filter(|topic| !topic.starts_with("__")).collect();
@@ -66,7 +66,7 @@ pub(super) fn cluster_of(
     if unknown.len() * 2 <= here.len() {
         return Ok(id);
     }
-    Err(Trouble::Refused(format!(
+    Err(MembershipError::Refused(format!(
         "its cluster {id} lacks {} of the {} topics on this disk, for example {}. Nothing was changed. Name the old broker's \
          ZooKeeper and path in zookeeper.connect; if these topics were deleted, add the line cluster.id={id} to meta.properties",
         unknown.len(),
@@ -76,27 +76,27 @@ pub(super) fn cluster_of(
 }
 
 /// Rejects a ZooKeeper that belongs to another cluster, has lost its state, or is addressed with the wrong chroot.
-pub(super) fn check_cluster(tree: &mut dyn Tree, cluster_id: &str) -> Result<(), Trouble> {
+pub(super) fn check_cluster(tree: &mut dyn Tree, cluster_id: &str) -> Result<(), MembershipError> {
     let why = match read_cluster_id(tree)? {
         Some(known) if known == cluster_id => return Ok(()),
         Some(other) => format!("it belongs to cluster {other}"),
         None => "it knows of no cluster".to_owned(),
     };
-    Err(Trouble::Refused(format!(
+    Err(MembershipError::Refused(format!(
         "{why}, and the data here is of cluster {cluster_id}. Nothing was changed. Name that cluster's own ZooKeeper and path in \
          zookeeper.connect, as its brokers did; if ZooKeeper has lost its data, bring that back first"
     )))
 }
 
 /// Checks for Apache Kafka's own ZooKeeper-to-KRaft migration.
-fn check_migration(tree: &mut dyn Tree) -> Result<(), Trouble> {
+fn check_migration(tree: &mut dyn Tree) -> Result<(), MembershipError> {
     let begun = tree
         .get(MIGRATION)?
         .is_some_and(|(data, _)| !data.is_empty());
     let leads = tree.get(nodes::CONTROLLER)?;
     let leads = leads.is_some_and(|(data, _)| nodes::is_kraft_controller(&data));
     match begun || leads {
-        true => Err(Trouble::Refused(OWN_MIGRATION.to_owned())),
+        true => Err(MembershipError::Refused(OWN_MIGRATION.to_owned())),
         false => Ok(()),
     }
 }
@@ -114,7 +114,7 @@ pub fn running(tree: &mut dyn Tree) -> Result<Vec<(String, String)>, Code> {
 }
 
 /// Checks that all old brokers have stopped, which the migration requires.
-pub(super) fn check_stopped(tree: &mut dyn Tree) -> Result<(), Trouble> {
+pub(super) fn check_stopped(tree: &mut dyn Tree) -> Result<(), MembershipError> {
     let running = running(tree)?;
     let named = running.iter();
     let named = named.map(|(id, address)| format!("broker {id} at {address}"));
@@ -124,7 +124,7 @@ pub(super) fn check_stopped(tree: &mut dyn Tree) -> Result<(), Trouble> {
         1 => ("runs", "it"),
         _ => ("run", "them"),
     };
-    Err(Trouble::Waits(format!(
+    Err(MembershipError::Waits(format!(
         "{} still {verb} Apache Kafka: stop {them}. One that was killed is forgotten when its session ends",
         named.join(", ")
     )))
@@ -133,9 +133,9 @@ pub(super) fn check_stopped(tree: &mut dyn Tree) -> Result<(), Trouble> {
 /// Fences the old brokers, or joins the cluster if another node has migrated it.
 pub(super) fn enter(
     tree: &mut dyn Tree,
-    newcomer: &mut Newcomer,
+    newcomer: &mut NewNode,
     now_ms: i64,
-) -> Result<Entered, Trouble> {
+) -> Result<JoinResult, MembershipError> {
     for _ in 0..TRIES_MAX {
         let known = read_cluster(tree)?;
         if let Some((cluster, _)) = &known {
@@ -153,7 +153,7 @@ pub(super) fn enter(
         let member = newcomer.member(node, &newcomer.cluster_id);
         let version = known.map(|(_, version)| version);
         if member.establish(tree, State::Founding, version, now_ms)? {
-            return Ok(Entered {
+            return Ok(JoinResult {
                 member,
                 is_founder: true,
                 controllers: Default::default(),

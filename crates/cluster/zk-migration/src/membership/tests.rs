@@ -13,7 +13,7 @@ use milena_zookeeper::nodes;
 use milena_zookeeper::simulated::{Shared, Visitor, ZooKeeper};
 use milena_zookeeper::{Answer, Code, Mode, Request, Tree};
 
-use super::{Home, Member, Trouble, used_ids};
+use super::{Member, MembershipError, NodeStorage, used_ids};
 use crate::properties::ZooKeeperStart;
 
 mod back;
@@ -35,25 +35,29 @@ impl Machine {
         }
     }
 
-    fn home(&self) -> Result<Home, String> {
+    fn home(&self) -> Result<NodeStorage, String> {
         let text = format!("zookeeper.connect=z\nlog.dirs=/a,/b\n{}", self.more);
         let properties = Properties::parse(text.as_bytes()).expect("they are in order");
         let start = ZooKeeperStart::read(&properties).map_err(|error| error.to_string())?;
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
         let (start, _) = start.expect("it names a ZooKeeper");
-        let mut home = Home::open(disk, start, |_, _| 9093, &mut Prng::new(self.seed))?;
+        let mut home = NodeStorage::open(disk, start, |_, _| 9093, &mut Prng::new(self.seed))?;
         home.host = format!("10.0.0.{}", self.seed);
         Ok(home)
     }
 
     /// One start attempt. A fully formatted node does not depend on ZooKeeper and only registers there.
-    fn boot(&self, tree: &mut dyn Tree) -> Result<Member, Trouble> {
+    fn boot(&self, tree: &mut dyn Tree) -> Result<Member, MembershipError> {
         self.boot_after(tree, false)
     }
 
-    fn boot_after(&self, tree: &mut dyn Tree, replaces_left: bool) -> Result<Member, Trouble> {
-        let mut home = self.home().map_err(Trouble::Refused)?;
-        if let Some(member) = home.member().map_err(Trouble::Refused)? {
+    fn boot_after(
+        &self,
+        tree: &mut dyn Tree,
+        replaces_left: bool,
+    ) -> Result<Member, MembershipError> {
+        let mut home = self.home().map_err(MembershipError::Refused)?;
+        if let Some(member) = home.member().map_err(MembershipError::Refused)? {
             member.appear(tree, 0)?;
             return Ok(member);
         }
@@ -157,7 +161,7 @@ fn all_agree(zookeeper: &Shared, first: &Machine, comes_back_first: bool, what: 
     }
     let members = members
         .into_iter()
-        .collect::<Result<Vec<Member>, Trouble>>();
+        .collect::<Result<Vec<Member>, MembershipError>>();
     let members = members.unwrap_or_else(|why| panic!("{what}: {why}"));
     assert_eq!(clusters(&members).len(), 1, "{what}: {members:?}");
     assert_ne!(members[0].node, members[1].node, "{what}");
@@ -178,7 +182,10 @@ fn founding_survives_a_crash_at_each_request() {
                 is_carried_out,
             };
             let died = first.boot(&mut dying);
-            assert!(matches!(died, Err(Trouble::Unheard(_))), "{nth}: {died:?}");
+            assert!(
+                matches!(died, Err(MembershipError::Unheard(_))),
+                "{nth}: {died:?}"
+            );
             first.disk.kill();
             zookeeper.borrow_mut().end_session(dying.session());
             let what = format!(
@@ -226,7 +233,7 @@ fn another_node_may_start_between_any_two_requests() {
         let mut visitor = Visitor::with(&zookeeper, Box::new(before));
         let booted = first.boot(&mut visitor);
         assert!(
-            !matches!(booted, Err(Trouble::Refused(_))),
+            !matches!(booted, Err(MembershipError::Refused(_))),
             "{nth}: {booted:?}"
         );
         let members = [first.run(&zookeeper), second.run(&zookeeper)];
@@ -244,7 +251,7 @@ fn a_node_of_another_cluster_is_rejected() {
     let known = first.run(&here).cluster_id;
     let other = stranger.run(&elsewhere).cluster_id;
     let refused = stranger.boot(&mut Visitor::new(&here));
-    let Err(Trouble::Refused(why)) = refused else {
+    let Err(MembershipError::Refused(why)) = refused else {
         panic!("{refused:?}");
     };
     assert!(why.contains(&known) && why.contains(&other), "{why}");
@@ -266,7 +273,7 @@ fn a_new_node_skips_used_ids_after_zookeeper_has_lost_its_data() {
     let newcomer = Machine::new(4);
     let early = newcomer.boot(&mut Visitor::new(&zookeeper));
     assert!(
-        matches!(&early, Err(Trouble::Waits(why)) if why.contains("list of broker ids")),
+        matches!(&early, Err(MembershipError::Waits(why)) if why.contains("list of broker ids")),
         "{early:?}"
     );
     let with_id = Machine {
@@ -292,7 +299,7 @@ fn an_apache_kafka_tree_is_not_modified() {
         .expect("it is made");
     let before = zookeeper.borrow().listed();
     let waits = Machine::new(1).boot(&mut Visitor::new(&zookeeper));
-    let Err(Trouble::Waits(why)) = waits else {
+    let Err(MembershipError::Waits(why)) = waits else {
         panic!("{waits:?}");
     };
     assert!(why.contains("264ArAIOSASfhPoEOzGEVA"), "{why}");
@@ -311,7 +318,7 @@ fn node_ids_are_unique() {
     assert_eq!(first.boot(&mut visitor).expect("it founds").node, 7);
     let refused = with_id(2).boot(&mut Visitor::new(&zookeeper));
     assert!(
-        matches!(&refused, Err(Trouble::Waits(why)) if why.contains("broker.id")),
+        matches!(&refused, Err(MembershipError::Waits(why)) if why.contains("broker.id")),
         "{refused:?}"
     );
     // A restarted node replaces the registration of its previous session.
@@ -329,7 +336,7 @@ fn a_cluster_with_lost_disks_is_replaced_on_operator_request() {
     let waits = newcomer.boot(&mut Visitor::new(&zookeeper));
     let remedy = format!("zookeeper.forget.cluster={}", lost.cluster_id);
     assert!(
-        matches!(&waits, Err(Trouble::Waits(why)) if why.contains(&remedy)),
+        matches!(&waits, Err(MembershipError::Waits(why)) if why.contains(&remedy)),
         "{waits:?}"
     );
     let newcomer = Machine {
@@ -356,7 +363,7 @@ fn a_stopped_cluster_is_replaced_after_a_timeout() {
     zookeeper.borrow_mut().end_session(visitor.session());
     let second = Machine::new(2);
     let early = second.boot(&mut Visitor::new(&zookeeper));
-    assert!(matches!(early, Err(Trouble::Left(_))), "{early:?}");
+    assert!(matches!(early, Err(MembershipError::Left(_))), "{early:?}");
     // The original node can restart at any time.
     let mut visitor = Visitor::new(&zookeeper);
     assert_eq!(
@@ -370,5 +377,5 @@ fn a_stopped_cluster_is_replaced_after_a_timeout() {
     let third = Machine::new(3).boot_after(&mut Visitor::new(&zookeeper), true);
     assert_ne!(third.expect("it founds").cluster_id, left.cluster_id);
     let late = first.boot(&mut Visitor::new(&zookeeper));
-    assert!(matches!(late, Err(Trouble::Refused(_))), "{late:?}");
+    assert!(matches!(late, Err(MembershipError::Refused(_))), "{late:?}");
 }

@@ -9,16 +9,16 @@ use std::collections::BTreeSet;
 use milena_metadata::Image;
 use milena_zookeeper::{Mode, Tree, nodes};
 
-use super::entry::{TRIES_MAX, Trouble, busy, create, decided, set};
+use super::entry::{MembershipError, TRIES_MAX, busy, create, decided, set};
 
 /// The ids that a new node must not get.
 ///
 /// # Errors
-/// [`Trouble::Waits`] while a lost tree is being restored.
-pub(super) fn read(tree: &mut dyn Tree) -> Result<BTreeSet<i32>, Trouble> {
+/// [`MembershipError::Waits`] while a lost tree is being restored.
+pub(super) fn read(tree: &mut dyn Tree) -> Result<BTreeSet<i32>, MembershipError> {
     let mut ids = match tree.get(nodes::USED_IDS)? {
         Some((data, _)) => nodes::read_used_ids(&data).ok_or_else(|| {
-            Trouble::Waits(
+            MembershipError::Waits(
                 "it has lost its data, and no running broker has restored the list of broker ids yet. Start the \
                  cluster's other nodes, or set an unused broker.id"
                     .into(),
@@ -32,7 +32,7 @@ pub(super) fn read(tree: &mut dyn Tree) -> Result<BTreeSet<i32>, Trouble> {
 }
 
 /// Adds `ids` to the list. Ids are never removed from it.
-pub(super) fn add(tree: &mut dyn Tree, ids: &BTreeSet<i32>) -> Result<(), Trouble> {
+pub(super) fn add(tree: &mut dyn Tree, ids: &BTreeSet<i32>) -> Result<(), MembershipError> {
     for _ in 0..TRIES_MAX {
         let request = match tree.get(nodes::USED_IDS)? {
             Some((data, stat)) => {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use milena_metadata::Image;
 use milena_zookeeper::{Code, Tree, nodes};
 
-use super::entry::{Trouble, read_cluster};
+use super::entry::{MembershipError, read_cluster};
 use super::mirror::{Mirror, put, remove};
 use super::takeover::{check_cluster, give_back};
 use crate::convert::way_back::{FOLDERS, nodes_of};
@@ -52,8 +52,8 @@ impl TreeMetadata {
     }
 }
 
-fn not_told() -> Trouble {
-    Trouble::Refused(
+fn not_told() -> MembershipError {
+    MembershipError::Refused(
         "this node has no metadata to give back: begin with a node that has served".into(),
     )
 }
@@ -66,16 +66,16 @@ pub fn tell_last(
     tree: &mut dyn Tree,
     cluster_id: &str,
     image: Option<&Image>,
-) -> Result<(), Trouble> {
+) -> Result<(), MembershipError> {
     check_cluster(tree, cluster_id)?;
     if read_cluster(tree)?.is_none() {
-        return Err(Trouble::Refused(
+        return Err(MembershipError::Refused(
             "it does not know that Milena has this cluster".into(),
         ));
     }
     let running = tree.children(nodes::RUNNING, false)?;
     if !running.is_empty() {
-        return Err(Trouble::Waits(format!(
+        return Err(MembershipError::Waits(format!(
             "nodes of Milena still run: {}. Stop them all first. One that was killed is forgotten when its session ends",
             running.join(", ")
         )));
@@ -147,7 +147,11 @@ fn remove_others(
 
 /// Records that a node was rolled back, and returns the ids of the remaining brokers. If none remain or `is_last` is
 /// set, the fence is removed.
-pub fn note_returned(tree: &mut dyn Tree, node: i32, is_last: bool) -> Result<Vec<i32>, Trouble> {
+pub fn note_returned(
+    tree: &mut dyn Tree,
+    node: i32,
+    is_last: bool,
+) -> Result<Vec<i32>, MembershipError> {
     let told = TreeMetadata::read(tree)?.ok_or_else(not_told)?;
     tree.make(&format!("{RETURNED}/{node}"))?;
     let gone = tree.children(RETURNED, false)?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_zookeeper::{Address, Do, Mode, Request, Session};
+use milena_zookeeper::{Action, Address, Mode, Request, Session};
 
 fn frame(parts: &[&[u8]]) -> Vec<u8> {
     let body = parts.concat();
@@ -21,7 +21,7 @@ fn answer(xid: i32, code: i32, body: &[u8]) -> Vec<u8> {
     frame(&[&xid.to_be_bytes(), &[0; 8], &code.to_be_bytes(), body])
 }
 
-fn all(session: &mut Session) -> Vec<Do> {
+fn all(session: &mut Session) -> Vec<Action> {
     std::iter::from_fn(|| session.poll(Instant::ZERO)).collect()
 }
 
@@ -38,15 +38,15 @@ fn no_request_is_sent_before_authentication() {
         mode: Mode::Persistent,
     };
     session.call(1, create, now);
-    assert_eq!(all(&mut session), [Do::Connect("zoo".into(), 1)]);
+    assert_eq!(all(&mut session), [Action::Connect("zoo".into(), 1)]);
     session.connected(now);
     assert_eq!(all(&mut session).len(), 1, "its greeting");
     session.received(&greeting(), now);
-    assert_eq!(all(&mut session), [Do::Prove("zoo".into(), None)]);
+    assert_eq!(all(&mut session), [Action::Prove("zoo".into(), None)]);
     session.prove(Some(b"who?"), now);
     assert_eq!(
         all(&mut session),
-        [Do::Write(frame(&[
+        [Action::Write(frame(&[
             &[0, 0, 0, 1, 0, 0, 0, 102, 0, 0, 0, 4],
             b"who?"
         ]))]
@@ -54,11 +54,11 @@ fn no_request_is_sent_before_authentication() {
     session.received(&answer(1, 0, &[0, 0, 0, 2, b'o', b'k']), now);
     assert_eq!(
         all(&mut session),
-        [Do::Prove("zoo".into(), Some(b"ok".to_vec()))]
+        [Action::Prove("zoo".into(), Some(b"ok".to_vec()))]
     );
     assert!(!session.is_open());
     session.prove(None, now);
-    let [Do::Began, Do::Write(create)] = &all(&mut session)[..] else {
+    let [Action::Began, Action::Write(create)] = &all(&mut session)[..] else {
         panic!("the request goes out now");
     };
     let has = |text: &[u8]| create.windows(text.len()).any(|part| part == text);
@@ -82,6 +82,6 @@ fn failed_authentication_closes_the_connection() {
     session.received(&answer(1, -115, &[]), now);
     assert_eq!(
         all(&mut session),
-        [Do::Close("authentication failed".into())]
+        [Action::Close("authentication failed".into())]
     );
 }

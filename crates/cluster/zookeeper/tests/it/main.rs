@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use milena_base::Instant;
 use milena_zookeeper::simulated::{Connection, ZooKeeper};
-use milena_zookeeper::{ANY_VERSION, Address, Answer, Code, Do, Mode, Request, Session};
+use milena_zookeeper::{ANY_VERSION, Action, Address, Answer, Code, Mode, Request, Session};
 
 const TIMEOUT: Duration = Duration::from_secs(18);
 
@@ -15,7 +15,7 @@ struct Pair {
     session: Session,
     server: Option<Connection>,
     now: Instant,
-    seen: Vec<Do>,
+    seen: Vec<Action>,
 }
 
 impl Pair {
@@ -33,11 +33,11 @@ impl Pair {
     fn settle(&mut self, zookeeper: &mut ZooKeeper) {
         loop {
             match self.session.poll(self.now) {
-                Some(Do::Connect(..)) => {
+                Some(Action::Connect(..)) => {
                     self.server = Some(Connection::default());
                     self.session.connected(self.now);
                 }
-                Some(Do::Write(bytes)) => {
+                Some(Action::Write(bytes)) => {
                     let Some(server) = &mut self.server else {
                         continue;
                     };
@@ -52,7 +52,7 @@ impl Pair {
                         self.session.received(&[byte], self.now);
                     }
                 }
-                Some(Do::Close(_)) => self.server = None,
+                Some(Action::Close(_)) => self.server = None,
                 Some(other) => self.seen.push(other),
                 None => return,
             }
@@ -62,9 +62,12 @@ impl Pair {
     fn ask(&mut self, zookeeper: &mut ZooKeeper, request: Request) -> Result<Answer, Code> {
         self.session.call(1, request, self.now);
         self.settle(zookeeper);
-        let answer = self.seen.iter().position(|d| matches!(d, Do::Answer(..)));
+        let answer = self
+            .seen
+            .iter()
+            .position(|d| matches!(d, Action::Answer(..)));
         match self.seen.remove(answer.expect("it is answered")) {
-            Do::Answer(_, answer) => answer,
+            Action::Answer(_, answer) => answer,
             _ => unreachable!("an answer was looked for"),
         }
     }
@@ -106,7 +109,7 @@ fn a_session_is_confined_to_its_chroot() {
         },
     );
     assert_eq!(deleted, Ok(Answer::Done));
-    let changed = |d: &Do| matches!(d, Do::Changed(change) if change.path == "/");
+    let changed = |d: &Action| matches!(d, Action::Changed(change) if change.path == "/");
     assert!(within.seen.iter().any(changed), "{:?}", within.seen);
 }
 
@@ -117,11 +120,17 @@ fn a_connection_without_a_greeting_is_retried_with_a_growing_timeout() {
     let timeouts = |pair: &mut Pair, count| -> Vec<u64> {
         let attempt = |_| {
             let start = pair.session.deadline().max(pair.now);
-            assert!(matches!(pair.session.poll(start), Some(Do::Connect(..))));
+            assert!(matches!(
+                pair.session.poll(start),
+                Some(Action::Connect(..))
+            ));
             pair.session.connected(start);
-            assert!(matches!(pair.session.poll(start), Some(Do::Write(_))));
+            assert!(matches!(pair.session.poll(start), Some(Action::Write(_))));
             pair.now = pair.session.deadline();
-            assert!(matches!(pair.session.poll(pair.now), Some(Do::Close(_))));
+            assert!(matches!(
+                pair.session.poll(pair.now),
+                Some(Action::Close(_))
+            ));
             pair.now.since(start).as_secs()
         };
         (0..count).map(attempt).collect()
@@ -158,7 +167,7 @@ fn a_session_survives_a_disconnect_but_not_its_timeout() {
     let made = pair.ask(&mut zookeeper, create("/mine", Mode::Ephemeral));
     assert!(made.is_ok());
     let (first, began) = (pair.session.id(), std::mem::take(&mut pair.seen));
-    assert_eq!(began, [Do::Began]);
+    assert_eq!(began, [Action::Began]);
     // A request in flight is completed when the connection closes.
     pair.session
         .call(7, create("/lost", Mode::Persistent), pair.now);
@@ -166,15 +175,15 @@ fn a_session_survives_a_disconnect_but_not_its_timeout() {
     pair.server = None;
     pair.now += Duration::from_secs(1);
     pair.settle(&mut zookeeper);
-    let lost = Do::Answer(7, Err(Code::ConnectionLoss));
-    assert_eq!(std::mem::take(&mut pair.seen), [lost, Do::Resumed]);
+    let lost = Action::Answer(7, Err(Code::ConnectionLoss));
+    assert_eq!(std::mem::take(&mut pair.seen), [lost, Action::Resumed]);
     assert_eq!(pair.session.id(), first);
     zookeeper.end_session(first);
     assert!(!zookeeper.listed().contains_key("/mine"));
     pair.session.ended(pair.now);
     pair.now += Duration::from_secs(1);
     pair.settle(&mut zookeeper);
-    assert_eq!(pair.seen, [Do::Began]);
+    assert_eq!(pair.seen, [Action::Began]);
     assert_ne!(pair.session.id(), first);
 }
 
@@ -190,19 +199,19 @@ fn a_server_that_has_lost_its_data_starts_a_new_session() {
         pair.now += Duration::from_secs(1);
         pair.settle(&mut empty);
     }
-    assert_eq!(pair.seen, [Do::Began]);
+    assert_eq!(pair.seen, [Action::Began]);
 }
 
 #[test]
 fn an_unresponsive_server_causes_a_failover() {
     let mut session = Session::new(Address::parse("a:1,b:2").unwrap(), TIMEOUT, 0);
     let mut now = Instant::ZERO;
-    assert_eq!(session.poll(now), Some(Do::Connect("a".into(), 1)));
+    assert_eq!(session.poll(now), Some(Action::Connect("a".into(), 1)));
     session.call(3, create("/x", Mode::Persistent), now);
     assert_eq!(session.poll(now), None);
     now = session.deadline();
-    assert!(matches!(session.poll(now), Some(Do::Close(_))));
-    assert_eq!(session.poll(now), Some(Do::Connect("b".into(), 2)));
+    assert!(matches!(session.poll(now), Some(Action::Close(_))));
+    assert_eq!(session.poll(now), Some(Action::Connect("b".into(), 2)));
     session.ended(now);
     // All servers were tried, so the session backs off.
     assert_eq!(session.poll(now), None);
@@ -216,10 +225,13 @@ fn malformed_input_only_closes_the_connection() {
         let mut session = Session::new(Address::parse("a:1").unwrap(), TIMEOUT, 0);
         session.poll(now);
         session.connected(now);
-        assert!(matches!(session.poll(now), Some(Do::Write(_))));
+        assert!(matches!(session.poll(now), Some(Action::Write(_))));
         session.received(bytes, now);
-        assert!(matches!(session.poll(now), Some(Do::Close(_))), "{bytes:?}");
+        assert!(
+            matches!(session.poll(now), Some(Action::Close(_))),
+            "{bytes:?}"
+        );
         now += Duration::from_secs(1);
-        assert!(matches!(session.poll(now), Some(Do::Connect(..))));
+        assert!(matches!(session.poll(now), Some(Action::Connect(..))));
     }
 }

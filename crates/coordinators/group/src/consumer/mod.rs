@@ -30,7 +30,7 @@ pub use member::{ConsumerMember, LEAVE_EPOCH, LEAVE_STATIC_EPOCH, MemberState};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_coordinator::TopicRights;
+use milena_coordinator::TopicAuthorizer;
 use milena_protocol::Str;
 
 use crate::config::GroupConfig;
@@ -53,7 +53,7 @@ pub struct Resolve {
     regexes: BTreeSet<Str>,
     /// The permissions of the member whose request triggered this. As in Kafka, only topics that it may describe are
     /// matched.
-    rights: Option<Arc<dyn TopicRights>>,
+    rights: Option<Arc<dyn TopicAuthorizer>>,
 }
 
 /// The state that the consumer groups of one partition share.

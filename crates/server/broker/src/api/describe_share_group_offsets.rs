@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_base::ErrorCode;
-use milena_coordinator::TopicRights;
+use milena_coordinator::TopicAuthorizer;
 use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic as Asked;
 use milena_protocol::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponsePartition, DescribeShareGroupOffsetsResponseTopic as Answered,

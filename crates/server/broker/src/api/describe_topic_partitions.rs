@@ -1,7 +1,7 @@
 //! DescribeTopicPartitions (KIP-966): topics in pages, with eligible leader replicas.
 
 use milena_base::ErrorCode;
-use milena_coordinator::TopicRights;
+use milena_coordinator::TopicAuthorizer;
 use milena_metadata::{Image, Topic};
 use milena_protocol::describe_topic_partitions_request::TopicRequest;
 use milena_protocol::describe_topic_partitions_response::{

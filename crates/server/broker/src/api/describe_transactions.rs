@@ -1,6 +1,6 @@
 //! DescribeTransactions (KIP-664). Topics that the client may not describe are left out.
 
-use milena_coordinator::TopicRights;
+use milena_coordinator::TopicAuthorizer;
 use milena_protocol::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 
 use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};

@@ -1,7 +1,7 @@
 //! The authorization that several APIs for groups share.
 
 use milena_base::ErrorCode;
-use milena_coordinator::TopicRights;
+use milena_coordinator::TopicAuthorizer;
 use milena_protocol::{Refuse, Str};
 
 use super::{Amends, Caller, Operation, Resource, refuse_some, refuse_some_by};

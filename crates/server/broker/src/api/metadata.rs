@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Uuid};
-use milena_coordinator::TopicRights;
+use milena_coordinator::TopicAuthorizer;
 use milena_metadata::{Image, Partition, Topic};
 use milena_protocol::metadata_request::MetadataRequestTopic;
 use milena_protocol::metadata_response::{

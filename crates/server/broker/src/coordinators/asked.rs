@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_base::Now;
-use milena_coordinator::{Request, RequestContext, TopicRights};
+use milena_coordinator::{Request, RequestContext, TopicAuthorizer};
 
 use crate::events::caller::{Amends, ClientRequest};
 use crate::events::coordinators::{AnswerTo, FrontOf, Kind, ToCoordinator};
@@ -32,7 +32,7 @@ pub(crate) fn ask<K: Kind, R: Request<K::Shard>>(
         client_id: caller.client_id.take().unwrap_or_default(),
         client_host: caller.host,
         rights: match caller.authorizer {
-            Some(_) => Some(Arc::new(caller) as Arc<dyn TopicRights>),
+            Some(_) => Some(Arc::new(caller) as Arc<dyn TopicAuthorizer>),
             None => None,
         },
     };

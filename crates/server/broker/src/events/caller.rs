@@ -9,7 +9,7 @@ use milena_auth::{AccessRequest, Principal, Session};
 pub use milena_auth::{Authorizer, Operation, Resource};
 use milena_base::{ErrorCode, Now};
 use milena_connection::Incoming;
-use milena_coordinator::TopicRights;
+use milena_coordinator::TopicAuthorizer;
 use milena_protocol::{ApiKey, Message, Refuse, Str};
 
 use super::reply::{ConnectionId, Outbox, Reply, ReplyTo};
@@ -200,7 +200,7 @@ impl Caller {
     }
 }
 
-impl TopicRights for Caller {
+impl TopicAuthorizer for Caller {
     fn may_describe(&self, topic: &str) -> bool {
         self.may(Operation::Describe, Resource::Topic(topic))
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use milena_broker::{AskedBy, PeerCall, Unanswered};
-use milena_connection::{Closed, Do, Link, LoginStep, LoginWork};
+use milena_connection::{Action, Closed, Link, LoginStep, LoginWork};
 use milena_tls::ClientTls;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
@@ -98,20 +98,20 @@ impl Task {
     fn carry_out(&mut self) -> bool {
         while let Some(next) = self.link.poll(self.clock.now().mono) {
             match next {
-                Do::Connect => self.connect(),
-                Do::Opened(_) => {
+                Action::Connect => self.connect(),
+                Action::Opened(_) => {
                     (self.is_logged, self.is_open) = (true, true);
                     self.home.count(self.target.2, LinkEvent::Opened);
                 }
-                Do::LogIn(work) => self.log_in(work),
-                Do::Answer(by, result) => {
+                Action::LogIn(work) => self.log_in(work),
+                Action::Answer(by, result) => {
                     if result.is_ok() {
                         self.home.count(self.target.2, LinkEvent::Answered);
                     }
                     self.home.answer(by.told(result));
                 }
-                Do::Close(Closed::Unused) => return false,
-                Do::Close(why) => {
+                Action::Close(Closed::Unused) => return false,
+                Action::Close(why) => {
                     self.disconnect();
                     self.log_end(&why);
                 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use milena_base::Instant;
 use milena_zk_migration::ZooKeeperStart;
-use milena_zookeeper::{Address, Answer, Code, Do, Request, Session, Tree};
+use milena_zookeeper::{Action, Address, Answer, Code, Request, Session, Tree};
 
 use super::guard::{Guard, Socket};
 use crate::os::clock::Clock;
@@ -202,9 +202,9 @@ impl Client {
         self.session.ended(now);
     }
 
-    fn carry_out(&mut self, next: Do) {
+    fn carry_out(&mut self, next: Action) {
         match next {
-            Do::Connect(host, port) => match self.open(&host, port) {
+            Action::Connect(host, port) => match self.open(&host, port) {
                 Ok(socket) => {
                     self.own_address = socket.tcp().local_addr().ok().map(|own| own.ip());
                     self.socket = Some(socket);
@@ -213,7 +213,7 @@ impl Client {
                 }
                 Err(error) => self.lose(&error),
             },
-            Do::Write(bytes) => {
+            Action::Write(bytes) => {
                 let written = self.socket.as_mut().map(|socket| {
                     socket.write_all(&bytes)?;
                     socket.flush()
@@ -222,18 +222,18 @@ impl Client {
                     self.lose(&error);
                 }
             }
-            Do::Close(why) => {
+            Action::Close(why) => {
                 self.trouble = why;
                 self.socket = None;
             }
-            Do::Prove(host, challenge) => self.prove(&host, challenge.as_deref()),
+            Action::Prove(host, challenge) => self.prove(&host, challenge.as_deref()),
             // An answer that came too late is nobody's.
-            Do::Answer(tag, answer) if self.asked.contains(&tag) => {
+            Action::Answer(tag, answer) if self.asked.contains(&tag) => {
                 self.answers.insert(tag, answer);
             }
-            Do::Answer(..) => {}
-            Do::Changed(_) => self.has_changed = true,
-            Do::Began | Do::Resumed => (self.has_changed, self.failed) = (true, 0),
+            Action::Answer(..) => {}
+            Action::Changed(_) => self.has_changed = true,
+            Action::Began | Action::Resumed => (self.has_changed, self.failed) = (true, 0),
         }
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use milena_base::{Instant, Prng};
 use milena_config::NodeConfig;
 use milena_disk::{Disk, OsDisk};
-use milena_zk_migration::{Addresses, Home, Member, Trouble, ZooKeeperStart};
+use milena_zk_migration::{Addresses, Member, MembershipError, NodeStorage, ZooKeeperStart};
 use milena_zookeeper::{Address, Tree, nodes};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot::{Sender, channel};
@@ -66,7 +66,7 @@ pub fn enter(start: ZooKeeperStart) -> Result<(NodeConfig, Standing), String> {
     let ends = end_on_signals().map_err(|error| format!("no threads: {error}"))?;
     let (clock, mut prng) = (Clock::start(), Prng::new(seed));
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
-    let home = Home::open(disk, start.clone(), controller_port, &mut prng)?;
+    let home = NodeStorage::open(disk, start.clone(), controller_port, &mut prng)?;
     let client = Client::new(address, &start, clock, prng.next_u64());
     let mut entrance = Entrance {
         start,
@@ -95,7 +95,7 @@ pub fn enter(start: ZooKeeperStart) -> Result<(NodeConfig, Standing), String> {
 
 struct Entrance {
     start: ZooKeeperStart,
-    home: Home,
+    home: NodeStorage,
     client: Client,
     clock: Clock,
     prng: Prng,
@@ -109,11 +109,11 @@ impl Entrance {
         let member = self.home.member()?.expect("it was one before");
         let heard = connected.and_then(|()| {
             let made = self.client.make_chroot();
-            let made = made.map_err(Trouble::from);
+            let made = made.map_err(MembershipError::from);
             let heard =
                 made.and_then(|()| member.appear(&mut self.client, self.clock.now().wall.0));
             match heard {
-                Err(Trouble::Refused(why)) => Ok(Err(self.at_zookeeper(&why))),
+                Err(MembershipError::Refused(why)) => Ok(Err(self.at_zookeeper(&why))),
                 Err(other) => Err(self.at_zookeeper(&other)),
                 Ok(controllers) => Ok(Ok(controllers)),
             }
@@ -147,7 +147,7 @@ impl Entrance {
                     info!(cluster, node, "this node belongs to a cluster now");
                     return Ok(entered);
                 }
-                Err(Trouble::Refused(why)) => return Err(self.at_zookeeper(&why)),
+                Err(MembershipError::Refused(why)) => return Err(self.at_zookeeper(&why)),
                 Err(other) => self.at_zookeeper(&other),
             };
             if self.clock.now().mono.since(begun) > CLUSTER_MAX {
@@ -161,9 +161,9 @@ impl Entrance {
         }
     }
 
-    fn try_to_come_in(&mut self, begun: Instant) -> Result<(Member, Addresses), Trouble> {
+    fn try_to_come_in(&mut self, begun: Instant) -> Result<(Member, Addresses), MembershipError> {
         // Where there is an old cluster's data, a path that is missing is a wrong one.
-        if !self.home.has_old_data().map_err(Trouble::Refused)? {
+        if !self.home.has_old_data().map_err(MembershipError::Refused)? {
             self.client.make_chroot()?;
             self.wait_for_restore(begun)?;
         }
@@ -189,11 +189,11 @@ impl Entrance {
 
     /// A ZooKeeper that has just started may be empty because it lost its data. If this node founded a cluster there
     /// before the existing nodes reconnect, all of them would stop.
-    fn wait_for_restore(&mut self, connected: Instant) -> Result<(), Trouble> {
+    fn wait_for_restore(&mut self, connected: Instant) -> Result<(), MembershipError> {
         let is_early = self.clock.now().mono.since(connected) < RESTORE_MAX;
         if is_early && self.client.was_unreachable && self.client.get(nodes::CLUSTER)?.is_none() {
             let why = "it has just become reachable and has no cluster, but existing nodes may still register one";
-            return Err(Trouble::Waits(why.into()));
+            return Err(MembershipError::Waits(why.into()));
         }
         Ok(())
     }

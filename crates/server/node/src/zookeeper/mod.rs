@@ -12,7 +12,7 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
 use milena_broker::Post;
-use milena_zk_migration::{Addresses, Member, Register, Trouble, Visit};
+use milena_zk_migration::{Addresses, Member, MembershipError, NextSync, Register};
 use tracing::{info, warn};
 
 use crate::edge::Edge;
@@ -89,15 +89,15 @@ pub(crate) fn keep(edge: Arc<Edge>, standing: Standing) -> std::io::Result<Keepe
         let mut is_heard = true;
         loop {
             let visit = register.visit(&mut client, edge.clock.now());
-            if let Err(Trouble::Refused(why)) = &visit {
+            if let Err(MembershipError::Refused(why)) = &visit {
                 let address = client.address();
                 edge.post(Post::Halt(format!("ZooKeeper at {address}: {why}")));
                 return;
             }
             say(&client, &visit, &mut is_heard);
             let pause = match visit {
-                Ok(Visit::AtOnce) => Duration::ZERO,
-                Ok(Visit::Soon) => SOON,
+                Ok(NextSync::AtOnce) => Duration::ZERO,
+                Ok(NextSync::Soon) => SOON,
                 _ => PAUSE,
             };
             match stopped.recv_timeout(pause) {
@@ -117,7 +117,7 @@ pub(crate) fn keep(edge: Arc<Edge>, standing: Standing) -> std::io::Result<Keepe
 }
 
 /// Once when it is gone, and once when it is back.
-fn say(client: &Client, visit: &Result<Visit, Trouble>, is_heard: &mut bool) {
+fn say(client: &Client, visit: &Result<NextSync, MembershipError>, is_heard: &mut bool) {
     let address = client.address();
     match (visit, *is_heard) {
         (Err(why), true) => {

@@ -8,8 +8,8 @@ use milena_disk::{Disk, OsDisk};
 use milena_metadata::Image;
 use milena_node_dirs::format::{FormatRequest, Formatted};
 use milena_zk_migration::{
-    Look, OldCluster, Options, TakenOver, Trouble, ZooKeeperStart, cluster_id, format_by_hand,
-    look, note_returned, running, tell_last,
+    MembershipError, MigratedMetadata, MigrationPreview, OldCluster, Options, ZooKeeperStart,
+    cluster_id, format_by_hand, look, note_returned, running, tell_last,
 };
 
 use super::PAUSE;
@@ -68,13 +68,17 @@ impl OldCluster for InZooKeeper {
         Ok(brokers?.len())
     }
 
-    fn look(&mut self, request: &FormatRequest, options: &Options) -> Result<Look, String> {
+    fn look(
+        &mut self,
+        request: &FormatRequest,
+        options: &Options,
+    ) -> Result<MigrationPreview, String> {
         let tree = &mut self.client;
         let looked = cluster_id(tree, &*self.disk, request)
             .and_then(|id| look(tree, &id, options))
             .and_then(|found| {
                 let running = running(tree)?;
-                Ok(Look { found, running })
+                Ok(MigrationPreview { found, running })
             });
         looked.map_err(|why| self.at_zookeeper(&why))
     }
@@ -83,7 +87,7 @@ impl OldCluster for InZooKeeper {
         mut self: Box<Self>,
         request: FormatRequest,
         options: &Options,
-    ) -> Result<(Arc<TakenOver>, Formatted), String> {
+    ) -> Result<(Arc<MigratedMetadata>, Formatted), String> {
         let now = self.clock.now();
         let (tree, prng) = (&mut self.client, &mut self.prng);
         let formatted = format_by_hand(tree, &self.disk, request, options, prng, now);
@@ -106,7 +110,7 @@ impl OldCluster for InZooKeeper {
             let told = tell_last(&mut self.client, &id, image);
             let is_over = self.clock.now().mono.since(begun) > self.start.session_timeout * 2;
             match told {
-                Err(Trouble::Waits(why)) if !is_over => {
+                Err(MembershipError::Waits(why)) if !is_over => {
                     if !std::mem::replace(&mut is_said, true) {
                         say(&why);
                     }

@@ -89,17 +89,17 @@ impl Talk {
         said
     }
 
-    fn say(&mut self, next: Do<u32>, now: Instant) -> String {
+    fn say(&mut self, next: Action<u32>, now: Instant) -> String {
         match next {
-            Do::Connect => "connect".to_owned(),
-            Do::Opened(_) => "opened".to_owned(),
-            Do::LogIn(work) => {
+            Action::Connect => "connect".to_owned(),
+            Action::Opened(_) => "opened".to_owned(),
+            Action::LogIn(work) => {
                 self.0.go_on(work.carry_out(), now);
                 "asked somebody else".to_owned()
             }
-            Do::Answer(number, Ok(_)) => format!("{number} answered"),
-            Do::Answer(number, Err(why)) => format!("{number} {why:?}"),
-            Do::Close(why) => format!("close: {why}"),
+            Action::Answer(number, Ok(_)) => format!("{number} answered"),
+            Action::Answer(number, Err(why)) => format!("{number} {why:?}"),
+            Action::Close(why) => format!("close: {why}"),
         }
     }
 }
@@ -417,7 +417,7 @@ fn a_login_that_waits_for_external_work_times_out() {
     assert_eq!(talk.says(at(0)), ["opened"]);
 
     let mut talk = begun();
-    let Some(Do::LogIn(work)) = talk.0.poll(at(0)) else {
+    let Some(Action::LogIn(work)) = talk.0.poll(at(0)) else {
         panic!("there is something to wait for");
     };
     let end = talk.0.deadline();

@@ -107,13 +107,13 @@ fn epochs_and_producer_ids_never_decrease() {
     image.provenance.epoch = Epoch(40);
     image.provenance.offset = Offset(1000);
     let runs = tell_last(&mut Visitor::new(&zookeeper), CLUSTER, Some(&image));
-    assert!(matches!(runs, Err(Trouble::Waits(_))), "{runs:?}");
+    assert!(matches!(runs, Err(MembershipError::Waits(_))), "{runs:?}");
     zookeeper.borrow_mut().end_all_sessions();
     let mut tree = Visitor::new(&zookeeper);
     let before = zookeeper.borrow().listed();
     for (cluster, image) in [("another", Some(&image)), (CLUSTER, None)] {
         let told = tell_last(&mut tree, cluster, image);
-        assert!(matches!(told, Err(Trouble::Refused(_))), "{told:?}");
+        assert!(matches!(told, Err(MembershipError::Refused(_))), "{told:?}");
     }
     assert_eq!(zookeeper.borrow().listed(), before);
     tell_last(&mut tree, CLUSTER, Some(&image)).expect("nobody runs");

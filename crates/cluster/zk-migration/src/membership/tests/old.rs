@@ -176,7 +176,10 @@ fn a_takeover_survives_a_crash_at_each_request() {
                 is_carried_out,
             };
             let died = first.boot(&mut dying);
-            assert!(matches!(died, Err(Trouble::Unheard(_))), "{what}: {died:?}");
+            assert!(
+                matches!(died, Err(MembershipError::Unheard(_))),
+                "{what}: {died:?}"
+            );
             first.disk.kill();
             zookeeper.borrow_mut().end_session(dying.session());
             check_kept(&first, &before, &what);
