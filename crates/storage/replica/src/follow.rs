@@ -33,14 +33,13 @@ pub struct Replicated {
 pub struct Truncation {
     /// The log end offset after the truncation.
     pub log_end: Offset,
-    /// Whether the logs are the same below it. If not, the next fetch finds an earlier point.
+    /// Whether the logs match below that offset. If not, the next fetch finds an earlier divergence.
     pub complete: bool,
 }
 
 impl Partition {
-    /// Appends the leader's answer to a fetch from `fetched_from`, and takes over its high watermark and log start
-    /// offset as far as this log reaches. Batches with a later leader epoch than `leader_epoch` are left out
-    /// (KAFKA-18723).
+    /// Appends the batches of a fetch from `fetched_from`, and adopts the leader's high watermark and log start offset,
+    /// capped at this log's end. Batches with a later epoch than `leader_epoch` are skipped (KAFKA-18723).
     pub fn append_as_follower(
         &self,
         leader_epoch: Epoch,
@@ -90,8 +89,8 @@ impl Partition {
         })
     }
 
-    /// Takes over the leader's high watermark and log start offset as far as this log reaches. Returns whether the high
-    /// watermark moved.
+    /// Adopts the leader's high watermark and log start offset, capped at this log's end. Returns whether the high
+    /// watermark advanced.
     fn take_offsets(
         &self,
         inner: &mut Inner,
@@ -106,9 +105,8 @@ impl Partition {
         Ok(moved)
     }
 
-    /// Truncates to the point where this log diverges from the leader's. The leader names that point by an epoch and
-    /// its end offset: the largest leader epoch that it has up to the one that was asked for (KIP-101, KIP-279,
-    /// KIP-595).
+    /// Truncates to the point where this log diverges from the leader's. The leader reports that point as its largest
+    /// epoch up to the requested one, and that epoch's end offset (KIP-101, KIP-279, KIP-595).
     pub fn truncate_to_divergence(
         &self,
         position: FetchPosition,
@@ -125,7 +123,7 @@ impl Partition {
         })
     }
 
-    /// Truncates to the high watermark: the records behind it may not be the leader's.
+    /// Truncates to the high watermark, because later records may differ from the leader's.
     pub fn truncate_to_high_watermark(
         &self,
         position: FetchPosition,
@@ -139,7 +137,7 @@ impl Partition {
         })
     }
 
-    /// Truncates to the leader's log end offset, where an unclean election chose a leader with fewer records.
+    /// Truncates to the leader's log end offset after an unclean election chose a leader with fewer records.
     pub fn truncate_to(
         &self,
         position: FetchPosition,
@@ -176,7 +174,7 @@ impl Partition {
         let high_watermark = self.high_watermark();
         let log = self.following(inner, position.leader_epoch)?;
         log.truncate_to(offset, now)?;
-        // The producer states were read again. They include transactions that ended below the high watermark.
+        // The producer state was reloaded and includes transactions that ended below the high watermark.
         log.on_high_watermark(high_watermark);
         Ok(())
     }
@@ -220,7 +218,7 @@ impl Partition {
     }
 }
 
-/// Where this log has to end, and whether it is the same as the leader's below that offset.
+/// The truncation offset, and whether the log matches the leader's below it.
 pub(crate) fn truncation_point(log: &Log, divergence: Divergence) -> (Offset, bool) {
     let log_end = log.log_end();
     match log.reader().end_offset_for_epoch(divergence.epoch) {

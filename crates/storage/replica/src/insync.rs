@@ -18,7 +18,7 @@ pub struct IsrProposal {
     /// The new ISR, with the broker epoch in which each replica last fetched (−1 if unknown). The caller adds its own
     /// broker epoch.
     pub isr: Vec<(BrokerId, i64)>,
-    /// How many replicas were in sync before it.
+    /// The ISR size before the change.
     pub isr_size_before: usize,
 }
 
@@ -53,10 +53,10 @@ pub enum IsrAnswer {
 }
 
 impl Partition {
-    /// Takes note of a follower's fetch.
+    /// Records a follower's fetch.
     ///
-    /// Errors: UNKNOWN_LEADER_EPOCH if this leader does not know the replica yet, NOT_LEADER_OR_FOLLOWER if the fetch
-    /// comes from an earlier process of the broker.
+    /// Errors: UNKNOWN_LEADER_EPOCH if the replica is not known to this leader yet, and NOT_LEADER_OR_FOLLOWER if the
+    /// fetch has a stale broker epoch.
     pub fn on_fetch(&self, fetch: &FetchNote, now: Now) -> Result<FollowerFetched, ErrorCode> {
         let mut inner = self.lock();
         let log_end = self.reader().log_end();
@@ -88,7 +88,7 @@ impl Partition {
         }
     }
 
-    /// In-sync replicas that lag behind for too long.
+    /// In-sync replicas that have lagged for too long.
     pub fn lagging(&self, lag_max: Duration, now: Now) -> Vec<BrokerId> {
         let inner = self.lock();
         match &inner.role {
@@ -141,8 +141,8 @@ impl Partition {
         Some(proposal)
     }
 
-    /// Lets the high watermark wait for a follower that has nearly caught up, or ends such a wait. The leader calls
-    /// this where [`Partition::propose_isr`] proposes nothing, with the same arguments.
+    /// Holds back the high watermark for a follower that has nearly caught up, or ends such a wait. The leader calls
+    /// this, with the same arguments, if [`Partition::propose_isr`] proposes nothing.
     pub fn wait_for_followers(
         &self,
         lag_max: Duration,
@@ -160,8 +160,8 @@ impl Partition {
         }
     }
 
-    /// Takes over the controller's answer to a proposal. Returns whether the high watermark moved, and whether to send
-    /// the same proposal again.
+    /// Applies the controller's response to a proposal. Returns whether the high watermark advanced, and whether to
+    /// resend the proposal.
     pub fn on_isr_answer(&self, proposal: &IsrProposal, answer: &IsrAnswer) -> (bool, bool) {
         let mut inner = self.lock();
         let Role::Leader(leader) = &mut inner.role else {
@@ -170,7 +170,7 @@ impl Partition {
         let stale = leader.epoch != proposal.leader_epoch
             || leader.partition_epoch != proposal.partition_epoch;
         if stale || leader.pending.is_none() {
-            return (false, false); // newer metadata was published first
+            return (false, false); // Newer metadata was published first.
         }
         match answer {
             IsrAnswer::Committed {

@@ -8,29 +8,29 @@ use crate::{Isolation, Partition, ReadRefused};
 /// Which offset is looked up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lookup {
-    /// The end of what the client may read: its isolation level decides.
+    /// The end of the readable log, which depends on the client's isolation level.
     Latest,
     /// The log start offset. It is also the local log start offset, since there is no tiered storage.
     Earliest,
     /// The record with the largest timestamp.
     MaxTimestamp,
-    /// An offset in tiered storage. There is none.
+    /// An offset in tiered storage, which is not supported.
     Tiered,
     /// The first record at or after this time.
     Timestamp(Timestamp),
 }
 
-/// Which kind of client asks. It decides how far the lookup reaches.
+/// The type of client, which determines the upper bound of the lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LookedUpBy {
     Consumer(Isolation),
     /// A follower, after OFFSET_OUT_OF_RANGE.
     Follower,
-    /// A client that asks this replica, whether it leads or not.
+    /// A debugging client, which may query any replica.
     Debugger,
 }
 
-/// The result of a lookup; −1 where a value is unknown.
+/// The result of a lookup. Unknown values are −1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LookupResult {
     pub offset: Offset,
@@ -39,7 +39,7 @@ pub struct LookupResult {
 }
 
 impl Partition {
-    /// Looks up an offset. Only the leader answers, except to a debugger.
+    /// Looks up an offset. Only the leader serves lookups, except for debugging clients.
     ///
     /// Errors: OFFSET_NOT_AVAILABLE while a new leader's high watermark is still below the start of its leader epoch
     /// (KIP-207).

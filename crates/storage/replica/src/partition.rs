@@ -48,7 +48,7 @@ impl RoleView {
         }
     }
 
-    /// Which error an offline replica answers with.
+    /// Returns the error for an offline replica.
     fn check_online(&self) -> Result<(), ErrorCode> {
         match (self.offline, self.leader_epoch) {
             (false, _) => Ok(()),
@@ -83,14 +83,14 @@ pub(crate) struct Inner {
     pub verifying: PendingVerifications,
 }
 
-/// One replica of a partition; see the crate's description.
+/// One replica of a partition. See the crate documentation.
 pub struct Partition {
     pub id: TopicIdPartition,
     pub name: TopicPartition,
     me: BrokerId,
     inner: Mutex<Inner>,
     role: ArcSwap<RoleView>,
-    /// The replica went offline for good. The role under the lock may still be an earlier one.
+    /// Whether the replica is permanently offline. The role under the lock may still be an earlier one.
     given_up: AtomicBool,
     high_watermark: AtomicI64,
     /// Replaced when a copy in another log directory replaces the log.
@@ -178,7 +178,7 @@ impl Partition {
         self.offsets().last_stable
     }
 
-    /// The offsets, loaded in the order that the crate's description names.
+    /// The offsets, loaded in the order given in the crate documentation.
     pub fn offsets(&self) -> Offsets {
         let reader = self.reader();
         let log_start = reader.log_start();
@@ -186,7 +186,7 @@ impl Partition {
         let stable = reader.last_stable_offset(high_watermark);
         Offsets {
             log_start,
-            // The log raises its start offset first, and forgets the transactions below it afterwards.
+            // The log raises its start offset before it drops the transactions below it.
             last_stable: stable.max(log_start),
             high_watermark,
             log_end: reader.log_end(),
@@ -199,7 +199,8 @@ impl Partition {
         self.lock().log.as_mut().map(body)
     }
 
-    /// Takes the replica offline for good and returns its log, so that the caller can close it or rename its directory.
+    /// Takes the replica offline permanently and returns its log, so that the caller can close it or rename its
+    /// directory.
     pub fn take_log(&self) -> Option<Log> {
         let mut inner = self.lock();
         inner.role = Role::Offline;
@@ -214,8 +215,8 @@ impl Partition {
         self.advance_high_watermark(&mut inner)
     }
 
-    /// Becomes the leader, by committed metadata. Returns whether the high watermark moved. Metadata that is older than
-    /// this role changes nothing: the answer to an AlterPartition may have come first.
+    /// Becomes the leader according to committed metadata. Returns whether the high watermark advanced. Metadata older
+    /// than the current role is ignored, because an AlterPartition response may have arrived first.
     pub fn lead(&self, assignment: &Assignment, now: Now) -> bool {
         let mut inner = self.lock();
         let Inner {
@@ -304,7 +305,7 @@ impl Partition {
         };
         self.role.store(Arc::new(view));
         if self.given_up.load(Ordering::SeqCst) {
-            self.publish_offline(); // the replica went offline meanwhile
+            self.publish_offline(); // The replica went offline concurrently.
         }
     }
 

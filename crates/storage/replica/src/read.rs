@@ -32,7 +32,7 @@ pub struct PartitionRead {
     pub at_least_one: bool,
     /// −1 means that the leader epoch is not checked.
     pub current_leader_epoch: i32,
-    /// −1 means that there is no check whether the reader's log diverges.
+    /// −1 disables the divergence check.
     pub last_fetched_epoch: i32,
     pub from: ReadFrom,
 }
@@ -55,7 +55,7 @@ pub struct ReadAnswer {
     /// For read-committed consumers: the aborted transactions between the offsets in `slice`, each with its producer id
     /// and first offset.
     pub aborted: Option<Vec<(i64, Offset)>>,
-    /// Whether the answer has all that the reader may see now, up to the high watermark or last stable offset.
+    /// Whether the result reaches the reader's bound: the high watermark or the last stable offset.
     pub at_bound: bool,
 }
 

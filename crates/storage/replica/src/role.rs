@@ -78,14 +78,15 @@ struct ReplicaProgress {
     /// Before this time the high watermark does not wait for the replica again.
     wait_not_before: Instant,
     broker_epoch: i64,
-    /// Whether the replica has fetched since the leader last proposed to remove it from the ISR. Only then may it join,
-    /// as in Kafka. Its log end offset does not show whether it is alive, and a replica that lags would leave and join
-    /// again and again.
+    /// Whether the replica has fetched since the leader last proposed its removal from the ISR. As in Kafka, it may
+    /// join only then. Its log end offset does not show whether it is alive, so a lagging replica would otherwise leave
+    /// and rejoin repeatedly.
     fetched: bool,
 }
 
 impl ReplicaProgress {
-    /// An in-sync replica counts as caught up for one `replica.lag.time.max.ms`. Another replica has to fetch first.
+    /// An in-sync replica is considered caught up for one `replica.lag.time.max.ms`. Any other replica must fetch
+    /// first.
     fn unseen(in_sync: bool, now: Now) -> ReplicaProgress {
         let since = if in_sync { now.mono } else { Instant::ZERO };
         ReplicaProgress {
@@ -149,8 +150,8 @@ impl Leader {
         }
     }
 
-    /// Keeps what this replica knew about the others when it led in the epoch before. Each in-sync replica still has to
-    /// fetch again.
+    /// Carries over the follower state from this replica's previous leader epoch. Each in-sync replica must still fetch
+    /// again.
     pub(crate) fn remember(&mut self, before: &Leader) {
         for (id, peer) in &mut self.peers {
             if let Some(known) = before.peers.get(id) {
@@ -162,7 +163,7 @@ impl Leader {
         }
     }
 
-    /// Takes over committed metadata of the same leader epoch.
+    /// Applies committed metadata of the same leader epoch.
     pub fn update(&mut self, assignment: &Assignment, now: Now) {
         let fresh = Leader::new(self.me, assignment, self.epoch_start, now);
         let known = std::mem::replace(&mut self.peers, fresh.peers);
@@ -220,7 +221,7 @@ impl Leader {
         alive.map(|(_, peer)| peer.log_start).min()
     }
 
-    /// Takes note of a follower's fetch; see [`Partition::on_fetch`](crate::Partition::on_fetch).
+    /// Records a follower's fetch; see [`Partition::on_fetch`](crate::Partition::on_fetch).
     pub fn on_fetch(
         &mut self,
         fetch: &FetchNote,
@@ -285,7 +286,7 @@ impl Leader {
         fit.next().map(|(id, _)| *id)
     }
 
-    /// Remembers an ISR that is proposed.
+    /// Records a proposed ISR.
     pub(crate) fn propose(&mut self, isr: BTreeSet<BrokerId>) {
         for gone in self.isr.difference(&isr) {
             if let Some(peer) = self.peers.get_mut(gone) {
