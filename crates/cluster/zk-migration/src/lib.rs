@@ -1,9 +1,9 @@
-//! `zk-migration` founds a cluster through ZooKeeper, takes over a cluster that keeps its metadata there, and gives
-//! such a cluster back to its old brokers. It has no socket and no clock: it reaches ZooKeeper through
-//! `milena_zookeeper::Tree`. The crate `broker` does not depend on it.
+//! `zk-migration` founds a cluster through ZooKeeper, migrates a ZooKeeper-mode cluster, and rolls such a migration
+//! back. It has no socket and no clock, and accesses ZooKeeper through `milena_zookeeper::Tree`. The crate `broker`
+//! does not depend on it.
 //!
-//! Start at [`ZooKeeperStart`] for the properties file, [`NodeStorage`] for how a node enters its cluster, [`Register`] for a
-//! running node, and [`OldCluster`] for what the tools need.
+//! Start at [`ZooKeeperStart`] for the properties file, [`NodeStorage`] for founding or joining a cluster, [`Register`]
+//! for a running node, and [`OldCluster`] for the tools' interface.
 //!
 //! # Adapters
 //!
@@ -15,14 +15,14 @@
 //! | `auth` | `client/zookeeper.rs` | the SASL login |
 //! | `tools` | `from_zookeeper.rs`, `back_to_zookeeper.rs`, `migration.rs` | the commands |
 //! | `tools` | `look_beside` in `settings.rs` | finds other brokers on the machine |
-//! | `milena` | the uses of [`ZooKeeperStart`], including the container's | choose this way to start |
+//! | `milena` | the uses of [`ZooKeeperStart`], including the container's | select this startup mode |
 //! | `config` | `zookeeper_guard.rs` | `zookeeper.*` options, which `KAFKA_OPTS` can set too |
 //! | `node-dirs` | `format/old.rs` | formats a directory of an old broker in place |
 //! | `broker` | `set_controllers` in `view/addresses.rs` | controller addresses from ZooKeeper |
 //! | `broker` | `OLD_META` in `start/dirs.rs` | recognizes a directory of an old broker |
 //!
-//! While a cluster can still go back, it writes only what old brokers can read. These rules depend on the metadata and
-//! not on this crate: follow `is_migration_unfinished` and `MIGRATION_UNFINISHED` in the crate `metadata`.
+//! While a rollback is possible, the cluster writes only data that old brokers can read. These rules depend on the
+//! metadata and not on this crate; see `is_migration_unfinished` and `MIGRATION_UNFINISHED` in the crate `metadata`.
 #![forbid(unsafe_code)]
 
 mod convert;

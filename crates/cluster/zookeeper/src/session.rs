@@ -8,8 +8,8 @@
 //!
 //! - Every request completes exactly once. Requests in flight when a connection closes fail with
 //!   [`Code::ConnectionLoss`], and their outcome is unknown.
-//! - Watches are not restored on a new connection. After [`Action::Began`] and [`Action::Resumed`], the owner must reread the
-//!   znodes that it watches.
+//! - Watches are not restored on a new connection. After [`Action::Began`] and [`Action::Resumed`], the owner must
+//!   reread the znodes that it watches.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -34,7 +34,7 @@ pub enum LoginStep {
     Done,
 }
 
-/// A slow step of authentication. It must run on a thread that may block; see [`Action::LogIn`](crate::Do::LogIn).
+/// A slow step of authentication. It must run on a thread that may block; see [`Action::LogIn`](crate::Action::LogIn).
 pub struct LoginWork(Box<dyn FnOnce() -> Result<LoginStep, String> + Send>);
 
 impl LoginWork {

@@ -77,10 +77,12 @@ impl Register {
         }
     }
 
-    /// Brings ZooKeeper up to date, and this node's addresses of others.
+    /// Updates ZooKeeper and refreshes the addresses of the other controllers.
     ///
     /// # Errors
-    /// [`MembershipError::Refused`]: it belongs to another cluster, and this node must not go on. Everything else may pass.
+    ///
+    /// [`MembershipError::Refused`] if the tree belongs to another cluster, in which case this node must stop. All
+    /// other errors are retriable.
     pub fn visit(&mut self, tree: &mut dyn Tree, now: Now) -> Result<NextSync, MembershipError> {
         let view = &self.node;
         let has_changed = tree.has_changed();
