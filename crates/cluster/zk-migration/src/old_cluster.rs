@@ -7,15 +7,15 @@ use milena_config::NodeConfig;
 use milena_metadata::Image;
 use milena_node_dirs::format::{FormatRequest, Formatted};
 
-use crate::convert::{Options, TakenOver};
+use crate::convert::{MigratedMetadata, Options};
 use crate::properties::ZooKeeperStart;
 
 /// Connects to the ZooKeeper in a properties file, or returns why it is unreachable.
 pub type FindOldCluster = fn(ZooKeeperStart) -> Result<Box<dyn OldCluster>, String>;
 
 /// A preview of the migration.
-pub struct Look {
-    pub found: TakenOver,
+pub struct MigrationPreview {
+    pub found: MigratedMetadata,
     /// The ids and addresses of the old brokers that are running.
     pub running: Vec<(String, String)>,
 }
@@ -28,18 +28,22 @@ pub trait OldCluster {
     /// This node's controller port, and the port that it would use if all were free.
     fn controller_port(&self) -> (u16, u16);
 
-    /// How many brokers are registered there, old ones or Milena's.
+    /// The number of brokers registered in ZooKeeper, whether old brokers or Milena nodes.
     fn count_brokers(self: Box<Self>) -> Result<usize, String>;
 
     /// Previews the migration without changing anything.
-    fn look(&mut self, request: &FormatRequest, options: &Options) -> Result<Look, String>;
+    fn look(
+        &mut self,
+        request: &FormatRequest,
+        options: &Options,
+    ) -> Result<MigrationPreview, String>;
 
     /// Formats the directories of a node that starts without ZooKeeper.
     fn format(
         self: Box<Self>,
         request: FormatRequest,
         options: &Options,
-    ) -> Result<(Arc<TakenOver>, Formatted), String>;
+    ) -> Result<(Arc<MigratedMetadata>, Formatted), String>;
 
     /// Writes a stopped node's metadata to ZooKeeper. A killed node appears to run until its session expires; `say`
     /// reports that wait.

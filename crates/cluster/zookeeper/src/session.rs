@@ -1,14 +1,15 @@
-//! A session with a ZooKeeper. It outlives its connections: within its timeout it goes on at any server, and its ephemeral nodes
-//! stay. The owner moves the bytes and tells the time:
+//! A ZooKeeper session. It outlives its connections: within its timeout it can resume on any server and keeps its
+//! ephemeral znodes. The owner transfers the bytes and supplies the time:
 //!
 //! ```text
-//! while let Some(next) = session.poll(now) { connect, write, close, or give an answer to whoever waits }
+//! while let Some(next) = session.poll(now) { connect, write, close, or deliver a response }
 //! wait for bytes, for a request, or until session.deadline()
 //! ```
 //!
-//! - Every request is answered once. What was under way when a connection ended is answered with [`Code::ConnectionLoss`], and
-//!   nobody knows whether it was carried out.
-//! - Watches belong to a connection here: after [`Do::Began`] and [`Do::Resumed`] the owner reads again what it watches.
+//! - Every request completes exactly once. Requests in flight when a connection closes fail with
+//!   [`Code::ConnectionLoss`], and their outcome is unknown.
+//! - Watches are not restored on a new connection. After [`Action::Began`] and [`Action::Resumed`], the owner must
+//!   reread the znodes that it watches.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -20,12 +21,12 @@ use crate::code::Code;
 use crate::jute::{Malformed, Reader, Writer, next_frame};
 use crate::message::{Answer, CLOSE, Change, PING, Request, SASL, within};
 
-/// What Java's client takes (`jute.maxbuffer`).
+/// The Java client's limit (`jute.maxbuffer`).
 const FRAME_BYTES_MAX: usize = 4 << 20;
 const PASSWORD_BYTES: usize = 16;
 const NOTIFICATION_XID: i32 = -1;
 const PING_XID: i32 = -2;
-/// Before the next server is tried once all have been.
+/// The backoff after all servers have been tried.
 const PAUSE: Duration = Duration::from_millis(500);
 /// The initial timeout for the server's greeting. A starting ZooKeeper accepts connections that it never serves, so
 /// the first retry must come early. The timeout doubles with each retry, so that a slow server is still reached.
@@ -35,22 +36,22 @@ const GREETING_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// lost their data.
 const TURNED_AWAY_MAX: usize = 2;
 
-/// What the owner has to do.
+/// An action that the owner must perform.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Do {
-    /// Open a connection to this server, then say [`Session::connected`] or [`Session::ended`].
+pub enum Action {
+    /// Open a connection to this server, then call [`Session::connected`] or [`Session::ended`].
     Connect(String, u16),
     Write(Vec<u8>),
     /// Close the connection, for this reason.
     Close(String),
     /// A SASL challenge from the server on this host, or `None` at the start. Respond with [`Session::prove`].
     Prove(String, Option<Vec<u8>>),
-    /// The answer to the request with this tag.
+    /// The response to the request with this tag.
     Answer(u64, Result<Answer, Code>),
     Changed(Change),
-    /// A new session: ephemeral nodes of an earlier one are gone, or will be.
+    /// A new session has started. The ephemeral znodes of the previous one are or will be deleted.
     Began,
-    /// The same session at another connection.
+    /// The session has resumed on a new connection.
     Resumed,
 }
 
@@ -91,7 +92,7 @@ pub struct Session {
     id: i64,
     password: Vec<u8>,
     last_zxid: i64,
-    /// Connections in a row that ended before the server's greeting.
+    /// The number of consecutive connections that closed before the handshake.
     turned_away: usize,
     greeting_timeout: Duration,
     state: State,
@@ -101,15 +102,15 @@ pub struct Session {
     next_xid: i32,
     last_sent: Instant,
     last_heard: Instant,
-    out: VecDeque<Do>,
+    out: VecDeque<Action>,
     logs_in: bool,
     owns: bool,
-    /// Whether the connection goes on with an earlier session.
+    /// Whether the connection resumes an existing session.
     resumes: bool,
 }
 
 impl Session {
-    /// `turn` chooses the first server, so that not all begin with the same one.
+    /// `turn` selects the first server, to spread clients over the ensemble.
     pub fn new(address: Address, timeout: Duration, turn: usize) -> Session {
         Session {
             address,
@@ -136,17 +137,17 @@ impl Session {
         }
     }
 
-    /// From the next connection on a login by SASL comes before everything else.
+    /// Enables SASL authentication, which precedes all requests from the next connection on.
     pub fn log_in(&mut self) {
         self.logs_in = true;
     }
 
-    /// `zookeeper.set.acl`: from now on only this client may change what it makes.
+    /// Enables `zookeeper.set.acl`: only this client's identity may modify the znodes that it creates from now on.
     pub fn own_nodes(&mut self) {
         self.owns = true;
     }
 
-    /// 0 before the first one.
+    /// The session id, or 0 before the first session.
     pub fn id(&self) -> i64 {
         self.id
     }
@@ -159,7 +160,7 @@ impl Session {
         &self.address
     }
 
-    /// Another path under which everything is; returns the one before.
+    /// Sets the chroot and returns the previous one.
     pub fn set_chroot(&mut self, chroot: String) -> String {
         std::mem::replace(&mut self.address.chroot, chroot)
     }
@@ -177,12 +178,12 @@ impl Session {
         self.waiting.retain(|(waiting, _)| *waiting != tag);
     }
 
-    /// Ends the session, and its ephemeral nodes with it.
+    /// Closes the session, which deletes its ephemeral znodes.
     pub fn close(&mut self) {
         if self.state == State::Open {
             let mut message = Writer::new();
             message.int(0).int(CLOSE);
-            self.out.push_back(Do::Write(message.frame()));
+            self.out.push_back(Action::Write(message.frame()));
         }
         self.state = State::Over;
     }
@@ -193,7 +194,7 @@ impl Session {
         let mut message = Writer::new();
         message.int(xid).int(operation);
         request.write(&self.address.chroot, self.owns, &mut message);
-        self.out.push_back(Do::Write(message.frame()));
+        self.out.push_back(Action::Write(message.frame()));
         self.sent.push_back(Sent {
             xid,
             tag,
@@ -212,10 +213,10 @@ impl Session {
         message.int(0).long(self.last_zxid);
         message.int(self.timeout.as_millis().min(i32::MAX as u128) as i32);
         message.long(self.id).buffer(Some(&self.password));
-        self.out.push_back(Do::Write(message.frame()));
+        self.out.push_back(Action::Write(message.frame()));
     }
 
-    /// The connection was refused, or has ended.
+    /// Reports that the connection was refused or closed.
     pub fn ended(&mut self, now: Instant) {
         if self.state == State::Over {
             return;
@@ -231,17 +232,17 @@ impl Session {
         let pause = if all_tried { PAUSE } else { Duration::ZERO };
         self.state = State::Apart { until: now + pause };
         for sent in std::mem::take(&mut self.sent) {
-            let lost = Do::Answer(sent.tag, Err(Code::ConnectionLoss));
+            let lost = Action::Answer(sent.tag, Err(Code::ConnectionLoss));
             self.out.push_back(lost);
         }
     }
 
     fn give_up(&mut self, why: &str, now: Instant) {
-        self.out.push_back(Do::Close(why.to_owned()));
+        self.out.push_back(Action::Close(why.to_owned()));
         self.ended(now);
     }
 
-    /// Bytes have come over the connection.
+    /// Handles bytes received on the connection.
     pub fn received(&mut self, bytes: &[u8], now: Instant) {
         self.input.extend_from_slice(bytes);
         while matches!(
@@ -273,14 +274,14 @@ impl Session {
         self.turned_away = 0;
         self.greeting_timeout = GREETING_TIMEOUT_MIN;
         let Some(timeout) = u64::try_from(timeout).ok().filter(|ms| *ms > 0 && id != 0) else {
-            // The session is over: the next greeting asks for a new one, at the same server.
+            // The session has expired. The next handshake requests a new one from the same server.
             (self.id, self.password) = (0, vec![0; PASSWORD_BYTES]);
             for (tag, _) in std::mem::take(&mut self.waiting) {
-                let expired = Do::Answer(tag, Err(Code::SessionExpired));
+                let expired = Action::Answer(tag, Err(Code::SessionExpired));
                 self.out.push_back(expired);
             }
             self.out
-                .push_back(Do::Close("the session has expired".to_owned()));
+                .push_back(Action::Close("the session has expired".to_owned()));
             self.state = State::Apart { until: now };
             return Ok(());
         };
@@ -296,10 +297,10 @@ impl Session {
         Ok(())
     }
 
-    fn asks_for_proof(&self, challenge: Option<Vec<u8>>) -> Do {
+    fn asks_for_proof(&self, challenge: Option<Vec<u8>>) -> Action {
         let servers = &self.address.servers;
         let host = servers[self.turn % servers.len()].0.clone();
-        Do::Prove(host, challenge)
+        Action::Prove(host, challenge)
     }
 
     /// Sends the next SASL message. `None` means that both sides are authenticated.
@@ -314,10 +315,10 @@ impl Session {
         self.next_xid = xid.checked_add(1).unwrap_or(1);
         let mut frame = Writer::new();
         frame.int(xid).int(SASL).buffer(Some(message));
-        self.out.push_back(Do::Write(frame.frame()));
+        self.out.push_back(Action::Write(frame.frame()));
     }
 
-    /// The server's answer to a message of the login.
+    /// Handles the server's response to a SASL message.
     fn be_challenged(&mut self, frame: &[u8]) -> Result<(), Malformed> {
         let mut from = Reader(frame);
         let (_, _, code) = (from.int()?, from.long()?, from.int()?);
@@ -331,8 +332,8 @@ impl Session {
 
     fn open(&mut self, now: Instant) {
         self.out.push_back(match self.resumes {
-            true => Do::Resumed,
-            false => Do::Began,
+            true => Action::Resumed,
+            false => Action::Began,
         });
         self.state = State::Open;
         self.last_sent = now;
@@ -351,7 +352,7 @@ impl Session {
                 from.int()?;
                 from.int()?;
                 let path = within(&self.address.chroot, from.string()?);
-                self.out.push_back(Do::Changed(Change { path }));
+                self.out.push_back(Action::Changed(Change { path }));
                 return Ok(());
             }
             _ => {}
@@ -364,7 +365,7 @@ impl Session {
         };
         // The caller gets a result even if the response is malformed.
         let told = answer.clone().unwrap_or(Err(Code::ConnectionLoss));
-        self.out.push_back(Do::Answer(sent.tag, told));
+        self.out.push_back(Action::Answer(sent.tag, told));
         match answer? {
             Err(Code::SessionExpired) => Err(Malformed("the session has expired")),
             _ => Ok(()),
@@ -372,7 +373,7 @@ impl Session {
     }
 
     /// The next action. Call this until it returns `None`.
-    pub fn poll(&mut self, now: Instant) -> Option<Do> {
+    pub fn poll(&mut self, now: Instant) -> Option<Action> {
         if let Some(next) = self.out.pop_front() {
             return Some(next);
         }
@@ -384,7 +385,7 @@ impl Session {
                 let servers = &self.address.servers;
                 let (host, port) = servers[self.turn % servers.len()].clone();
                 self.state = State::Connecting { since: now };
-                return Some(Do::Connect(host, port));
+                return Some(Action::Connect(host, port));
             }
             State::Greeting { since } => {
                 self.greeting_timeout = self.timeout.min(2 * self.greeting_timeout);
@@ -402,14 +403,14 @@ impl Session {
                 let mut message = Writer::new();
                 message.int(PING_XID).int(PING);
                 self.last_sent = now;
-                return Some(Do::Write(message.frame()));
+                return Some(Action::Write(message.frame()));
             }
             State::Over => {}
         }
         self.out.pop_front()
     }
 
-    /// Two thirds of the timeout: the last one is for another server.
+    /// Give up after two thirds of the timeout, leaving the rest to reach another server.
     fn silent_at(&self) -> Instant {
         self.last_heard + self.timeout * 2 / 3
     }

@@ -14,9 +14,9 @@ use crate::{Client, Error, Target};
 
 /// The records of a partition that are in one state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Pile {
+pub struct BacklogRecords {
     pub records: i64,
-    /// Offset of the oldest.
+    /// The offset of the oldest record.
     pub first_offset: Option<i64>,
     /// The oldest record's timestamp. `None` if the log no longer contains it.
     pub first_made: Option<i64>,
@@ -26,13 +26,13 @@ pub struct Pile {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Backlog {
     /// Available for delivery.
-    pub ready: Pile,
+    pub ready: BacklogRecords,
     /// Acquired by a member.
-    pub locked: Pile,
+    pub locked: BacklogRecords,
     /// Released, and waiting for their redelivery delay.
-    pub delayed: Pile,
+    pub delayed: BacklogRecords,
     /// Abandoned by the group.
-    pub dead: Pile,
+    pub dead: BacklogRecords,
 }
 
 /// The backlog of each partition of a share group. `None` if an Apache Kafka broker leads the partition.
@@ -86,7 +86,7 @@ async fn partitions(client: &mut Client, group: &Str) -> Result<Vec<TopicPartiti
     Ok(topics.collect())
 }
 
-/// Asks the leaders of these partitions.
+/// Queries the leaders of these partitions.
 async fn of_topic(
     client: &mut Client,
     group: &Str,
@@ -121,7 +121,7 @@ async fn of_topic(
 }
 
 fn told(part: &PartitionResponse) -> Option<Backlog> {
-    let pile = |told: &ShareRecords| Pile {
+    let pile = |told: &ShareRecords| BacklogRecords {
         records: told.records,
         first_offset: Some(told.first_offset).filter(|offset| *offset >= 0),
         first_made: Some(told.first_timestamp).filter(|made| *made >= 0),

@@ -1,5 +1,5 @@
-//! An old cluster that is taken over by `kafka-storage format --from-zookeeper`: each node's directories are formatted by hand, and the
-//! nodes start by files that name no ZooKeeper, also those of Apache Kafka 4.
+//! Manual migration with `kafka-storage format --from-zookeeper`. The operator formats each node's directories, and the
+//! nodes start with properties files that do not refer to ZooKeeper. This also works for Apache Kafka 4 nodes.
 
 use std::sync::Arc;
 
@@ -9,23 +9,23 @@ use milena_node_dirs::format::{Ensemble, FormatRequest, Formatted, OldBroker, fo
 use milena_zookeeper::Tree;
 use milena_zookeeper::nodes::{Running, State};
 
-use super::entry::{Member, TRIES_MAX, Trouble, busy, read_cluster};
+use super::entry::{Member, MembershipError, TRIES_MAX, busy, read_cluster};
 use super::home::refused;
 use super::takeover::{check_stopped, cluster_of, look};
-use crate::convert::{self, Options, TakenOver};
+use crate::convert::{self, MigratedMetadata, Options};
 
-/// Whose the old cluster is: by the directories, or where all are new, as for a controller of its own, by ZooKeeper.
+/// Reads the old cluster's id from the directories, or from ZooKeeper if all are new, as on a dedicated controller.
 pub fn cluster_id(
     tree: &mut dyn Tree,
     disk: &dyn Disk,
     request: &FormatRequest,
-) -> Result<String, Trouble> {
+) -> Result<String, MembershipError> {
     let ensemble = Ensemble::load(disk, &request.directories()).map_err(refused)?;
     verify(&ensemble, None, Some(request.node)).map_err(refused)?;
     cluster_of(tree, disk, &ensemble)
 }
 
-/// Formats one node's directories. The first node puts up the fence; the others come to the same records.
+/// Formats one node's directories. The first node fences the old brokers; the others derive the same records.
 pub fn format_by_hand(
     tree: &mut dyn Tree,
     disk: &Arc<dyn Disk>,
@@ -33,7 +33,7 @@ pub fn format_by_hand(
     options: &Options,
     prng: &mut Prng,
     now: Now,
-) -> Result<(Arc<TakenOver>, Formatted), Trouble> {
+) -> Result<(Arc<MigratedMetadata>, Formatted), MembershipError> {
     request.cluster_id = cluster_id(tree, &**disk, &request)?;
     look(tree, &request.cluster_id, options)?;
     fence(tree, &request, prng, now)?;
@@ -56,7 +56,7 @@ fn fence(
     request: &FormatRequest,
     prng: &mut Prng,
     now: Now,
-) -> Result<(), Trouble> {
+) -> Result<(), MembershipError> {
     let member = Member {
         cluster_id: request.cluster_id.clone(),
         node: request.node.0,
@@ -71,7 +71,7 @@ fn fence(
             None => check_stopped(tree)?,
             Some((cluster, _)) if cluster.state == State::Formatted => return Ok(()),
             Some((cluster, _)) => {
-                return Err(Trouble::Refused(format!(
+                return Err(MembershipError::Refused(format!(
                     "a node of Milena has taken cluster {} over by itself. Start this one as it was, and it joins",
                     cluster.id
                 )));

@@ -1,5 +1,5 @@
-//! A node's directories before it is in a cluster, and how they become a member's: each step can be the last one of the process, and
-//! the next process goes on behind it.
+//! Prepares a node's directories for cluster membership. The process may crash after any step, and the next one resumes
+//! from there.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,55 +14,56 @@ use milena_node_dirs::format::{
 use milena_zookeeper::Tree;
 use milena_zookeeper::nodes::Running;
 
-use super::entry::{Addresses, Entered, Member, Newcomer, Trouble, enter, is_of};
-use super::own::Own;
+use super::entry::{Addresses, JoinResult, Member, MembershipError, NewNode, enter, is_of};
+use super::own::LocalState;
 use super::takeover::cluster_of;
-use crate::convert::{self, TakenOver};
+use crate::convert::{self, MigratedMetadata};
 use crate::properties::{Place, ZooKeeperStart};
 
-/// See the module's words.
-pub struct Home {
+/// The directories and identity of a node that starts with `zookeeper.connect`.
+pub struct NodeStorage {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) start: ZooKeeperStart,
     pub(super) dirs: Vec<PathBuf>,
     pub(super) metadata_dir: PathBuf,
-    pub(super) own: Own,
-    /// The address by which others reach this node.
+    pub(super) own: LocalState,
+    /// The address at which other nodes reach this one.
     pub host: String,
-    /// The id that ZooKeeper gave, kept between tries.
+    /// The node id generated through ZooKeeper, kept between attempts.
     given: Option<i32>,
-    /// The old cluster that this node has taken over, for whoever tells of it.
-    pub taken_over: Option<Arc<TakenOver>>,
+    /// The metadata that this node migrated, for the caller to report.
+    pub taken_over: Option<Arc<MigratedMetadata>>,
 }
 
-pub(super) fn refused(why: impl std::fmt::Display) -> Trouble {
-    Trouble::Refused(why.to_string())
+pub(super) fn refused(why: impl std::fmt::Display) -> MembershipError {
+    MembershipError::Refused(why.to_string())
 }
 
-impl Home {
-    /// Reads what the disk knows, and changes nothing. `free_port` finds one for the controller: the one that it had, where that is free.
+impl NodeStorage {
+    /// Reads the state on disk without changing it. `free_port` chooses the controller port, preferring the previous
+    /// one.
     pub fn open(
         disk: Arc<dyn Disk>,
         start: ZooKeeperStart,
         free_port: impl FnOnce(&ZooKeeperStart, Option<u16>) -> u16,
         prng: &mut Prng,
-    ) -> Result<Home, String> {
-        // What is wrong in the file is said before anybody is asked.
+    ) -> Result<NodeStorage, String> {
+        // Report configuration errors before contacting ZooKeeper.
         let config = start.node_properties(&Place::default());
         let config = NodeConfig::from_properties(&config).map_err(|error| error.to_string())?;
         let (dirs, metadata_dir) = (config.0.log_dirs(), config.0.metadata_log_dir());
-        let own = Own::read(&*disk, metadata_dir).map_err(|error| error.to_string())?;
+        let own = LocalState::read(&*disk, metadata_dir).map_err(|error| error.to_string())?;
         let controller_port = free_port(&start, own.as_ref().map(|own| own.controller_port));
-        let own = own.unwrap_or_else(|| Own {
+        let own = own.unwrap_or_else(|| LocalState {
             identity: Uuid::random(prng),
             controller_port,
             founding: None,
         });
-        let own = Own {
+        let own = LocalState {
             controller_port,
             ..own
         };
-        let home = Home {
+        let home = NodeStorage {
             dirs: dirs.to_vec(),
             metadata_dir: metadata_dir.to_owned(),
             own,
@@ -86,7 +87,7 @@ impl Home {
         Ok(ensemble)
     }
 
-    /// The cluster and id that the directories belong to.
+    /// The cluster id and node id stored in the directories.
     fn identified(&self) -> Result<Option<(String, i32)>, String> {
         let ensemble = self.formatted()?;
         let of = |(_, meta): &(PathBuf, MetaProperties)| {
@@ -95,7 +96,7 @@ impl Home {
         Ok(ensemble.formatted.iter().find_map(of))
     }
 
-    /// The id of a broker with ZooKeeper whose directories these are, or some of them.
+    /// The id of the ZooKeeper-mode broker that owns any of these directories.
     fn old_broker(&self) -> Result<Option<i32>, String> {
         let formatted = self.formatted()?.formatted;
         let Some((dir, meta)) = formatted.iter().find(|(_, meta)| meta.version == 0) else {
@@ -108,7 +109,7 @@ impl Home {
         Ok(Some(node.0))
     }
 
-    /// Whether the directories are those of a broker with ZooKeeper.
+    /// Whether the directories belong to a ZooKeeper-mode broker.
     pub fn has_old_data(&self) -> Result<bool, String> {
         self.old_broker().map(|old| old.is_some())
     }
@@ -121,7 +122,7 @@ impl Home {
         }
     }
 
-    /// This node, where its disk says all that has to be known: it starts without ZooKeeper.
+    /// Returns the membership if it is completely stored on disk. Such a node can start without ZooKeeper.
     pub fn member(&self) -> Result<Option<Member>, String> {
         if self.own.founding.is_some() || self.old_broker()?.is_some() {
             return Ok(None);
@@ -146,15 +147,15 @@ impl Home {
         }
     }
 
-    /// Founds a cluster or joins the one that is there, and formats the directories for it. An old cluster's directories bring it
-    /// along.
+    /// Founds or joins a cluster and formats the directories for it. Directories of a ZooKeeper-mode broker trigger a
+    /// migration.
     pub fn enter(
         &mut self,
         tree: &mut dyn Tree,
         replaces_left: bool,
         prng: &mut Prng,
         now: Now,
-    ) -> Result<(Member, Addresses), Trouble> {
+    ) -> Result<(Member, Addresses), MembershipError> {
         self.undo_if_replaced(tree)?;
         if let Some(node) = self.old_broker().map_err(refused)? {
             let ensemble = self.formatted().map_err(refused)?;
@@ -165,12 +166,12 @@ impl Home {
             Some(id) => id.clone(),
             None => Uuid::random(prng).to_string(),
         };
-        // Whoever founds a cluster must know it after a crash.
+        // Persist the intent first, so that the founder can resume after a crash.
         self.own.founding = Some(cluster_id.clone());
         self.keep()?;
         let known = self.identified().map_err(refused)?;
         let id = self.start.node.or(self.given);
-        let mut newcomer = Newcomer {
+        let mut newcomer = NewNode {
             running: self.running(),
             cluster_id,
             node: id.or(known.as_ref().map(|(_, node)| *node)),
@@ -182,7 +183,7 @@ impl Home {
         if let Some((cluster_id, node)) = known.filter(|_| is_whole)
             && is_of(tree, &cluster_id)?
         {
-            // The process before this one was almost done.
+            // The previous process crashed just before it finished.
             let running = self.running();
             let member = Member {
                 cluster_id,
@@ -198,18 +199,18 @@ impl Home {
         self.settle(tree, entered.member, now)
     }
 
-    /// The cluster runs, as far as this node is concerned.
+    /// Completes the entry and marks the cluster as running.
     pub(super) fn settle(
         &mut self,
         tree: &mut dyn Tree,
         member: Member,
         now: Now,
-    ) -> Result<(Member, Addresses), Trouble> {
-        // Another founder may have been quicker than this disk: the next try joins it.
+    ) -> Result<(Member, Addresses), MembershipError> {
+        // Another founder may have won while this disk was being formatted. The next attempt joins its cluster.
         let others = member
             .appear(tree, now.wall.0)
             .map_err(|trouble| match trouble {
-                Trouble::Refused(why) => Trouble::Waits(why),
+                MembershipError::Refused(why) => MembershipError::Waits(why),
                 other => other,
             })?;
         self.own.founding = None;
@@ -217,23 +218,23 @@ impl Home {
         Ok((member, others))
     }
 
-    pub(super) fn keep(&self) -> Result<(), Trouble> {
+    pub(super) fn keep(&self) -> Result<(), MembershipError> {
         let kept = self.own.write(&*self.disk, &self.metadata_dir);
         kept.map_err(refused)
     }
 
     pub(super) fn format(
         &self,
-        entered: &Entered,
+        entered: &JoinResult,
         old: Option<OldBroker>,
         prng: &mut Prng,
         now: Now,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), MembershipError> {
         let member = &entered.member;
-        // What was formatted for a cluster that came to nothing has served nobody.
+        // Directories formatted for a cluster that never ran contain no client data.
         let ensemble = self.formatted().map_err(refused)?;
         for (dir, meta) in &ensemble.formatted {
-            // A broker before Kafka 2.4 has left no cluster's id, and its file is kept.
+            // Brokers before Kafka 2.4 stored no cluster id. Their file is kept.
             let is_of_it = match &meta.cluster_id {
                 Some(known) => *known == member.cluster_id,
                 None => meta.version == 0,
@@ -268,7 +269,7 @@ impl Home {
         Ok(())
     }
 
-    /// The configuration of the KRaft node that this member is.
+    /// The KRaft node configuration for this member.
     pub fn config(
         &self,
         member: &Member,

@@ -1,5 +1,5 @@
-//! What a node does with a ZooKeeper: it founds a cluster there or finds one, learns where the others are, and shows old tools
-//! what they look for. Nothing that counts is kept there: a node that has metadata starts without it.
+//! A node uses ZooKeeper to found or discover a cluster, to find the other nodes, and to mirror metadata for old tools.
+//! No authoritative state is kept there, so a node that has metadata can start without ZooKeeper.
 
 mod by_hand;
 mod configs;
@@ -16,8 +16,8 @@ mod used_ids;
 mod way_back;
 
 pub use by_hand::{cluster_id, format_by_hand};
-pub use entry::{Addresses, Member, Trouble};
-pub use home::Home;
-pub use register::{OwnListener, Register, RunningNode, Visit};
+pub use entry::{Addresses, Member, MembershipError};
+pub use home::NodeStorage;
+pub use register::{NextSync, OwnListener, Register, RunningNode};
 pub use takeover::{look, running};
 pub use way_back::{note_returned, tell_last};

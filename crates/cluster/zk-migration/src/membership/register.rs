@@ -1,5 +1,5 @@
-//! Keeps a running node in ZooKeeper: its place, what old tools look for, and where the other controllers are. It is asked to look
-//! after that again and again; ZooKeeper may be away for as long as it likes.
+//! Keeps ZooKeeper up to date for a running node: maintains its registration, mirrors metadata for old tools, and reads
+//! the addresses of the other controllers. It is called periodically and tolerates ZooKeeper outages of any length.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use milena_zookeeper::nodes::{self, Listener};
 use milena_zookeeper::{Code, Mode, Request, Tree};
 use tracing::info;
 
-use super::entry::{Addresses, Member, Trouble, read_running};
+use super::entry::{Addresses, Member, MembershipError, read_running};
 use super::mirror::{Mirror, put};
 use super::used_ids;
 use super::way_back::raise_epoch;
@@ -39,28 +39,28 @@ pub struct OwnListener {
     pub advertised_port: u16,
 }
 
-/// When to come again.
+/// When [`Register::visit`] should be called next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Visit {
+pub enum NextSync {
     AtOnce,
     /// This broker is about to serve.
     Soon,
     Later,
 }
 
-/// See the module's words.
+/// The ZooKeeper registration of a running node.
 pub struct Register {
     node: Box<dyn RunningNode>,
     member: Member,
-    /// The session in which all this was told.
+    /// The ZooKeeper session in which the state below was written.
     session: i64,
-    /// What this broker told of itself.
+    /// The broker registration that was last written.
     told: Option<Vec<u8>>,
     /// The broker ids that this node has published in this session.
     published_ids: BTreeSet<i32>,
-    /// On the active controller alone.
+    /// Set only on the active controller.
     mirror: Option<Mirror>,
-    /// That another broker advertises the same address.
+    /// Whether it was logged that another broker advertises the same address.
     is_said: bool,
 }
 
@@ -77,11 +77,13 @@ impl Register {
         }
     }
 
-    /// Brings ZooKeeper up to date, and this node's addresses of others.
+    /// Updates ZooKeeper and refreshes the addresses of the other controllers.
     ///
     /// # Errors
-    /// [`Trouble::Refused`]: it belongs to another cluster, and this node must not go on. Everything else may pass.
-    pub fn visit(&mut self, tree: &mut dyn Tree, now: Now) -> Result<Visit, Trouble> {
+    ///
+    /// [`MembershipError::Refused`] if the tree belongs to another cluster, in which case this node must stop. All
+    /// other errors are retriable.
+    pub fn visit(&mut self, tree: &mut dyn Tree, now: Now) -> Result<NextSync, MembershipError> {
         let view = &self.node;
         let has_changed = tree.has_changed();
         if self.session == 0 || self.session != tree.session() {
@@ -97,13 +99,13 @@ impl Register {
         self.tell_broker(tree, now)?;
         self.say_if_same_address();
         match self.tell_cluster(tree, has_changed, now)? {
-            Visit::Later if self.told.is_none() => Ok(Visit::Soon),
+            NextSync::Later if self.told.is_none() => Ok(NextSync::Soon),
             visit => Ok(visit),
         }
     }
 
     /// Publishes the ids of all brokers. Metadata from before this process's registration may lack some of them.
-    fn publish_ids(&mut self, tree: &mut dyn Tree) -> Result<(), Trouble> {
+    fn publish_ids(&mut self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
         let view = &self.node;
         let image = view.image();
         let own = image.cluster.broker(self.member.node);
@@ -117,7 +119,7 @@ impl Register {
         Ok(())
     }
 
-    /// `/brokers/ids/N`, once this broker serves.
+    /// Writes `/brokers/ids/N` once this broker is serving.
     fn tell_broker(&mut self, tree: &mut dyn Tree, now: Now) -> Result<(), Code> {
         let image = self.node.image();
         let Some(own) = image.cluster.broker(self.member.node).filter(|b| !b.fenced) else {
@@ -138,7 +140,7 @@ impl Register {
         });
         let listeners: Vec<Listener> = listeners.collect();
         let data = |time| nodes::broker(&listeners, own.rack.as_deref(), time);
-        // The time is that of the registration: it makes no difference.
+        // Ignore the registration timestamp in the comparison.
         let timeless = data(0);
         if self.told.as_ref() == Some(&timeless) {
             return Ok(());
@@ -146,7 +148,7 @@ impl Register {
         let path = format!("{}/{}", nodes::BROKER_IDS, self.member.node);
         let mut requests = Vec::new();
         if let Some((_, stat)) = tree.get(&path)? {
-            // Of an earlier session, or of an earlier address.
+            // The znode is from a previous session or has an outdated address.
             requests.push(Request::Delete {
                 path: path.clone(),
                 version: stat.version,
@@ -162,7 +164,7 @@ impl Register {
         Ok(())
     }
 
-    /// Said once: it looks like a mistake, and is none between containers.
+    /// Logs a duplicate advertised address once. It looks like a mistake but is valid between containers.
     fn say_if_same_address(&mut self) {
         let image = self.node.image();
         if self.is_said || self.node.inter_broker_listener() != CONTAINERS {
@@ -190,29 +192,29 @@ impl Register {
         tree: &mut dyn Tree,
         has_changed: bool,
         now: Now,
-    ) -> Result<Visit, Trouble> {
+    ) -> Result<NextSync, MembershipError> {
         let view = &self.node;
         if view.active_controller() != self.member.node {
             self.mirror = None;
-            return Ok(Visit::Later);
+            return Ok(NextSync::Later);
         }
         let image = view.image();
         if self.mirror.is_none() {
-            // Of an old cluster it may be the higher one, and it never goes back.
+            // A migrated cluster may have a higher epoch in ZooKeeper, and the epoch must never decrease.
             raise_epoch(tree, image.provenance.epoch.0)?;
             let controller = nodes::controller(self.member.node, now.wall.0);
             put(tree, nodes::CONTROLLER, &Some(controller))?;
         }
         let mirror = self.mirror.get_or_insert_default();
         match mirror.step(tree, &image, has_changed)? {
-            true => Ok(Visit::AtOnce),
-            false => Ok(Visit::Later),
+            true => Ok(NextSync::AtOnce),
+            false => Ok(NextSync::Later),
         }
     }
 
-    /// The node stops in order. Where it was the only one, its cluster is left, and a new one may take the tree. Not so while old
-    /// brokers may come back: the tree is all the metadata that they have.
-    pub fn leave(&self, tree: &mut dyn Tree) -> Result<(), Trouble> {
+    /// Handles a clean shutdown. If this was the only node, the cluster is marked as left, and a new one may claim the
+    /// tree. This is skipped while a rollback is possible, because the tree is the old brokers' only metadata.
+    pub fn leave(&self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
         let image = self.node.image();
         let mut brokers = image.cluster.brokers.keys();
         let is_alone = brokers.all(|id| *id == self.member.node);

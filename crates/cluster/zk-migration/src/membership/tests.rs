@@ -1,5 +1,5 @@
-//! Founding and joining on simulated disks and a simulated ZooKeeper: a process may die at each question and each change of its disk,
-//! and others may come in between.
+//! Tests founding and joining with simulated disks and a simulated ZooKeeper. A process may crash at any request or
+//! disk write, and other nodes may interleave.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ use milena_zookeeper::nodes;
 use milena_zookeeper::simulated::{Shared, Visitor, ZooKeeper};
 use milena_zookeeper::{Answer, Code, Mode, Request, Tree};
 
-use super::{Home, Member, Trouble, used_ids};
+use super::{Member, MembershipError, NodeStorage, used_ids};
 use crate::properties::ZooKeeperStart;
 
 mod back;
@@ -35,31 +35,35 @@ impl Machine {
         }
     }
 
-    fn home(&self) -> Result<Home, String> {
+    fn home(&self) -> Result<NodeStorage, String> {
         let text = format!("zookeeper.connect=z\nlog.dirs=/a,/b\n{}", self.more);
         let properties = Properties::parse(text.as_bytes()).expect("they are in order");
         let start = ZooKeeperStart::read(&properties).map_err(|error| error.to_string())?;
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
         let (start, _) = start.expect("it names a ZooKeeper");
-        let mut home = Home::open(disk, start, |_, _| 9093, &mut Prng::new(self.seed))?;
+        let mut home = NodeStorage::open(disk, start, |_, _| 9093, &mut Prng::new(self.seed))?;
         home.host = format!("10.0.0.{}", self.seed);
         Ok(home)
     }
 
-    /// One try of a process. A node with a whole disk needs no ZooKeeper, and appears there.
-    fn boot(&self, tree: &mut dyn Tree) -> Result<Member, Trouble> {
+    /// One start attempt. A fully formatted node does not depend on ZooKeeper and only registers there.
+    fn boot(&self, tree: &mut dyn Tree) -> Result<Member, MembershipError> {
         self.boot_after(tree, false)
     }
 
-    fn boot_after(&self, tree: &mut dyn Tree, replaces_left: bool) -> Result<Member, Trouble> {
-        let mut home = self.home().map_err(Trouble::Refused)?;
-        if let Some(member) = home.member().map_err(Trouble::Refused)? {
+    fn boot_after(
+        &self,
+        tree: &mut dyn Tree,
+        replaces_left: bool,
+    ) -> Result<Member, MembershipError> {
+        let mut home = self.home().map_err(MembershipError::Refused)?;
+        if let Some(member) = home.member().map_err(MembershipError::Refused)? {
             member.appear(tree, 0)?;
             return Ok(member);
         }
         let mut prng = Prng::new(self.seed);
         let (member, _) = home.enter(tree, replaces_left, &mut prng, Now::default())?;
-        // What starts is what was told.
+        // The membership on disk must match the returned one.
         let on_disk = self.home().and_then(|home| home.member());
         let on_disk = on_disk.expect("it is readable").expect("it is whole");
         assert_eq!(
@@ -69,7 +73,7 @@ impl Machine {
         Ok(member)
     }
 
-    /// Until it is in.
+    /// Retries until the node is a member.
     fn run(&self, zookeeper: &Shared) -> Member {
         let mut last = None;
         for _ in 0..5 {
@@ -82,7 +86,7 @@ impl Machine {
     }
 }
 
-/// A process that dies at its `nth` question, before it is asked or before the answer comes.
+/// A process that crashes at its `nth` request, either before sending it or before the response arrives.
 struct Dying {
     visitor: Visitor,
     nth: u32,
@@ -118,7 +122,7 @@ fn clusters(members: &[Member]) -> BTreeSet<&str> {
 }
 
 #[test]
-fn the_first_one_founds_and_the_others_join() {
+fn the_first_node_founds_the_cluster_and_the_others_join() {
     let zookeeper = zookeeper();
     let members: Vec<Member> = (1..=3)
         .map(|seed| Machine::new(seed).run(&zookeeper))
@@ -131,7 +135,7 @@ fn the_first_one_founds_and_the_others_join() {
     assert!(listed.contains_key("/milena/nodes/1003"));
 }
 
-/// How many questions and changes of the disk it takes to found a cluster.
+/// The number of requests and disk writes needed to found a cluster.
 fn effort() -> (u32, u64) {
     let (zookeeper, machine) = (zookeeper(), Machine::new(1));
     let mut visitor = Visitor::new(&zookeeper);
@@ -139,14 +143,14 @@ fn effort() -> (u32, u64) {
     (visitor.asked(), machine.disk.mutations())
 }
 
-/// `zookeeper` has lost a founder, which comes back before or after another node. In the end there is one cluster.
+/// Checks that one cluster results if a crashed founder restarts before or after another node.
 fn all_agree(zookeeper: &Shared, first: &Machine, comes_back_first: bool, what: &str) {
     let second = Machine::new(2);
     let order = match comes_back_first {
         true => [first, &second],
         false => [&second, first],
     };
-    // One may have to wait for the other.
+    // One node may have to wait for the other.
     let mut members = Vec::new();
     for _ in 0..3 {
         let boot = |machine: &Machine| machine.boot(&mut Visitor::new(zookeeper));
@@ -157,14 +161,14 @@ fn all_agree(zookeeper: &Shared, first: &Machine, comes_back_first: bool, what: 
     }
     let members = members
         .into_iter()
-        .collect::<Result<Vec<Member>, Trouble>>();
+        .collect::<Result<Vec<Member>, MembershipError>>();
     let members = members.unwrap_or_else(|why| panic!("{what}: {why}"));
     assert_eq!(clusters(&members).len(), 1, "{what}: {members:?}");
     assert_ne!(members[0].node, members[1].node, "{what}");
 }
 
 #[test]
-fn a_founder_may_die_at_each_question() {
+fn founding_survives_a_crash_at_each_request() {
     let (questions, _) = effort();
     assert!(questions > 10);
     for nth in 0..questions {
@@ -178,7 +182,10 @@ fn a_founder_may_die_at_each_question() {
                 is_carried_out,
             };
             let died = first.boot(&mut dying);
-            assert!(matches!(died, Err(Trouble::Unheard(_))), "{nth}: {died:?}");
+            assert!(
+                matches!(died, Err(MembershipError::Unheard(_))),
+                "{nth}: {died:?}"
+            );
             first.disk.kill();
             zookeeper.borrow_mut().end_session(dying.session());
             let what = format!(
@@ -190,7 +197,7 @@ fn a_founder_may_die_at_each_question() {
 }
 
 #[test]
-fn a_founder_may_lose_its_power_at_each_change_of_its_disk() {
+fn founding_survives_a_power_cut_at_each_write() {
     let (_, changes) = effort();
     for nth in 1..=changes {
         for comes_back_first in [false, true] {
@@ -207,7 +214,7 @@ fn a_founder_may_lose_its_power_at_each_change_of_its_disk() {
 }
 
 #[test]
-fn another_node_may_come_between_any_two_questions() {
+fn another_node_may_start_between_any_two_requests() {
     let (questions, _) = effort();
     for nth in 0..questions {
         let (zookeeper, second) = (zookeeper(), Rc::new(Machine::new(2)));
@@ -215,7 +222,7 @@ fn another_node_may_come_between_any_two_questions() {
         let kept = visits.clone();
         let before = move |asked: u32, zookeeper: &Shared| {
             if asked == nth && kept.borrow().is_none() {
-                // Its session goes on.
+                // The other node's session stays open.
                 let mut visitor = Visitor::new(zookeeper);
                 let _ = other.boot(&mut visitor);
                 *kept.borrow_mut() = Some(visitor);
@@ -226,7 +233,7 @@ fn another_node_may_come_between_any_two_questions() {
         let mut visitor = Visitor::with(&zookeeper, Box::new(before));
         let booted = first.boot(&mut visitor);
         assert!(
-            !matches!(booted, Err(Trouble::Refused(_))),
+            !matches!(booted, Err(MembershipError::Refused(_))),
             "{nth}: {booted:?}"
         );
         let members = [first.run(&zookeeper), second.run(&zookeeper)];
@@ -238,18 +245,18 @@ fn another_node_may_come_between_any_two_questions() {
 }
 
 #[test]
-fn a_node_of_another_cluster_is_not_let_in() {
+fn a_node_of_another_cluster_is_rejected() {
     let (here, elsewhere) = (zookeeper(), zookeeper());
     let (first, stranger) = (Machine::new(1), Machine::new(2));
     let known = first.run(&here).cluster_id;
     let other = stranger.run(&elsewhere).cluster_id;
     let refused = stranger.boot(&mut Visitor::new(&here));
-    let Err(Trouble::Refused(why)) = refused else {
+    let Err(MembershipError::Refused(why)) = refused else {
         panic!("{refused:?}");
     };
     assert!(why.contains(&known) && why.contains(&other), "{why}");
     assert!(why.contains("zookeeper.connect"), "{why}");
-    // A ZooKeeper that has lost everything is told again by whoever knows.
+    // An existing member restores the znodes after ZooKeeper has lost its data.
     here.borrow_mut().forget();
     assert_eq!(first.run(&here).cluster_id, known);
     used_ids::add(&mut Visitor::new(&here), &BTreeSet::from([1001])).expect("it is written");
@@ -266,7 +273,7 @@ fn a_new_node_skips_used_ids_after_zookeeper_has_lost_its_data() {
     let newcomer = Machine::new(4);
     let early = newcomer.boot(&mut Visitor::new(&zookeeper));
     assert!(
-        matches!(&early, Err(Trouble::Waits(why)) if why.contains("list of broker ids")),
+        matches!(&early, Err(MembershipError::Waits(why)) if why.contains("list of broker ids")),
         "{early:?}"
     );
     let with_id = Machine {
@@ -281,9 +288,9 @@ fn a_new_node_skips_used_ids_after_zookeeper_has_lost_its_data() {
     assert_eq!(newcomer.run(&zookeeper).node, 1005);
 }
 
-/// A newcomer without data waits for those who have it.
+/// A new node without data waits for the nodes that have it.
 #[test]
-fn a_tree_of_apache_kafka_is_left_as_it_is() {
+fn an_apache_kafka_tree_is_not_modified() {
     let zookeeper = zookeeper();
     let mut old = Visitor::new(&zookeeper);
     old.make("/cluster").expect("it is made");
@@ -292,7 +299,7 @@ fn a_tree_of_apache_kafka_is_left_as_it_is() {
         .expect("it is made");
     let before = zookeeper.borrow().listed();
     let waits = Machine::new(1).boot(&mut Visitor::new(&zookeeper));
-    let Err(Trouble::Waits(why)) = waits else {
+    let Err(MembershipError::Waits(why)) = waits else {
         panic!("{waits:?}");
     };
     assert!(why.contains("264ArAIOSASfhPoEOzGEVA"), "{why}");
@@ -300,7 +307,7 @@ fn a_tree_of_apache_kafka_is_left_as_it_is() {
 }
 
 #[test]
-fn each_node_has_an_id_of_its_own() {
+fn node_ids_are_unique() {
     let zookeeper = zookeeper();
     let with_id = |seed| Machine {
         more: "broker.id=7\n",
@@ -311,16 +318,16 @@ fn each_node_has_an_id_of_its_own() {
     assert_eq!(first.boot(&mut visitor).expect("it founds").node, 7);
     let refused = with_id(2).boot(&mut Visitor::new(&zookeeper));
     assert!(
-        matches!(&refused, Err(Trouble::Waits(why)) if why.contains("broker.id")),
+        matches!(&refused, Err(MembershipError::Waits(why)) if why.contains("broker.id")),
         "{refused:?}"
     );
-    // The same machine takes its place from its own earlier session.
+    // A restarted node replaces the registration of its previous session.
     first.disk.kill();
     assert_eq!(first.run(&zookeeper).node, 7);
 }
 
 #[test]
-fn a_cluster_whose_disks_are_lost_is_forgotten_when_somebody_says_so() {
+fn a_cluster_with_lost_disks_is_replaced_on_operator_request() {
     let zookeeper = zookeeper();
     let mut visitor = Visitor::new(&zookeeper);
     let lost = Machine::new(1).boot(&mut visitor).expect("it founds");
@@ -329,7 +336,7 @@ fn a_cluster_whose_disks_are_lost_is_forgotten_when_somebody_says_so() {
     let waits = newcomer.boot(&mut Visitor::new(&zookeeper));
     let remedy = format!("zookeeper.forget.cluster={}", lost.cluster_id);
     assert!(
-        matches!(&waits, Err(Trouble::Waits(why)) if why.contains(&remedy)),
+        matches!(&waits, Err(MembershipError::Waits(why)) if why.contains(&remedy)),
         "{waits:?}"
     );
     let newcomer = Machine {
@@ -337,7 +344,7 @@ fn a_cluster_whose_disks_are_lost_is_forgotten_when_somebody_says_so() {
         ..newcomer
     };
     assert_ne!(newcomer.run(&zookeeper).cluster_id, lost.cluster_id);
-    // And only that one.
+    // The setting applies only to the named cluster.
     let third = Machine {
         seed: 3,
         disk: SimDisk::new(3),
@@ -347,7 +354,7 @@ fn a_cluster_whose_disks_are_lost_is_forgotten_when_somebody_says_so() {
 }
 
 #[test]
-fn a_cluster_that_was_left_is_waited_for_and_then_replaced() {
+fn a_stopped_cluster_is_replaced_after_a_timeout() {
     let zookeeper = zookeeper();
     let first = Machine::new(1);
     let mut visitor = Visitor::new(&zookeeper);
@@ -356,8 +363,8 @@ fn a_cluster_that_was_left_is_waited_for_and_then_replaced() {
     zookeeper.borrow_mut().end_session(visitor.session());
     let second = Machine::new(2);
     let early = second.boot(&mut Visitor::new(&zookeeper));
-    assert!(matches!(early, Err(Trouble::Left(_))), "{early:?}");
-    // The node itself comes back at any time.
+    assert!(matches!(early, Err(MembershipError::Left(_))), "{early:?}");
+    // The original node can restart at any time.
     let mut visitor = Visitor::new(&zookeeper);
     assert_eq!(
         first.boot(&mut visitor).expect("it is its own").cluster_id,
@@ -370,5 +377,5 @@ fn a_cluster_that_was_left_is_waited_for_and_then_replaced() {
     let third = Machine::new(3).boot_after(&mut Visitor::new(&zookeeper), true);
     assert_ne!(third.expect("it founds").cluster_id, left.cluster_id);
     let late = first.boot(&mut Visitor::new(&zookeeper));
-    assert!(matches!(late, Err(Trouble::Refused(_))), "{late:?}");
+    assert!(matches!(late, Err(MembershipError::Refused(_))), "{late:?}");
 }
