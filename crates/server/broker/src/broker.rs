@@ -1,5 +1,5 @@
-//! What handlers and mailboxes work with: what this node knows, what it hosts, which requests wait, what share groups have, and what
-//! clients tell of themselves.
+//! The state shared by handlers and mailboxes: the metadata view, hosted partitions, parked requests, share partitions
+//! and client telemetry.
 
 use std::sync::Arc;
 
@@ -18,7 +18,8 @@ use crate::view::View;
 use crate::view::settings::Settings;
 use crate::waiting::Waiting;
 
-/// The parts of a node that all its threads share. Each knows those before it. A function takes the part that it needs.
+/// The parts of a node that all its threads share. Each part depends only on earlier ones. Functions take only the part
+/// that they need.
 #[derive(Clone)]
 pub struct Broker {
     pub view: Arc<View>,
@@ -45,7 +46,7 @@ impl Broker {
         }
     }
 
-    /// A client's connection has ended: nothing is kept for it any more.
+    /// Releases the state of a closed client connection.
     pub fn hung_up(&self, connection: ConnectionId) {
         self.waiting.hung_up(connection);
         self.telemetry.clients.hung_up(connection.0);

@@ -1,9 +1,9 @@
-//! `broker` is the node's brain: what each request is answered, who waits for what, what committed metadata means
-//! for this node, and the mailboxes of the quorum, the groups and the broker's own life. It is synchronous: time
-//! comes as an argument, effects go into an [`Outbox`], and it opens no socket, starts no thread and reads no clock.
+//! The `broker` crate holds a node's logic: request handling, parked requests, applying committed metadata, and the
+//! mailboxes for the quorum, the coordinators and the broker lifecycle. It is synchronous. Time is passed as an
+//! argument and effects go into an [`Outbox`]; it opens no sockets, starts no threads and reads no clocks.
 //!
-//! Start at [`handle`] for the way of a request (one file an API in `api/`), and at [`start`] for what a node is
-//! made of.
+//! Start at [`handle`] for the request path (`api/` has one file per API), and at [`start`] for how a node is
+//! assembled.
 #![forbid(unsafe_code)]
 
 mod api;

@@ -1,4 +1,4 @@
-//! AddOffsetsToTxn: a group's offsets come into a transaction. v2: PRODUCER_FENCED. v4: TRANSACTION_ABORTABLE.
+//! AddOffsetsToTxn: adds a group's offsets to a transaction. v2: PRODUCER_FENCED. v4: TRANSACTION_ABORTABLE.
 
 use milena_protocol::AddOffsetsToTxnRequest;
 

@@ -1,4 +1,4 @@
-//! AddPartitionsToTxn. v2: PRODUCER_FENCED. v4: for brokers, of many transactions, also to ask whether partitions are in one
+//! AddPartitionsToTxn. v2: PRODUCER_FENCED. v4: sent by brokers, with batched transactions and a verify-only mode
 //! (KIP-890). v5: TRANSACTION_ABORTABLE.
 
 use milena_base::ErrorCode;
@@ -40,7 +40,7 @@ pub(super) fn handle(
     }
 }
 
-/// All topics are added, or none: where one is refused or unknown, the others are not tried.
+/// Either all topics are added or none. If one is unauthorized or unknown, the others are not attempted.
 fn client_rights(
     caller: &Caller,
     view: &View,
@@ -51,7 +51,7 @@ fn client_rights(
     if let Err(code) = caller.need(Operation::Write, id) {
         return Err(answer(topics, |_| code));
     }
-    // Only a coordinator writes to an internal topic, whatever the client's rights are.
+    // Only a coordinator may write to an internal topic, regardless of the client's ACLs.
     let right = |name: &str| match is_internal(name) {
         true => Err(ErrorCode::TopicAuthorizationFailed),
         false => caller.need(Operation::Write, Resource::Topic(name)),

@@ -1,4 +1,4 @@
-//! AddRaftVoter (KIP-853). v1: an answer before the change is committed.
+//! AddRaftVoter (KIP-853). v1: the response may be sent before the change is committed.
 
 use milena_protocol::AddRaftVoterRequest;
 use milena_raft::RaftRequest;

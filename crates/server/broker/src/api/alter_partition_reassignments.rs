@@ -1,4 +1,4 @@
-//! AlterPartitionReassignments (KIP-455). v1: the replication factor may be kept as it is.
+//! AlterPartitionReassignments (KIP-455). v1: the request can forbid changing the replication factor.
 
 use milena_protocol::AlterPartitionReassignmentsRequest;
 

@@ -11,7 +11,7 @@ pub(super) const API: Api = Api {
     quick: false,
 };
 
-/// The answer comes from the mailbox that moves replicas.
+/// The mailbox that moves replicas sends the response.
 pub(super) fn handle(
     _: &Broker,
     caller: &Caller,

@@ -1,4 +1,4 @@
-//! AlterShareGroupOffsets (KIP-932): a share group without members begins anew.
+//! AlterShareGroupOffsets (KIP-932): resets the offsets of an empty share group.
 
 use milena_base::ErrorCode;
 use milena_controller::named_of;

@@ -1,5 +1,6 @@
-//! AlterConfigs and IncrementalAlterConfigs: a broker checks whether it could take the change of its own resource, or of all
-//! brokers'. Resources that it refuses are answered here; the others are the controller's, which looks at the rights again.
+//! AlterConfigs and IncrementalAlterConfigs. A broker validates changes to its own configs and to the cluster-wide
+//! defaults. It responds for the resources that it rejects and forwards the rest to the controller, which authorizes
+//! them again.
 
 use std::collections::BTreeSet;
 
@@ -20,9 +21,9 @@ use crate::view::settings::ListenerKind;
 
 /// A request that changes the configs of resources.
 pub(super) trait Alteration: Refuse + Into<ControllerRequest> {
-    /// What is asked of one resource.
+    /// The request entry for one resource.
     type Asked;
-    /// What is answered of one resource.
+    /// The response entry for one resource.
     type Answered: Send + Sync + 'static;
 
     fn asked(&mut self) -> &mut Vec<Self::Asked>;
@@ -32,11 +33,12 @@ pub(super) trait Alteration: Refuse + Into<ControllerRequest> {
     fn resource(asked: &Self::Asked) -> (i8, &Str);
     fn answer(asked: &Self::Asked, error_code: i16, why: Option<Str>) -> Self::Answered;
 
-    /// Answers what this node decides by itself. `None`: the controller decides.
+    /// Handles a resource locally. Returns `None` if the controller must handle it.
     fn decide(&self, asked: &Self::Asked, view: &View, from: ListenerKind) -> Option<Decided>;
 }
 
-/// The parts of an [`Alteration`] that AlterConfigs and IncrementalAlterConfigs have in common, as types of their own.
+/// The parts of an [`Alteration`] that are identical for AlterConfigs and IncrementalAlterConfigs apart from their
+/// types.
 macro_rules! common_parts {
     ($asked:ty, $answered:ident) => {
         type Asked = $asked;
@@ -66,10 +68,10 @@ macro_rules! common_parts {
 }
 pub(super) use common_parts;
 
-/// What this node has done with a resource, or why not.
+/// The result of handling a resource on this node.
 pub(super) type Decided = Result<(), Refusal>;
 
-/// `last`: changes to the whole answer.
+/// `last` holds the changes to apply to the complete response.
 pub(super) fn alter<Q: Alteration>(
     broker: &Broker,
     caller: &Caller,
@@ -80,7 +82,7 @@ pub(super) fn alter<Q: Alteration>(
     let mut amends = Amends::default();
     let from = broker.view.listener_kind(caller.listener);
     let right = |asked: &Q::Asked| match (Q::resource(asked), from) {
-        // AlterConfigs knows no loggers, and says so to every client.
+        // AlterConfigs does not support loggers, and returns that error without authorizing the client.
         ((ConfigResource::BROKER_LOGGER, _), ListenerKind::Broker)
             if Q::API_KEY == ApiKey::AlterConfigs =>
         {
@@ -103,7 +105,7 @@ pub(super) fn alter<Q: Alteration>(
     let asked = std::mem::take(request.asked());
     let twice = match from {
         ListenerKind::Broker => named_twice::<Q>(&asked),
-        // The controller has an answer of its own.
+        // The controller returns its own error for this case.
         ListenerKind::Controller => BTreeSet::new(),
     };
     for asked in asked {
@@ -139,7 +141,7 @@ fn named_twice<Q: Alteration>(asked: &[Q::Asked]) -> BTreeSet<(i8, Str)> {
         .collect()
 }
 
-/// The right that a resource's configs need. Names and values are looked at only after it.
+/// Authorizes a change to a resource's configs. Names and values are validated only afterwards.
 pub(super) fn right(
     caller: &Caller,
     operation: Operation,
@@ -162,8 +164,8 @@ fn refusal(refused: Refused) -> Refusal {
     (refused.code, refused.message)
 }
 
-/// What holds for every kind of resource: a key is named once, and a value is given wherever it is not deleted. `None` as
-/// a value would delete a key that was to be set.
+/// Checks that each key appears once and has a value unless it is being deleted. A null value would otherwise delete a
+/// key that the client meant to set.
 fn check_entries<'a>(entries: impl Iterator<Item = (&'a str, bool)>) -> Result<(), Refusal> {
     let (mut seen, mut without_value) = (BTreeSet::new(), Vec::new());
     for (name, lacks_value) in entries {
@@ -191,10 +193,10 @@ pub(super) fn check_altered_entries(resource: &Altered) -> Result<(), Refusal> {
     }))
 }
 
-/// The resource of a broker, or of all brokers, that this broker may speak for.
+/// Resolves a broker resource, which must name either this broker or the cluster-wide default.
 fn broker_resource(view: &View, kind: i8, name: &str) -> Result<Option<ConfigResource>, Refusal> {
     match (ResourceType::from_id(kind), name) {
-        // IncrementalAlterConfigs does not come here with loggers, and Kafka's AlterConfigs does not know them.
+        // IncrementalAlterConfigs handles loggers earlier, and Kafka's AlterConfigs does not support them.
         (ResourceType::Unknown | ResourceType::BrokerLogger, _) => {
             refuse(format!("Unknown resource type {kind}"))
         }
@@ -217,7 +219,7 @@ fn not_a_number(name: &str) -> String {
     format!("Node id must be an integer, but it is: {name}")
 }
 
-/// Changes log levels of this node, or says why not.
+/// Changes this node's log levels.
 pub(super) fn alter_loggers(view: &View, resource: &Altered, dry: bool) -> Result<(), Refusal> {
     let (name, me) = (&resource.resource_name, view.node().0);
     match name.parse::<i32>() {
@@ -243,7 +245,7 @@ pub(super) fn check_altered(view: &View, resource: &Altered) -> Result<(), Refus
     let mut ops = Vec::with_capacity(resource.configs.len());
     for config in &resource.configs {
         let Some(op) = AlterOp::from_id(config.config_operation) else {
-            return Ok(()); // the controller has the words for it
+            return Ok(()); // the controller reports this error
         };
         let value = config.value.as_ref().map(|value| value.to_string());
         ops.push((config.name.to_string(), op, value));
@@ -256,7 +258,8 @@ pub(super) fn check_altered(view: &View, resource: &Altered) -> Result<(), Refus
     check_security(view, &target, &current, &changes)
 }
 
-/// Opens the stores that a change names, and looks who could log in behind it, so that a wrong one is refused before it is stored.
+/// Opens the key stores that a change names and checks who could log in afterwards, so that an invalid change is
+/// rejected before it is stored.
 fn check_security(
     view: &View,
     target: &ConfigResource,

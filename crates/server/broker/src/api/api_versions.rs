@@ -1,8 +1,8 @@
-//! ApiVersions. v3: flexible body, features, client software. v4: levels of 0 in supported features. v5: the client
-//! may name the node that it means to reach.
+//! ApiVersions. v3: flexible body, features, client software. v4: supported features with a minimum level of 0. v5: the
+//! client may name the node that it expects to reach.
 //!
-//! A version that is not spoken is answered in version 0, so that the client can come back with one that is
-//! (KIP-35, KIP-511).
+//! An unsupported version gets a version 0 response, so that the client can retry with a supported one (KIP-35,
+//! KIP-511).
 
 use std::collections::BTreeMap;
 
@@ -69,14 +69,14 @@ fn forward(view: &View, caller: &Caller, claim: &[u8]) -> Result<(), String> {
     }
 }
 
-/// Each API that this listener serves, ascending by key.
+/// The APIs that this listener serves, in ascending key order.
 fn served(view: &View, listener: usize) -> Vec<ApiVersion> {
     let kind = view.listener_kind(listener);
     let all = super::all(kind).map(|api| row(api, view.settings.max_version(api)));
     all.collect()
 }
 
-/// Features that are on, with those that are kept elsewhere: `metadata.version` and `kraft.version`.
+/// The enabled features, including `metadata.version` and `kraft.version`, which are stored separately.
 fn finalised(features: &Features, kraft_version: i16) -> Vec<FinalizedFeatureKey> {
     let others = features
         .finalized()
@@ -94,7 +94,7 @@ fn finalised(features: &Features, kraft_version: i16) -> Vec<FinalizedFeatureKey
     .collect()
 }
 
-/// The answer to a version that is not spoken: version 0, with the versions that are.
+/// Responds to an unsupported version with a version 0 response that lists the supported versions.
 pub(crate) fn unsupported(caller: &Caller) -> Reply {
     let mut body = ApiVersionsRequest::default().refusal(ErrorCode::UnsupportedVersion);
     body.api_keys = vec![row(ApiKey::ApiVersions, ApiKey::ApiVersions.max_version())];
@@ -108,7 +108,7 @@ pub(crate) fn unsupported(caller: &Caller) -> Reply {
     frame.map_or_else(|error| Reply::Close(error.to_string()), Reply::Now)
 }
 
-/// Kafka's pattern for software names and versions: letters, digits, dots and dashes, neither first nor last.
+/// Checks the software name and version against Kafka's pattern: letters and digits, with dots and dashes only inside.
 fn names_software(request: &ApiVersionsRequest) -> bool {
     let valid = |text: &str| {
         let inner = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
@@ -118,7 +118,7 @@ fn names_software(request: &ApiVersionsRequest) -> bool {
     valid(&request.client_software_name) && valid(&request.client_software_version)
 }
 
-/// A client that names another cluster or node has been led astray (KIP-1242).
+/// Detects a misrouted client, which names another cluster or node (KIP-1242).
 fn wrong_node(view: &View, request: &ApiVersionsRequest) -> Option<ErrorCode> {
     let other_cluster = request
         .cluster_id
@@ -131,7 +131,7 @@ fn wrong_node(view: &View, request: &ApiVersionsRequest) -> Option<ErrorCode> {
 fn row(api: ApiKey, max_version: i16) -> ApiVersion {
     ApiVersion {
         api_key: api.code(),
-        // Old librdkafka wants to see Produce 0 (KAFKA-18659); versions below 3 are refused when sent.
+        // Old librdkafka requires Produce v0 to be advertised (KAFKA-18659). Requests below v3 are still rejected.
         min_version: if api == ApiKey::Produce {
             0
         } else {

@@ -1,4 +1,4 @@
-//! AssignReplicasToDirs (KIP-858): a broker says in which log directories its replicas lie.
+//! AssignReplicasToDirs (KIP-858): a broker reports the log directories of its replicas.
 
 use milena_protocol::AssignReplicasToDirsRequest;
 

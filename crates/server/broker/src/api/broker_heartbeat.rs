@@ -1,4 +1,4 @@
-//! BrokerHeartbeat (KIP-631). v1: log directories that failed. v2: those that get no new replicas.
+//! BrokerHeartbeat (KIP-631). v1: failed log directories. v2: cordoned log directories.
 
 use milena_protocol::BrokerHeartbeatRequest;
 

@@ -1,4 +1,5 @@
-//! BrokerRegistration (KIP-631). v2: log directories. v3: the epoch before a clean stop. v4: features that begin at level 0.
+//! BrokerRegistration (KIP-631). v2: log directories. v3: the broker epoch before a clean shutdown. v4: features with a
+//! minimum level of 0.
 
 use milena_protocol::BrokerRegistrationRequest;
 

@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe (KIP-848). v1: by which protocol each member came.
+//! ConsumerGroupDescribe (KIP-848). v1: the protocol type of each member.
 
 use milena_base::ErrorCode;
 use milena_protocol::consumer_group_describe_response::DescribedGroup;

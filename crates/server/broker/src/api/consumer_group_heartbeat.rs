@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat (KIP-848). v1: a regular expression in place of topics, and the member's own id from the start.
+//! ConsumerGroupHeartbeat (KIP-848). v1: regular expression subscriptions, and client-generated member ids.
 
 use std::sync::Once;
 

@@ -1,4 +1,4 @@
-//! CreateAcls. v1: patterns of names (KIP-290).
+//! CreateAcls. v1: resource patterns (KIP-290).
 
 use milena_protocol::CreateAclsRequest;
 

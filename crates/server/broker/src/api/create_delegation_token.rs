@@ -14,7 +14,7 @@ pub(super) const API: Api = Api {
     quick: false,
 };
 
-/// The rights are looked at here: on the broker, and again on a controller that the broker has passed the request on to.
+/// The request is authorized here, both on the broker and on the controller that it is forwarded to.
 pub(super) fn handle(
     broker: &Broker,
     caller: &Caller,

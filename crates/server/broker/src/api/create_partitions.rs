@@ -1,4 +1,4 @@
-//! CreatePartitions (KIP-195). v2: flexible. v3: throttled by a code (KIP-599).
+//! CreatePartitions (KIP-195). v2: flexible. v3: THROTTLING_QUOTA_EXCEEDED (KIP-599).
 
 use milena_controller::ControllerRequest;
 use milena_metadata::Image;

@@ -1,5 +1,5 @@
-//! CreateTopics. v4: defaults of the cluster for partitions and replicas (KIP-464). v5: the answer has the topic's configs
-//! (KIP-525). v6: throttled by a code (KIP-599). v7: topic ids.
+//! CreateTopics. v4: default partition count and replication factor (KIP-464). v5: topic configs in the response
+//! (KIP-525). v6: THROTTLING_QUOTA_EXCEEDED (KIP-599). v7: topic ids.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ pub(super) fn handle(
     Reply::Parked
 }
 
-/// The right to create any topic, or this one.
+/// Requires `CREATE` on the cluster or on this topic.
 pub(super) fn creation_right(caller: &Caller, topic: &str) -> Result<(), ErrorCode> {
     match caller.may(Operation::Create, Resource::Cluster) {
         true => Ok(()),
@@ -62,7 +62,7 @@ fn rights(caller: &Caller, _: &Image, request: &mut ControllerRequest, amends: &
         |topic| creation_right(caller, &topic.name),
         amends,
     );
-    // Kafka has a message of its own here, which its tools print.
+    // Kafka uses a specific message here, which its tools print.
     amends.add(|answer: &mut CreateTopicsResponse| {
         let denied = ErrorCode::TopicAuthorizationFailed.code();
         for topic in answer.topics.iter_mut().filter(|t| t.error_code == denied) {
@@ -71,7 +71,7 @@ fn rights(caller: &Caller, _: &Image, request: &mut ControllerRequest, amends: &
     });
 }
 
-/// The topic is created, and its configs are not shown.
+/// Omits the configs of a created topic if the caller may not describe them.
 fn hide_configs(caller: &Caller, topic: &mut CreatableTopicResult) {
     if !caller.may(Operation::DescribeConfigs, Resource::Topic(&topic.name)) {
         topic.topic_config_error_code = ErrorCode::TopicAuthorizationFailed.code();
@@ -83,7 +83,8 @@ fn hide_configs(caller: &Caller, topic: &mut CreatableTopicResult) {
     }
 }
 
-/// Creates topics that a client asked about, in its name (`auto.create.topics.enable`, Kafka Streams). It finds them with a later request.
+/// Creates topics on behalf of a client (`auto.create.topics.enable`, Kafka Streams). The client discovers them with a
+/// later request.
 pub(super) fn make_for(
     view: &View,
     caller: &Caller,
@@ -103,7 +104,7 @@ pub(super) fn make_for(
     out.posts.push(view.route(ask));
 }
 
-/// Nobody hears what became of them.
+/// Discards the result of the creation.
 #[derive(Debug)]
 pub(super) struct Unheard;
 

@@ -1,4 +1,4 @@
-//! DeleteAcls. v1: patterns of names (KIP-290).
+//! DeleteAcls. v1: resource patterns (KIP-290).
 
 use milena_protocol::DeleteAclsRequest;
 

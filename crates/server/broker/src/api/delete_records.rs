@@ -1,4 +1,4 @@
-//! DeleteRecords. v2: flexible. −1 stands for the high watermark.
+//! DeleteRecords. v2: flexible. An offset of −1 means the high watermark.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub(super) fn handle(
     request: DeleteRecordsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    // Of a partition that is named twice the last offset counts, and the answer has it once.
+    // If a partition is listed twice, the last offset applies and the response lists it once.
     let mut offsets = BTreeMap::new();
     for topic in &request.topics {
         let named = topic.partitions.iter();
@@ -83,7 +83,7 @@ fn delete(
         return Err(ErrorCode::PolicyViolation);
     }
     let deleted = hosted.partition.delete_records(before);
-    // Followers are told of the new start.
+    // Wake the followers' fetches so that they receive the new log start offset.
     broker.waiting.wake(id, out);
     deleted.map_err(|refused| broker.partitions.refusal(refused, out).0)
 }

@@ -1,4 +1,4 @@
-//! DeleteShareGroupOffsets (KIP-932): a share group forgets how far it is in topics.
+//! DeleteShareGroupOffsets (KIP-932): deletes a share group's offsets for the given topics.
 
 use milena_base::ErrorCode;
 use milena_controller::named_of;

@@ -1,4 +1,4 @@
-//! DeleteShareGroupState (KIP-932): share partitions that their group has done with.
+//! DeleteShareGroupState (KIP-932): deletes the state of share partitions that their group no longer uses.
 
 use milena_protocol::DeleteShareGroupStateRequest;
 

@@ -1,4 +1,5 @@
-//! DeleteTopics. v3: TOPIC_DELETION_DISABLED. v5: throttled by a code (KIP-599), and messages. v6: topics by id.
+//! DeleteTopics. v3: TOPIC_DELETION_DISABLED. v5: THROTTLING_QUOTA_EXCEEDED (KIP-599) and error messages. v6: topic
+//! ids.
 
 use milena_controller::ControllerRequest;
 use milena_metadata::Image;
@@ -25,7 +26,7 @@ fn rights(caller: &Caller, image: &Image, request: &mut ControllerRequest, amend
     let ControllerRequest::DeleteTopics(request) = request else {
         return;
     };
-    // A client that may describe a name is told that there is no such topic. An unknown id is told to every client.
+    // Reporting an unknown topic name requires `DESCRIBE`. An unknown topic id is reported to any client.
     let right = |name: &str| {
         let operation = match image.topics.named(name) {
             Some(_) => Operation::Delete,

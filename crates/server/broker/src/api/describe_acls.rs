@@ -1,4 +1,4 @@
-//! DescribeAcls. v1: patterns of names (KIP-290). Answered from this node's image.
+//! DescribeAcls. v1: resource patterns (KIP-290). Served from this node's metadata image.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +43,7 @@ pub(super) fn handle(
     }
 }
 
-/// The ACLs of each pattern that has some, in the order of types and names.
+/// The matching ACLs grouped by resource pattern, sorted by resource type and name.
 fn found(image: &Image, filter: &AclFilter<'_>) -> Vec<DescribeAclsResource> {
     let mut patterns: BTreeMap<(i8, &Str, i8), Vec<AclDescription>> = BTreeMap::new();
     let all = image.security.acls.values();

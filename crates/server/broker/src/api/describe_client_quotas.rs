@@ -1,4 +1,4 @@
-//! DescribeClientQuotas (KIP-546). v1: flexible. Answered from the image.
+//! DescribeClientQuotas (KIP-546). v1: flexible. Served from the metadata image.
 
 use std::collections::BTreeMap;
 
@@ -17,12 +17,12 @@ const MATCH_SPECIFIED: i8 = 2;
 
 type Refusal = (ErrorCode, String);
 
-/// What the name of an entity of one type has to be.
+/// The filter on the name of one entity type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum NameMatch {
-    /// This name; `None` is the type's default entity.
+    /// Matches this name. `None` matches the default entity.
     Named(Option<Str>),
-    /// Any name, the default entity too.
+    /// Matches any name, including the default entity.
     Any,
 }
 

@@ -23,7 +23,7 @@ pub(super) fn handle(
     _: &mut Outbox,
 ) -> Reply {
     let kind = broker.view.listener_kind(caller.listener);
-    // As in Kafka a controller tells this only to those who may change the cluster.
+    // As in Kafka, a controller requires `ALTER` on the cluster.
     if kind == ListenerKind::Controller
         && let Err(code) = caller.need(Operation::Alter, Resource::Cluster)
     {
@@ -43,7 +43,7 @@ pub(super) fn handle(
             ListenerKind::Controller => "CONTROLLER",
         });
         let code = match caller.version() {
-            // Version 0 does not know the other code.
+            // Version 0 does not support MISMATCHED_ENDPOINT_TYPE.
             0 => ErrorCode::InvalidRequest,
             _ => ErrorCode::MismatchedEndpointType,
         };

@@ -1,5 +1,5 @@
-//! DescribeDelegationToken (KIP-48). v3: who asked for each (KIP-373). Answered from this node's image: one's own tokens, those
-//! that one has asked for or may renew, and those that an ACL shows.
+//! DescribeDelegationToken (KIP-48). v3: the requester of each token (KIP-373). Served from this node's metadata image.
+//! The caller sees the tokens that it owns, requested or may renew, and those that an ACL allows it to describe.
 
 use std::collections::BTreeSet;
 
@@ -88,7 +88,7 @@ fn described(
     };
     let (principal_type, principal_name) = parts(&token.owner);
     let (token_requester_principal_type, token_requester_principal_name) = match version {
-        ..3 => Default::default(), // it has no place for them
+        ..3 => Default::default(), // this version has no requester fields
         _ => parts(&token.requester),
     };
     let renewer = |name: &Str| {

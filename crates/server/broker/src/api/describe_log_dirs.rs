@@ -1,4 +1,4 @@
-//! DescribeLogDirs (KIP-113). v4: total and usable bytes. v5: whether new replicas may be placed there.
+//! DescribeLogDirs (KIP-113). v4: total and usable bytes. v5: whether the directory is cordoned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub(super) fn handle(
 ) -> Reply {
     if let Err(code) = caller.need(Operation::Describe, Resource::Cluster) {
         return caller.answer(&DescribeLogDirsResponse {
-            // Before version 3 there is no place for it.
+            // The top-level error code exists only since version 3.
             error_code: if caller.version() < 3 { 0 } else { code.code() },
             ..DescribeLogDirsResponse::default()
         });
@@ -67,7 +67,7 @@ pub(super) fn handle(
     })
 }
 
-/// What lies in one directory, copies on their way there included.
+/// The replicas in one log directory, including future replicas.
 fn topics(
     hosted: &[(TopicIdPartition, Arc<Hosted>)],
     dir: usize,

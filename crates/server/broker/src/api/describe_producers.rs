@@ -1,5 +1,5 @@
-//! DescribeProducers (KIP-664): what a replica, leader or follower, knows of its partition's producers. Where it names a share group, in a
-//! field of ours, it is about that: see `share_backlog.rs`.
+//! DescribeProducers (KIP-664): returns the producer state of a leader or follower replica. If a Milena tagged field
+//! names a share group, it returns that group's backlog instead (see `share_backlog.rs`).
 
 use milena_base::ErrorCode;
 use milena_protocol::describe_producers_response::{

@@ -1,5 +1,5 @@
-//! DescribeQuorum (KIP-836). v1: fetch times. v2: directory ids and the voters' endpoints. The quorum's leader answers; a
-//! broker passes the request on to it.
+//! DescribeQuorum (KIP-836). v1: fetch times. v2: directory ids and voter endpoints. Brokers forward the request to the
+//! quorum leader.
 
 use milena_protocol::DescribeQuorumRequest;
 use milena_raft::RaftRequest;

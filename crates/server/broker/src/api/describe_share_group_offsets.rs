@@ -1,4 +1,4 @@
-//! DescribeShareGroupOffsets (KIP-932). v1: how much there is to come (KIP-1226).
+//! DescribeShareGroupOffsets (KIP-932). v1: lag (KIP-1226).
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let mut amends = Amends::default();
-    // Topics that are named and refused are in the answer; of all others those that the client may not see are left out.
+    // An unauthorized topic gets an error if the request names it. Otherwise it is omitted.
     let mut refused: BTreeMap<Str, Vec<Answered>> = BTreeMap::new();
     for group in &mut request.groups {
         let Some(topics) = &mut group.topics else {

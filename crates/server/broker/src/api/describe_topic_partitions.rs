@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions (KIP-966): topics in pages, with eligible leader replicas.
+//! DescribeTopicPartitions (KIP-966): paginated topic metadata, with eligible leader replicas.
 
 use milena_base::ErrorCode;
 use milena_coordinator::TopicRights;
@@ -72,7 +72,7 @@ pub(super) fn handle(
     })
 }
 
-/// Where topics are named, the cursor stands at one of them.
+/// If the request names topics, the cursor must point to one of them.
 fn is_cursor_good(request: &DescribeTopicPartitionsRequest) -> bool {
     let Some(cursor) = &request.cursor else {
         return true;
@@ -107,7 +107,7 @@ struct Page<'a> {
 }
 
 impl Page<'_> {
-    /// False when the page is full.
+    /// Returns false if the page is full.
     fn add(&mut self, name: &Str, from: i32) -> bool {
         let Some(topic) = self.image.topics.named(name) else {
             let code = match topics::is_legal(name) {

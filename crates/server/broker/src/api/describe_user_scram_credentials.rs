@@ -1,4 +1,5 @@
-//! DescribeUserScramCredentials (KIP-554). Answered from the image: mechanisms and iterations, never a secret.
+//! DescribeUserScramCredentials (KIP-554). Returns mechanisms and iteration counts from the metadata image, but never
+//! secrets.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! ElectLeaders (KIP-183). v1: unclean elections, too, and a code for the whole answer. v2: flexible.
+//! ElectLeaders (KIP-183). v1: unclean elections and a top-level error code. v2: flexible.
 
 use milena_protocol::ElectLeadersRequest;
 

@@ -1,4 +1,4 @@
-//! EndTxn. v2: PRODUCER_FENCED. v4: TRANSACTION_ABORTABLE. v5: the answer has the producer's next epoch (KIP-890).
+//! EndTxn. v2: PRODUCER_FENCED. v4: TRANSACTION_ABORTABLE. v5: the producer's next epoch in the response (KIP-890).
 
 use milena_protocol::EndTxnRequest;
 

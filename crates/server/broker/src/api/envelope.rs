@@ -1,5 +1,5 @@
-//! Envelope (KIP-590): a client's request that a broker passes on, with the client's principal and address. Version 0 only.
-//! A controller that is not the active one answers NOT_CONTROLLER in the envelope, so that the broker looks for another.
+//! Envelope (KIP-590): a client request that a broker forwards, with the client's principal and address. Version 0
+//! only. An inactive controller returns NOT_CONTROLLER in the envelope, so that the broker retries with another one.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -80,7 +80,7 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
     v4.map(IpAddr::from).or(v6.map(IpAddr::from)).ok()
 }
 
-/// What Kafka calls forwardable (`ApiKeys.forwardable`).
+/// Mirrors Kafka's `ApiKeys.forwardable`.
 fn is_forwardable(api: ApiKey) -> bool {
     matches!(
         api,

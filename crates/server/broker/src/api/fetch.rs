@@ -1,8 +1,9 @@
-//! Fetch. v4: isolation level and aborted transactions. v5: log start. v7: sessions (KIP-227). v9: leader epochs.
-//! v11: rack. v12: truncation by epoch. v13: topic ids. v15: replica state. v16: leaders' endpoints. v18: the
+//! Fetch. v4: isolation level and aborted transactions. v5: log start offset. v7: sessions (KIP-227). v9: leader
+//! epochs. v11: rack. v12: truncation by epoch. v13: topic ids. v15: replica state. v16: leader endpoints. v18: the
 //! fetcher's high watermark.
 //!
-//! On controllers' listeners it is the quorum's. What is read are file slices; the edge sends them. A fetch that finds less than `min_bytes` is parked.
+//! On controller listeners, the quorum handles the request. Reads return file slices, which the I/O layer sends. A
+//! fetch that finds less than `min_bytes` is parked.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -108,11 +109,11 @@ pub(super) fn handle(
 enum Reader {
     Consumer {
         from: ReadFrom,
-        /// Where it stands, if it may be sent to a replica nearby (KIP-392).
+        /// The consumer's rack, if it may be redirected to a nearby replica (KIP-392).
         rack: Option<Str>,
         listener: usize,
     },
-    /// With its broker epoch; −1 where the request does not say.
+    /// The follower's id and broker epoch. The epoch is −1 if the request has none.
     Follower(BrokerId, i64),
 }
 
@@ -176,7 +177,7 @@ fn bounded(asked: i32, most: usize) -> usize {
     (asked.max(0) as usize).min(most)
 }
 
-/// A Fetch request that is being answered, or that waits for data.
+/// A Fetch request that is being processed or is waiting for data.
 struct Fetch {
     caller: Caller,
     min_bytes: usize,
@@ -208,19 +209,19 @@ impl Parked for Fetch {
     }
 }
 
-/// What one look at all wanted partitions gave.
+/// The result of one attempt to read all requested partitions.
 struct Attempt {
     results: Vec<Looked>,
     slices: Vec<FileSlice>,
     /// The partition of each slice.
     read: Vec<Arc<Hosted>>,
     bytes: usize,
-    /// An error or a divergence is told at once.
+    /// An error or a diverging epoch is returned immediately.
     must_answer: bool,
 }
 
 impl Fetch {
-    /// What completes a fetch: something that its session hears of, or that happens to one of its partitions.
+    /// The events that can complete this fetch: a change in its session or in one of its partitions.
     fn causes(&self, view: &View) -> Vec<Cause> {
         match self.context.session_id() {
             0 => {
@@ -233,7 +234,7 @@ impl Fetch {
         }
     }
 
-    /// Whether there is enough for an answer.
+    /// Whether the attempt is enough to complete the fetch.
     fn is_answered_by(&self, attempt: &Attempt) -> bool {
         attempt.must_answer || attempt.bytes >= self.min_bytes
     }
@@ -289,7 +290,7 @@ impl Fetch {
         attempt
     }
 
-    /// The answer with what was found. Where that is more than the consumer may have now, an empty one.
+    /// Builds the response. It is empty if the data would exceed the consumer's quota.
     fn answer(&self, waiting: &Waiting, attempt: Attempt) -> Reply {
         let quotas = &waiting.partitions.view.quotas;
         let counted = self.share.as_ref().map(|share| {
@@ -307,7 +308,7 @@ impl Fetch {
         }
     }
 
-    /// Consumers take an empty answer for a pause alone: a session begins with a whole one.
+    /// Consumers accept an empty response only when throttled, because a session must start with a full response.
     fn empty_answer(&self, waiting: &Waiting, to: ReplyTo) -> Reply {
         let response = FetchResponse {
             session_id: waiting.sessions.say_nothing(&self.context),
@@ -316,7 +317,7 @@ impl Fetch {
         to.answer(&response, Vec::new())
     }
 
-    /// Counts what goes out.
+    /// Updates the metrics for outgoing bytes.
     fn count(&self, counts: &TopicCounts, attempt: &Attempt) {
         for (slice, hosted) in attempt.slices.iter().zip(&attempt.read) {
             match self.reader {
@@ -354,26 +355,26 @@ impl Fetch {
     }
 }
 
-/// A partition that is held here, and that the client may read.
+/// A partition that this broker hosts and that the client may read.
 struct HostedPartition<'a> {
     permit: ReadPermit<'a>,
     id: TopicIdPartition,
     hosted: Arc<Hosted>,
 }
 
-/// One partition, while a fetch looks at it.
+/// The context for reading one partition of a fetch.
 struct One<'a> {
     fetch: &'a Fetch,
     waiting: &'a Waiting,
     wanted: &'a FetchParameters,
-    /// Bytes that partitions before this one have given.
+    /// The bytes already read from earlier partitions.
     taken: usize,
     look: Look,
 }
 
-/// What is read here, or the replica that is nearer to the reader.
+/// The result of a local read, or the preferred read replica.
 enum Read {
-    /// With whether the reader has all there is: nothing new comes before the next append or change of a role.
+    /// The flag is true if the reader is caught up, so that nothing changes until the next append or role change.
     Here(ReadAnswer, bool),
     At(BrokerId, Offsets),
 }
@@ -457,7 +458,7 @@ impl One<'_> {
         }
         let partition = &hosted.partition;
         if partitions.is_slow(hosted) {
-            // To note a fetch takes the partition's lock, which an append may hold until the device answers.
+            // Recording a fetch takes the partition lock, which an append to a stalled disk may be holding.
             (wanted.bytes_max, wanted.at_least_one) = (0, false);
             return Ok((permit.read(partition, wanted)?, false));
         }
@@ -480,14 +481,14 @@ impl One<'_> {
             .as_ref()
             .map_or(0, |slice| slice.length as usize);
         throttles.note_read(hosted, bytes, self.fetch.caller.now);
-        // A follower that is not in sync is looked at with each fetch: it may be refused now and let in later.
+        // An out-of-sync follower is checked on every fetch, because it may become eligible for the ISR later.
         let rests = answer.at_bound && partition.is_in_sync(note.follower);
         Ok((answer, rests))
     }
 }
 
-/// The replica that a reader in this rack is to read at instead of its leader here: in sync, alive, in the rack,
-/// and with the offset; of several the one that has most (Kafka's `RackAwareReplicaSelector`).
+/// Selects the preferred read replica: one that is in sync, alive, in the reader's rack, and has the offset. If several
+/// qualify, the most caught-up one wins (Kafka's `RackAwareReplicaSelector`).
 fn replica_near(
     view: &View,
     id: TopicIdPartition,
@@ -512,7 +513,7 @@ fn replica_near(
 }
 
 impl Attempt {
-    /// Tells the reader which replica to read from, and no records.
+    /// Returns the preferred read replica without any records.
     fn send_to(&mut self, partition: i32, replica: BrokerId, offsets: Offsets) -> PartitionData {
         self.must_answer = true;
         PartitionData {

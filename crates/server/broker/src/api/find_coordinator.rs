@@ -1,4 +1,4 @@
-//! FindCoordinator. v1: groups or transactions. v4: many keys at once. v5: TV2's new error. v6: share groups.
+//! FindCoordinator. v1: groups or transactions. v4: batched keys. v5: TRANSACTION_ABORTABLE. v6: share groups.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ pub(super) fn handle(
     let Some(missing) = missing_topic(&broker.view, caller, &request) else {
         return caller.answer(&answer);
     };
-    // This node's own need: no client has to be allowed to make it.
+    // The broker creates the topic on its own behalf, so the client needs no ACL for it.
     create_internal(&broker.view, missing, caller.now, out);
     let search = Search {
         caller: caller.clone(),
@@ -47,7 +47,7 @@ pub(super) fn handle(
     Reply::Parked
 }
 
-/// The internal topic that is not there yet, where somebody may ask for it.
+/// The internal topic that must be created first, if the caller is authorized to look up its coordinator.
 fn missing_topic(
     view: &View,
     caller: &Caller,
@@ -60,7 +60,7 @@ fn missing_topic(
     (view.topic_id(name).is_none() && keys.iter().any(may)).then_some(name)
 }
 
-/// A client that waits until the topic is there.
+/// A request that waits for the internal topic to be created.
 struct Search {
     caller: Caller,
     request: FindCoordinatorRequest,
@@ -152,7 +152,7 @@ fn log_of(kind: i8) -> Option<&'static str> {
     }
 }
 
-/// Whether a key has its type's form, and this version knows the type.
+/// Whether the key is valid for its type, and the request version supports the type.
 fn fits(caller: &Caller, kind: i8, key: &str) -> bool {
     kind != SHARE || (caller.version() >= 6 && key.parse::<SharePartition>().is_ok())
 }

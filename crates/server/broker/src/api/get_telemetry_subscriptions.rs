@@ -1,4 +1,5 @@
-//! GetTelemetrySubscriptions (KIP-714): a client asks which of its metrics this node wants, and how often. Everybody may ask.
+//! GetTelemetrySubscriptions (KIP-714): returns the metrics that a client should push, and the push interval. No ACL is
+//! required.
 
 use milena_base::ErrorCode;
 use milena_protocol::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, Str};
@@ -12,7 +13,7 @@ pub(super) const API: Api = Api {
     quick: false,
 };
 
-/// What clients should compress by, the best first. They may do without.
+/// The accepted compression codecs, in order of preference. Compression is optional.
 const CODECS: [Compression; 4] = [
     Compression::Zstd,
     Compression::Lz4,

@@ -1,4 +1,4 @@
-//! Heartbeat: a member of a classic group says that it is alive. v3: static members (KIP-345).
+//! Heartbeat: keeps a member of a classic group alive. v3: static members (KIP-345).
 
 use milena_protocol::HeartbeatRequest;
 

@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs (KIP-339). v1: flexible. Log levels are this node's own.
+//! IncrementalAlterConfigs (KIP-339). v1: flexible. Log levels are changed locally on this node.
 
 use milena_metadata::ConfigResource;
 use milena_protocol::incremental_alter_configs_request::AlterConfigsResource;
@@ -39,7 +39,7 @@ impl Alteration for IncrementalAlterConfigsRequest {
         let is_logger = asked.resource_type == ConfigResource::BROKER_LOGGER;
         let checked = match from {
             ListenerKind::Broker => check_altered_entries(asked),
-            // Controllers take entries as they come.
+            // Controllers do not validate the entries here.
             ListenerKind::Controller => Ok(()),
         };
         match (checked, from) {

@@ -1,4 +1,4 @@
-//! InitProducerId. v3: a producer may bring the id and epoch that it had. v4: PRODUCER_FENCED. v6: two-phase commit.
+//! InitProducerId. v3: a producer may send its previous id and epoch. v4: PRODUCER_FENCED. v6: two-phase commit.
 
 use milena_base::ErrorCode;
 use milena_protocol::InitProducerIdRequest;

@@ -1,4 +1,4 @@
-//! InitializeShareGroupState (KIP-932): the start of share partitions, from the coordinator of their group.
+//! InitializeShareGroupState (KIP-932): the group coordinator sets the initial state of share partitions.
 
 use milena_protocol::InitializeShareGroupStateRequest;
 

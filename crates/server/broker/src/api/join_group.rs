@@ -1,5 +1,5 @@
-//! JoinGroup. v1: a rebalance timeout of its own. v4: a member joins twice, to have an id first (KIP-394). v5: static members
-//! (KIP-345). v8: the reason. v9: the leader may skip the assignment.
+//! JoinGroup. v1: a separate rebalance timeout. v4: a new member first obtains a member id, then joins again (KIP-394).
+//! v5: static members (KIP-345). v8: the reason. v9: the leader may skip the assignment.
 
 use milena_group::join_refusal;
 use milena_protocol::JoinGroupRequest;

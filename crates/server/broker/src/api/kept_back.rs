@@ -1,4 +1,4 @@
-//! Groups that old brokers do not know, in a cluster that may go back to them.
+//! Group types that are disabled while the cluster can still roll back to ZooKeeper-based brokers.
 
 use std::sync::Once;
 
@@ -7,14 +7,14 @@ use tracing::warn;
 
 use super::Broker;
 
-/// Says why a client does not get them. Clients ask again and again, so each kind is named once.
+/// Logs why the group type is unavailable. Clients keep retrying, so each type is logged only once.
 pub(super) fn say_if_kept_back(broker: &Broker, said: &Once, kind: &str, group: &str) {
     if unfinished::is_unfinished(&broker.view.image()) {
         said.call_once(|| {
             warn!(
                 group,
-                "a client asks for {kind}, which old brokers do not know. It is served once the migration from ZooKeeper is final: \
-                 kafka-cluster.sh finalize-migration"
+                "a client requested {kind}, which ZooKeeper-based brokers do not support. To enable it, finalize \
+                 the migration from ZooKeeper: kafka-cluster.sh finalize-migration"
             );
         });
     }

@@ -1,4 +1,4 @@
-//! LeaveGroup. v3: many members at once, static ones too (KIP-345). v5: the reason.
+//! LeaveGroup. v3: batched members, including static ones (KIP-345). v5: the reason.
 
 use milena_protocol::LeaveGroupRequest;
 

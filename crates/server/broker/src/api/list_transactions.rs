@@ -11,7 +11,7 @@ pub(super) const API: Api = Api {
     quick: false,
 };
 
-/// Those that the client may not see are left out.
+/// Transactions that the client may not describe are omitted.
 pub(super) fn handle(
     _: &Broker,
     caller: &Caller,

@@ -1,6 +1,6 @@
-//! Metadata. v1: null asks for all topics, cluster id and racks follow. v4: auto-creation by leave. v5: offline
-//! replicas. v7: leader epochs. v8: authorized operations. v10: topic ids. v12: topics by id alone. v13: an error of
-//! the whole answer.
+//! Metadata. v1: null requests all topics; racks, then the cluster id. v4: the client controls auto-creation. v5:
+//! offline replicas. v7: leader epochs. v8: authorized operations. v10: topic ids. v12: lookup by topic id. v13: a
+//! top-level error code.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -91,19 +91,20 @@ pub(super) fn handle(
     })
 }
 
-/// What makes two requested topics the same. The name is ignored next to the id of an existing topic.
+/// The key for deduplicating requested topics. The name is ignored if the id belongs to an existing topic.
 fn identity<'a>(image: &Image, topic: &'a MetadataRequestTopic) -> (Uuid, Option<&'a Str>) {
     let is_known_id = image.topics.get(topic.topic_id).is_some();
     (topic.topic_id, topic.name.as_ref().filter(|_| !is_known_id))
 }
 
-/// The name of a topic that is not there and could be made.
+/// The name of a missing topic that could be auto-created.
 fn missing_name(row: &MetadataResponseTopic) -> Option<Str> {
     let missing = ErrorCode::UnknownTopicOrPartition.code();
     row.name.clone().filter(|_| row.error_code == missing)
 }
 
-/// Answers have topic ids from v10 on, requests from v12 on: before that such a request as a whole is refused.
+/// Responses have topic ids since v10, but requests may use them only since v12. Earlier requests that do are rejected
+/// entirely.
 fn refuse_ids(caller: &Caller, wanted: &[MetadataRequestTopic]) -> Option<Reply> {
     let by_id = |topic: &MetadataRequestTopic| topic.name.is_none() || !topic.topic_id.is_zero();
     if caller.version() >= 12 || !wanted.iter().any(by_id) {
@@ -121,14 +122,14 @@ fn refuse_ids(caller: &Caller, wanted: &[MetadataRequestTopic]) -> Option<Reply>
     }))
 }
 
-/// The metadata as a client sees it: by its listener, its version and its rights.
+/// The metadata visible to a client, given its listener, request version and ACLs.
 struct View<'a> {
     node: &'a crate::view::View,
     image: &'a Image,
     listener: &'a str,
     caller: &'a Caller,
     operations: bool,
-    /// Topics that are missing are created.
+    /// Whether missing topics are auto-created.
     creates: bool,
 }
 
@@ -154,7 +155,7 @@ impl View<'_> {
             (Some(name), false) => self.image.topics.named(name),
             (None, false) => None,
         };
-        // Beside an id a name says nothing, and nobody needs a right to hear that there is no such id.
+        // The name is ignored if an id is given. Reporting an unknown id requires no ACL.
         let asked = topic.name.as_ref().filter(|_| !by_id);
         let name = found.map(|found| &found.name).or(asked);
         let right = name.map_or(Ok(()), |name| self.caller.need_describe(name));
@@ -228,7 +229,7 @@ impl View<'_> {
     }
 }
 
-/// Why a partition's leader can't be named to a client of this listener.
+/// The error to return if the partition's leader is not available on this listener.
 pub(super) fn leader_error(image: &Image, listener: &str, partition: &Partition) -> ErrorCode {
     let leader = image.cluster.broker(partition.leader);
     match leader.filter(|broker| !broker.fenced) {
@@ -238,7 +239,7 @@ pub(super) fn leader_error(image: &Image, listener: &str, partition: &Partition)
     }
 }
 
-/// Replicas on brokers that are fenced, gone, not on this listener, or whose directory is lost.
+/// Replicas whose broker is fenced, unregistered or without this listener, or whose log directory has failed.
 pub(super) fn offline_replicas(image: &Image, listener: &str, partition: &Partition) -> Vec<i32> {
     let is_offline = |id: &i32| {
         let online = image.cluster.broker(*id).is_some_and(|broker| {

@@ -1,7 +1,7 @@
-//! The table of APIs: one row for each that is served, one file for each handler.
+//! The API table, with one row for each supported API and one file for each handler.
 //!
-//! Every file has the same form: what each version added; on which listeners the API is served; the rights that it needs, first;
-//! then the decision, or the way to the mailbox that decides (`ways.rs`).
+//! Every file has the same structure: what each version added, the listeners that serve the API, authorization, and
+//! then either the handling itself or the routing to the responsible mailbox (`ways.rs`).
 
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
@@ -116,14 +116,15 @@ use ways::{
     to_coordinator, to_quorum, to_share_state, topic_right,
 };
 
-/// Where an API is served, and how.
+/// An API's listeners and handler.
 struct Api {
     on: On,
-    /// Whether the mailbox that decides takes about as long as an append: then the network thread that brings the request may step it.
+    /// Whether handling the request takes about as long as an append. If so, the network thread may step the mailbox
+    /// itself.
     quick: bool,
 }
 
-/// On which listeners an API is served.
+/// The listeners that serve an API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum On {
     Brokers,
@@ -241,7 +242,7 @@ apis! {
     UnregisterController => unregister_controller,
 }
 
-/// Decodes the body; a body that does not have its form closes the connection, as in Kafka.
+/// Decodes the body and runs the handler. A malformed body closes the connection, as in Kafka.
 fn run<Q: Message>(
     handle: fn(&Broker, &Caller, Q, &mut Outbox) -> Reply,
     broker: &Broker,
@@ -291,7 +292,7 @@ pub fn serves(view: &View, listener: usize, key: ApiKey, version: i16) -> bool {
         && (key.min_version()..=view.settings.max_version(key)).contains(&version)
 }
 
-/// What is served on a kind of listener: each API with its lowest and highest version, ascending by key.
+/// The APIs served on a kind of listener, with their minimum and maximum versions, in ascending key order.
 pub fn served_apis(kind: ListenerKind) -> Vec<(ApiKey, i16, i16)> {
     let all = all(kind).map(|key| (key, key.min_version(), key.max_version()));
     all.collect()

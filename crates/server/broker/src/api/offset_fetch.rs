@@ -1,5 +1,6 @@
-//! OffsetFetch. v2: null asks for all topics. v5: leader epochs. v7: offsets that are certain (KIP-447). v8: many groups at once.
-//! v9: members of the consumer protocol (KIP-848). v10: topics by id. From v8 on, tagged fields of ours carry the lag of the last hour.
+//! OffsetFetch. v2: null requests all topics. v5: leader epochs. v7: stable offsets (KIP-447). v8: batched groups. v9:
+//! members of the consumer protocol (KIP-848). v10: topic ids. Since v8, Milena tagged fields carry the lag history of
+//! the last hour.
 
 use std::collections::BTreeSet;
 
@@ -59,8 +60,8 @@ pub(super) fn handle(
     to_coordinator(Post::Groups, caller, request, amends, out)
 }
 
-/// A topic gets its history where the client sees an offset of it, so the same rights hold for both. A topic that is named many times
-/// gets it once.
+/// Adds the lag history of each topic for which the client receives an offset, so the same ACLs apply to both. A topic
+/// that is listed repeatedly gets it once.
 fn add_lag_history(broker: &Broker, answer: &mut OffsetFetchResponse, now: Now, out: &mut Outbox) {
     let mut told = BTreeSet::new();
     for group in &mut answer.groups {
@@ -78,7 +79,7 @@ fn add_lag_history(broker: &Broker, answer: &mut OffsetFetchResponse, now: Now, 
     }
 }
 
-/// Before version 2 there is no code but that of a partition.
+/// Before version 2, errors can only be returned per partition.
 fn refused(request: &OffsetFetchRequest, version: i16, code: ErrorCode) -> OffsetFetchResponse {
     let partition = |&partition_index: &i32| OffsetFetchResponsePartition {
         partition_index,
@@ -98,8 +99,8 @@ fn refused(request: &OffsetFetchRequest, version: i16, code: ErrorCode) -> Offse
     }
 }
 
-/// Of topics that the client may not see the offsets go; where all topics were asked for, the topics do. `whole`: the groups of
-/// which that is so.
+/// Removes the offsets of unauthorized topics. For the groups in `whole`, which requested all topics, it removes the
+/// topics themselves.
 fn hide_topics(
     view: &View,
     caller: &Caller,

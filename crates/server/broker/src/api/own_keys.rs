@@ -1,5 +1,6 @@
-//! Keys of groups and topics that are ours (`share.release.delay.ms`, `retention.on.full` …): whoever changes them at a group or topic changes
-//! the configs of all brokers, where also an Apache Kafka controller stores them. So they need the right to alter the cluster's configs.
+//! Milena-specific group and topic configs (`share.release.delay.ms`, `retention.on.full` …). They are stored as
+//! cluster-wide broker configs, which an Apache Kafka controller also accepts. Changing them therefore requires
+//! `ALTER_CONFIGS` on the cluster.
 
 mod new_topics;
 
@@ -28,7 +29,8 @@ use crate::view::loggers::Refusal;
 use crate::view::topics;
 pub(super) use new_topics::take_from_new_topics;
 
-/// A group or topic whose keys of ours are asked for, by type and name; and whether something else is asked of it, or why it is refused.
+/// The groups and topics whose Milena-specific configs are being changed, by type and name. The value is whether the
+/// request also changes other configs of the resource, or the error.
 type OwnKeyResources = BTreeMap<(i8, Str), Result<bool, Refusal>>;
 
 fn owner(resource_type: i8, name: &str) -> Option<Owner> {
@@ -40,7 +42,7 @@ fn owner(resource_type: i8, name: &str) -> Option<Owner> {
     }
 }
 
-/// Moves our keys from groups and topics to all brokers, and the answer back.
+/// Moves Milena-specific configs from groups and topics to the cluster-wide broker resource, and maps the results back.
 pub(super) fn redirect(
     view: &View,
     caller: &Caller,
@@ -74,7 +76,7 @@ pub(super) fn redirect(
         });
         let stored: Result<Vec<AlterableConfig>, Refusal> = stored.collect();
         if stored.is_err() && !may_know(caller, resource) {
-            // It stays in the request, and is refused there for the lack of rights.
+            // The resource stays in the request and fails authorization later.
             continue;
         }
         let has_more = stored.map(|stored| {
@@ -102,14 +104,14 @@ pub(super) fn redirect(
     amends
 }
 
-/// Whether a caller may hear why a change is refused: that tells whether a topic exists, and what kind it is of.
+/// Whether the caller may see why a change was rejected. The reason reveals whether a topic exists, and its kind.
 fn may_know(caller: &Caller, resource: &AlterConfigsResource) -> bool {
     let (kind, name) = (resource.resource_type, &resource.resource_name);
     let alters = Operation::AlterConfigs;
     right(caller, alters, kind, name).is_ok() || caller.need(alters, Resource::Cluster).is_ok()
 }
 
-/// Whether the request did not name all brokers before.
+/// Returns true if the request did not already contain the cluster-wide broker resource.
 fn add_to_all_brokers(
     request: &mut IncrementalAlterConfigsRequest,
     moved: Vec<AlterableConfig>,
@@ -150,7 +152,7 @@ fn check(key: &OwnKey, config: &AlterableConfig) -> Result<(), Refusal> {
     }
 }
 
-/// The change as all brokers get it.
+/// Converts a change to its cluster-wide form.
 fn stored(
     view: &View,
     image: &Image,
@@ -184,7 +186,7 @@ fn stored(
     })
 }
 
-/// Refuses what would have no effect. `own`: the topic's other configs.
+/// Rejects a config that would have no effect. `own` holds the topic's other configs.
 fn check_topic(
     view: &View,
     topic: &str,
@@ -202,12 +204,12 @@ fn check_topic(
         _ => return Ok(()),
     };
     Err(invalid(format!(
-        "{topic} is {kind}: {} is for topics whose old records may go",
+        "{topic} is {kind}: {} applies only to topics whose old records may be deleted",
         key.name
     )))
 }
 
-/// Deletes what is still stored for topics that are gone.
+/// Removes the configs that remain stored for deleted topics.
 fn of_deleted_topics(image: &Image) -> Vec<AlterableConfig> {
     let all = image.configs.get(&ConfigResource::default_broker());
     let is_gone = |stored: &&Str| match OwnKey::parse_stored(stored) {
@@ -225,7 +227,7 @@ fn of_deleted_topics(image: &Image) -> Vec<AlterableConfig> {
     gone.collect()
 }
 
-/// What was answered for all brokers holds for the groups and topics.
+/// Copies the result of the cluster-wide resource to the groups and topics.
 fn tell_owners(
     answer: &mut IncrementalAlterConfigsResponse,
     asked: OwnKeyResources,
@@ -269,7 +271,8 @@ fn tell_owners(
     }
 }
 
-/// AlterConfigs replaces all configs of a resource by what its client has read before, with our keys among them. They stay as they are.
+/// AlterConfigs replaces all configs of a resource, usually with values that the client read earlier, including
+/// Milena-specific ones. Those are left unchanged.
 pub(super) fn leave_out(view: &View, caller: &Caller, request: &mut AlterConfigsRequest) -> Amends {
     let image = view.image();
     let mut refused = Vec::new();
@@ -294,7 +297,7 @@ pub(super) fn leave_out(view: &View, caller: &Caller, request: &mut AlterConfigs
             return true;
         };
         if right(caller, Operation::AlterConfigs, kind, name).is_err() {
-            // It is refused for that later, and nobody learns whether the value was another.
+            // Authorization fails later, so the caller cannot learn whether the stored value differs.
             return true;
         }
         refused.push(Replaced {
@@ -312,7 +315,7 @@ pub(super) fn leave_out(view: &View, caller: &Caller, request: &mut AlterConfigs
     amends
 }
 
-/// Our keys as far as they are set for a group or a topic.
+/// The Milena-specific configs that are set for a group or topic.
 pub(super) fn entries(image: &Image, owner: Owner, name: &str) -> Vec<ConfigEntry> {
     let of = match owner {
         Owner::Group => Some(name.to_owned()),
@@ -346,7 +349,7 @@ pub(super) fn entries(image: &Image, owner: Owner, name: &str) -> Vec<ConfigEntr
     set.collect()
 }
 
-/// The groups for which such keys are set.
+/// The groups that have Milena-specific configs.
 pub(super) fn groups(image: &Image) -> BTreeSet<Str> {
     let all = image.configs.get(&ConfigResource::default_broker());
     let groups = all.keys().filter_map(|key| {

@@ -1,9 +1,9 @@
-//! Produce. v3: record batches of magic 2 only. v5: log start in the answer. v8: errors of single records.
-//! v10: current leader in the answer. v12: implicit transaction members. v13: topic ids.
+//! Produce. v3: record batches of magic 2 only. v5: log start offset in the response. v8: per-record errors. v10:
+//! current leader in the response. v12: partitions join transactions implicitly. v13: topic ids.
 //!
-//! A batch is checked before any lock is taken, stamped and written under the partition's one lock, and answered
-//! at once unless acks=all has to wait for other replicas. The first batch of a transaction in a partition waits for
-//! the word of the transaction's coordinator.
+//! A batch is validated before any lock is taken, then assigned offsets and written under the partition lock. The
+//! response is sent immediately unless acks=all must wait for other replicas. A transaction's first batch in a
+//! partition waits for verification by the transaction coordinator.
 
 mod parked;
 
@@ -30,7 +30,7 @@ use crate::view::topics;
 use crate::waiting::parked::Cause;
 use parked::{ParkedProduce, Pending};
 
-/// The client id whose writes to internal topics are taken (`AdminUtils.ADMIN_CLIENT_ID`).
+/// The client id that may write to internal topics (`AdminUtils.ADMIN_CLIENT_ID`).
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 /// The first version that names topics by id.
 const TOPIC_IDS_FROM: i16 = 13;
@@ -78,7 +78,7 @@ fn authorize_transaction(caller: &Caller, id: Option<&str>) -> Result<(), ErrorC
     })
 }
 
-/// Older producers do not try again after some errors of the coordinator: they are told another one, after which they do.
+/// Older producers do not retry some coordinator errors, so those are mapped to a retriable one.
 fn unverified(error: ErrorCode) -> Refusal {
     match error {
         ErrorCode::InvalidTxnState => {
@@ -100,19 +100,19 @@ fn unverified(error: ErrorCode) -> Refusal {
     }
 }
 
-/// A produce that waits for the coordinator of its transaction. Its connection takes no other request meanwhile.
+/// A produce request that waits for the transaction coordinator. Its connection processes no other request meanwhile.
 struct HeldProduce {
     broker: Broker,
     caller: Caller,
     transactional_id: Str,
     acks: i16,
     timeout: Duration,
-    /// With the answers of the partitions that did not have to wait.
+    /// Holds the results of the partitions that did not have to wait.
     response: ProduceResponse,
     pending: Vec<Pending>,
     failed: bool,
     batches: Vec<HeldBatch>,
-    /// Of the coordinator, once it has answered.
+    /// The coordinator's results, once it has responded.
     verdicts: Verdicts,
 }
 
@@ -134,12 +134,12 @@ impl AwaitsVerification for HeldProduce {
 }
 
 impl Append for HeldProduce {
-    /// Or one of several.
+    /// The directory of the first batch. Other batches may go to other directories.
     fn dir(&self) -> Option<usize> {
         self.batches.first().map(|held| held.hosted.dir())
     }
 
-    /// What the coordinator let pass is appended, and all is answered.
+    /// Appends the batches that the coordinator verified and completes the request.
     fn carry_out(self: Box<Self>, now: Now, out: &mut Outbox) {
         let HeldProduce {
             broker,
@@ -212,14 +212,14 @@ struct Produce<'a> {
     now: Now,
     acks: i16,
     transactional_id: Option<Str>,
-    /// On the transactional id.
+    /// The result of authorizing the transactional id.
     right: Result<(), ErrorCode>,
     pending: Vec<Pending>,
     held: Vec<HeldBatch>,
     failed: bool,
 }
 
-/// What a partition is answered: at once, or when its transaction's coordinator has spoken.
+/// A partition's result, which is either known immediately or waits for the transaction coordinator.
 enum Outcome {
     Done(Result<Appended, Refusal>),
     AwaitsVerification(Arc<Hosted>, TopicIdPartition, ValidBatch, VerificationGuard),
@@ -253,7 +253,7 @@ impl<'a> Produce<'a> {
         Reply::Parked
     }
 
-    /// Asks the coordinator of the transaction, once for all batches that need it.
+    /// Sends one verification request to the transaction coordinator for all held batches.
     fn hold(self, response: ProduceResponse, timeout: Duration, out: &mut Outbox) -> Reply {
         let first = *self.held[0].batch.header();
         let names = self
@@ -401,7 +401,7 @@ impl<'a> Produce<'a> {
         Ok(check(bytes, &self.options(hosted), self.now.wall)?)
     }
 
-    /// How a batch that is part of a transaction is known to belong to it.
+    /// Determines how to verify that a transactional batch belongs to an open transaction.
     fn vouch(&self, hosted: &Hosted, batch: &ValidBatch) -> Result<Voucher, Refusal> {
         let header = batch.header();
         if !header.is_transactional() {
@@ -424,7 +424,7 @@ impl<'a> Produce<'a> {
         }
         match hosted.partition.begin_verification(id, epoch)? {
             Verification::NotNeeded => Ok(Voucher::Known(TransactionCheck::AlreadyOpen)),
-            // Nobody would hear of a refusal: no client does this.
+            // With acks=0 a rejection could not be reported. No real client does this.
             Verification::Ask(_) if self.acks == 0 => Err(ErrorCode::InvalidTxnState.into()),
             Verification::Ask(guard) => Ok(Voucher::Coordinator(guard)),
         }
@@ -457,7 +457,7 @@ impl<'a> Produce<'a> {
         drop(begun);
         let dir = self.broker.partitions.dirs.get(hosted.dir());
         if appended.is_ok() && dir.is_offline() {
-            // It was given up while this waited for it: others lead by now.
+            // The directory was given up while the request waited, and leadership has moved.
             return Err(ErrorCode::KafkaStorageError.into());
         }
         let appended = self.broker.waiting.appended(hosted, appended, out)?;
@@ -508,13 +508,13 @@ impl<'a> Produce<'a> {
     }
 }
 
-/// What shows that a batch belongs to an open transaction; or that the transaction's coordinator has to be asked.
+/// Proof that a batch belongs to an open transaction, or the need to verify it with the coordinator.
 enum Voucher {
     Known(TransactionCheck),
     Coordinator(VerificationGuard),
 }
 
-/// The client's trouble with one partition.
+/// The error returned for one partition.
 struct Refusal {
     code: ErrorCode,
     message: Option<String>,

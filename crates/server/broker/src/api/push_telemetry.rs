@@ -1,4 +1,4 @@
-//! PushTelemetry (KIP-714): a client's metrics, as GetTelemetrySubscriptions has asked for them. Everybody may push.
+//! PushTelemetry (KIP-714): receives the client metrics that GetTelemetrySubscriptions requested. No ACL is required.
 
 use milena_base::ErrorCode;
 use milena_protocol::{PushTelemetryRequest, PushTelemetryResponse};
@@ -41,7 +41,7 @@ pub(super) fn handle(
                 warn!(
                     refused = pushed.refused,
                     clients,
-                    "metrics of {} are left out: the client or this node has too many series",
+                    "dropping metrics of {}: the client or this node has too many series",
                     caller.named()
                 );
             }

@@ -1,4 +1,4 @@
-//! ReadShareGroupStateSummary (KIP-932): how far share partitions are. v1: how many records are dealt with.
+//! ReadShareGroupStateSummary (KIP-932): the progress of share partitions. v1: the delivery complete count.
 
 use milena_protocol::ReadShareGroupStateSummaryRequest;
 

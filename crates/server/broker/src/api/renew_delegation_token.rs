@@ -1,4 +1,4 @@
-//! RenewDelegationToken (KIP-48). v2: flexible. No ACL is asked: the token's owner and its renewers may.
+//! RenewDelegationToken (KIP-48). v2: flexible. No ACL is checked: the token's owner and renewers are allowed.
 
 use milena_base::ErrorCode;
 use milena_protocol::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};

@@ -1,5 +1,5 @@
-//! SaslAuthenticate: the messages of the mechanism that SaslHandshake has named. v1: how long the session lives (KIP-368). v2:
-//! flexible.
+//! SaslAuthenticate: carries the messages of the mechanism selected by SaslHandshake. v1: session lifetime (KIP-368).
+//! v2: flexible.
 
 use bytes::Bytes;
 use milena_auth::Answer;
@@ -34,7 +34,7 @@ pub(super) fn handle(
             session_lifetime_ms,
             ..SaslAuthenticateResponse::default()
         }),
-        // There is no form in which a reason could be told: the connection just ends.
+        // Raw SASL frames cannot carry an error, so the connection is just closed.
         Answer::Refused(why) if is_raw => {
             let why = format!("its login was refused: {why}");
             answer_late(broker, caller, Reply::Close(why), out)
@@ -67,7 +67,8 @@ fn refuse_state(caller: &Caller) -> Reply {
     })
 }
 
-/// Answers after `connection.failed.authentication.delay.ms`, and closes the connection: who guesses passwords is to wait.
+/// Responds after `connection.failed.authentication.delay.ms` and closes the connection. The delay slows down password
+/// guessing.
 pub(super) fn refuse_late<M: Message>(
     broker: &Broker,
     caller: &Caller,

@@ -1,5 +1,5 @@
-//! SaslHandshake: names the mechanism of a login, the first one or a later one on the same connection. v0: the mechanism's
-//! messages follow in frames of their own. v1: they follow in SaslAuthenticate.
+//! SaslHandshake: selects the mechanism for authentication or re-authentication. v0: the SASL messages follow as raw
+//! frames. v1: they follow in SaslAuthenticate requests.
 
 use milena_auth::Handshake;
 use milena_base::ErrorCode;

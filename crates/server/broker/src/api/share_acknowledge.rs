@@ -1,4 +1,4 @@
-//! ShareAcknowledge (KIP-932). v2: locks may be renewed, and the answer says for how long (KIP-1222).
+//! ShareAcknowledge (KIP-932). v2: lock renewal, and the lock duration in the response (KIP-1222).
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ pub(super) const API: Api = Api {
     quick: false,
 };
 
-/// The longest id of a member: that of a UUID.
+/// The maximum length of a member id, which is that of a UUID.
 const MEMBER_ID_CHARS_MAX: usize = 36;
 
 pub(super) fn handle(
@@ -115,7 +115,8 @@ fn answer(view: &View, listener: usize, results: &PartitionErrors) -> ShareAckno
     response
 }
 
-/// The member that asks, if there are share groups, it has a right to its own, and its names are names.
+/// Returns the member, after checking that share groups are enabled, the caller is authorized for the group, and the
+/// group and member ids are valid.
 pub(super) fn check_caller(
     broker: &Broker,
     caller: &Caller,
@@ -141,7 +142,7 @@ pub(super) fn check_caller(
     })
 }
 
-/// Takes out the partitions of topics that are unknown, or that the caller may not read.
+/// Removes the partitions of unknown or unauthorized topics.
 pub(super) fn right_on_topics(
     caller: &Caller,
     broker: &Broker,
@@ -163,14 +164,14 @@ fn right_on_topic(caller: &Caller, broker: &Broker, id: TopicIdPartition) -> Res
     caller.need(Operation::Read, Resource::Topic(&name))
 }
 
-/// What a member says of consecutive records, as either request has it.
+/// An acknowledgement batch of a ShareFetch or ShareAcknowledge request.
 pub(super) struct Batch<'a> {
     pub first: i64,
     pub last: i64,
     pub types: &'a [i8],
 }
 
-/// Takes out what is no acknowledgement, or is about what the caller may not read.
+/// Removes acknowledgements that are invalid or refer to topics that the caller may not read.
 pub(super) fn invalid_batches<'a>(
     caller: &Caller,
     broker: &Broker,
@@ -223,7 +224,7 @@ fn check(batches: &[Batch<'_>], renews: bool) -> Result<(), ErrorCode> {
 type Leader = Option<(i32, i32)>;
 type Endpoint = Option<(i32, Str, i32, Option<Str>)>;
 
-/// Who leads a partition, for a client that came to the wrong broker.
+/// The partition's current leader, for a client that contacted the wrong broker.
 pub(super) fn current_leader(
     view: &View,
     listener: usize,

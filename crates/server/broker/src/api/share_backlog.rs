@@ -1,6 +1,6 @@
-//! What a share group has left to do: how many records are ready, locked, delayed and dead, and since when the oldest waits. Kafka has no request
-//! for that. It travels in DescribeProducers, which goes to the leaders of partitions, too, in tagged fields that Kafka passes over:
-//! `crates/wire/protocol/messages/README.md` says which.
+//! The backlog of a share group: the numbers of available, acquired, delayed and dead-lettered records, and the age of
+//! the oldest. Kafka has no API for this. It uses tagged fields of DescribeProducers, which is also sent to partition
+//! leaders. Kafka ignores those fields; `crates/wire/protocol/messages/README.md` lists them.
 
 use std::sync::{Arc, Mutex};
 
@@ -65,10 +65,10 @@ pub(super) fn handle(
     Reply::Parked
 }
 
-/// One answer about several partitions: it leaves when the last of them is known.
+/// Collects the results of several partitions and sends the response when the last one arrives.
 struct Gather {
     to: ReplyTo,
-    /// How many are missing, and what is known.
+    /// The number of outstanding partitions, and the response so far.
     open: Mutex<(usize, DescribeProducersResponse)>,
 }
 

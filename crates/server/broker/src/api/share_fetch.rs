@@ -1,6 +1,7 @@
-//! ShareFetch (KIP-932). v2: members may ask for no more records than they want, and keep records for longer (KIP-1206, KIP-1222).
+//! ShareFetch (KIP-932). v2: a strict record limit, and lock renewal (KIP-1206, KIP-1222).
 //!
-//! A request first acknowledges what the member had, and fetches when that is settled. What was acquired is named beside the records.
+//! A request first applies its acknowledgements, then fetches. The response lists the acquired offset ranges next to
+//! the records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -131,7 +132,7 @@ fn forgotten(request: &ShareFetchRequest) -> Vec<TopicIdPartition> {
     all.collect()
 }
 
-/// A fetch whose acknowledgements are being settled, or that waits for records.
+/// A fetch that waits for its acknowledgements to be stored, or for records.
 struct Fetch {
     broker: Broker,
     to: ReplyTo,
@@ -142,7 +143,7 @@ struct Fetch {
     wanted: ShareFetchParameters,
     /// The member's quota, if it has one.
     share: Option<Share>,
-    /// It ends the session.
+    /// Whether this request closes the session.
     is_last: bool,
 }
 
@@ -203,13 +204,13 @@ impl Fetch {
         }
         let shares = broker.shares.clone();
         let connection = to.connection;
-        // Its client may have gone while the store was told what it acknowledged.
+        // The client may have disconnected while its acknowledgements were being stored.
         let is_idle = wanted.records_max <= 0
             || wanted.max_bytes == 0
             || turns.is_empty()
             || !shares.sessions.is_there(&member, connection);
         let quotas = &broker.view.quotas;
-        // Who has had too much gets nothing now, rather than records that are lost on the way.
+        // A throttled member acquires nothing, because acquired records would not be delivered.
         let pause = share
             .as_ref()
             .and_then(|share| quotas.fetch(share, 0, now.mono).err());
@@ -240,7 +241,7 @@ impl Fetch {
     }
 }
 
-/// What the answer is made of, beside the records.
+/// The parts of the response other than the records.
 struct Answering {
     broker: Broker,
     to: ReplyTo,

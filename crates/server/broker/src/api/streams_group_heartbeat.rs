@@ -1,5 +1,5 @@
-//! StreamsGroupHeartbeat (KIP-1071). Internal topics that the application needs are made in the name of the member that is answered. v1: asks for a
-//! description of the topology.
+//! StreamsGroupHeartbeat (KIP-1071). Missing internal topics are created on behalf of the member that sent the
+//! heartbeat. v1: the broker can request a topology description.
 
 use std::fmt;
 use std::sync::{Arc, Once};
@@ -27,7 +27,7 @@ pub(super) const API: Api = Api {
 
 /// Kafka's status `MISSING_INTERNAL_TOPICS`.
 const MISSING_INTERNAL_TOPICS: i8 = 3;
-/// Topics whose trouble a member is told.
+/// The maximum number of topic errors reported to a member.
 const TROUBLES_SHOWN: usize = 3;
 
 static SAID: Once = Once::new();
@@ -58,7 +58,7 @@ pub(super) fn handle(
     to_coordinator(Post::Groups, caller, request, amends, out)
 }
 
-/// What an application names has to be topics, not the cluster's own, and seen by the client.
+/// Checks that the topology names only valid, non-internal topics that the client may describe.
 fn check(caller: &Caller, topology: &Topology) -> Result<(), (ErrorCode, Option<String>)> {
     let names = || {
         topology.subtopologies.iter().flat_map(|of| {
@@ -81,7 +81,7 @@ fn check(caller: &Caller, topology: &Topology) -> Result<(), (ErrorCode, Option<
     allowed.map_err(|code| (code, None))
 }
 
-/// Asks the controller for the internal topics that are missing. The member hears why it can't have them.
+/// Requests the missing internal topics from the controller, and reports creation failures to the member.
 fn make_missing(
     view: &Arc<View>,
     caller: &Caller,
@@ -127,7 +127,7 @@ fn add_detail(answer: &mut StreamsHeartbeat, detail: &str) {
     }
 }
 
-/// Remembers what became of each topic, for the next heartbeat.
+/// Records the creation result of each topic for the next heartbeat.
 struct Made(Arc<View>);
 
 impl fmt::Debug for Made {
@@ -150,7 +150,7 @@ impl Then for Made {
             let named = ErrorCode::from_code(topic.error_code).map_or("UNKNOWN", ErrorCode::name);
             let why = topic.error_message.as_deref().unwrap_or(named);
             if self.0.creations.refuse(&topic.name, why) {
-                tracing::warn!(topic = %topic.name, "an internal topic of a streams application can't be made: {why}");
+                tracing::warn!(topic = %topic.name, "failed to create an internal topic of a streams application: {why}");
             }
         }
     }

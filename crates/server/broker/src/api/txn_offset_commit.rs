@@ -1,7 +1,8 @@
-//! TxnOffsetCommit. v4: TRANSACTION_ABORTABLE. v5: the partition of the group's offsets joins the transaction by it.
-//! v6: topics by id.
+//! TxnOffsetCommit. v4: TRANSACTION_ABORTABLE. v5: implicitly adds the group's offsets partition to the transaction.
+//! v6: topic ids.
 //!
-//! Before the group is asked, the coordinator of the transaction is, unless the transaction is open there already.
+//! The request is verified with the transaction coordinator first, unless the transaction is already open in that
+//! partition.
 
 use milena_base::{ErrorCode, TopicIdPartition, TopicPartition};
 use milena_protocol::{Refuse, TxnOffsetCommitRequest};
@@ -49,7 +50,7 @@ pub(super) fn handle(
     let verifies = broker.view.verifies(support);
     let verification = match verifies {
         true => begin(broker, &request, index),
-        // A partition that is not here is refused by the groups.
+        // The group coordinator rejects a partition that is not hosted here.
         false => Ok(Verification::NotNeeded),
     };
     let (transactional_id, producer_id, producer_epoch) = (
@@ -107,7 +108,7 @@ impl AwaitsVerification for HeldCommit {
                 let txn_check = TransactionCheck::Verified(guard);
                 return out.post(GroupsEvent::TxnOffsetCommit { asked, txn_check });
             }
-            // Older clients don't try again on the error of a connection.
+            // Older clients do not retry NETWORK_EXCEPTION.
             Some(ErrorCode::NetworkException) => ErrorCode::CoordinatorLoadInProgress,
             Some(error) => error,
         };

@@ -1,4 +1,4 @@
-//! UnregisterBroker: a broker that was lost for good is forgotten.
+//! UnregisterBroker: removes the registration of a permanently lost broker.
 
 use milena_protocol::UnregisterBrokerRequest;
 

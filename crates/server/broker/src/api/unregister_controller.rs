@@ -1,4 +1,4 @@
-//! UnregisterController: a controller that was removed for good is forgotten.
+//! UnregisterController: removes the registration of a decommissioned controller.
 
 use milena_protocol::UnregisterControllerRequest;
 

@@ -1,4 +1,4 @@
-//! UpdateFeatures (KIP-584). v1: kinds of upgrades, and a dry run. v2: one result for all of them.
+//! UpdateFeatures (KIP-584). v1: upgrade types and validate-only mode. v2: a single result for all features.
 
 use milena_base::ErrorCode;
 use milena_metadata::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION};
@@ -12,7 +12,7 @@ pub(super) const API: Api = Api {
     quick: false,
 };
 
-/// With any of them, records are written that brokers of ZooKeeper's time can't read.
+/// These features write records that ZooKeeper-based brokers cannot read.
 const NEWER_THAN_ZOOKEEPER: [&str; 4] = [
     GROUP_VERSION,
     TRANSACTION_VERSION,
@@ -41,7 +41,7 @@ pub(super) fn handle(
     to_controller(broker, caller, request, needs, out)
 }
 
-/// The first feature that waits until the migration is final.
+/// The first requested feature that is blocked until the migration is finalized.
 fn kept_back<'a>(broker: &Broker, request: &'a UpdateFeaturesRequest) -> Option<&'a str> {
     if !unfinished::is_unfinished(&broker.view.image()) {
         return None;

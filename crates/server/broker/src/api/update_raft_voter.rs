@@ -1,4 +1,4 @@
-//! UpdateRaftVoter (KIP-853): a voter has other endpoints or versions.
+//! UpdateRaftVoter (KIP-853): updates a voter's endpoints or supported versions.
 
 use milena_protocol::UpdateRaftVoterRequest;
 use milena_raft::RaftRequest;

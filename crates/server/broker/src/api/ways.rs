@@ -1,5 +1,5 @@
-//! Where a request goes that its API's own file does not decide: to a coordinator, the active controller, the quorum's replica.
-//! And how a request loses what the client has no right to, while the rest is carried out.
+//! Routes requests to a coordinator, the active controller or the local quorum replica. Also removes the unauthorized
+//! parts of a request, so that the rest can be processed.
 
 use milena_auth::Principal;
 use milena_base::{ErrorCode, Instant, Uuid};
@@ -20,7 +20,7 @@ use crate::events::reply::{Outbox, Reply};
 use crate::view::View;
 use crate::view::settings::ListenerKind;
 
-/// A client's request, for a mailbox.
+/// Wraps a client request for a mailbox.
 pub(super) fn asked<R>(caller: &Caller, request: R, amends: Amends) -> Box<ClientRequest<R>> {
     Box::new(ClientRequest {
         caller: caller.clone(),
@@ -30,7 +30,7 @@ pub(super) fn asked<R>(caller: &Caller, request: R, amends: Amends) -> Box<Clien
     })
 }
 
-/// The answer comes from a coordinator, whose mailbox is `Post::Groups`, `Post::Transactions` or `Post::ShareState`.
+/// Routes a request to a coordinator: `Post::Groups`, `Post::Transactions` or `Post::ShareState`.
 pub(super) fn to_coordinator<K: Kind>(
     mailbox: fn(CoordinatorEvent<K>) -> Post,
     caller: &Caller,
@@ -43,7 +43,7 @@ pub(super) fn to_coordinator<K: Kind>(
     Reply::Parked
 }
 
-/// The answer comes from the store of share partitions' states. Brokers alone have business there.
+/// Routes a request to the share coordinator. Only brokers are authorized to send these.
 pub(super) fn to_share_state(
     caller: &Caller,
     request: impl Refuse + coordinator::Request<ShareShard>,
@@ -55,7 +55,7 @@ pub(super) fn to_share_state(
     }
 }
 
-/// The answer comes from the active controller, when what it decided is committed.
+/// Routes a request to the active controller, which responds once the resulting records are committed.
 pub(super) fn to_controller(
     broker: &Broker,
     caller: &Caller,
@@ -74,7 +74,7 @@ pub(super) fn to_controller(
     Reply::Parked
 }
 
-/// What a client asks of the controller. `needs`: the rights that are to be looked at where the request stops travelling.
+/// Builds a controller request for a client. `needs` lists the permissions that the final node must check.
 pub(super) fn controller_ask(
     view: &View,
     caller: &Caller,
@@ -94,7 +94,7 @@ pub(super) fn controller_ask(
     ask(view, caller, wanted, needs, amends)
 }
 
-/// The quorum's replica on this node answers, or the quorum's leader.
+/// Routes a request to the local quorum replica or to the quorum leader.
 pub(super) fn to_quorum(
     broker: &Broker,
     caller: &Caller,
@@ -108,7 +108,7 @@ pub(super) fn to_quorum(
     Reply::Parked
 }
 
-/// A request that came by a controller's listener is answered by this node: it does not travel on.
+/// A request received on a controller listener is handled locally and never forwarded.
 fn ask(
     view: &View,
     caller: &Caller,
@@ -133,8 +133,8 @@ fn comes_by_broker(view: &View, caller: &Caller) -> bool {
     view.listener_kind(caller.listener) == ListenerKind::Broker
 }
 
-/// Who logged in by a delegation token may not ask for tokens, nor may somebody for whom nobody vouches. A broker that passes a
-/// request on has seen to that.
+/// Clients that are unauthenticated, or that authenticated with a delegation token, may not request tokens. For a
+/// forwarded request, the broker has already checked this.
 pub(super) fn may_ask_for_tokens(view: &View, caller: &Caller) -> bool {
     let protocol = view.settings.listeners[caller.listener].security_protocol;
     let is_vouched_for = protocol != SecurityProtocol::Plaintext.id()
@@ -142,7 +142,7 @@ pub(super) fn may_ask_for_tokens(view: &View, caller: &Caller) -> bool {
     !caller.principal.by_token && (caller.to.envelope.is_some() || is_vouched_for)
 }
 
-/// A right on a topic that is named, or known by its id. That an id is unknown is told to everybody, later.
+/// Authorizes an operation on a topic given by name or id. An unknown id is reported later, to any client.
 pub(super) fn topic_right(
     caller: &Caller,
     view: &View,
@@ -161,7 +161,8 @@ pub(super) fn topic_right(
     })
 }
 
-/// Takes out of a request what `right` refuses; the answer will say so. `asked` and `answered` are the lists in question.
+/// Removes the entries that `right` denies from a request, and adds their errors to the response. `asked` and
+/// `answered` select the lists in the request and the response.
 pub(super) fn refuse_some<Q: Refuse, I, A: Send + Sync + 'static>(
     caller: &Caller,
     request: &mut Q,
@@ -174,7 +175,7 @@ pub(super) fn refuse_some<Q: Refuse, I, A: Send + Sync + 'static>(
     refuse_some_by(caller, request, asked, answered, refusal, right, amends);
 }
 
-/// The same for what the controller answers.
+/// Like `refuse_some`, for requests that the controller handles.
 pub(super) fn refuse_some_of<Q, I, A: Send + Sync + 'static>(
     caller: &Caller,
     request: &mut Q,
@@ -193,7 +194,7 @@ pub(super) fn refuse_some_of<Q, I, A: Send + Sync + 'static>(
     refuse_some_by(caller, request, asked, answered, refusal, right, amends);
 }
 
-/// The same with a refusal of an API's own form.
+/// Like `refuse_some`, with an API-specific error response.
 pub(super) fn refuse_some_by<Q: Request, I, A: Send + Sync + 'static>(
     caller: &Caller,
     request: &mut Q,

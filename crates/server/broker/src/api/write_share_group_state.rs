@@ -1,4 +1,5 @@
-//! WriteShareGroupState (KIP-932): what became of records, from the leaders of share partitions. v1: how many are dealt with.
+//! WriteShareGroupState (KIP-932): share partition leaders store the delivery state of records. v1: the delivery
+//! complete count.
 
 use milena_protocol::WriteShareGroupStateRequest;
 

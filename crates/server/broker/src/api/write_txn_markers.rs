@@ -1,4 +1,4 @@
-//! WriteTxnMarkers: the end of transactions, from their coordinators. v2: the transaction's protocol (KIP-890).
+//! WriteTxnMarkers: a transaction coordinator writes commit or abort markers. v2: the transaction version (KIP-890).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -74,7 +74,7 @@ fn marker(entry: &WritableTxnMarker) -> Marker {
     }
 }
 
-/// A partition's place in the answer.
+/// A partition's position in the response.
 #[derive(Debug)]
 struct Place {
     gather: Arc<Gather>,
@@ -90,7 +90,7 @@ impl MarkerAsker for Place {
     }
 }
 
-/// The answer to a WriteTxnMarkers, as far as its partitions have told.
+/// Collects the partitions' results into a WriteTxnMarkers response.
 #[derive(Debug)]
 struct Gather {
     to: ReplyTo,
@@ -106,7 +106,7 @@ struct Gathered {
 }
 
 impl Gather {
-    /// `missing`: how many partitions are to be told of.
+    /// `missing` is the number of partition results to wait for.
     fn new(to: ReplyTo, producer_ids: Vec<i64>, missing: usize) -> Gather {
         let markers = producer_ids
             .into_iter()

@@ -12,15 +12,15 @@ use crate::events::coordinators::{Append, LogEvent, Written};
 use crate::events::reply::Outbox;
 use crate::view::topics;
 
-/// A coordinator's own records.
+/// An append of a coordinator's records.
 pub(crate) struct Coordinated {
     pub broker: Broker,
-    /// The internal topic: it names the coordinator, too.
+    /// The internal topic, which also identifies the coordinator.
     pub topic: &'static str,
     pub shard: i32,
-    /// Under another one the shard was read anew, without these records.
+    /// The leader epoch. If it has changed, the shard was reloaded without these records.
     pub epoch: Epoch,
-    /// Comes back with the result.
+    /// Identifies the append in its result.
     pub number: u64,
     pub batch: ValidBatch,
     pub origin: AppendOrigin,

@@ -1,4 +1,4 @@
-//! A client's request of any API on its way to its coordinator.
+//! Delivers a client request of any API to its coordinator.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ impl<K: Kind, R: Request<K::Shard>> ToCoordinator<K> for ClientRequest<R> {
     }
 }
 
-/// `to`: where the answer belongs, with what is to be done to it.
+/// `to` holds the destination of the response and the changes to apply to it.
 pub(crate) fn ask<K: Kind, R: Request<K::Shard>>(
     asked: ClientRequest<R>,
     to: impl FnOnce(Amends) -> AnswerTo<K::Asker>,

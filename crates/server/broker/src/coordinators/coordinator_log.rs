@@ -1,5 +1,4 @@
-//! A coordinator's log: how the mailboxes of coordinators append to, and load from, the partitions of their internal
-//! topic that this broker leads.
+//! Appends to and loads the partitions of a coordinator's internal topic that this broker leads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,16 +25,16 @@ use crate::partitions::hosted::Hosted;
 pub(crate) struct CoordinatorLog {
     broker: Broker,
     topic: &'static str,
-    /// How much is read at once when a partition is loaded.
+    /// The read size for loading a partition.
     load_bytes: u32,
     codec: Codec,
-    /// For each shard the number of its append whose result has not come.
+    /// The number of each shard's pending append.
     under_way: BTreeMap<i32, u64>,
     last: u64,
 }
 
-/// The events that tell a coordinator of an append. The high watermark comes first: where the records are committed already,
-/// the coordinator need not keep the state of before.
+/// The events that report an append to a coordinator. The high watermark comes first, so that the coordinator need not
+/// keep the previous state if the records are already committed.
 pub(crate) fn told(shard: i32, result: Result<Written, ErrorCode>) -> impl Iterator<Item = Event> {
     let moved = result.ok().map(|written| Event::HighWatermark {
         shard,
@@ -73,8 +72,8 @@ impl CoordinatorLog {
         Some(hosted.partition.high_watermark())
     }
 
-    /// Has one batch appended as the partition's leader; `txn_check` is what is known of the batch's transaction. An error
-    /// where there is nothing to append; the result comes later.
+    /// Starts appending one batch as leader. `txn_check` is the verification state of its transaction. Returns an error
+    /// if there is nothing to append; otherwise the result arrives later.
     pub(crate) fn append(
         &mut self,
         shard: i32,
@@ -129,7 +128,8 @@ impl CoordinatorLog {
         self.under_way.contains_key(&shard)
     }
 
-    /// Whether this result is that of the shard's last append: an earlier one may come after the shard was read anew.
+    /// Whether this result belongs to the shard's latest append. A stale result can arrive after the shard was
+    /// reloaded.
     pub(crate) fn is_awaited(&mut self, shard: i32, number: u64) -> bool {
         let awaited = self.under_way.get(&shard) == Some(&number);
         if awaited {
@@ -140,8 +140,8 @@ impl CoordinatorLog {
         awaited
     }
 
-    /// Reads a partition from its start to its end, as [`Event::Records`] for `take`, and then the event that ends the
-    /// load. What came of it is logged; `what` is in it.
+    /// Reads a whole partition and passes it to `take` as [`Event::Records`], followed by the event that completes the
+    /// load. The outcome is logged, with `what` describing the contents.
     pub(crate) fn load(&self, what: &str, shard: i32, epoch: Epoch, mut take: impl FnMut(Event)) {
         let result = self.load_records(shard, epoch, &mut take);
         match &result {
@@ -149,7 +149,7 @@ impl CoordinatorLog {
             Ok((_, records)) => info!(partition = shard, records, "loaded {what}"),
             Err(why) => warn!(
                 partition = shard,
-                "{what} of a partition can't be loaded: {why}"
+                "failed to load {what} from a partition: {why}"
             ),
         }
         take(Event::Loaded {
@@ -165,7 +165,7 @@ impl CoordinatorLog {
         epoch: Epoch,
         mut take: impl FnMut(Event),
     ) -> Result<(LogEnd, usize), String> {
-        let (_, hosted) = self.hosted(shard).ok_or("the partition is not here")?;
+        let (_, hosted) = self.hosted(shard).ok_or("the partition is not hosted on this broker")?;
         let reader = hosted.partition.reader();
         let mut next = reader.log_start();
         let mut count = 0;
@@ -178,7 +178,7 @@ impl CoordinatorLog {
             let last = batches(bytes.clone()).map_while(Result::ok).last();
             next = last.map_or(from, |batch| batch.header().next_offset());
             if next == from {
-                return Err("a batch is cut".into());
+                return Err("a batch is truncated".into());
             }
             let mut records = read_batches(bytes, Limits::default())?;
             records.retain(|record| record.offset >= from);

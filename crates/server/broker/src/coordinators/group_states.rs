@@ -1,5 +1,5 @@
-//! What share groups want of the share coordinator, partition by partition. Where a group is looked at, the end of each partition is asked
-//! for, too: here, or of the broker that leads it.
+//! Per-partition requests from share groups to the share coordinator. Describing a group also fetches each partition's
+//! end offset, locally or from its leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,16 +22,16 @@ use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall};
 use crate::events::reply::Outbox;
 use crate::events::share_state::ask_state;
 
-/// How long a coordinator is looked for while a client waits.
+/// How long to retry finding a coordinator while a client waits.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// How long a partition's leader may take to say where it ends.
+/// The timeout for fetching an end offset from a partition leader.
 const END_PATIENCE: Duration = Duration::from_secs(10);
-/// ListOffsets: the end of a partition.
+/// The ListOffsets timestamp that selects the latest offset.
 const LATEST: i64 = -1;
 
 type Result<T> = std::result::Result<T, ErrorCode>;
 
-/// The answers to a group's wishes so far.
+/// The results collected so far for one request of a group.
 struct Gather {
     shard: i32,
     asked: StateTaskId,
@@ -45,7 +45,7 @@ pub(crate) struct GroupStates {
     initialize_for: Duration,
     gathers: BTreeMap<u64, Gather>,
     last: u64,
-    /// Whose end is asked for: the gather, the partition, and what its state says.
+    /// Pending end offset lookups: the gather, the partition and its state summary.
     ends: BTreeMap<u64, (u64, TopicIdPartition, Summary)>,
 }
 
@@ -134,7 +134,7 @@ impl GroupStates {
         }
     }
 
-    /// The share coordinator's answer for one partition. All of them together are for the group.
+    /// Handles the share coordinator's result for one partition. The group receives the results once all have arrived.
     pub(crate) fn said(
         &mut self,
         gather: u64,
@@ -161,7 +161,7 @@ impl GroupStates {
         self.gathered(gather, partition, result)
     }
 
-    /// The end of a partition that is led here, or the broker that leads it. `None`: nobody does.
+    /// The end offset of a locally led partition, or else its leader. Returns `None` if it has no leader.
     fn end_of(&self, id: TopicIdPartition) -> Option<std::result::Result<Offset, BrokerId>> {
         let image = self.broker.view.image();
         let leader = image.topics.partition(id.topic_id, id.partition)?.leader;
@@ -204,7 +204,7 @@ impl GroupStates {
         None
     }
 
-    /// Another broker has said where a partition ends, or has not.
+    /// Handles the result of an end offset lookup on another broker.
     pub(crate) fn end_said(&mut self, answer: PeerAnswer) -> Option<(i32, StateTaskResults)> {
         let (gather, partition, summary) = self.ends.remove(&answer.tag)?;
         let answer = answer.decode::<ListOffsetsRequest>().ok();
@@ -246,7 +246,7 @@ impl GroupStates {
     }
 }
 
-/// `end`: where the partition ends, if it is to be counted.
+/// `end` is the partition's end offset, if the lag is to be computed.
 fn looked(summary: &Summary, end: Option<Offset>) -> ShareProgress {
     let dealt_with = summary.start_offset + i64::from(summary.delivery_complete_count);
     ShareProgress {

@@ -1,4 +1,4 @@
-//! The groups' mailbox, beside what those of all coordinators do: offsets within transactions, and topics that change.
+//! The parts of the coordinator mailbox that are specific to groups: transactional offset commits and topic changes.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -145,7 +145,7 @@ impl ImageTopics {
         })
     }
 
-    /// Whether this broker is to serve a protocol, and the cluster has its feature.
+    /// Whether a group protocol is enabled both on this broker and by the cluster's feature level.
     fn serves(&self, protocol: &str, feature: &str) -> bool {
         let layers = self.view.layers();
         let protocols = layers
@@ -155,7 +155,7 @@ impl ImageTopics {
         level > 0 && protocols.iter().any(|name| name == protocol)
     }
 
-    /// Read anew each time: both a group's configs and the broker's may change.
+    /// Read on every call, because group and broker configs can change.
     fn settings(&self, kind: &str, group_id: &str) -> Option<ConsumerGroupSettings> {
         let own = self
             .view
@@ -184,25 +184,25 @@ impl ImageTopics {
         })
     }
 
-    /// `None`: a value was stored that can't be read.
+    /// Returns `None` if a stored value cannot be parsed.
     fn group_settings(&self, group_id: &str) -> Option<GroupSettings> {
         let own = configs::own(&self.view.image(), &ConfigResource::group(group_id));
         GroupSettings::resolve(self.view.layers().current(), &own).ok()
     }
 }
 
-/// What the group coordinator does beside what all coordinators do.
+/// The behavior specific to the group coordinator.
 pub struct GroupDuties {
-    /// What speaks for the next transactional batch of a partition's producer, until that is appended or the request that
-    /// brought it is answered.
+    /// The verification of each producer's next transactional batch in a partition. It is kept until the batch is
+    /// appended or its request completes.
     txn_check: BTreeMap<(i32, i64), (ReplyTo, TransactionCheck)>,
     waiting: Arc<Waiting>,
     states: GroupStates,
 }
 
 impl Groups {
-    /// `load_bytes`: how much is read at once when a partition is loaded (`offsets.load.buffer.size`); `codec`: that
-    /// of the batches written (`offsets.topic.compression.codec`).
+    /// `load_bytes` is the read size for loading a partition (`offsets.load.buffer.size`). `codec` compresses written
+    /// batches (`offsets.topic.compression.codec`).
     pub fn new(
         broker: Broker,
         config: GroupConfig,
@@ -281,7 +281,7 @@ impl Duties for GroupDuties {
             GroupsEvent::TopicsChanged { names, created } => {
                 let names = names.into();
                 front.tell_all(&TopicsChanged { names, created }, now);
-                // Said after the elections: a client that looks for a coordinator finds it at work.
+                // This follows the elections, so that a waiting client finds an active coordinator.
                 self.waiting.happened(Cause::InternalTopic, out);
             }
         }
@@ -296,7 +296,7 @@ impl Duties for GroupDuties {
                 }
                 coordinators::answer(to, amends, answer, out);
             }
-            GroupsAsker::Marker(_) => unreachable!("a marker has no answer but that it is written"),
+            GroupsAsker::Marker(_) => unreachable!("a marker's only response is that it was written"),
             GroupsAsker::Survey => {
                 let answer: Box<dyn Any> = answer;
                 out.posts.extend(
@@ -339,7 +339,7 @@ impl Duties for GroupDuties {
     }
 }
 
-/// Tells of the groups as they are committed. `shares`: how far the share groups are follows.
+/// Reports the committed state of the groups. If `shares` is true, share group progress follows.
 fn survey(front: &mut FrontOf<GroupsKind>, shares: bool, now: Now, out: &mut Outbox) {
     let runtime = front.runtime();
     let mut seen = SeenGroups::default();
@@ -364,7 +364,7 @@ fn survey(front: &mut FrontOf<GroupsKind>, shares: bool, now: Now, out: &mut Out
     }
 }
 
-/// The error that a partition's leader answers: Kafka has the same one where the coordinator has moved.
+/// Maps a coordinator error to the error of a partition leader, as Kafka does when the coordinator has moved.
 fn as_leader(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::CoordinatorNotAvailable

@@ -1,5 +1,5 @@
-//! The mailbox of a coordinator, of groups or transactions: it carries out what the coordinator wants, appends to its internal topic,
-//! loads from it, and answers. What a kind does beside that is its [`Duties`].
+//! The mailbox of a coordinator. It executes the coordinator's effects: appending to and loading its internal topic,
+//! and sending responses. [`Duties`] holds the behavior specific to each kind of coordinator.
 
 use milena_base::{Instant, Now};
 use milena_coordinator::{Effect, Event, Producer, Response, Shard};
@@ -17,15 +17,15 @@ use crate::events::reply::Outbox;
 pub(crate) type EffectOf<K> =
     Effect<<<K as Kind>::Shard as Shard>::Task, AnswerTo<<K as Kind>::Asker>>;
 
-/// What one kind of coordinator does beside what all do.
+/// The behavior specific to one kind of coordinator.
 pub trait Duties: Sized {
     type Kind: Kind;
     /// The internal topic.
     const TOPIC: &'static str;
-    /// What lies in it, for the log.
+    /// A description of the topic's contents, for log messages.
     const CONTENT: &'static str;
 
-    /// Something that this kind alone is told.
+    /// Handles an event specific to this kind.
     fn told(
         &mut self,
         event: <Self::Kind as Kind>::Event,
@@ -34,7 +34,7 @@ pub trait Duties: Sized {
         out: &mut Outbox,
     );
 
-    /// An answer that is not for a client.
+    /// Handles a response to an internal request.
     fn answer(
         &mut self,
         to: <Self::Kind as Kind>::Asker,
@@ -43,7 +43,7 @@ pub trait Duties: Sized {
         out: &mut Outbox,
     );
 
-    /// Anything else that the coordinator wants.
+    /// Executes any other effect of the coordinator.
     fn carry_out(
         &mut self,
         effect: EffectOf<Self::Kind>,
@@ -52,15 +52,15 @@ pub trait Duties: Sized {
         out: &mut Outbox,
     );
 
-    /// What speaks for a batch in a producer's transaction.
+    /// The verification state for a producer's transactional batch.
     fn txn_check(&mut self, _shard: i32, _producer: Producer) -> TransactionCheck {
         TransactionCheck::NotNeeded
     }
 
-    /// A partition is led here now, or is no more.
+    /// Called when this broker gains or loses the leadership of a partition.
     fn led(&mut self, _shard: i32, _front: &FrontOf<Self::Kind>, _out: &mut Outbox) {}
 
-    /// After each event.
+    /// Called after each event.
     fn stepped(&mut self, _front: &mut FrontOf<Self::Kind>, _now: Now, _out: &mut Outbox) {}
 
     fn tick(&mut self, _front: &mut FrontOf<Self::Kind>, _now: Now, _out: &mut Outbox) {}
@@ -83,7 +83,7 @@ pub struct Coordinator<D: Duties> {
 }
 
 impl<D: Duties> Coordinator<D> {
-    /// `load_bytes`: how much is read at once when a partition is loaded; `codec`: that of the batches written.
+    /// `load_bytes` is the read size for loading a partition. `codec` compresses written batches.
     pub(crate) fn with(
         duties: D,
         broker: Broker,
@@ -100,7 +100,7 @@ impl<D: Duties> Coordinator<D> {
         }
     }
 
-    /// Whether a partition's log may be ahead of the coordinator, which has not heard of its last append.
+    /// Whether an append is pending, so that the partition's log may be ahead of the coordinator.
     pub fn awaits_append(&self, shard: i32) -> bool {
         self.log.awaits(shard)
     }
@@ -110,7 +110,7 @@ impl<D: Duties> Coordinator<D> {
         &self.front
     }
 
-    /// Carries out what the coordinator wants, and what follows from that.
+    /// Executes the coordinator's effects, including any that they trigger.
     fn carry_out(&mut self, now: Now, out: &mut Outbox) {
         let (front, duties) = (&mut self.front, &mut self.duties);
         while let Some(effect) = front.poll() {
@@ -206,7 +206,7 @@ impl<D: Duties> Mailbox for Coordinator<D> {
         front.min(self.duties.deadline())
     }
 
-    /// A load takes longer, and a rebalance may.
+    /// Loading is slow, and a rebalance can be.
     fn is_quick(event: &Self::Event) -> bool {
         match event {
             CoordinatorEvent::Request(request) => request.is_quick(),

@@ -1,4 +1,4 @@
-//! Markers for partitions that other brokers lead: the WriteTxnMarkers requests to those brokers, and their answers.
+//! Sends WriteTxnMarkers requests for partitions that other brokers lead, and handles the responses.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use milena_protocol::{Str, WriteTxnMarkersRequest};
 use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall};
 use crate::events::reply::Outbox;
 
-/// How long an answer is waited for: longer than a marker waits for its replicas over there.
+/// The request timeout. It exceeds the time for which the remote broker waits for a marker to be replicated.
 const PATIENCE: Duration = Duration::from_secs(35);
 
-/// The calls that are under way: the task that each is part of, and its partitions.
+/// The in-flight requests, each with its task and partitions.
 #[derive(Default)]
 pub(crate) struct MarkerCalls {
     asked: BTreeMap<u64, (u64, Vec<TopicPartition>)>,
@@ -47,7 +47,7 @@ impl MarkerCalls {
         };
         let told = told_of_markers(answer);
         let fared = partitions.into_iter().map(|partition| {
-            // One that the answer leaves out is asked again.
+            // A partition that is missing from the response is retried.
             let error = told.get(&partition).copied();
             (
                 task,

@@ -1,4 +1,4 @@
-//! Ends of transactions, written to the partitions that this broker leads, and told when they are replicated.
+//! Writes transaction markers to locally led partitions and reports when they are replicated.
 
 use std::fmt;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use crate::partitions::hosted::Hosted;
 use crate::view::topics;
 use crate::waiting::parked::{Cause, Parked, Place};
 
-/// How long a marker waits for its replicas before it counts as not written.
+/// How long a marker waits for replication before the write fails.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A marker that a mailbox decided on, for a partition that is led here.
+/// A marker to write to a locally led partition.
 pub(crate) struct WriteMarker {
     pub broker: Broker,
     pub partition: TopicPartition,
@@ -38,7 +38,7 @@ impl Append for WriteMarker {
         self.broker.partitions.dir_of(topic, partition)
     }
 
-    /// The asker is told when the marker is replicated, or why it is not.
+    /// Notifies the requester when the marker is replicated or has failed.
     fn carry_out(self: Box<Self>, now: Now, out: &mut Outbox) {
         let WriteMarker {
             broker,
@@ -50,7 +50,8 @@ impl Append for WriteMarker {
             return asker.told(ErrorCode::UnknownTopicOrPartition, out);
         };
         if topic == topics::CONSUMER_OFFSETS {
-            // The group coordinator writes markers of its own log itself: its pending offsets have to follow the order of that log.
+            // The group coordinator writes the markers in its log itself, because its pending offsets must follow the
+            // log order.
             return out.post(GroupsEvent::EndTransaction {
                 shard: partition,
                 marker,
@@ -77,7 +78,7 @@ impl Append for WriteMarker {
     }
 }
 
-/// Tells this node's transaction coordinator, which keeps the marker under this task's number.
+/// Notifies the local transaction coordinator, which tracks the marker by this task number.
 #[derive(Debug)]
 pub(crate) struct MarkerTask {
     pub task: u64,
@@ -139,7 +140,7 @@ fn append_marker(
     drop(begun);
     let appended = broker.waiting.appended(hosted, appended, out);
     appended.map_err(|(code, why)| {
-        tracing::debug!(partition = %partition.name, "a marker is refused: {why}");
+        tracing::debug!(partition = %partition.name, "a transaction marker was rejected: {why}");
         code
     })
 }

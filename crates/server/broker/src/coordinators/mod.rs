@@ -1,4 +1,5 @@
-//! The mailboxes of the group, the transaction and the share coordinator, the markers that end transactions, and the survey of it all.
+//! The mailboxes of the group, transaction and share coordinators, transaction markers, and the periodic survey of
+//! coordinator state.
 
 pub(crate) mod appends;
 pub(crate) mod asked;

@@ -1,5 +1,5 @@
-//! Requests that this broker itself has for a coordinator, here or on another broker: a client's request waits for the answer
-//! before it is decided. They are sent again as long as a better answer may come soon.
+//! Requests from this broker to a local or remote coordinator, on which a client request depends. Retriable errors are
+//! retried until a deadline.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use crate::events::peers::{PeerAddress, PeerAnswer, PeerCall};
 use crate::events::reply::Outbox;
 use crate::view::View;
 
-/// How long another broker's answer is waited for.
+/// The timeout for requests to other brokers.
 const PATIENCE: Duration = Duration::from_secs(35);
 
 /// The requests of one API.
@@ -23,10 +23,10 @@ pub(crate) struct OwnRequests<Q> {
     /// The coordinator's internal topic.
     topic: &'static str,
     again_after: Duration,
-    /// The requests that other brokers were sent, by tag, with the time until which each is sent again.
+    /// In-flight requests to other brokers, by tag, with their retry deadlines.
     sent: BTreeMap<u64, (Box<Q>, Instant)>,
     tag: u64,
-    /// The requests that are sent again, and when.
+    /// Requests that await a retry, with the time of the retry.
     again: Vec<(Instant, (Box<Q>, Instant))>,
 }
 
@@ -46,7 +46,7 @@ impl<Q: OwnRequest> OwnRequests<Q> {
         }
     }
 
-    /// Asks the coordinator, here or on another broker. Until `until` it is asked again where a better answer may come.
+    /// Sends a request to the local or remote coordinator. Retriable errors are retried until `until`.
     pub(crate) fn ask(
         &mut self,
         own: Box<Q>,
@@ -67,7 +67,7 @@ impl<Q: OwnRequest> OwnRequests<Q> {
         request.ask(front, AnswerTo::Other((own, until)), context, now);
     }
 
-    /// The broker that coordinates an id, where it is another one.
+    /// The coordinator of an id, if it is another broker.
     fn other_coordinator(&self, id: &str) -> Option<BrokerId> {
         let image = self.view.image();
         let topic = image.topics.named(self.topic)?;
@@ -76,7 +76,7 @@ impl<Q: OwnRequest> OwnRequests<Q> {
         (leader >= 0 && leader != self.view.node().0).then_some(BrokerId(leader))
     }
 
-    /// This broker's coordinator answered.
+    /// Handles a response from the local coordinator.
     pub(crate) fn answered_here(
         &mut self,
         asked: (Box<Q>, Instant),
@@ -85,11 +85,11 @@ impl<Q: OwnRequest> OwnRequests<Q> {
         out: &mut Outbox,
     ) {
         let answer: Box<dyn Any> = answer;
-        let answer = answer.downcast().expect("the answer to its request");
+        let answer = answer.downcast().expect("the response type matches the request");
         self.answered(asked, Ok(*answer), now, out);
     }
 
-    /// Another broker answered, or did not.
+    /// Handles a response from another broker, or the failure to get one.
     pub(crate) fn answered_there(&mut self, answer: PeerAnswer, now: Now, out: &mut Outbox) {
         if let Some(asked) = self.sent.remove(&answer.tag) {
             let answer = answer.decode::<Q::Request>();
@@ -114,7 +114,7 @@ impl<Q: OwnRequest> OwnRequests<Q> {
         }
     }
 
-    /// The coordinator may have a better answer now to requests about this id.
+    /// Retries the requests for this id immediately, because they may now succeed.
     pub(crate) fn hurry(&mut self, id: &str, now: Now) {
         for (at, (own, _)) in &mut self.again {
             if own.id() == id {

@@ -1,5 +1,5 @@
-//! The share coordinator's mailbox, beside what those of all coordinators do: what this broker itself asks about share partitions, here
-//! or on another broker; deleted topics; and old records of its internal topic.
+//! The parts of the coordinator mailbox that are specific to the share coordinator: this broker's local and remote
+//! requests for share partition state, topic deletion, and pruning of the internal topic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,11 +21,11 @@ use crate::events::share_state::{
 use crate::view::auto_create::create_internal;
 use crate::view::{View, topics};
 
-/// How long another broker's answer is waited for.
+/// The timeout for requests to other brokers.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// When a coordinator is asked again that had no answer.
+/// The retry backoff for an unavailable coordinator.
 const AGAIN_AFTER: Duration = Duration::from_millis(100);
-/// Calls that may be under way or wait; more are refused at once.
+/// The maximum number of in-flight and queued calls. Further calls fail immediately.
 const CALLS_MAX: usize = 100_000;
 
 /// The share coordinator's mailbox.
@@ -50,26 +50,26 @@ impl Cluster for ImageCluster {
     }
 }
 
-/// A call that was not answered yet, and until when it is asked again.
+/// A pending call and its retry deadline.
 type PendingCall = (Box<dyn StateCall>, Instant);
 
-/// What the share coordinator does beside what all coordinators do.
+/// The behavior specific to the share coordinator.
 pub struct ShareStateDuties {
     broker: Broker,
     /// `group.share.persister.class.name`.
     stores: bool,
-    /// The calls that were asked, here or elsewhere, by number.
+    /// In-flight local and remote calls, by number.
     asked: BTreeMap<u64, PendingCall>,
     last: u64,
-    /// Who wants the answers to other calls, by number.
+    /// The callbacks of other calls, by number.
     calls: BTreeMap<u64, ThenOfPeer>,
-    /// The calls that are asked again, and when.
+    /// Calls that await a retry, with the time of the retry.
     again: Vec<(Instant, PendingCall)>,
 }
 
 impl ShareStates {
-    /// `load_bytes`: how much is read at once when a partition is loaded (`share.coordinator.load.buffer.size`); `codec`: that
-    /// of the batches written (`share.coordinator.state.topic.compression.codec`).
+    /// `load_bytes` is the read size for loading a partition (`share.coordinator.load.buffer.size`). `codec` compresses
+    /// written batches (`share.coordinator.state.topic.compression.codec`).
     pub fn new(
         broker: Broker,
         config: ShareConfig,
@@ -119,7 +119,7 @@ impl ShareStateDuties {
         self.asked.insert(number, (call, until));
     }
 
-    /// The broker that leads the partition with a share partition's state. Where there is no topic for it yet, one is asked for.
+    /// The coordinator of a share partition. Requests the creation of the state topic if it does not exist.
     fn coordinator_of(&self, call: &dyn StateCall, now: Now, out: &mut Outbox) -> Option<BrokerId> {
         let view = &self.broker.view;
         let image = view.image();
@@ -148,7 +148,7 @@ impl ShareStateDuties {
         }
     }
 
-    /// The new start goes to the followers with their next fetches.
+    /// Followers receive the new log start offset with their next fetch.
     fn prune(&self, prune: Prune, out: &mut Outbox) {
         let found = self
             .broker
@@ -159,7 +159,7 @@ impl ShareStateDuties {
         };
         if let Err(refused) = hosted.partition.delete_records(prune.before) {
             let (code, _) = self.broker.partitions.refusal(refused, out);
-            debug!(partition = prune.shard, "old states stay: {}", code.name());
+            debug!(partition = prune.shard, "failed to prune old share group state: {}", code.name());
         }
         self.broker.waiting.wake(id, out);
     }

@@ -1,5 +1,5 @@
-//! The transactions' mailbox, beside what those of all coordinators do: producer ids for producers that start, markers in every
-//! partition of a transaction until all have it, and the question whether a producer may write.
+//! The parts of the coordinator mailbox that are specific to transactions: assigning producer ids, writing markers to
+//! every partition of a transaction with retries, and verifying transactional writes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::events::survey::SurveyEvent;
 use crate::events::verification::Question;
 use crate::view::{View, topics};
 
-/// Producers that may wait for a producer id.
+/// The maximum number of producers waiting for a producer id.
 const WAITING_MAX: usize = 10_000;
 
 /// The transactions' mailbox.
@@ -34,13 +34,13 @@ type Front = FrontOf<TxnKind>;
 /// Settings of the mailbox.
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionsOptions {
-    /// How much is read at once when a partition is loaded (`transaction.state.log.load.buffer.size`).
+    /// The read size for loading a partition (`transaction.state.log.load.buffer.size`).
     pub load_bytes: u32,
     /// `add.partitions.to.txn.retry.backoff.ms`.
     pub ask_again_after: Duration,
-    /// `add.partitions.to.txn.retry.backoff.max.ms`: how long it is asked again.
+    /// How long to keep retrying (`add.partitions.to.txn.retry.backoff.max.ms`).
     pub ask_again_until: Duration,
-    /// When a marker that a partition did not take is sent again.
+    /// The retry backoff for a failed marker write.
     pub send_again_after: Duration,
 }
 
@@ -68,21 +68,21 @@ impl Cluster for ImageCluster {
 struct Task {
     markers: Markers,
     left: BTreeSet<TopicPartition>,
-    /// Partitions whose leaders were sent the marker and have not answered.
+    /// Partitions with a marker request in flight.
     asked: BTreeSet<TopicPartition>,
-    /// When markers that were not written are sent again.
+    /// When to retry the failed markers.
     again: Instant,
 }
 
-/// What the transaction coordinator does beside what all coordinators do.
+/// The behavior specific to the transaction coordinator.
 pub struct TxnDuties {
     broker: Broker,
     options: TransactionsOptions,
     tasks: BTreeMap<u64, Task>,
     next_task: u64,
-    /// Producers that start and need an id.
+    /// InitProducerId requests that are waiting for a producer id.
     starting: VecDeque<Box<dyn ToCoordinator<TxnKind>>>,
-    /// Whether a producer may write.
+    /// Transaction verification requests.
     questions: OwnRequests<Question>,
     /// Markers that other brokers write.
     calls: MarkerCalls,
@@ -115,7 +115,7 @@ impl Transactions {
             calls: MarkerCalls::default(),
         };
         let coordinator = TxnCoordinator::new(shared, partitions, prng);
-        // As in Kafka; no key changes it.
+        // As in Kafka, this is not configurable.
         let codec = Codec::NONE;
         Transactions::with(duties, broker, coordinator, options.load_bytes, codec)
     }
@@ -128,7 +128,7 @@ impl TxnDuties {
     }
 
     fn begin(&mut self, markers: Markers, front: &mut Front, now: Now, out: &mut Outbox) {
-        // The same may be asked for again after a load: the newer task takes its place.
+        // A reload can request the same markers again. The newer task replaces the older one.
         let same = |task: &Task| {
             task.markers.shard == markers.shard
                 && task.markers.transactional_id == markers.transactional_id
@@ -147,7 +147,7 @@ impl TxnDuties {
         self.finish_if_done(number, front, now);
     }
 
-    /// Sends a task's markers to all partitions that are left and not asked.
+    /// Sends a task's markers to the remaining partitions that have no request in flight.
     fn send(&mut self, number: u64, now: Now, out: &mut Outbox) {
         let Some(task) = self.tasks.get_mut(&number) else {
             return;
@@ -205,9 +205,9 @@ impl TxnDuties {
         task.asked.remove(partition);
         match error {
             ErrorCode::None => _ = task.left.remove(partition),
-            // A newer coordinator has taken over, or a newer producer is there: this one has nothing more to say.
+            // A newer coordinator or producer epoch has fenced this marker, so retrying is pointless.
             ErrorCode::TransactionCoordinatorFenced | ErrorCode::InvalidProducerEpoch => {
-                warn!(%partition, %error, id = %task.markers.transactional_id, "a marker is given up");
+                warn!(%partition, %error, id = %task.markers.transactional_id, "abandoning a fenced transaction marker");
                 self.tasks.remove(&number);
                 return;
             }

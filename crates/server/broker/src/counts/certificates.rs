@@ -1,13 +1,13 @@
-//! The certificates that this node shows to others.
+//! The TLS certificates that this node presents.
 
 use std::sync::Mutex;
 
-/// One of them, at the listener whose keys name it.
+/// A certificate and the listener that is configured with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShownCertificate {
     pub listener: String,
     pub subject: String,
-    /// The last second at which it counts, since 1970.
+    /// The last second of validity, in seconds since the Unix epoch.
     pub ends: i64,
 }
 

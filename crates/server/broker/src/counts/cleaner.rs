@@ -1,4 +1,4 @@
-//! What the log cleaner found and did last.
+//! Metrics of the log cleaner's latest run.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -9,17 +9,17 @@ use milena_metrics::Gauge;
 
 #[derive(Debug, Default)]
 pub(crate) struct CleanerCounts {
-    /// Of the bytes in the dirtiest log, as many are not cleaned yet.
+    /// The percentage of uncleaned bytes in the dirtiest log.
     pub dirtiest_percent: Gauge,
     pub last_seconds: Gauge,
-    /// Of the bytes that the last cleaning read, as many were kept.
+    /// The percentage of bytes that the last cleaning retained.
     pub last_kept_percent: Gauge,
     found: Mutex<CleanerReport>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CleanerReport {
-    /// Before the first look it is the start.
+    /// The time of the last scan, or the startup time before the first one.
     pub looked: Instant,
     /// Partitions that can't be cleaned, by log directory.
     pub uncleanable: BTreeMap<usize, usize>,

@@ -1,4 +1,4 @@
-//! How the free space of log directories changes.
+//! Tracks the free space of log directories over time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use milena_base::Instant;
 
-/// The rate is that of the last day.
+/// The window over which the fill rate is computed.
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// By the place of a log directory: its free bytes, the oldest look first.
+/// Samples of free bytes by log directory index, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct DiskCounts(Mutex<BTreeMap<usize, VecDeque<(Instant, u64)>>>);
 
@@ -23,7 +23,8 @@ impl DiskCounts {
         looks.push_back((now, free_bytes));
     }
 
-    /// Days until the directory is full at the rate of the last day; infinite where it does not fill. `None`: nobody has looked twice.
+    /// Days until the directory is full at the last day's fill rate, or infinity if it is not filling. Returns `None`
+    /// with fewer than two samples.
     pub fn days_left(&self, dir: usize) -> Option<f64> {
         let all = self.0.lock().expect("no panic while held");
         let looks = all.get(&dir)?;
@@ -44,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_is_full_when_the_last_days_rate_says_so() {
+    fn days_until_full_follow_the_fill_rate_of_the_last_day() {
         let hour = |hours: u64| Instant::from_millis(hours * 3_600_000);
         let disks = DiskCounts::default();
         disks.saw(0, 1_000, hour(0));
@@ -52,7 +53,7 @@ mod tests {
         disks.saw(0, 900, hour(12));
         assert_eq!(disks.days_left(0), Some(4.5));
         assert_eq!(disks.days_left(1), None, "another directory");
-        // The first half of a day is over and counts no more.
+        // The first twelve hours have left the window.
         disks.saw(0, 900, hour(36));
         assert_eq!(disks.days_left(0), Some(f64::INFINITY));
     }

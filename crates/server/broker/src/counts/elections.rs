@@ -1,4 +1,4 @@
-//! Leaders that the active controller has given to partitions while it was this node.
+//! Partition leader elections performed while this node was the active controller.
 
 use milena_metrics::Counter;
 
@@ -6,6 +6,6 @@ use milena_metrics::Counter;
 pub(crate) struct ElectionCounts {
     /// The new leader was not in sync, so records may be lost.
     pub unclean: Counter,
-    /// It was not in sync, but known to have all that was acknowledged (KIP-966).
+    /// The new leader was not in sync, but was an eligible leader replica (KIP-966).
     pub eligible: Counter,
 }

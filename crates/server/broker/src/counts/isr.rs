@@ -1,4 +1,4 @@
-//! Changes of the in-sync replicas of partitions that are led here.
+//! ISR changes of locally led partitions.
 
 use milena_metrics::Counter;
 
@@ -6,6 +6,6 @@ use milena_metrics::Counter;
 pub(crate) struct IsrCounts {
     pub expands: Counter,
     pub shrinks: Counter,
-    /// The controller has refused them.
+    /// Changes that the controller rejected.
     pub failed: Counter,
 }

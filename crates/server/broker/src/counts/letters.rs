@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use milena_protocol::Str;
 
-/// Groups that are counted one by one. What further ones lose is counted together, under an empty name.
+/// The maximum number of groups counted individually. Further groups are counted together under an empty name.
 const GROUPS_MAX: usize = 1000;
 
 #[derive(Debug, Default)]

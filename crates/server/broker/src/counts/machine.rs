@@ -1,30 +1,30 @@
-//! What only the edge knows: its connections, and what the operating system says of the process. The edge tells it before somebody
-//! looks; a node without one, as in a simulation, has no such numbers.
+//! Connection and process statistics that only the I/O layer has. It updates them before metrics are read. They are
+//! absent in simulations.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use milena_base::Timestamp;
 
-/// See the module's words.
+/// A snapshot of connection and process statistics.
 #[derive(Clone, Debug, Default)]
 pub struct Machine {
     /// In the order of `listeners`.
     pub listeners: Vec<ListenerTraffic>,
-    /// The same about a minute ago, and how long that is; empty where it is the start.
+    /// The same counters from about a minute ago, and their age. Empty if the baseline is the node's startup.
     pub listeners_before: (Duration, Vec<ListenerTraffic>),
     /// Requests that wait for a thread.
     pub requests_queued: usize,
     /// `queued.max.request.bytes`, and how much of it is free; `None` without a limit.
     pub request_memory: Option<(usize, usize)>,
-    /// The part of the last minute in which the threads for clients did nothing.
+    /// The fraction of the last minute in which the network threads were idle.
     pub network_idle: f64,
-    /// The part of the last minute in which they executed no request.
+    /// The fraction of the last minute in which they were not handling requests.
     pub handlers_idle: f64,
     pub process: Process,
 }
 
-/// A listener's connections, with those that have ended.
+/// A listener's traffic, including that of closed connections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ListenerTraffic {
     pub connections: u64,
@@ -37,7 +37,7 @@ pub struct ListenerTraffic {
     pub refused_logins: u64,
 }
 
-/// The process, as the operating system sees it. `None` is what it does not tell.
+/// Process statistics from the operating system. A field is `None` if it is unavailable.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Process {
     pub started: Timestamp,
@@ -47,7 +47,7 @@ pub struct Process {
     pub open_files_max: Option<u64>,
     pub virtual_bytes: Option<u64>,
     pub resident_bytes: Option<u64>,
-    /// The part of them that is the process's own, and not that of a file.
+    /// The anonymous (not file-backed) part of the resident memory.
     pub own_bytes: Option<u64>,
     pub disk_read_bytes: Option<u64>,
     pub disk_written_bytes: Option<u64>,

@@ -1,4 +1,4 @@
-//! How busy the two mailboxes are that work on metadata, as their threads measure it.
+//! The utilization of the two metadata mailboxes, as measured by their threads.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use milena_metrics::{Histogram, Recent};
 
 #[derive(Debug, Default)]
 pub struct MailboxCounts {
-    /// Microseconds that an event took.
+    /// Event processing time in microseconds.
     pub(crate) events: Histogram,
     /// Seconds of work.
     busy: Recent,
@@ -19,7 +19,7 @@ impl MailboxCounts {
         self.busy.record(took.as_secs_f64(), now);
     }
 
-    /// The part of the last minute in which there was nothing to do.
+    /// The idle fraction of the last minute.
     pub(crate) fn idle(&self, now: Instant) -> f64 {
         (1.0 - self.busy.per_second(now)).clamp(0.0, 1.0)
     }

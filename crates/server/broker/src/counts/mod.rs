@@ -1,7 +1,7 @@
-//! What this node counts, and gauges of what a mailbox keeps to itself: whoever owns it sets them. One file for each subject. It
-//! knows nobody, so everybody may bump it, through [`View::counts`](crate::view::View).
+//! The node's counters and gauges, with one file per subject. A gauge of a mailbox's private state is set by that
+//! mailbox. This module depends on no other, so any code can update it through [`View::counts`](crate::view::View).
 //!
-//! `metrics/` says under which names the numbers are shown.
+//! `metrics/` defines the names under which the values are exported.
 
 pub(crate) mod certificates;
 pub(crate) mod cleaner;
@@ -51,7 +51,7 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Of the mailbox on a thread of this name, where its work is timed.
+    /// The metrics of the mailbox on the named thread, if its work is timed.
     pub fn mailbox(&self, thread: &str) -> Option<&MailboxCounts> {
         match thread {
             "quorum" => Some(&self.quorum_mailbox),

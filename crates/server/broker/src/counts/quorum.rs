@@ -1,4 +1,4 @@
-//! The metadata quorum as this node's replica of it has it. Its mailbox sets all this after each event.
+//! Metrics of the local metadata quorum replica. Its mailbox updates them after each event.
 
 use std::sync::Mutex;
 
@@ -18,10 +18,10 @@ pub(crate) const ROLES: [&str; 9] = [
     "resigned",
 ];
 
-/// −1 stands for what is not known.
+/// A value of −1 means unknown.
 #[derive(Debug, Default)]
 pub(crate) struct QuorumCounts {
-    /// A place in [`ROLES`].
+    /// An index into [`ROLES`].
     pub role: Gauge,
     pub leader: Gauge,
     pub vote: Gauge,
@@ -30,13 +30,13 @@ pub(crate) struct QuorumCounts {
     pub log_end: Gauge,
     pub log_end_epoch: Gauge,
     pub voters: Gauge,
-    /// The leader knows these two.
+    /// These two are set only on the leader.
     pub observers: Gauge,
     pub changes_voters: Gauge,
     /// Records that this replica appended as leader, and those that it copied.
     pub appended: Recent,
     pub fetched: Recent,
-    /// Milliseconds until an appended batch was committed, and until an election that began here was won here.
+    /// Commit latency, and the latency of elections that this node started and won, in milliseconds.
     pub commits: Recent,
     pub elections: Recent,
     /// When the last committed record was written, in milliseconds since 1970.
@@ -44,11 +44,11 @@ pub(crate) struct QuorumCounts {
     /// How often this node has learned of a new active controller.
     pub controllers: Counter,
     pub snapshots_loaded: Counter,
-    /// The last snapshot that this node wrote: its bytes, and when, in milliseconds since the node's start.
+    /// The size of the last snapshot that this node wrote, and its time in milliseconds since startup.
     pub snapshot_bytes: Gauge,
     pub snapshot_at: Gauge,
     pub channel: ChannelCounts,
-    /// When the active controller heard of each broker last; empty where this node's is not active.
+    /// The time of each broker's last heartbeat. Empty unless this node is the active controller.
     pub heartbeats: Mutex<Vec<(i32, Instant)>>,
 }
 

@@ -1,7 +1,7 @@
-//! Requests: how many of each API and version, which errors they were told, and how long they took.
+//! Request metrics: counts by API and version, error codes, and latencies.
 //!
-//! Of each API the first thousand requests are timed, and one of eight after that. That is enough for quantiles, and so a request is
-//! seldom asked for more than two additions.
+//! The first thousand requests of each API are timed, and one in eight after that. This is enough for quantiles, and
+//! most requests cost only two additions.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, OnceLock};
@@ -11,20 +11,20 @@ use milena_base::Instant;
 use milena_metrics::{Counter, Histogram};
 use milena_protocol::{ApiKey, ErrorCounts};
 
-/// So many requests of an API are all timed, by each stripe.
+/// Each stripe times this many initial requests of an API.
 const ALL_TIMED: u64 = 250;
-/// Later one of so many is.
+/// After that, one in this many requests is timed.
 const ONE_OF: u64 = 8;
-/// Connections count into different ones, so that cores seldom wait for each other.
+/// Connections are spread over stripes to reduce contention between cores.
 const STRIPES: usize = 4;
-/// More than any API has.
+/// Exceeds the number of versions of any API.
 const VERSIONS: usize = 31;
-/// More than there are APIs.
+/// Exceeds the number of APIs.
 const KINDS: usize = 128;
 const CONSUMER_FETCH: usize = KINDS - 2;
 const FOLLOWER_FETCH: usize = KINDS - 1;
 
-/// What a request is, as Kafka tells them apart: fetches of other nodes are counted by themselves.
+/// The request type as in Kafka's metrics, which count follower fetches separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestKind {
     Api(ApiKey),
@@ -50,19 +50,19 @@ impl RequestKind {
     }
 }
 
-/// How long the parts of a request's way took.
+/// The time that a request spent in each stage.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Took {
     pub body_bytes: usize,
-    /// Until it was begun.
+    /// Time before processing started.
     pub queued: Duration,
-    /// Until it was answered, or had to wait for something.
+    /// Processing time until the request completed or was parked.
     pub local: Duration,
-    /// For data, replicas or another node.
+    /// Time spent waiting for data, replicas or another node.
     pub remote: Duration,
-    /// The client is held back for so long behind the answer.
+    /// The throttle time applied after the response.
     pub throttled: Duration,
-    /// Behind earlier answers.
+    /// Time spent queued behind earlier responses.
     pub answer_queued: Duration,
     pub sent: Duration,
 }
@@ -71,7 +71,7 @@ pub struct Took {
 #[derive(Debug, Default)]
 struct Stripe {
     versions: [Counter; VERSIONS],
-    /// Answers, or parts of them, without an error.
+    /// Responses, or response entries, without an error.
     fine: Counter,
 }
 
@@ -95,11 +95,11 @@ pub(crate) struct OfKind {
     pub times: Times,
 }
 
-/// See the module's words.
+/// Request metrics by request kind.
 #[derive(Debug)]
 pub struct RequestCounts {
     kinds: [OnceLock<Box<OfKind>>; KINDS],
-    /// Nanoseconds in which clients' requests were executed, as the timed ones tell.
+    /// Nanoseconds spent handling client requests, extrapolated from the timed ones.
     busy: Counter,
 }
 
@@ -112,7 +112,7 @@ impl Default for RequestCounts {
     }
 }
 
-/// A version that no API has is answered as version 0.
+/// A version that is out of range is counted as version 0, the version of its response.
 fn known(version: i16) -> usize {
     usize::try_from(version)
         .ok()
@@ -125,7 +125,8 @@ impl RequestCounts {
         self.kinds[index].get_or_init(Box::default)
     }
 
-    /// For how many the next request of this API and connection stands, if it is to be timed.
+    /// If the next request of this API and connection is to be timed, returns the number of requests that it
+    /// represents.
     pub fn weight_of_next(&self, api: ApiKey, version: i16, connection: u64) -> Option<u64> {
         let count = |index: usize| {
             let kind = self.kinds[index].get();
@@ -158,7 +159,7 @@ impl RequestCounts {
         }
     }
 
-    /// A request was timed.
+    /// Records a timed request.
     pub fn took(&self, kind: RequestKind, took: &Took) {
         self.of(kind.index()).times.record(took);
         if kind.index() >= CONSUMER_FETCH {
@@ -166,17 +167,17 @@ impl RequestCounts {
         }
     }
 
-    /// A thread for clients was busy so long, and as long again for each request that was not timed.
+    /// Records the busy time of a network thread, scaled by `weight` to cover untimed requests.
     pub fn was_busy(&self, local: Duration, weight: u64) {
         self.busy.add(local.as_nanos() as u64 * weight);
     }
 
-    /// How long threads for clients were busy since the start, all together.
+    /// The total busy time of all network threads since startup.
     pub fn busy(&self) -> Duration {
         Duration::from_nanos(self.busy.get())
     }
 
-    /// Every kind that there was, by Kafka's name.
+    /// The request kinds seen so far, by their Kafka names.
     pub(crate) fn all(&self) -> Vec<(&'static str, &OfKind)> {
         let apis = ApiKey::ALL.iter();
         let apis = apis.map(|api| (api.name(), api.code() as usize));
@@ -189,7 +190,7 @@ impl RequestCounts {
             .collect()
     }
 
-    /// Versions of a kind that there were, and how often. All fetches are those of consumers and followers together.
+    /// Request counts by version. The Fetch total includes both consumer and follower fetches.
     pub(crate) fn versions(&self, name: &str, kind: &OfKind) -> Vec<(i32, u64)> {
         let fetches = [CONSUMER_FETCH, FOLLOWER_FETCH];
         let parts: Vec<&OfKind> = match name == ApiKey::Fetch.name() {
@@ -218,7 +219,7 @@ impl OfKind {
         &self.stripe(connection).versions[known(version)]
     }
 
-    /// Each error code that was told, and how often.
+    /// The number of times that each error code was returned.
     pub fn errors(&self) -> Vec<(i16, u64)> {
         let fine = self.stripes.iter().map(|stripe| stripe.fine.get()).sum();
         let errors = self.errors.lock().expect("no panic while held");
@@ -246,7 +247,7 @@ impl Times {
     }
 }
 
-/// Times one request; whoever serves the connection tells it how far the request is.
+/// Times one request. The connection's owner records each stage.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
     pub kind: RequestKind,
@@ -255,20 +256,20 @@ pub struct Timing {
     pub body_bytes: usize,
     pub arrived: Instant,
     pub begun: Instant,
-    /// It was answered then, or had to wait.
+    /// When the request completed or was parked.
     pub decided: Option<Instant>,
     pub answered: Option<Instant>,
     pub throttled: Duration,
-    /// The answer was next.
+    /// When the response reached the front of the queue.
     pub taken: Option<Instant>,
 }
 
 impl Timing {
-    /// Its answer is out.
+    /// Finishes timing after the response has been sent.
     pub fn end(&self, now: Instant) -> Took {
         let taken = self.taken.unwrap_or(now);
         let answered = self.answered.unwrap_or(taken);
-        // What another thread did as a whole counts as done here.
+        // Work done entirely on another thread counts as local time.
         let decided = self.decided.unwrap_or(answered);
         Took {
             body_bytes: self.body_bytes,
@@ -287,7 +288,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fetches_are_counted_by_who_fetches_and_together() {
+    fn fetches_are_counted_by_fetcher_type_and_in_total() {
         let counts = RequestCounts::default();
         let kind = |is_of_follower| RequestKind::of(ApiKey::Fetch, is_of_follower);
         for connection in 0..3 {
@@ -316,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn all_are_timed_and_later_some_for_all() {
+    fn initial_requests_are_all_timed_and_later_ones_are_sampled() {
         let counts = RequestCounts::default();
         let requests = 10_000;
         let weights = (0..requests).filter_map(|_| {

@@ -1,12 +1,12 @@
-//! What members of share groups say of their records.
+//! Acknowledgement metrics of share groups.
 
 use milena_metrics::Counter;
 use milena_share::Acknowledgement;
 
-/// Kafka's names of what can be said, in the order of their numbers from 1 on.
+/// Kafka's names of the acknowledgement types, in id order starting at 1.
 pub(crate) const SAID: [&str; 4] = ["Accept", "Release", "Reject", "Renew"];
 
-/// Records of which each was said.
+/// Record counts by acknowledgement type.
 #[derive(Debug, Default)]
 pub(crate) struct ShareCounts(pub [Counter; SAID.len()]);
 

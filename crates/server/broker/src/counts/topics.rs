@@ -1,4 +1,4 @@
-//! What comes and goes by topic.
+//! Traffic metrics by topic.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,10 +8,11 @@ use std::sync::{Arc, Mutex, Weak};
 use milena_base::ErrorCode;
 use milena_metrics::Counter;
 
-/// A topic's partitions count into different ones, so that cores seldom wait for each other.
+/// A topic's partitions are spread over stripes to reduce contention between cores.
 const STRIPES: usize = 4;
 
-/// Refusals after which Kafka does not call a produce or a fetch failed: the client looks elsewhere, or sends something else.
+/// Errors that Kafka does not count as failed produce or fetch requests, because the client reroutes or changes its
+/// request.
 const ORDINARY: &[ErrorCode] = &[
     ErrorCode::UnknownTopicOrPartition,
     ErrorCode::NotLeaderOrFollower,
@@ -24,19 +25,19 @@ const ORDINARY: &[ErrorCode] = &[
     ErrorCode::OffsetOutOfRange,
 ];
 
-/// What came and went. It fills a line of the processor's cache.
+/// Traffic counters. They fill one cache line.
 #[repr(align(64))]
 #[derive(Debug, Default)]
 pub struct Traffic {
     pub bytes_in: Counter,
     pub messages_in: Counter,
     pub bytes_rejected: Counter,
-    /// Appends as leader, also those that were refused.
+    /// Appends as leader, including rejected ones.
     pub produces: Counter,
     pub failed_produces: Counter,
-    /// To consumers.
+    /// Bytes sent to consumers.
     pub bytes_out: Counter,
-    /// Requests that looked at a partition, also those of followers.
+    /// Partition fetches, including those of followers.
     pub fetches: Counter,
     pub failed_fetches: Counter,
 }
@@ -62,7 +63,7 @@ impl Traffic {
         self.bytes_in.add(bytes as u64);
     }
 
-    /// An append was refused; `bytes` is 0 where that is not known.
+    /// Records a rejected append. `bytes` is 0 if the size is unknown.
     pub fn not_appended(&self, code: ErrorCode, bytes: usize) {
         self.produces.one();
         if matches!(
@@ -90,11 +91,11 @@ pub(crate) struct Topic {
     shared: Arc<Shared>,
 }
 
-/// What topics share.
+/// State shared by all topics.
 #[derive(Debug, Default)]
 struct Shared {
     here: Mutex<BTreeMap<Arc<str>, Weak<Topic>>>,
-    /// What those have left that are here no more.
+    /// The totals of topics that are no longer hosted here.
     gone: Traffic,
 }
 
@@ -114,7 +115,7 @@ impl Drop for Topic {
             field(&self.shared.gone).add(self.sum(field));
         }
         let mut here = self.shared.here.lock().expect("no panic while held");
-        // A new one may have the name by now.
+        // A new topic may have reused the name.
         let is_gone = |topic: &Weak<Topic>| topic.strong_count() == 0;
         if here.get(&self.name).is_some_and(is_gone) {
             here.remove(&self.name);
@@ -122,7 +123,7 @@ impl Drop for Topic {
     }
 }
 
-/// Where a partition counts.
+/// A partition's handle to its topic's counters.
 #[derive(Clone)]
 pub struct OfPartition {
     topic: Arc<Topic>,
@@ -143,7 +144,7 @@ impl fmt::Debug for OfPartition {
     }
 }
 
-/// What came and went, by topic and in all. A topic is forgotten with its last partition on this broker; the sums stay.
+/// Traffic by topic and in total. A topic is removed with its last local partition, but stays in the totals.
 #[derive(Debug, Default)]
 pub struct TopicCounts {
     shared: Arc<Shared>,
@@ -155,7 +156,7 @@ pub struct TopicCounts {
 }
 
 impl TopicCounts {
-    /// Where a partition counts as long as it is here.
+    /// Returns the counters for a partition to use while it is hosted here.
     pub fn of(&self, topic: &str, partition: i32) -> OfPartition {
         let mut here = self.shared.here.lock().expect("no panic while held");
         let known = here.get(topic).and_then(Weak::upgrade);
@@ -180,7 +181,7 @@ impl TopicCounts {
         here.values().filter_map(Weak::upgrade).collect()
     }
 
-    /// The sum over these topics, and those that are here no more.
+    /// The sum over these topics and those that are no longer hosted here.
     pub(crate) fn total(&self, field: Field, topics: &[Arc<Topic>]) -> u64 {
         let here: u64 = topics.iter().map(|topic| topic.sum(field)).sum();
         field(&self.shown).raise(here + field(&self.shared.gone).get())
@@ -192,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sums_keep_what_a_deleted_topic_had() {
+    fn totals_include_deleted_topics() {
         let counts = TopicCounts::default();
         let (first, second) = (counts.of("a", 0), counts.of("a", 5));
         first.appended(3, 100);

@@ -1,4 +1,4 @@
-//! Requests that waited until their time was up.
+//! Counts parked requests that expired.
 
 use milena_metrics::Counter;
 

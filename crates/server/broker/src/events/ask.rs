@@ -1,5 +1,4 @@
-//! What the active controller, or the leader of its quorum, is asked: by clients of this node, by this node itself, and by
-//! other nodes.
+//! Requests to the active controller or the quorum leader, from this node's clients, this node itself, or other nodes.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,17 +17,18 @@ use super::caller::{Amends, Caller, Operation, Resource};
 use super::peers::PeerRequest;
 use super::reply::{Outbox, ReplyTo};
 
-/// What happens with the answer to this node's own request.
+/// A callback for the response to a request of this node.
 pub trait Then: fmt::Debug + Send + Sync {
     fn answered(self: Arc<Self>, answer: ControllerAnswer, out: &mut Outbox);
 }
 
-/// The rights that a client needs for what it asks of the controller.
+/// The permissions that a client needs for a controller request.
 #[derive(Clone, Copy)]
 pub enum Needs {
-    /// One right on the cluster, for the whole request.
+    /// One operation on the cluster, for the whole request.
     Cluster(Operation),
-    /// A right for each resource that the request names. A resource that the client may not touch leaves the request and is refused in the answer.
+    /// A permission for each resource in the request. Unauthorized resources are removed from the request and get an
+    /// error in the response.
     Each(fn(&Caller, &Image, &mut ControllerRequest, &mut Amends)),
 }
 
@@ -41,16 +41,16 @@ impl fmt::Debug for Needs {
     }
 }
 
-/// The client that asks.
+/// The client that sent the request.
 #[derive(Debug)]
 pub struct Client {
     pub caller: Caller,
-    /// `None` once the rights were checked.
+    /// `None` once the request has been authorized.
     pub needs: Option<Needs>,
     pub amends: Amends,
 }
 
-/// What is asked.
+/// The request payload.
 #[derive(Clone, Debug)]
 pub enum QuorumRequest {
     Controller(Box<ControllerRequest>, RequestContext),
@@ -88,13 +88,14 @@ impl PeerRequest for QuorumRequest {
 #[derive(Debug)]
 pub struct Ask {
     pub wanted: QuorumRequest,
-    /// `None` where this node itself asks.
+    /// `None` for a request of this node itself.
     pub client: Option<Client>,
-    /// Gets the answer in place of the client. Where there is neither, the committed records tell.
+    /// Receives the response instead of the client. If there is neither, the outcome is visible in the committed
+    /// records.
     pub then: Option<Arc<dyn Then>>,
-    /// Whether the request may go on to another node: it came from a client of a broker listener here, or from this node.
+    /// Whether the request may be forwarded. This is true if it came from a local broker listener or from this node.
     pub travels: bool,
-    /// When the request is given up; [`Instant::NEVER`] until the mailbox that sends it has set a time.
+    /// When the request times out. It is [`Instant::NEVER`] until the sending mailbox sets it.
     pub deadline: Instant,
 }
 
@@ -117,12 +118,12 @@ impl Ask {
         }
     }
 
-    /// The client's connection and version, where a client asked.
+    /// The destination of the response, if a client sent the request.
     pub fn reply_to(&self) -> Option<ReplyTo> {
         self.client.as_ref().map(|client| client.caller.to)
     }
 
-    /// The client is held back behind the answer, at least for so long.
+    /// Throttles the client for at least this long after the response.
     pub fn hold_back(&mut self, ms: i32) {
         if let Some(client) = &mut self.client {
             let told = &mut client.caller.to.throttle_time_ms;
@@ -130,7 +131,7 @@ impl Ask {
         }
     }
 
-    /// Checks the client's rights, once: on the node that carries out the request.
+    /// Authorizes the client once, on the node that executes the request.
     pub fn authorise(&mut self, image: &Image) -> Result<(), ErrorCode> {
         let Some(client) = &mut self.client else {
             return Ok(());
@@ -147,7 +148,7 @@ impl Ask {
         }
     }
 
-    /// Hands the answer to the client or mailbox that asked.
+    /// Delivers the response to the requesting client or mailbox.
     pub fn answer(self, mut answer: ControllerAnswer, out: &mut Outbox) {
         if let Some(then) = self.then {
             then.answered(answer, out);
@@ -160,7 +161,7 @@ impl Ask {
         }
     }
 
-    /// Answers every part of the request with an error code.
+    /// Fails every part of the request with an error code.
     pub fn refuse(self, code: ErrorCode, out: &mut Outbox) {
         match &self.wanted {
             QuorumRequest::Controller(request, context) => {
@@ -176,7 +177,7 @@ impl Ask {
     }
 }
 
-/// Does the same with a request of any kind; `$fetch` with a Fetch, whose refusal has a form of its own.
+/// Evaluates `$do` for any kind of request except Fetch, which uses `$fetch` because its error response differs.
 macro_rules! with_raft {
     ($request:expr, $r:ident => $do:expr, $fetch:expr) => {
         match $request {

@@ -1,4 +1,4 @@
-//! The client that asks, and what it may do.
+//! The client behind a request, and its authorization.
 
 use std::any::Any;
 use std::fmt;
@@ -14,13 +14,13 @@ use milena_protocol::{ApiKey, Message, Refuse, Str};
 
 use super::reply::{ConnectionId, Outbox, Reply, ReplyTo};
 
-/// The other end of a client's connection, as the edge knows it.
+/// The client side of a connection, as seen by the I/O layer.
 #[derive(Clone, Debug)]
 pub struct ClientEnd {
     pub connection: ConnectionId,
     pub host: IpAddr,
     pub port: u16,
-    /// The address of this node at which its connection arrived.
+    /// The local address of the connection.
     pub arrived_at: IpAddr,
     /// Index into the node's listeners.
     pub listener: usize,
@@ -30,7 +30,7 @@ pub struct ClientEnd {
 /// The client that a request is from.
 #[derive(Clone, Debug)]
 pub struct Caller {
-    /// Where the answer belongs.
+    /// The destination of the response.
     pub to: ReplyTo,
     pub client_id: Option<Str>,
     /// The address for ACLs and logs: that of the browser if a console forwards the request.
@@ -38,21 +38,21 @@ pub struct Caller {
     /// Whether the connection itself comes from a loopback address.
     pub is_local: bool,
     pub port: u16,
-    /// The address of this node at which its connection arrived.
+    /// The local address of the connection.
     pub arrived_at: IpAddr,
     /// Index into the node's listeners.
     pub listener: usize,
     pub principal: Arc<Principal>,
-    /// Its login and software, for the requests that are about them.
+    /// The client's authentication state and software, for the requests that need them.
     pub session: Option<Arc<Session>>,
     /// Without an authorizer every client may do everything.
     pub authorizer: Option<Arc<dyn Authorizer>>,
-    /// When the request came.
+    /// When the request arrived.
     pub now: Now,
 }
 
 impl Caller {
-    /// A client without an authorizer over it: it may do everything.
+    /// Creates a caller without an authorizer, which is allowed every operation.
     pub(crate) fn new(from: &ClientEnd, incoming: &Incoming, now: Now) -> Caller {
         let is_about_session = matches!(
             incoming.api,
@@ -107,7 +107,7 @@ impl Caller {
         })
     }
 
-    /// As [`Caller::may`], with the error code that Kafka has for the type of resource.
+    /// Like [`Caller::may`], but returns Kafka's error code for the resource type.
     pub(crate) fn need(
         &self,
         operation: Operation,
@@ -138,7 +138,7 @@ impl Caller {
         match allowed {
             true => Ok(()),
             false if authorizer.is_ready() => Err(code),
-            // Kafka's answer where the ACLs are not loaded yet: this is no verdict, and whoever asked tries again.
+            // Kafka returns this while the ACLs are still loading. It is not a denial, and the client retries.
             false => Err(ErrorCode::UnknownServerError),
         }
     }
@@ -148,7 +148,7 @@ impl Caller {
         self.need(Operation::Describe, Resource::Topic(topic))
     }
 
-    /// What it may do with a resource, as a bit for each operation.
+    /// The authorized operations on a resource, as a bit field.
     pub(crate) fn operations(&self, resource: Resource<'_>) -> i32 {
         let allowed = resource
             .operations()
@@ -157,14 +157,14 @@ impl Caller {
         allowed.fold(0, |bits, operation| bits | 1 << *operation as i32)
     }
 
-    /// Answers at once.
+    /// Responds immediately.
     pub(crate) fn answer<M: Message>(&self, body: &M) -> Reply {
         self.to.answer(body, Vec::new())
     }
 
-    /// Answers at once, after `amends` were applied.
+    /// Applies `amends` and responds immediately.
     pub(crate) fn answer_with<M: Message>(&self, mut body: M, amends: Amends) -> Reply {
-        // What follows from an answer follows from that of a mailbox.
+        // Only responses from mailboxes trigger further effects, so the outbox is discarded.
         amends.apply(&mut body, &mut Outbox::default());
         self.answer(&body)
     }
@@ -174,7 +174,7 @@ impl Caller {
         self.answer(&request.refusal(code))
     }
 
-    /// The same client, which is told to wait so long before its next request.
+    /// A copy of the caller with a throttle time.
     pub(crate) fn held_back(&self, ms: i32) -> Caller {
         let mut caller = self.clone();
         caller.to.throttle_time_ms = ms;
@@ -192,7 +192,7 @@ impl Caller {
         }
     }
 
-    /// The same client, for a request that this node makes in its name. Nobody waits for the answer.
+    /// A copy of the caller for a request that this node sends on its behalf. The response is discarded.
     pub(crate) fn asking(&self, api: ApiKey) -> Caller {
         let mut caller = self.clone();
         (caller.to.api, caller.to.version) = (api, api.max_version());
@@ -206,13 +206,13 @@ impl TopicRights for Caller {
     }
 }
 
-/// Stands in answers where the client did not ask for its authorized operations.
+/// The placeholder returned if the client did not request its authorized operations.
 pub(crate) const OPERATIONS_UNASKED: i32 = i32::MIN;
 
 type Amend = Box<dyn FnOnce(&mut dyn Any, &mut Outbox) + Send + Sync>;
 
-/// Changes to an answer that a mailbox makes, before it is sent: resources that were refused are added, and those that the
-/// client may not see are removed.
+/// Changes applied to a mailbox's response before it is sent. They add errors for rejected resources and remove
+/// resources that the client may not see.
 #[derive(Default)]
 pub struct Amends(Vec<Amend>);
 
@@ -227,7 +227,7 @@ impl Amends {
         self.add_with(|answer, _| amend(answer));
     }
 
-    /// The same for an answer from which something else follows.
+    /// Adds a change that can also trigger effects.
     pub(crate) fn add_with<M: 'static>(
         &mut self,
         amend: impl FnOnce(&mut M, &mut Outbox) + Send + Sync + 'static,
@@ -239,7 +239,7 @@ impl Amends {
         }));
     }
 
-    /// These come after those.
+    /// Appends `others`, which are applied after the existing changes.
     pub(crate) fn extend(&mut self, others: Amends) {
         self.0.extend(others.0);
     }
@@ -259,6 +259,6 @@ pub struct ClientRequest<R> {
     pub caller: Caller,
     pub request: R,
     pub amends: Amends,
-    /// The request takes about as long as an append: the network thread that brings it may step the mailbox.
+    /// Whether the request takes about as long as an append, so that the network thread may step the mailbox itself.
     pub quick: bool,
 }

@@ -1,4 +1,4 @@
-//! What the mailboxes of the coordinators are told, and the appends that they decide on.
+//! The events of the coordinator mailboxes, and the appends that they issue.
 
 use std::any::Any;
 use std::fmt;
@@ -16,27 +16,27 @@ use super::peers::{Asker, Lane, PeerAnswer};
 use super::reply::{Outbox, ReplyTo};
 use super::verification::Question;
 
-/// A kind of coordinator, as far as events tell it from others.
+/// The types that distinguish one kind of coordinator's events.
 pub trait Kind: fmt::Debug + 'static {
     type Shard: Shard;
-    /// What asks it beside clients.
+    /// Requesters other than ordinary clients.
     type Asker: fmt::Debug + Send + 'static;
-    /// The events that this kind alone has.
+    /// The events specific to this kind.
     type Event: fmt::Debug + Send;
 }
 
 /// The coordinator of a kind.
 pub type FrontOf<K> = Front<<K as Kind>::Shard, AnswerTo<<K as Kind>::Asker>>;
 
-/// Where a coordinator's answer belongs.
+/// The destination of a coordinator's response.
 #[derive(Debug)]
 pub enum AnswerTo<A> {
-    /// A client, with what is to be done to its answer.
+    /// A client, and the changes to apply to its response.
     Client(ReplyTo, Amends),
     Other(A),
 }
 
-/// What the mailbox of a coordinator is told: of groups, of transactions, or of share partitions.
+/// An event for the group, transaction or share coordinator.
 #[derive(Debug)]
 pub enum CoordinatorEvent<K: Kind> {
     Request(Box<dyn ToCoordinator<K>>),
@@ -45,22 +45,22 @@ pub enum CoordinatorEvent<K: Kind> {
     Stop,
 }
 
-/// A request that this broker itself has for a coordinator, here or on another broker: a client's request waits for the answer.
+/// A request from this broker to a local or remote coordinator, on which a client request depends.
 pub trait OwnRequest: fmt::Debug + Send + Sized + 'static {
-    /// The asker is the request itself, with the time until which it is sent again.
+    /// The requester is the request itself, with its retry deadline.
     type Kind: Kind<Asker = (Box<Self>, Instant)>;
     type Request: Request + milena_coordinator::Request<<Self::Kind as Kind>::Shard>;
     const LANE: Lane;
     const ASKER: Asker;
-    /// The version in which this broker's coordinator is asked.
+    /// The API version used with the local coordinator.
     const VERSION: i16;
 
-    /// The group or transactional id whose coordinator is asked.
+    /// The group id or transactional id that selects the coordinator.
     fn id(&self) -> &str;
 
     fn request(&self) -> Self::Request;
 
-    /// Whether there may soon be a better answer.
+    /// Whether the response is retriable.
     fn is_worth_waiting(&self, answer: &ResponseTo<Self>) -> bool;
 
     fn answered(self, answer: Result<ResponseTo<Self>, ErrorCode>, out: &mut Outbox);
@@ -68,17 +68,17 @@ pub trait OwnRequest: fmt::Debug + Send + Sized + 'static {
 
 pub type ResponseTo<Q> = <<Q as OwnRequest>::Request as Request>::Response;
 
-/// A client's request of any API on its way to its coordinator: an [`ClientRequest`].
+/// A [`ClientRequest`] of any API, addressed to its coordinator.
 pub trait ToCoordinator<K: Kind>: fmt::Debug + Send {
     fn ask(self: Box<Self>, front: &mut FrontOf<K>, now: Now);
 
     fn is_quick(&self) -> bool;
 }
 
-/// What happened to a partition of the coordinator's internal topic, which is `shard`.
+/// An event on partition `shard` of the coordinator's internal topic.
 #[derive(Debug)]
 pub enum LogEvent {
-    /// This broker leads it.
+    /// This broker became the leader.
     Elected {
         shard: i32,
         epoch: Epoch,
@@ -90,7 +90,7 @@ pub enum LogEvent {
     HighWatermark {
         shard: i32,
     },
-    /// What became of an append.
+    /// The result of an append.
     Appended {
         shard: i32,
         number: u64,
@@ -108,20 +108,20 @@ impl Kind for GroupsKind {
     type Event = GroupsEvent;
 }
 
-/// What asks the group coordinator in another way than most clients.
+/// Requesters of the group coordinator other than ordinary clients.
 #[derive(Debug)]
 pub enum GroupsAsker {
-    /// A producer that commits offsets within a transaction: with the partition that they go to, and the producer id.
+    /// A producer that commits offsets in a transaction, with the offsets partition and the producer id.
     Producer(ReplyTo, Amends, (i32, i64)),
     Marker(Box<dyn MarkerAsker>),
-    /// A survey, of how far the share groups are.
+    /// A survey of share group progress.
     Survey,
 }
 
-/// What the group coordinator alone is told.
+/// Events specific to the group coordinator.
 #[derive(Debug)]
 pub enum GroupsEvent {
-    /// Offsets that a producer commits, and what the coordinator of its transaction said.
+    /// A transactional offset commit and its verification result.
     TxnOffsetCommit {
         asked: Box<ClientRequest<TxnOffsetCommitRequest>>,
         txn_check: TransactionCheck,
@@ -136,29 +136,29 @@ pub enum GroupsEvent {
         id: Uuid,
         name: Str,
     },
-    /// The share coordinator's answer about one of the partitions that a share group asked for together.
+    /// The share coordinator's result for one partition of a share group's request.
     StateSaid {
         gather: u64,
         partition: TopicIdPartition,
         said: Result<StateSaid, ErrorCode>,
     },
-    /// Another broker has said where a partition ends, or has not.
+    /// The result of an end offset lookup on another broker.
     EndSaid(PeerAnswer),
-    /// What is there is to be told; `shares`: also how far the share groups are.
+    /// Requests a report of all groups, including share group progress if `shares` is true.
     Survey {
         shares: bool,
     },
-    /// Topics were created (`created`: one at least), deleted, or placed anew.
+    /// Topics were created, deleted or reassigned. `created` is true if at least one was created.
     TopicsChanged {
         names: Vec<Str>,
         created: bool,
     },
 }
 
-/// What the share coordinator has to say about a partition.
+/// The share coordinator's result for a partition.
 #[derive(Debug)]
 pub enum StateSaid {
-    /// Its state was made, or deleted.
+    /// The state was initialized or deleted.
     Done,
     Summary(Box<ShareSummary>),
 }
@@ -169,35 +169,36 @@ pub enum TxnKind {}
 
 impl Kind for TxnKind {
     type Shard = TxnShard;
-    /// A request of this broker's clients waits for the coordinator's word, which is asked again until then.
+    /// A verification request on which a client request depends, and its retry deadline.
     type Asker = (Box<Question>, Instant);
     type Event = TxnEvent;
 }
 
-/// What the transaction coordinator alone is told.
+/// Events specific to the transaction coordinator.
 #[derive(Debug)]
 pub enum TxnEvent {
     /// InitProducerId with a transactional id: the producer may need a producer id.
     Start(Box<dyn ToCoordinator<TxnKind>>),
-    /// Whether a producer may write.
+    /// Verifies that a producer may write.
     Ask(Box<Question>),
     /// The controller granted producer ids, or refused them.
     ProducerIds,
-    /// Whether a marker was written to one partition.
+    /// The result of writing a marker to one partition.
     MarkerTold {
         task: u64,
         partition: TopicPartition,
         error: ErrorCode,
     },
-    /// Another broker's answer to the question whether a producer may write, or why there is none.
+    /// The result of a verification request to another broker.
     Verified(PeerAnswer),
-    /// Another broker's answer to a WriteTxnMarkers, or why there is none.
+    /// The result of a WriteTxnMarkers request to another broker.
     MarkersAnswered(PeerAnswer),
-    /// What is there is to be told.
+    /// Requests a report of all transactions.
     Survey,
 }
 
-/// An answer that may hold all groups or offsets of a coordinator. The thread `aside` makes it, so that heartbeats do not wait for it.
+/// A response that may contain all groups or offsets of a coordinator. It is built on the `aside` thread so that it
+/// does not delay heartbeats.
 #[derive(Debug)]
 pub struct Large {
     pub(crate) to: ReplyTo,
@@ -211,7 +212,7 @@ impl Large {
     }
 }
 
-/// Sends a coordinator's answer.
+/// Sends a coordinator's response.
 pub(crate) fn answer(to: ReplyTo, amends: Amends, mut answer: Box<dyn Response>, out: &mut Outbox) {
     let any: &mut dyn Any = &mut *answer;
     amends.apply(any, out);
@@ -225,17 +226,17 @@ pub struct Written {
     pub high_watermark: Offset,
 }
 
-/// An append that a mailbox has decided on. The thread that stepped the mailbox carries it out once that is free again: where a device
-/// does not answer an append waits, and nobody's mailbox.
+/// An append issued by a mailbox. The stepping thread executes it after releasing the mailbox, so a stalled disk blocks
+/// the append and not the mailbox.
 pub trait Append: fmt::Debug + Send {
-    /// The log directory that it goes to, by its place in `log.dirs`. `None`: it will be refused at once.
+    /// The index of the target directory in `log.dirs`, or `None` if the append will fail immediately.
     fn dir(&self) -> Option<usize>;
 
     fn carry_out(self: Box<Self>, now: Now, out: &mut Outbox);
 }
 
-/// Is told whether a marker was written to one partition.
+/// A callback for the result of writing a marker to one partition.
 pub trait MarkerAsker: fmt::Debug + Send + Sync {
-    /// The marker is written and replicated, or is not.
+    /// Called when the marker has been replicated or has failed.
     fn told(&self, error: ErrorCode, out: &mut Outbox);
 }

@@ -1,5 +1,5 @@
-//! The single-owner mailboxes, and what is posted to them. A mailbox is stepped by one thread of the edge at a
-//! time (or by the simulator); nothing in it is locked.
+//! Single-owner mailboxes and the messages posted to them. A mailbox is stepped by one thread at a time (or by the
+//! simulator), so its state needs no locks.
 
 use milena_base::{Instant, Now};
 
@@ -23,22 +23,22 @@ pub trait Mailbox {
     /// Called at or after [`Mailbox::deadline`].
     fn tick(&mut self, now: Now, out: &mut Outbox);
 
-    /// When `tick` is due; [`Instant::NEVER`] where nothing is.
+    /// When `tick` is next due, or [`Instant::NEVER`].
     fn deadline(&self) -> Instant;
 
-    /// Whether an event takes about as long as an append: then the thread that brings it may step the mailbox, so that the
-    /// answer crosses no thread.
+    /// Whether an event takes about as long as an append. If so, the posting thread may step the mailbox itself, which
+    /// avoids a thread handoff.
     fn is_quick(_event: &Self::Event) -> bool {
         false
     }
 
-    /// Whether the owner may be dropped: it was told to stop and has done so.
+    /// Whether the mailbox has finished stopping and may be dropped.
     fn is_finished(&self) -> bool {
         false
     }
 }
 
-/// An effect for the edge to carry out.
+/// An effect for the I/O layer to execute.
 #[derive(Debug)]
 pub enum Post {
     Quorum(QuorumEvent),
@@ -57,7 +57,7 @@ pub enum Post {
     Survey(SurveyEvent),
     /// An append that the thread that stepped the mailbox carries out.
     Append(Box<dyn Append>),
-    /// An answer that takes long to make.
+    /// A response that is expensive to build.
     Large(Box<Large>),
     /// A request to another node; see [`crate::events::peers`].
     Call(Box<PeerCall>),
@@ -67,9 +67,9 @@ pub enum Post {
     BrokerEpoch(i64),
     /// The broker is unfenced.
     Unfenced,
-    /// The controller let the broker go.
+    /// The controller approved the broker's controlled shutdown.
     Left,
-    /// The node must stop at once.
+    /// The node must halt immediately.
     Halt(String),
 }
 
@@ -115,7 +115,7 @@ posts! {
     SurveyEvent => Survey,
 }
 
-/// The mailboxes that ask other nodes.
+/// The mailboxes that send requests to other nodes.
 impl Asker {
     pub const QUORUM: Asker = Asker::new("Quorum", |answer| {
         Post::Quorum(QuorumEvent::Answered(answer))
@@ -129,17 +129,17 @@ impl Asker {
     pub const CATCH_UP: Asker = Asker::new("CatchUp", |answer| {
         Post::CatchUp(CatchUpEvent::Answered(answer))
     });
-    /// The transaction coordinator, for requests that wait for another coordinator's word on a transaction.
+    /// The transaction coordinator, for verification requests to other coordinators.
     pub const VERIFICATION: Asker =
         Asker::new("Verification", |answer| TxnEvent::Verified(answer).into());
     /// The transaction coordinator, for the markers of its own transactions.
     pub const MARKERS: Asker =
         Asker::new("Markers", |answer| TxnEvent::MarkersAnswered(answer).into());
-    /// The share coordinator, for what this broker asks about share partitions.
+    /// The share coordinator, for this broker's requests for share partition state.
     pub const SHARE_STATE: Asker = Asker::new("ShareState", |answer| {
         ShareStateEvent::Answered(answer).into()
     });
-    /// The group coordinator, for the ends of partitions that share groups read.
+    /// The group coordinator, for the end offsets of partitions that share groups read.
     pub const SHARE_ENDS: Asker =
         Asker::new("ShareEnds", |answer| GroupsEvent::EndSaid(answer).into());
     pub const SURVEY: Asker = Asker::new("Survey", |answer| SurveyEvent::Answered(answer).into());

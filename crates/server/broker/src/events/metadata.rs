@@ -1,4 +1,4 @@
-//! What the mailboxes of `metadata/` are told.
+//! The events of the mailboxes in `metadata/`.
 
 use milena_base::{BrokerId, Offset, TopicIdPartition, Uuid};
 use milena_connection::Reply;
@@ -10,14 +10,14 @@ use super::ask::Ask;
 use super::peers::PeerAnswer;
 use super::reply::{ConnectionId, ReplyTo};
 
-/// What the quorum's mailbox is told.
+/// An event for the quorum mailbox.
 #[derive(Debug)]
 pub enum QuorumEvent {
     /// For the active controller, or for this node's replica of the quorum.
     Ask(Box<Ask>),
-    /// The answer to a request to another voter, or why there is none.
+    /// The result of a request to another voter.
     Answered(PeerAnswer),
-    /// A connection of a controller's listener has ended.
+    /// A connection on a controller listener was closed.
     HungUp(ConnectionId),
     /// The publisher's view at an offset, for a snapshot.
     SnapshotImage(Box<Image>),
@@ -26,7 +26,7 @@ pub enum QuorumEvent {
     Stop,
 }
 
-/// What the publisher of committed metadata is told.
+/// An event for the publisher of committed metadata.
 #[derive(Debug)]
 pub enum MetadataEvent {
     /// A committed batch; `last` names its last record.
@@ -34,51 +34,52 @@ pub enum MetadataEvent {
         records: Vec<MetadataRecord>,
         last: Provenance,
     },
-    /// A snapshot in place of all that was before.
+    /// A snapshot that replaces all earlier state.
     Snapshot {
         records: Vec<MetadataRecord>,
         last: Provenance,
     },
-    /// All that was committed when the node started has been handed over: from now on a directory that belongs to no topic is stray.
+    /// All metadata that was committed at startup has been delivered. From now on, a directory that belongs to no topic
+    /// is stray.
     CaughtUp,
-    /// Answers of requests whose records were handed over before. They are sent when those records are published.
+    /// Responses to requests whose records were delivered earlier. They are sent once those records are published.
     Answers(Vec<(ReplyTo, Reply)>),
-    /// A log did not open by itself when its partition was first asked for.
+    /// A lazily opened log failed to open on first access.
     NotOpened(TopicIdPartition),
     /// A snapshot is due: the publisher hands over its image.
     WantSnapshot,
     Stop,
 }
 
-/// What the mailbox of this broker's registration is told.
+/// An event for the broker lifecycle mailbox.
 #[derive(Debug)]
 pub enum LifecycleEvent {
-    /// A controller answers to requests: at start, and again when the leader changes.
+    /// A controller is available, either at startup or after a leader change.
     ControllerReady,
     Registered(Box<BrokerRegistrationResponse>),
     HeartbeatAnswered(Box<BrokerHeartbeatResponse>),
-    /// What the registration of this node's controller was answered with.
+    /// The error code of this node's controller registration.
     ControllerRegistered(i16),
     /// The broker's view has reached this metadata offset.
     Published {
         offset: Offset,
-        /// Whether it shows this broker as one that serves.
+        /// Whether the view shows this broker as unfenced.
         is_unfenced: bool,
-        /// Directories that get no new replicas; `None` where the cluster does not know of them.
+        /// The cordoned log directories, or `None` if the cluster does not support cordoning.
         cordoned: Option<Vec<Uuid>>,
     },
-    /// The node was stopped cleanly, and its disk has lost records since. What it registered with says that it has all: it
-    /// registers once more, as another process that has no such claim. Comes before the next one.
+    /// The disk lost records after a clean shutdown. The broker's registration claims that its logs are complete, so it
+    /// registers again as a new incarnation without that claim. Precedes `LogsLoaded`.
     LogsLackRecords(Uuid),
     /// Every log is open or can be, and every coordinator can be elected.
     LogsLoaded,
-    /// A log directory failed: its replicas here are lost until the next start (KIP-858).
+    /// A log directory failed. Its replicas are offline until the next restart (KIP-858).
     DirectoryFailed(Uuid),
-    /// No log directory answers: others are to lead until one does (false).
+    /// True if all log directories are unresponsive, so that other brokers should lead. False once one responds again.
     GivesWay(bool),
-    /// Leave: hand over leadership, then stop.
+    /// Starts a controlled shutdown: hand over leadership, then stop.
     Stop,
-    /// The node is stopping: nothing more is said.
+    /// The node is stopping, and no more requests are sent.
     Ended,
 }
 
@@ -90,11 +91,12 @@ pub struct ActiveController {
     pub port: u16,
 }
 
-/// What the channel to the active controller is told.
+/// An event for the channel to the active controller.
 #[derive(Debug)]
 pub enum ToControllerEvent {
     Ask(Box<Ask>),
-    /// The active controller, as far as this node's quorum knows; this node itself, once its controller is active.
+    /// The active controller according to the local quorum replica. It names this node only once its controller is
+    /// active.
     Active(Option<ActiveController>),
     Answered(PeerAnswer),
     Stop,

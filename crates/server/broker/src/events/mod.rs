@@ -1,5 +1,5 @@
-//! What a mailbox can be told, calls to other nodes, and how a request is answered. No logic, and nothing from above: whoever
-//! waits for something leaves a value that knows what happens next.
+//! Mailbox events, calls to other nodes, and reply types. This module has no logic and depends on no higher layer. Code
+//! that waits for a result supplies a callback value.
 
 pub(crate) mod ask;
 pub(crate) mod caller;

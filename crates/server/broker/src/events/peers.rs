@@ -1,12 +1,11 @@
-//! The channel to other nodes: requests of this node as values, and what became of them.
+//! Requests from this node to other nodes, and their results.
 //!
-//! A mailbox that wants something of another node posts a [`PeerCall`] ([`crate::Outbox::call`]) and gets exactly one
-//! [`PeerAnswer`] back as an event of its own, found again by the tag that it gave: the answer, or why there is none. It
-//! comes at the call's deadline at the latest.
+//! A mailbox posts a [`PeerCall`] ([`crate::Outbox::call`]) and receives exactly one [`PeerAnswer`] event with the same
+//! tag, no later than the call's deadline. It holds the response or the reason for the failure.
 //!
-//! Calls to one node in one [`Lane`] share a connection: they arrive in the order in which they were posted, several may
-//! be under way, and a slow one holds up the later ones of its lane alone. Each connection is a [`milena_connection::Link`], which
-//! says what holds for a call; the edge (`node`, or a simulator) puts a socket around it.
+//! Calls to one node in one [`Lane`] share a connection. They arrive in order and may be pipelined, and a slow call
+//! delays only later calls in its lane. Each connection is a [`milena_connection::Link`], which documents the
+//! guarantees. The I/O layer (`node`, or a simulator) provides the socket.
 
 use std::fmt;
 use std::time::Duration;
@@ -18,36 +17,36 @@ use milena_protocol::Request;
 
 use crate::events::mailbox::Post;
 
-/// Calls that may wait or be under way on one connection; more are [`Unanswered::Overloaded`].
+/// The maximum number of queued and in-flight calls per connection. Further calls fail with [`Unanswered::Overloaded`].
 const CALLS_MAX: usize = 1000;
-/// The largest answer that is taken, except to fetches: those are bounded by their own `max_bytes` and one batch.
+/// The maximum response size. Fetch responses are instead bounded by their `max_bytes` plus one batch.
 const ANSWER_BYTES_MAX: usize = 100 << 20;
-/// Connecting may take this long, and so may learning the versions.
+/// The timeout for connecting, and separately for version negotiation.
 const STEP_MAX: Duration = Duration::from_secs(10);
-/// Pauses after failures: each twice the one before.
+/// The bounds of the exponential reconnect backoff.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// An unused connection is closed after this long, before the peer does it (`connections.max.idle.ms` is 10 minutes).
 const UNUSED_MAX: Duration = Duration::from_secs(540);
 
-/// What never waits behind one another: each lane has a connection of its own to each node.
+/// A class of requests. Each lane has a separate connection to each node, so lanes never block each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
     /// Votes, fetches and snapshots of the metadata log.
     Quorum,
-    /// Whether a silent broker is there.
+    /// Liveness probes of silent brokers.
     Probe,
-    /// Where logs end, for the active controller.
+    /// Log end offset queries of the active controller.
     LogEnds,
     /// Registrations and heartbeats to the active controller.
     Heartbeat,
     /// AlterPartition, AssignReplicasToDirs and AllocateProducerIds to the active controller.
     Controller,
-    /// Clients' requests on their way to the active controller.
+    /// Client requests forwarded to the active controller.
     Forwarding,
-    /// Fetches for replicas in sync; one lane a fetcher (`num.replica.fetchers`).
+    /// Fetches for in-sync replicas, with one lane per fetcher (`num.replica.fetchers`).
     Fetch(u16),
-    /// The same for those that are not.
+    /// Fetches for out-of-sync replicas.
     CatchUp(u16),
     /// Markers of decided transactions.
     Markers,
@@ -55,12 +54,12 @@ pub enum Lane {
     Verification,
     /// The state of share partitions, at their coordinators.
     ShareState,
-    /// Where partitions end that groups read, for those who watch them.
+    /// End offset lookups for consumer lag monitoring.
     Survey,
 }
 
 impl Lane {
-    /// The client id under which this node asks in this lane, as Kafka's nodes do.
+    /// The client id used in this lane, which follows Kafka's naming.
     pub fn client_id(self, node: BrokerId) -> String {
         match self {
             Lane::Quorum => format!("raft-client-{node}"),
@@ -76,7 +75,7 @@ impl Lane {
         }
     }
 
-    /// Whether it leads to controllers, and so to their listener.
+    /// Whether the lane connects to controller listeners.
     pub fn leads_to_controllers(self) -> bool {
         matches!(
             self,
@@ -102,7 +101,7 @@ impl Lane {
     }
 }
 
-/// The node that is asked.
+/// The destination node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PeerAddress {
     /// A registered broker, by its listener of the name `inter.broker.listener.name` in the published metadata.
@@ -113,7 +112,7 @@ pub enum PeerAddress {
     },
 }
 
-/// The mailbox that asks: it gets the answer as an event.
+/// The requesting mailbox, which receives the result as an event.
 #[derive(Clone, Copy)]
 pub struct Asker {
     name: &'static str,
@@ -138,12 +137,12 @@ pub struct PeerCall {
     pub to: PeerAddress,
     pub lane: Lane,
     pub request: Box<dyn PeerRequest>,
-    /// The highest version to use: what the finalised features allow; `i16::MAX` where the peers settle it.
+    /// The highest version to use, as allowed by the finalized features. `i16::MAX` leaves it to version negotiation.
     pub version_max: i16,
-    /// No answer is awaited longer. The call is given up before it was sent, too.
+    /// When the call times out, even if it has not been sent yet.
     pub deadline: Instant,
     pub asker: Asker,
-    /// Means something to the asker alone.
+    /// An opaque value chosen by the requester.
     pub tag: u64,
 }
 
@@ -174,12 +173,12 @@ impl PeerCall {
         }
     }
 
-    /// The end of this call.
+    /// Builds the result of this call.
     pub fn end(&self, result: Result<Answered, Unanswered>) -> PeerAnswer {
         self.asked_by().told(result)
     }
 
-    /// The call as a connection takes it.
+    /// Converts this into a connection-level call.
     pub fn into_call(self) -> Call<AskedBy> {
         Call {
             waits: Some(self.asked_by()),
@@ -207,7 +206,7 @@ impl AskedBy {
     }
 }
 
-/// What became of a [`PeerCall`].
+/// The result of a [`PeerCall`].
 #[derive(Clone, Debug)]
 pub struct PeerAnswer {
     pub asker: Asker,
@@ -221,7 +220,7 @@ impl PeerAnswer {
         self.result.and_then(Answered::decode::<R>)
     }
 
-    /// For the mailbox that asked.
+    /// Converts this into an event for the requesting mailbox.
     pub fn into_post(self) -> Post {
         (self.asker.post)(self)
     }

@@ -1,4 +1,4 @@
-//! What the mailboxes of `replication/` are told.
+//! The events of the mailboxes in `replication/`.
 
 use milena_base::{BrokerId, Epoch, TopicIdPartition};
 use milena_protocol::AlterPartitionResponse;
@@ -8,20 +8,20 @@ use super::peers::PeerAnswer;
 /// The leader to copy from, and its epoch.
 pub type Leader = (BrokerId, Epoch);
 
-/// What the metadata says of a partition that this broker may copy.
+/// The metadata of a partition that this broker may follow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Following {
     pub id: TopicIdPartition,
-    /// The leader to copy from, and its epoch. `None`: nothing is copied.
+    /// The leader to fetch from and its epoch, or `None` to stop fetching.
     pub leader: Option<Leader>,
     /// Whether the metadata counts this broker's replica as in sync.
     pub in_sync: bool,
 }
 
-/// What the followers' mailbox is told.
+/// An event for the followers mailbox.
 #[derive(Debug)]
 pub enum FollowersEvent {
-    /// Committed metadata changed these; the partitions have their roles already.
+    /// Committed metadata changed these partitions. Their roles are already updated.
     Assigned(Vec<Following>),
     /// These have reached the high watermark of the leader of that epoch.
     CaughtUp(Vec<(TopicIdPartition, Epoch)>),
@@ -31,23 +31,23 @@ pub enum FollowersEvent {
     Stop,
 }
 
-/// What the mailbox of replicas that catch up is told. The followers' mailbox tells it all except the last two.
+/// An event for the mailbox of replicas that are catching up. All but the last two come from the followers mailbox.
 #[derive(Debug)]
 pub enum CatchUpEvent {
-    /// The leader to copy each partition from; `None`: it is copied by this mailbox no more.
+    /// The leader to fetch each partition from. `None` removes the partition from this mailbox.
     Assigned(Vec<(TopicIdPartition, Option<Leader>)>),
     Reconfigured,
     Answered(PeerAnswer),
     Stop,
 }
 
-/// What the mailbox of the in-sync replicas is told.
+/// An event for the ISR mailbox.
 #[derive(Debug)]
 pub enum InSyncEvent {
-    /// A follower has caught up, or a leader is to say that it recovered.
+    /// A follower has caught up, or a leader must report that it has recovered.
     Look(TopicIdPartition),
     Answered(Box<AlterPartitionResponse>),
-    /// The request was not carried out, or nobody knows.
+    /// The request failed, or its outcome is unknown.
     Unanswered,
     Stop,
 }

@@ -1,4 +1,4 @@
-//! Where an answer belongs, and the ways in which a handler can answer.
+//! Response destinations, and the ways in which a handler can respond.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -14,26 +14,26 @@ use milena_protocol::{ApiKey, EncodeError, EnvelopeResponse, Message, Writer};
 use crate::events::mailbox::Post;
 use crate::events::peers::PeerCall;
 
-/// A connection of the edge; never used twice.
+/// Identifies a connection. Ids are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId(pub u64);
 
-/// Where an answer belongs, and in which form it is encoded.
+/// The destination and encoding of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReplyTo {
     pub connection: ConnectionId,
-    /// The answer's place in the order of the connection's answers.
+    /// The position of the response among the connection's responses.
     pub sequence: u64,
     pub api: ApiKey,
     pub version: i16,
     pub correlation_id: i32,
-    /// How long the client is held back behind the answer, for its quotas' sake.
+    /// How long the client is throttled after the response.
     pub throttle_time_ms: i32,
-    /// Where the request came in an Envelope: the answer goes back in one.
+    /// Set if the request arrived in an Envelope, in which case the response is wrapped in one.
     pub envelope: Option<Enveloped>,
 }
 
-/// The Envelope around a request: its own version and correlation.
+/// The version and correlation id of the Envelope around a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Enveloped {
     pub version: i16,
@@ -41,12 +41,12 @@ pub struct Enveloped {
 }
 
 impl ReplyTo {
-    /// How long the connection takes no further request: some clients do not wait by themselves.
+    /// How long the connection is muted. Some clients ignore the throttle time.
     pub fn mutes(&self) -> Duration {
         Duration::from_millis(self.throttle_time_ms.max(0) as u64)
     }
 
-    /// Here, and in [`ReplyTo::answer_of`], the throttle time comes into an answer.
+    /// Sets the throttle time of a response. [`ReplyTo::answer_of`] is the only other place that does.
     pub fn throttled<B: Clone>(self, body: &B, set: fn(&mut B, i32)) -> Cow<'_, B> {
         let mut body = Cow::Borrowed(body);
         if self.throttle_time_ms > 0 {
@@ -55,8 +55,8 @@ impl ReplyTo {
         body
     }
 
-    /// Answers with this response. Where it has a value that its version does not allow, the connection is closed: that is a
-    /// fault in the handler, and no reason to end the node.
+    /// Encodes a response. If it has a value that its version does not allow, the connection is closed. That is a
+    /// handler bug, but no reason to stop the node.
     pub fn answer<M: Message>(&self, body: &M, slices: Vec<FileSlice>) -> Reply {
         let body = &*self.throttled(body, M::set_throttle_time_ms);
         if self.envelope.is_some() {
@@ -69,7 +69,7 @@ impl ReplyTo {
         )
     }
 
-    /// As [`ReplyTo::answer`], for a coordinator's answer.
+    /// Like [`ReplyTo::answer`], for a coordinator's response.
     pub(crate) fn answer_of(&self, answer: &mut dyn Response) -> Reply {
         if self.throttle_time_ms > 0 {
             answer.set_throttle_time_ms(self.throttle_time_ms);
@@ -77,7 +77,7 @@ impl ReplyTo {
         self.answer_with(|w| answer.encode(w, self.version))
     }
 
-    /// As [`ReplyTo::answer`], for a body that knows how to write itself.
+    /// Like [`ReplyTo::answer`], for a body with a custom encoder.
     pub fn answer_with(
         &self,
         encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
@@ -96,8 +96,8 @@ impl ReplyTo {
 
     fn unwritable(&self, why: &EncodeError) -> Reply {
         let (api, version) = (self.api, self.version);
-        tracing::error!(?api, version, %why, "an answer can't be written; its connection ends");
-        Reply::Close(format!("{api:?} v{version} can't be answered: {why}"))
+        tracing::error!(?api, version, %why, "failed to encode a response; closing the connection");
+        Reply::Close(format!("failed to encode the {api:?} v{version} response: {why}"))
     }
 }
 
@@ -105,7 +105,7 @@ impl Enveloped {
     fn wrap(self, inner: &Frame) -> Reply {
         let mut bytes = BytesMut::with_capacity(inner.wire_length());
         for part in &inner.parts {
-            // An answer that is passed on by another node holds no file slices.
+            // A response to a forwarded request never contains file slices.
             if let Part::Bytes(part) = part {
                 bytes.extend_from_slice(part);
             }
@@ -122,7 +122,7 @@ impl Enveloped {
         Reply::Now(frame.unwrap_or_else(|why| panic!("Envelope v{version}: {why}")))
     }
 
-    /// The answer to an Envelope that holds an error code and no response.
+    /// An Envelope response with an error code and no inner response.
     pub fn refused(self, code: ErrorCode) -> Reply {
         self.answer(&EnvelopeResponse {
             response_data: None,
@@ -131,12 +131,12 @@ impl Enveloped {
     }
 }
 
-/// What a call into the broker causes outside of it. The edge empties it after each call.
+/// The effects of a call into the broker. The I/O layer drains it after each call.
 #[derive(Debug, Default)]
 pub struct Outbox {
     pub replies: Vec<(ReplyTo, Reply)>,
     pub posts: Vec<Post>,
-    /// The last request was a fetch of another node. These are counted by themselves.
+    /// Whether the last request was a fetch from another node. Those are counted separately.
     pub is_follower_fetch: bool,
 }
 
@@ -149,7 +149,7 @@ impl Outbox {
         self.posts.push(post.into());
     }
 
-    /// Asks another node; the answer is an event of the mailbox that the call names.
+    /// Sends a request to another node. The result is posted to the mailbox that the call names.
     pub fn call(&mut self, call: PeerCall) {
         self.posts.push(Post::Call(Box::new(call)));
     }
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_its_version_does_not_allow_closes_the_connection() {
+    fn a_response_that_its_version_does_not_allow_closes_the_connection() {
         let to = ReplyTo {
             api: ApiKey::FindCoordinator,
             version: 0,
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_says_how_long_its_client_is_throttled() {
+    fn a_response_carries_the_throttle_time() {
         for throttle_time_ms in [0, 250] {
             let to = ReplyTo {
                 throttle_time_ms,

@@ -1,5 +1,5 @@
-//! The share coordinator's mailbox, and what this broker itself asks of the state of share partitions, wherever that is: as the leader of
-//! a partition, or as the coordinator of a share group.
+//! The events of the share coordinator mailbox, and this broker's requests for local or remote share partition state,
+//! sent as a partition leader or as a group coordinator.
 
 use std::any::Any;
 use std::fmt;
@@ -24,35 +24,35 @@ impl Kind for ShareStateKind {
     type Event = ShareStateEvent;
 }
 
-/// What the share coordinator alone is told.
+/// Events specific to the share coordinator.
 #[derive(Debug)]
 pub enum ShareStateEvent {
-    /// This broker asks about a share partition. It is asked again until this time where a better answer may come.
+    /// A request from this broker about a share partition, and its retry deadline.
     Ask(Box<dyn StateCall>, Instant),
-    /// Another broker is asked something else, and its answer goes to who wants it.
+    /// Any other request to another broker, with a callback for the response.
     Call(OwnCall),
-    /// Another broker's answer, or why there is none.
+    /// The result of a request to another broker.
     Answered(PeerAnswer),
     TopicsDeleted(Vec<Uuid>),
 }
 
-/// What a coordinator said, here or on another broker.
+/// A response from a local or remote coordinator.
 pub enum StateAnswer {
     Here(Box<dyn Response>),
     There(PeerAnswer),
 }
 
-/// A question about one share partition, of any API, and what follows from the answer.
+/// A request of any API about one share partition, with its continuation.
 pub trait StateCall: fmt::Debug + Send {
     fn of(&self) -> &SharePartition;
 
-    /// Asks this broker's coordinator.
+    /// Sends the request to the local coordinator.
     fn ask(&self, front: &mut FrontOf<ShareStateKind>, number: u64, now: Now);
 
-    /// The same for the coordinator on another broker.
+    /// Builds the call to a remote coordinator.
     fn call(&self, to: BrokerId, deadline: Instant, number: u64) -> PeerCall;
 
-    /// Goes on with the answer. The call comes back where a better one may come soon, and `may_wait`.
+    /// Handles the response. Returns the call for a retry if the error is retriable and `may_wait` is true.
     fn answered(
         self: Box<Self>,
         answer: StateAnswer,
@@ -60,14 +60,15 @@ pub trait StateCall: fmt::Debug + Send {
         out: &mut Outbox,
     ) -> Option<Box<dyn StateCall>>;
 
-    /// Goes on where this broker stores no state.
+    /// Completes the call if this broker does not persist share state.
     fn go_on_unstored(self: Box<Self>, out: &mut Outbox);
 
-    /// There is no answer.
+    /// Fails the call without a response.
     fn give_up(self: Box<Self>, error: ErrorCode, out: &mut Outbox);
 }
 
-/// Asks about the state of a share partition. `then` is called on the share coordinator's mailbox: it replies or posts, and no more.
+/// Sends a request about the state of a share partition. `then` runs on the share coordinator mailbox and may only
+/// reply or post.
 pub(crate) fn ask_state<R: StateRequest>(
     of: SharePartition,
     asked: R::PartitionData,
@@ -121,7 +122,7 @@ impl<R: StateRequest> StateCall for Call<R> {
             StateAnswer::Here(answer) => {
                 let answer: Box<dyn Any> = answer;
                 let answer = answer.downcast::<R::Response>();
-                Ok(*answer.expect("the answer to its request"))
+                Ok(*answer.expect("the response type matches the request"))
             }
             StateAnswer::There(answer) => answer.decode::<R>(),
         };
@@ -145,7 +146,7 @@ impl<R: StateRequest> StateCall for Call<R> {
     }
 }
 
-/// Whether there may soon be a better answer, perhaps from another broker.
+/// Whether the error is retriable, possibly on another broker.
 fn is_passing(error: ErrorCode) -> bool {
     matches!(
         error,
@@ -156,12 +157,12 @@ fn is_passing(error: ErrorCode) -> bool {
     )
 }
 
-/// What follows from another broker's answer: it replies or posts, and no more.
+/// A callback for another broker's response. It may only reply or post.
 pub type ThenOfPeer = Box<dyn FnOnce(PeerAnswer, &mut Outbox) + Send>;
 
-/// A request for another broker, and what follows from the answer.
+/// A request to another broker, with its callback.
 pub struct OwnCall {
-    /// Gets the number under which the answer will come.
+    /// Builds the call from the tag that will identify its response.
     pub call: Box<dyn FnOnce(u64) -> PeerCall + Send>,
     pub then: ThenOfPeer,
 }
@@ -172,7 +173,7 @@ impl fmt::Debug for OwnCall {
     }
 }
 
-/// Asks another broker anything, in this version at most. `then` replies or posts, and no more.
+/// Sends any request to another broker, using at most the given version. `then` may only reply or post.
 pub(crate) fn ask_broker<R: Request>(
     to: BrokerId,
     request: R,

@@ -1,4 +1,4 @@
-//! What the mailbox is told that surveys the coordinators.
+//! The events of the mailbox that surveys the coordinators.
 
 use milena_group::{OffsetTable, SeenGroup};
 use milena_protocol::DescribeShareGroupOffsetsResponse;
@@ -8,20 +8,20 @@ use super::peers::PeerAnswer;
 
 #[derive(Debug)]
 pub enum SurveyEvent {
-    /// Somebody reads the metrics, and will again.
+    /// Metrics are being scraped.
     Wanted,
-    /// Somebody has asked for a group's lag in the last hour, and may again.
+    /// A client requested a group's lag history and may do so again.
     HistoryWanted,
     Groups(Box<SeenGroups>),
     Shares(Box<DescribeShareGroupOffsetsResponse>),
     /// The transactional ids that are coordinated here.
     Transactions(Vec<Transactions>),
-    /// Another broker has said where partitions end, or what lies at an offset; or has not.
+    /// The result of an end offset or timestamp lookup on another broker.
     Answered(PeerAnswer),
     Stop,
 }
 
-/// The groups that are coordinated here, as they are committed.
+/// The committed state of the groups that this broker coordinates.
 #[derive(Debug, Default)]
 pub struct SeenGroups {
     pub groups: Vec<SeenGroup>,

@@ -1,4 +1,4 @@
-//! What the mailboxes of `upkeep/` are told.
+//! The events of the mailboxes in `upkeep/`.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use milena_raft::SnapshotBuilder;
 
 use super::caller::Caller;
 
-/// What housekeeping is told.
+/// A task for the housekeeping mailbox.
 #[derive(Debug)]
 pub enum Chore {
     /// A segment was closed.
@@ -24,41 +24,42 @@ pub enum Chore {
         path: PathBuf,
         due: Instant,
     },
-    /// A replica moved to another directory, or a copy was deleted: the checkpoints have to be written anew.
+    /// A replica moved to another directory or a future replica was deleted, so the checkpoints must be rewritten.
     Checkpoint,
     /// A metadata snapshot is to be written.
     Snapshot {
         builder: Box<SnapshotBuilder>,
         image: Box<Image>,
     },
-    /// Logs were made that have no `partition.metadata` yet.
+    /// Newly created logs that have no `partition.metadata` yet.
     NewLogs(Vec<TopicIdPartition>),
-    /// The logs that were there at the start are open, or will be when they are asked for.
+    /// The logs found at startup are open, or will be opened on first access.
     LogsLoaded,
     Stop,
 }
 
-/// What the log cleaner is told.
+/// An event for the log cleaner.
 #[derive(Debug)]
 pub enum CleanerEvent {
-    /// The broker's configuration changed: the next look may be due earlier.
+    /// The broker configuration changed, so the next scan may be due earlier.
     Reconfigured,
     Stop,
 }
 
-/// What the mailbox that moves replicas between log directories is told.
+/// An event for the mailbox that moves replicas between log directories.
 #[derive(Debug)]
 pub enum MovesEvent {
     Request(Box<(Caller, AlterReplicaLogDirsRequest)>),
-    /// The node found the directory of a copy when it started.
+    /// The directory of a future replica was found at startup.
     Found {
         name: TopicPartition,
         dir: usize,
         path: PathBuf,
     },
-    /// The metadata may not say in which directory this replica lies: the controller is told until it does.
+    /// The metadata may have the wrong directory for this replica. The assignment is sent to the controller until it
+    /// matches.
     TellDirectory(TopicIdPartition),
-    /// Metadata or a directory changed under a replica that moves.
+    /// The metadata or a directory of a moving replica changed.
     Look,
     Stop,
 }

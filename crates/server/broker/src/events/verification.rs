@@ -1,5 +1,5 @@
-//! The question whether a producer may write to partitions (KIP-890): which request waits for it, and what it is
-//! told. The question goes to the coordinator of the transactional id as an AddPartitionsToTxn.
+//! Verifies that a transactional producer may write to partitions (KIP-890), by sending AddPartitionsToTxn to the
+//! coordinator of its transactional id.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,7 +14,7 @@ use super::coordinators::{OwnRequest, TxnKind};
 use super::peers::{Asker, Lane};
 use super::reply::Outbox;
 
-/// Which errors the client knows, and whether it adds partitions itself.
+/// The errors that the client supports, and whether it adds partitions itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Support {
     /// It adds its partitions itself, and knows INVALID_TXN_STATE.
@@ -34,7 +34,7 @@ impl Support {
         Support::of(version, 4)
     }
 
-    /// `abortable` is the first version that knows the error; the next one adds implicitly.
+    /// `abortable` is the first version that supports TRANSACTION_ABORTABLE. Later versions add partitions implicitly.
     fn of(version: i16, abortable: i16) -> Support {
         match version {
             v if v > abortable => Support::AddsImplicitly,
@@ -44,15 +44,15 @@ impl Support {
     }
 }
 
-/// The coordinator's word on each partition.
+/// The verification result of each partition.
 pub type Verdicts = BTreeMap<TopicPartition, ErrorCode>;
 
-/// A request that waits for the coordinator's word.
+/// A request that waits for verification.
 pub trait AwaitsVerification: fmt::Debug + Send {
     fn go_on(self: Box<Self>, verdicts: Verdicts, out: &mut Outbox);
 }
 
-/// The question, and the request that waits for the answer.
+/// A verification request, and the client request that waits for it.
 #[derive(Debug)]
 pub struct Question {
     pub transactional_id: Str,
@@ -68,7 +68,7 @@ impl OwnRequest for Question {
     type Request = AddPartitionsToTxnRequest;
     const LANE: Lane = Lane::Verification;
     const ASKER: Asker = Asker::VERIFICATION;
-    /// The one between brokers.
+    /// The version used between brokers.
     const VERSION: i16 = 5;
 
     fn id(&self) -> &str {
@@ -101,7 +101,7 @@ impl OwnRequest for Question {
         }
     }
 
-    /// The transaction before has not got all its markers yet: soon it will.
+    /// The previous transaction is still writing its markers, so a retry will soon succeed.
     fn is_worth_waiting(&self, response: &AddPartitionsToTxnResponse) -> bool {
         let concurrent = ErrorCode::ConcurrentTransactions.code();
         let transactions = response.results_by_transaction.iter();
@@ -124,7 +124,7 @@ impl OwnRequest for Question {
 }
 
 impl Question {
-    /// The coordinator's word on each partition, as the client knows errors.
+    /// The result of each partition, mapped to errors that the client supports.
     fn verdicts(&self, response: &AddPartitionsToTxnResponse) -> Verdicts {
         let transactions = response.results_by_transaction.iter();
         let topics = transactions.flat_map(|t| &t.topic_results);

@@ -1,4 +1,4 @@
-//! The controller's own registration (KIP-919): once in an active controller's epoch, so that clients can find it.
+//! Registers this node's controller (KIP-919) with the active controller, so that clients can find it.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::events::ask::{Ask, Then};
 use crate::events::metadata::{LifecycleEvent, ToControllerEvent};
 use crate::events::reply::Outbox;
 
-/// The answers to registrations and heartbeats are for the mailbox that sent them.
+/// Routes registration and heartbeat responses to the lifecycle mailbox.
 #[derive(Debug)]
 pub(super) struct ToLifecycle;
 
@@ -35,7 +35,7 @@ impl Then for ToLifecycle {
     }
 }
 
-/// What this node's controller registers with.
+/// The registration state of this node's controller.
 pub struct ControllerLife {
     request: ControllerRegistrationRequest,
     registered: bool,
@@ -82,7 +82,7 @@ impl ControllerLife {
         out.post(ToControllerEvent::Ask(Box::new(ask)));
     }
 
-    /// The answer came; where it is a refusal that may pass, the next active controller is asked again.
+    /// Handles the response. After a retriable error, the registration is sent to the next active controller.
     pub fn on_registered(&mut self, code: i16) {
         self.in_flight = false;
         // Before metadata version 3.7-IV0 controllers do not register.

@@ -1,8 +1,6 @@
-//! The broker's life as its controller sees it: registered, fenced until it has caught up, alive while it
-//! beats, shutting down by leave.
+//! The broker lifecycle: registration, fencing until caught up, heartbeats, and controlled shutdown.
 //!
-//! It speaks to the controller only through requests that any broker would send (KIP-631), also when both live
-//! in one process.
+//! The broker uses only the standard requests (KIP-631), even if the controller runs in the same process.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -23,10 +21,10 @@ use crate::events::reply::Outbox;
 use crate::metadata::controller_registration::{ControllerLife, ToLifecycle};
 use milena_controller::ControllerRequest;
 
-/// Pause after a refused registration of the controller.
+/// The backoff after a rejected controller registration.
 const CONTROLLER_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-/// A broker that leaves looks so often whether it may: what it waits for is on other nodes.
+/// The heartbeat interval during controlled shutdown, which waits for other nodes.
 const LEAVING_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The state of this broker's registration.
@@ -40,7 +38,7 @@ pub enum LifeState {
     Gone,
 }
 
-/// What the broker registers with.
+/// The broker's registration data and timeouts.
 #[derive(Clone, Debug)]
 pub struct Registration {
     pub broker_id: i32,
@@ -61,16 +59,16 @@ pub struct Registration {
     pub dir_failure_timeout: Duration,
 }
 
-/// The mailbox of this broker's registration, heartbeats and leave.
+/// The mailbox for this broker's registration, heartbeats and controlled shutdown.
 pub struct Lifecycle {
-    /// `None` on a controller that is no broker.
+    /// `None` on a controller-only node.
     registration: Option<Registration>,
-    /// `None` on a broker that is no controller.
+    /// `None` on a broker-only node.
     controller: Option<ControllerLife>,
     state: LifeState,
     epoch: i64,
     registered_at_offset: Offset,
-    /// Of committed metadata: the last record that this broker's view accounts for.
+    /// The offset of the last committed metadata record in this broker's view.
     published: Arc<AtomicI64>,
     is_seen_unfenced: bool,
     /// Clients are served.
@@ -78,13 +76,13 @@ pub struct Lifecycle {
     logs_loaded: bool,
     gives_way: bool,
     failed_dirs: Vec<Uuid>,
-    /// How many of them the last heartbeat named, and until when the controller has to have heard of all.
+    /// The number of failed directories in the last heartbeat, and the deadline for reporting all of them.
     failed_dirs_sent: usize,
     dirs_told_until: Instant,
     cordoned_dirs: Option<Vec<Uuid>>,
     stopping: bool,
     in_flight: bool,
-    /// Something changed while an answer was awaited: beat again at once.
+    /// Whether something changed while a request was in flight, so that the next heartbeat is due immediately.
     again: bool,
     next_beat: Instant,
     /// When the controller's registration is tried again.
@@ -92,9 +90,9 @@ pub struct Lifecycle {
     met_former_self: bool,
     /// The incarnation id with which the broker is to register once more.
     next_incarnation: Option<Uuid>,
-    /// The node stops where it is not registered by then, as in Kafka; never once it was.
+    /// As in Kafka, the node halts if it is not registered by this time. Cleared by the first registration.
     register_until: Instant,
-    /// The same where it serves nobody by then.
+    /// The node halts if it is not serving clients by this time.
     serve_until: Instant,
     ended: bool,
 }
@@ -169,7 +167,7 @@ impl Lifecycle {
         };
         if self.in_flight {
             self.again = true;
-            // The next look is an interval away: an answer that is late must not keep this thread busy.
+            // Wait a full interval, so that a late response does not cause a busy loop.
             self.next_beat = now.mono + registration.heartbeat_interval;
             return;
         }
@@ -223,8 +221,8 @@ impl Lifecycle {
         self.beat(now, out);
     }
 
-    /// Where a registration is known to the controller, or on its way, it has a later epoch than the marker's by now: so it takes
-    /// the next one for that of a process after a crash.
+    /// A registration that is complete or in flight has a later epoch than the clean shutdown marker, so the controller
+    /// treats the next one as following an unclean shutdown.
     fn register_anew(&mut self, incarnation: Uuid, now: Now) {
         let Some(registration) = &mut self.registration else {
             return;
@@ -235,7 +233,7 @@ impl Lifecycle {
             self.next_incarnation = Some(incarnation);
         } else {
             registration.incarnation = incarnation;
-            // The one that it meets now is this process itself.
+            // The duplicate registration that it will now encounter is this process's own.
             self.met_former_self = true;
             (self.state, self.epoch, self.next_beat) = (LifeState::Starting, -1, now.mono);
         }
@@ -281,7 +279,7 @@ impl Lifecycle {
         }
     }
 
-    /// Once the controller counts this broker in, and the image that clients are shown does too.
+    /// Starts serving clients once both the controller and the published image show this broker as unfenced.
     fn let_clients_in(&mut self, out: &mut Outbox) {
         let serves = self.state == LifeState::Running && self.is_seen_unfenced;
         if serves && !std::mem::replace(&mut self.lets_in, true) {
@@ -295,7 +293,8 @@ impl Lifecycle {
         registration.map_or(Duration::MAX, |r| r.heartbeat_interval)
     }
 
-    /// Stops at once where no leadership has to be handed over: on a controller that is no broker, or a broker that was never registered.
+    /// Stops immediately if there is no leadership to hand over: on a controller-only node, or on a broker that never
+    /// registered.
     fn stop(&mut self, now: Now, out: &mut Outbox) {
         self.stopping = true;
         (self.register_until, self.serve_until) = (Instant::NEVER, Instant::NEVER);
@@ -324,17 +323,19 @@ impl Lifecycle {
             );
         }
         if code == ErrorCode::RequestTimedOut.code() {
-            return warn!("no controller answers the {what}: it is sent again");
+            return warn!("no response from a controller to the {what}; retrying");
         }
         let name = ErrorCode::from_code(code).map_or("an unknown error", ErrorCode::name);
         warn!("the controller refused the {what}: {name}");
     }
 
-    /// Logs, once, that the controller still counts this broker's killed process as alive: the registration waits until its session is over.
+    /// Logs once that the controller still considers this broker's previous process alive. Registration waits until
+    /// that session expires.
     fn meet_former_self(&mut self) {
         if !self.met_former_self {
             warn!(
-                "the controller counts another process with this node.id as alive: where that is this node before it was killed, this one takes over when the session ends (broker.session.timeout.ms)"
+                "the controller considers another process with this node.id alive; if that is a killed instance of \
+                 this node, registration will succeed when its session expires (broker.session.timeout.ms)"
             );
         }
         self.met_former_self = true;
@@ -417,11 +418,11 @@ impl Mailbox for Lifecycle {
             ),
             (
                 &mut self.serve_until,
-                "the broker does not serve within server.max.startup.time.ms",
+                "the broker did not start serving within server.max.startup.time.ms",
             ),
             (
                 &mut self.dirs_told_until,
-                "no controller heard of a failed log directory within log.dir.failure.timeout.ms",
+                "could not report a failed log directory to a controller within log.dir.failure.timeout.ms",
             ),
         ] {
             if *until <= now.mono {
@@ -495,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_not_registered_in_time_halts() {
+    fn a_broker_halts_if_it_is_not_registered_in_time() {
         let (mut life, mut out, now) = (lifecycle(), Outbox::default(), Now::default());
         life.step(LifecycleEvent::ControllerReady, now, &mut out);
         out = Outbox::default();
@@ -506,7 +507,7 @@ mod tests {
         assert!(out.posts.iter().any(|post| matches!(post, Post::Halt(_))));
     }
 
-    /// What the last registration that was sent says of the process.
+    /// The incarnation id and previous broker epoch of the last registration sent.
     fn registered_as(out: &mut Outbox) -> (Uuid, i64) {
         match out.posts.pop() {
             Some(Post::ToController(ToControllerEvent::Ask(ask))) => match ask.wanted {
@@ -523,7 +524,7 @@ mod tests {
     }
 
     #[test]
-    fn one_whose_disk_lost_records_since_its_clean_stop_registers_as_after_a_crash() {
+    fn a_broker_that_lost_records_after_a_clean_shutdown_registers_as_unclean() {
         let (mut out, now, second) = (Outbox::default(), Now::default(), Uuid::from_parts(1, 2));
         for comes_early in [true, false] {
             let mut life = lifecycle();
@@ -542,13 +543,13 @@ mod tests {
             life.step(first, now, &mut out);
             life.step(then, now, &mut out);
             life.tick(now, &mut out);
-            // The controller knows of epoch 9, and not of the marker's 5 any more.
+            // The controller now has epoch 9 instead of the marker's epoch 5.
             assert_eq!(registered_as(&mut out), (second, 5));
         }
     }
 
     #[test]
-    fn one_that_no_controller_knows_leaves_at_once() {
+    fn an_unregistered_broker_stops_immediately() {
         let (mut life, mut out, now) = (lifecycle(), Outbox::default(), Now::default());
         life.step(LifecycleEvent::ControllerReady, now, &mut out);
         life.step(
@@ -561,7 +562,7 @@ mod tests {
         out = Outbox::default();
         life.step(LifecycleEvent::Stop, now, &mut out);
         assert!(matches!(out.posts[..], [Post::Left]));
-        // An answer that comes late changes nothing.
+        // A late response changes nothing.
         life.step(refused(ErrorCode::None), now, &mut out);
         assert_eq!(life.state(), LifeState::Gone);
         assert_eq!(out.posts.len(), 1);

@@ -1,5 +1,5 @@
-//! The quorum on this node, the way to the active controller, this broker's registration, and what committed
-//! metadata means for this node.
+//! The local quorum replica, the channel to the active controller, the broker lifecycle, and the publishing of
+//! committed metadata.
 
 pub(crate) mod controller_registration;
 pub(crate) mod lifecycle;

@@ -1,10 +1,10 @@
-//! Whether a broker that may be gone is still there. The active controller's node connects to its listener: a process
-//! that was killed is refused by its machine at once, one that stands still is not. So the loss of a process is acted upon
-//! before its session is over. It is a hint alone: what keeps a broker that lives on from doing harm is that it is fenced.
+//! Probes brokers that may have died. The active controller connects to the broker's listener. The connection is
+//! refused immediately if the process was killed, but not if it is merely paused, so a dead broker is detected before
+//! its session expires. This is only a hint: fencing is what keeps a live broker from doing harm.
 //!
-//! A broker is looked for when the connection over which it beat ends, and when it has been silent for a third of its session.
-//! At the first occasion a refusal counts only where the same listener answered before: one that was never to be reached from
-//! here says nothing.
+//! A broker is probed when its heartbeat connection closes, and when it has been silent for a third of its session. In
+//! the first case, a refused connection counts only if that listener responded before, because it may never have been
+//! reachable from here.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,35 +20,35 @@ use crate::events::reply::{ConnectionId, Outbox, ReplyTo};
 const PROBE: u64 = 1 << 63;
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// What is known of a broker's process.
+/// The probe state of one broker.
 #[derive(Debug, Default)]
 struct Watched {
-    /// Over which it beat last.
+    /// The connection of its last heartbeat.
     connection: Option<ConnectionId>,
-    /// Its listener has answered since it beats over that connection.
+    /// Whether its listener has responded since it started using that connection.
     reached: bool,
-    /// When the connection ended. Nothing was heard since.
+    /// When the connection closed, if no request has arrived since.
     lost_at: Option<Instant>,
     probed: bool,
 }
 
-/// What a probe found.
+/// The result of a probe.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Probed {
     pub broker: i32,
-    /// Nobody listens there.
+    /// Whether the connection was refused.
     pub gone: bool,
-    /// Since when it was lost, where it was there before.
+    /// When its connection was lost, if it was reachable before.
     pub lost_at: Option<Instant>,
 }
 
-/// What the active controller's node knows of the brokers' processes.
+/// The probe state of all brokers, kept on the active controller.
 #[derive(Debug, Default)]
 pub(crate) struct Probes(BTreeMap<i32, Watched>);
 
 impl Probes {
-    /// This node's controller is active from now on. The one before may have been lost with its process, which was then a
-    /// broker's too.
+    /// Called when this controller becomes active. The previous controller's process may have died, and it may also
+    /// have been a broker.
     pub fn begin(&mut self, former: Option<BrokerId>, now: Now, out: &mut Outbox) {
         self.0.clear();
         if let Some(former) = former {
@@ -58,7 +58,7 @@ impl Probes {
         }
     }
 
-    /// A request came to the active controller.
+    /// Records a request to the active controller.
     pub fn heard(
         &mut self,
         request: &ControllerRequest,
@@ -79,7 +79,7 @@ impl Probes {
         }
     }
 
-    /// A connection of a controller's listener has ended.
+    /// Handles a closed connection on a controller listener.
     pub fn hung_up(&mut self, connection: ConnectionId, now: Now, out: &mut Outbox) {
         let mut all = self.0.iter_mut();
         let lost = all.find(|(_, watched)| watched.connection == Some(connection));
@@ -89,13 +89,13 @@ impl Probes {
         }
     }
 
-    /// Whether no connection is open over which an earlier process of the broker beat.
+    /// Whether the heartbeat connection of the broker's previous process is closed.
     pub fn has_hung_up(&self, broker: i32) -> bool {
         let watched = self.0.get(&broker);
         watched.is_none_or(|watched| watched.connection.is_none())
     }
 
-    /// Sends a probe to a broker, unless one is under way.
+    /// Sends a probe to a broker, unless one is in flight.
     pub fn send(&mut self, broker: i32, now: Now, out: &mut Outbox) {
         let watched = self.0.entry(broker).or_default();
         if std::mem::replace(&mut watched.probed, true) {
@@ -115,7 +115,7 @@ impl Probes {
         ));
     }
 
-    /// The result of a probe; `None` where the answer is to another call.
+    /// Returns the result of a probe, or `None` if the response belongs to another call.
     pub fn answered(&mut self, answer: &PeerAnswer, now: Now, out: &mut Outbox) -> Option<Probed> {
         if answer.tag & PROBE == 0 {
             return None;
@@ -127,7 +127,7 @@ impl Probes {
         let gone = matches!(answer.result, Err(Unanswered::Refused));
         match answer.result {
             Ok(_) => (watched.reached, watched.lost_at) = (true, None),
-            // The connection of the probe before ended with the process: a new one says more.
+            // The previous probe's connection died with the process. A new connection is more conclusive.
             Err(Unanswered::Unreachable) if lost_at.is_some_and(|at| now.mono < at + PATIENCE) => {
                 self.send(broker, now, out);
             }
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_was_there_and_is_refused_when_its_connection_ends_is_gone() {
+    fn a_reachable_broker_is_gone_if_it_refuses_connections_after_disconnecting() {
         let (mut probes, mut out) = (Probes::default(), Outbox::default());
         let at = |ms| Now::from_millis(ms, 0);
         beat(&mut probes, 7, at(1), &mut out);
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_lives_or_was_never_reached_is_not_taken_for_lost() {
+    fn a_live_or_never_reached_broker_is_not_reported_gone() {
         let (mut probes, mut out) = (Probes::default(), Outbox::default());
         let at = |ms| Now::from_millis(ms, 0);
         beat(&mut probes, 7, at(1), &mut out);
@@ -221,7 +221,7 @@ mod tests {
         probes.hung_up(ConnectionId(7), at(3), &mut out);
         let refused = sent(&mut out).end(Err(Unanswered::Refused));
         let probed = probes.answered(&refused, at(4), &mut out).unwrap();
-        assert_eq!(probed.lost_at, None, "it was never to be reached from here");
+        assert_eq!(probed.lost_at, None, "it was never reachable from here");
 
         beat(&mut probes, 8, at(5), &mut out);
         probes.answered(&sent(&mut out).end(there()), at(6), &mut out);
@@ -230,6 +230,6 @@ mod tests {
         beat(&mut probes, 9, at(8), &mut out);
         let refused = probe.end(Err(Unanswered::Refused));
         let probed = probes.answered(&refused, at(9), &mut out).unwrap();
-        assert_eq!(probed.lost_at, None, "it beats on over another connection");
+        assert_eq!(probed.lost_at, None, "it sends heartbeats over another connection");
     }
 }

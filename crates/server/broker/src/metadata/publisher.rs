@@ -1,18 +1,20 @@
-//! Committed metadata becomes what this broker does: logs opened, roles taken, coordinators elected, and last the
+//! Applies committed metadata to this broker: opens logs, assigns roles, elects coordinators, and finally updates the
 //! view that requests see.
 //!
-//! # An example
-//! One committed batch of metadata deletes the topic `orders` and creates it anew, with broker 1 as the leader of partition 0 and
-//! broker 2 as its follower. The loader makes one delta of it, and each broker publishes that:
-//! 1. Changed configs reach the logs that are open.
-//! 2. The old `orders-0` is closed, and its directory renamed. Deletions come first, because the new partition needs that name.
-//! 3. The new `orders-0` gets a log. On broker 1 it becomes the leader; on broker 2 a fetcher is told to copy it.
-//! 4. The view gets the new image. Only now does a Metadata request name the new topic, so a client that is sent to broker 1 by this
-//!    answer finds the leader there.
-//! 5. The coordinators hear of the deleted topic, and drop its offsets. The broker's next heartbeat reports the batch's offset.
+//! # Example
 //!
-//! A snapshot arrives as a delta, too. So does the whole metadata at a start, which is published once the broker has caught up
-//! (`first`); then many logs are opened side by side (`ahead`).
+//! One committed batch deletes the topic `orders` and recreates it, with broker 1 as the leader of partition 0 and
+//! broker 2 as its follower. The loader turns the batch into one delta, which each broker publishes:
+//! 1. Changed configs are applied to the open logs.
+//! 2. The old `orders-0` is closed and its directory renamed. Deletions come first because the new partition needs that
+//!    name.
+//! 3. The new `orders-0` gets a log. Broker 1 becomes its leader, and broker 2 starts fetching it.
+//! 4. The view gets the new image. Only now do Metadata responses include the new topic, so a client that is directed
+//!    to broker 1 finds the leader there.
+//! 5. The coordinators drop the offsets of the deleted topic. The broker's next heartbeat reports the batch's offset.
+//!
+//! A snapshot also arrives as a delta. So does the complete metadata at startup, which is published once the broker has
+//! caught up (`first`). Its logs are opened in parallel (`ahead`).
 
 mod again;
 mod ahead;
@@ -51,18 +53,18 @@ use crate::partitions::unopened::UnopenedLog;
 use crate::view::topic_rules;
 use crate::view::topics;
 
-/// The metadata mailbox: it carries out committed metadata on this broker.
+/// The mailbox that applies committed metadata to this broker.
 pub struct Publisher {
     broker: Broker,
     loader: Loader,
     prng: Prng,
-    /// The incarnation id of the registration that the first roles wait for; `None` on a controller that is no broker.
+    /// The incarnation id of the registration that the first publish waits for. `None` on a controller-only node.
     incarnation: Option<Uuid>,
     published_once: bool,
-    /// A log ends before what was known to be committed.
+    /// Whether some log ends before an offset that was known to be committed.
     lacks_records: bool,
     caught_up: bool,
-    /// Logs that were opened before their partition's turn, and in which directory.
+    /// Logs that were opened in advance, with their directory index.
     ahead: BTreeMap<TopicIdPartition, (usize, ahead::Opened)>,
     /// The topic that was looked up last, while one delta is published.
     topic: Option<(String, Arc<TopicSettings>)>,
@@ -192,7 +194,7 @@ impl Publisher {
             },
         };
         if self.broker.partitions.dirs.get(hosted.dir()).is_offline() {
-            return; // lost until the next start
+            return; // offline until the next restart
         }
         if self.broker.partitions.is_silent(&hosted) {
             return self.unopened.leave(id, now);
@@ -201,7 +203,7 @@ impl Publisher {
         self.mend_directory(id, &hosted, assigned, out);
         match assignment.leader == self.me() {
             true => {
-                // In-sync replicas may have left: a produce that waited for them is complete.
+                // The ISR may have shrunk, which can complete parked produce requests.
                 if hosted.partition.lead(&assignment, now) {
                     self.broker.waiting.high_watermark_moved(id, &hosted, out);
                 }
@@ -279,7 +281,7 @@ impl Publisher {
         }
     }
 
-    /// Hands changed topic configurations to their logs.
+    /// Applies changed topic configs to their logs.
     fn reconfigure(&mut self, delta: &Delta, now: Now, out: &mut Outbox) {
         let image = delta.image();
         let broker_wide = |r: &ConfigResource| r.kind == ConfigResource::BROKER;
@@ -330,7 +332,7 @@ impl Publisher {
         hosted.partition.with_log(|log| log.set_options(options));
     }
 
-    /// Tells the mailboxes that work with this broker's roles, once those are taken.
+    /// Notifies the mailboxes that depend on this broker's roles, after the roles are applied.
     fn tell_of_roles<'a>(
         &self,
         changes: impl Iterator<Item = PartitionDelta<'a>>,
@@ -345,8 +347,7 @@ impl Publisher {
         }
     }
 
-    /// Replicas that this broker copies from others by now, or does not any more. What has one replica never had
-    /// anything to copy.
+    /// Reports the replicas that this broker starts or stops following. Single-replica partitions are skipped.
     fn tell_followers(&self, changes: &[PartitionDelta<'_>], out: &mut Outbox) {
         let mut all = Vec::new();
         for change in changes {
@@ -377,7 +378,7 @@ impl Publisher {
         }
     }
 
-    /// Tells the coordinator whose log the partition is that it is elected, or is no more.
+    /// Notifies the coordinator that owns the partition of its election or resignation.
     fn tell_coordinator(&self, change: &PartitionDelta<'_>, out: &mut Outbox) {
         let (topic, shard) = (change.topic.name.as_str(), change.partition);
         if !topics::is_internal(topic) {
@@ -396,8 +397,8 @@ impl Publisher {
         }
     }
 
-    /// Whether this broker led the partition before and leads it now, under an epoch that may have had another leader in between: a snapshot
-    /// names the last leader alone.
+    /// Whether this broker was and still is the leader, but another broker may have led in between. A snapshot records
+    /// only the last leader.
     fn missed_a_leader(&self, change: &PartitionDelta<'_>) -> bool {
         let led = |p: &&Arc<Assigned>| p.leader == self.me().0;
         match (change.old.filter(led), change.new.filter(led)) {
@@ -406,7 +407,7 @@ impl Publisher {
         }
     }
 
-    /// Assignments depend on which partitions there are, and in which racks.
+    /// Group assignments depend on the set of partitions and on their racks.
     fn tell_groups_of_topics(&self, delta: &Delta, out: &mut Outbox) {
         let placed = |p: Option<&Arc<Assigned>>| p.map(|p| p.replicas.clone());
         let changed = delta

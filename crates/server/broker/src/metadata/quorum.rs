@@ -1,5 +1,5 @@
-//! The quorum's mailbox: the raft replica, and on its leader the active controller. It carries out raft's effects in
-//! their order, appends what the controller decides, and answers when that is committed.
+//! The quorum mailbox, which owns the raft replica and, on the leader, the active controller. It executes raft's
+//! effects in order, appends the controller's records, and responds once they are committed.
 
 mod appending;
 mod telling;
@@ -37,11 +37,11 @@ use watching::Watch;
 const READ_BYTES: usize = 1024 * 1024;
 /// How long a stop waits for another voter to take over.
 const STOP_MAX: Duration = Duration::from_secs(5);
-/// Events that may go before a flush that is wanted: one fsync serves them all.
+/// The maximum number of events handled before a pending flush, so that they share one fsync.
 const EVENTS_BEFORE_FLUSH_MAX: u32 = 64;
-/// Unclean elections that may wait for brokers' answers.
+/// The maximum number of unclean elections waiting for responses from brokers.
 const HELD_MAX: usize = 100;
-/// Different notices of the quorum that are written to the log.
+/// The maximum number of distinct quorum notices that are logged.
 const NOTICES_MAX: usize = 100;
 
 struct Parked {
@@ -56,21 +56,21 @@ pub struct Quorum {
     controller: Controller,
     /// The epoch in which this node's controller is active.
     active: Option<Epoch>,
-    /// Committed metadata up to `next`, until the publisher's view has come as far: a controller starts from it.
+    /// Committed metadata up to `next`, kept until the publisher catches up. A newly active controller starts from it.
     committed: Option<Loader>,
-    /// Next committed offset to hand on.
+    /// The next committed offset to deliver.
     next: Offset,
-    /// Answers by the offset that has to be committed: everything below.
+    /// Parked responses, by the high watermark that releases them.
     parked: BTreeMap<Offset, Vec<Parked>>,
-    /// What was changed, for the log, by the same offsets.
+    /// Log lines about metadata changes, by the high watermark that releases them.
     told: VecDeque<(Offset, LogLine)>,
     asked: BTreeMap<u64, ReplyTo>,
     next_token: u64,
-    /// Requests under way to other voters.
+    /// In-flight requests to other voters.
     calls: RaftCalls,
     probes: Probes,
     log_ends: LogEnds,
-    /// Unclean elections that wait until brokers have told where their logs end.
+    /// Unclean elections that are waiting for brokers to report their log end offsets.
     held: Vec<Ask>,
     /// The leader that this node's raft replica followed last.
     followed: Option<BrokerId>,
@@ -82,11 +82,11 @@ pub struct Quorum {
     flush_wanted: bool,
     events_since_flush: u32,
     caught_up: bool,
-    /// Notices about other nodes that are in the log already.
+    /// Notices about other nodes that have already been logged.
     noticed: BTreeSet<String>,
     /// A metadata transaction of an earlier controller is still open.
     in_transaction: bool,
-    /// When the controller's own work goes on after the disk was full.
+    /// When the controller retries its background work after the disk was full.
     begins_anew_at: Option<Instant>,
     /// When a stop no longer waits for another voter to take over.
     stop_at: Option<Instant>,
@@ -108,7 +108,7 @@ pub struct QuorumParts {
 }
 
 impl Quorum {
-    /// Carries out what opening the replica asked for.
+    /// Executes the effects of opening the replica.
     pub fn start(broker: Broker, parts: QuorumParts, now: Now, out: &mut Outbox) -> Quorum {
         let mut quorum = Quorum {
             broker,
@@ -195,8 +195,8 @@ impl Quorum {
         Ok(())
     }
 
-    /// The controllers came back with an older disk. A node that has taken its roles from what they lost can't take them back:
-    /// it begins anew, as Apache Kafka's does.
+    /// Handles controllers that were restored from an older disk. A node that has already applied the lost records
+    /// cannot undo them, so it must restart, as in Apache Kafka.
     fn on_lost(&self, from: Offset, end: Offset) -> Result<(), Fault> {
         let last = end - 1;
         let lost = format!(
@@ -204,16 +204,16 @@ impl Quorum {
         );
         if self.next > from {
             return Err(Fault::corrupt(format!(
-                "{lost}. Start this node again: it goes on with what they have"
+                "{lost}. Start this node again: it will continue with the controllers' metadata"
             )));
         }
         warn!(
-            "{lost}. This node goes on with what they have; logs of unknown topics are set aside"
+            "{lost}. This node continues with the controllers' metadata; logs of unknown topics are set aside"
         );
         Ok(())
     }
 
-    /// Writes a notice to the log, once: the same one comes with every try.
+    /// Logs a notice only once, because it recurs with every retry.
     fn notice(&mut self, text: String) {
         if self.noticed.len() < NOTICES_MAX && !self.noticed.contains(&text) {
             warn!("{text}");
@@ -225,7 +225,7 @@ impl Quorum {
         write_quorum_state(&*self.broker.partitions.dirs.disk, &self.dir, bytes)
     }
 
-    /// Another leader, or none: requests of this node go elsewhere, or wait.
+    /// Handles a leader change. This node's requests are rerouted, or wait if there is no leader.
     fn on_leader(&mut self, leader: LeaderAndEpoch, out: &mut Outbox) {
         let me = self.broker.view.node();
         let id = leader.leader.map_or(-1, |id| id.0);
@@ -238,7 +238,7 @@ impl Quorum {
             self.step_down(leader.leader.map(|id| id.0), out);
         }
         if leader.leader == Some(me) {
-            // [`Quorum`] tells this once its controller is active.
+            // [`Quorum`] announces this once its controller is active.
             return;
         }
         self.followed = leader.leader.or(self.followed);
@@ -251,8 +251,8 @@ impl Quorum {
         out.post(ToControllerEvent::Active(active));
     }
 
-    /// This node's controller is active no more. What waits for records to be committed is asked again of the next one,
-    /// or refused: whether they will be committed is the next leader's to know.
+    /// Deactivates this node's controller. Requests that await a commit are forwarded to the next controller or
+    /// rejected, because only the next leader knows whether their records will be committed.
     fn step_down(&mut self, leader: Option<i32>, out: &mut Outbox) {
         self.active = None;
         self.told.clear();
@@ -265,7 +265,7 @@ impl Quorum {
         }
     }
 
-    /// Sends on a request that this node's controller can't answer.
+    /// Forwards a request that this node's controller cannot handle.
     fn pass_on(&self, ask: Box<Ask>, out: &mut Outbox) {
         if ask.travels && self.stop_at.is_none() {
             return out.post(ToControllerEvent::Ask(ask));
@@ -279,7 +279,7 @@ impl Quorum {
         }
     }
 
-    /// Committed metadata up to `next`: what the publisher shows, and the log's batches after it.
+    /// Committed metadata up to `next`: the published image plus the later batches in the log.
     fn committed(&mut self, out: &mut Outbox) -> Result<Loader, Fault> {
         if let Some(loader) = self.committed.take() {
             return Ok(loader);
@@ -311,19 +311,19 @@ impl Quorum {
         Ok(loader)
     }
 
-    /// Whether the publisher has nothing to do that lies before `next`.
+    /// Whether the publisher has processed everything before `next`.
     fn is_published_to(&self, next: Offset) -> bool {
         self.caught_up && self.broker.view.published() + 1 >= next
     }
 
-    /// The publisher has caught up: the second copy of the metadata goes.
+    /// Drops the second copy of the metadata once the publisher has caught up.
     fn forget_committed(&mut self) {
         if self.is_published_to(self.next) && self.next > Offset::ZERO {
             self.committed = None;
         }
     }
 
-    /// Reads what has been committed since the last time and hands it to the publisher and to the answers.
+    /// Reads newly committed records, passes them to the publisher, and releases the responses that waited for them.
     fn hand_on(&mut self, high_watermark: Offset, now: Now, out: &mut Outbox) -> Result<(), Fault> {
         let latest = self.raft.log().latest_snapshot();
         if let Some(id) = latest.filter(|id| id.offset > self.next) {
@@ -477,8 +477,8 @@ impl Quorum {
         self.carry_out(effects, now, out)
     }
 
-    /// Sends the answers whose records are committed. Clients get theirs behind the publisher, which was handed the records
-    /// before: a client that creates a topic here finds it with its next request.
+    /// Sends the responses whose records are committed. Client responses pass through the publisher after those
+    /// records, so a client that creates a topic here sees it in its next request.
     fn release(&mut self, out: &mut Outbox) {
         let Some(committed) = self.raft.high_watermark() else {
             return;
@@ -540,7 +540,7 @@ impl Quorum {
             }),
             Err(why) => {
                 self.snapshot_under_way = false;
-                info!("no snapshot is taken at {id}: {why:?}");
+                info!("skipping the metadata snapshot at {id}: {why:?}");
             }
         }
     }
@@ -582,7 +582,7 @@ impl Quorum {
         self.carry_out(effects, now, out)
     }
 
-    /// Takes what a probe has found.
+    /// Handles the result of a probe.
     fn probed(&mut self, probed: &Probed, now: Now) {
         let (broker, lost_at) = (probed.broker, probed.lost_at);
         if probed.gone
@@ -591,12 +591,12 @@ impl Quorum {
         {
             info!(
                 broker,
-                "nobody listens where this broker did: its session ends"
+                "the broker's listener refuses connections; expiring its session"
             );
         }
     }
 
-    /// Takes an answer about the ends of logs; gives back any other.
+    /// Consumes a response to a log end query, and returns any other response.
     fn take_log_ends(
         &mut self,
         answer: PeerAnswer,
@@ -611,7 +611,7 @@ impl Quorum {
         None
     }
 
-    /// Asks brokers where their logs end, and carries out the elections that waited for it.
+    /// Queries brokers for their log end offsets, and runs the elections that were waiting for them.
     fn compare_logs(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
         for query in self.controller.take_log_end_queries() {
             self.log_ends.start(query, now, out);

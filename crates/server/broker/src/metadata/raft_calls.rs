@@ -15,11 +15,11 @@ use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall, Unans
 use crate::events::reply::Outbox;
 use crate::view::addresses::Controllers;
 
-/// What was sent and not answered yet, by raft's correlation.
+/// The in-flight requests, by raft's correlation id.
 #[derive(Debug, Default)]
 pub(crate) struct RaftCalls {
     sent: BTreeMap<u64, Sent>,
-    /// Peers that a ZooKeeper's address did not lead to when it was last tried.
+    /// Peers that were unreachable at their address from ZooKeeper on the last attempt.
     elsewhere: BTreeSet<i32>,
 }
 
@@ -27,11 +27,11 @@ pub(crate) struct RaftCalls {
 struct Sent {
     api: ApiKey,
     peer: i32,
-    /// Whether the address was a ZooKeeper's.
+    /// Whether the address came from ZooKeeper.
     is_told: bool,
 }
 
-/// A peer's address as a ZooKeeper tells it. Peers without an id of their own, below −1, are anybody who may know the leader.
+/// A peer's address according to ZooKeeper. Ids below −1 denote bootstrap peers, which may know the leader.
 fn told(peer: i32, controllers: &Controllers) -> Option<&(String, u16)> {
     match usize::try_from(-2 - i64::from(peer)) {
         Ok(turn) => controllers.values().nth(turn % controllers.len().max(1)),
@@ -49,7 +49,7 @@ impl RaftCalls {
         controllers: &Controllers,
         out: &mut Outbox,
     ) {
-        // Either address may be the one of yesterday: what did not reach the peer gives way to the other.
+        // Either address may be stale, so switch to the other one after a failure.
         let peer = to.id.0;
         let told = told(peer, controllers).filter(|_| !self.elsewhere.contains(&peer));
         let is_told = told.is_some();
@@ -72,7 +72,7 @@ impl RaftCalls {
         out.call(call);
     }
 
-    /// What the replica is told of an answer; `None` where nobody waits for it.
+    /// Converts a response to a raft event. Returns `None` if the request is no longer pending.
     pub fn answered(&mut self, answer: PeerAnswer) -> Option<Event> {
         let correlation = answer.tag;
         let Sent { api, peer, is_told } = self.sent.remove(&correlation)?;

@@ -1,6 +1,6 @@
-//! The channel to the active controller, wherever it is: requests of this node go as they are, those of its clients in an
-//! Envelope with their principal and address (KIP-590). What meets a node that is not the active controller, or a broken
-//! connection, is sent again until its time is up. Kafka classes `NodeToControllerChannelManager`, `ForwardingManager`.
+//! The channel to the active controller. This node's requests are sent directly, and client requests are wrapped in an
+//! Envelope with the client's principal and address (KIP-590). A request that reaches an inactive controller or loses
+//! its connection is retried until it times out. See Kafka's `NodeToControllerChannelManager` and `ForwardingManager`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -23,13 +23,13 @@ use crate::events::peers::{
 };
 use crate::events::reply::Outbox;
 
-/// Pause before a request is sent again.
+/// The retry backoff.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// How long one try may take (`request.timeout.ms` of Kafka's nodes).
+/// The timeout of one attempt (`request.timeout.ms` of Kafka's nodes).
 const TRY_MAX: Duration = Duration::from_secs(30);
-/// How long a change of in-sync replicas is tried: less than the mailbox that asks for it waits.
+/// The timeout of an ISR change. It is shorter than that of the requesting mailbox.
 const IN_SYNC_MAX: Duration = Duration::from_secs(5);
-/// Requests that may wait for a controller; more are refused.
+/// The maximum number of requests waiting for a controller. Further requests are rejected.
 const WAITING_MAX: usize = 10_000;
 
 struct Waiting {
@@ -74,17 +74,17 @@ impl ToController {
         self.send_due(now, out);
     }
 
-    /// How long a request is tried.
+    /// The total timeout of a request, including retries.
     fn patience(&self, ask: &Ask) -> Duration {
         match (lane(ask.wanted.api()), ask.wanted.api()) {
-            // A heartbeat that is older than that is of no use: the broker sends a new one.
+            // An older heartbeat is useless, because the broker sends a new one.
             (Lane::Heartbeat, _) => self.broker.view.settings.broker_session_timeout / 2,
             (_, ApiKey::AlterPartition) => IN_SYNC_MAX,
             _ => TRY_MAX,
         }
     }
 
-    /// Sends what is due, in the order in which it came.
+    /// Sends the requests that are due, in arrival order.
     fn send_due(&mut self, now: Now, out: &mut Outbox) {
         let Some(active) = self.active.clone() else {
             return;
@@ -155,7 +155,7 @@ impl ToController {
         }
     }
 
-    /// The answer's body, for the client or mailbox that asked.
+    /// Delivers the response body to the requesting client or mailbox.
     fn hand_back(
         &mut self,
         mut ask: Box<Ask>,
@@ -187,8 +187,8 @@ impl ToController {
         }
     }
 
-    /// Another node's controller is active: what the one before has not answered is asked again. Its answer may never come
-    /// (a process that stands still keeps its connections), and what it has not committed, it won't.
+    /// Resends in-flight requests after a controller change. The previous controller may never respond (a paused
+    /// process keeps its connections), and it can no longer commit anything.
     fn leave(&mut self, active: BrokerId) {
         if self.asked == Some(active) {
             return;
@@ -225,7 +225,7 @@ impl ToController {
     }
 }
 
-/// Whether the controller counts what a client changes by such a request.
+/// Whether the controller mutation quota applies to this API.
 fn may_hold_back(api: ApiKey) -> bool {
     matches!(
         api,
@@ -246,7 +246,7 @@ fn lane(api: ApiKey) -> Lane {
     }
 }
 
-/// A client's request in the form in which it came, with the client's name and address.
+/// Wraps a client request in its original version, with the client's principal and address.
 fn envelope(ask: &Ask, client: &Caller) -> Result<EnvelopeRequest, milena_protocol::EncodeError> {
     let (version, correlation_id) = (client.to.version, client.to.correlation_id);
     let frame = ask

@@ -1,4 +1,4 @@
-//! `kafka.server:type=BrokerTopicMetrics`: what comes and goes, by topic and in all.
+//! `kafka.server:type=BrokerTopicMetrics`: traffic by topic and in total.
 
 use milena_metrics::{Family, Label, Sink};
 
@@ -19,7 +19,7 @@ macro_rules! meter {
     };
 }
 
-/// The series without a topic is the sum, which also has topics that are here no more.
+/// The series without a topic label is the total, which includes topics that are no longer hosted here.
 static FAMILIES: [(Family<'static>, Field); 8] = [
     (
         meter!("bytesin", "BytesIn", "Bytes of records that were appended."),
@@ -29,7 +29,7 @@ static FAMILIES: [(Family<'static>, Field); 8] = [
         meter!(
             "bytesout",
             "BytesOut",
-            "Bytes of records that consumers got."
+            "Bytes of records sent to consumers."
         ),
         |traffic| &traffic.bytes_out,
     ),
@@ -49,7 +49,7 @@ static FAMILIES: [(Family<'static>, Field); 8] = [
         meter!(
             "totalproducerequests",
             "TotalProduceRequests",
-            "Appends to a partition, also those that were refused."
+            "Partition appends, including rejected ones."
         ),
         |traffic| &traffic.produces,
     ),
@@ -65,7 +65,7 @@ static FAMILIES: [(Family<'static>, Field); 8] = [
         meter!(
             "totalfetchrequests",
             "TotalFetchRequests",
-            "Fetches that looked at a partition, also those of followers."
+            "Partition fetches, including those of followers."
         ),
         |traffic| &traffic.fetches,
     ),
@@ -82,12 +82,12 @@ static FAMILIES: [(Family<'static>, Field); 8] = [
 static REPLICATED_IN: Family<'static> = meter!(
     "replicationbytesin",
     "ReplicationBytesIn",
-    "Bytes of records that this broker copied from others."
+    "Bytes of records that this broker replicated from leaders."
 );
 static REPLICATED_OUT: Family<'static> = meter!(
     "replicationbytesout",
     "ReplicationBytesOut",
-    "Bytes of records that others copied from this broker."
+    "Bytes of records that followers replicated from this broker."
 );
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
@@ -98,7 +98,7 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
             continue;
         }
         sink.series(&[], counts.total(*field, &topics) as f64);
-        // As in Kafka a topic has a series once there is something to count.
+        // As in Kafka, a topic gets a series only once its count is nonzero.
         let seen = topics.iter().map(|topic| (topic, topic.sum(*field)));
         for (topic, count) in seen.filter(|(_, count)| *count > 0) {
             sink.series(&[("topic", Label::Text(topic.name()))], count as f64);

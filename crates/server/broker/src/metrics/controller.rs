@@ -1,5 +1,5 @@
-//! `kafka.controller`: the cluster as the active controller has it. Every controller of Apache Kafka shows this, so that a sum over the cluster is
-//! a multiple of the truth; here it is the active one alone.
+//! `kafka.controller`: cluster state according to the active controller. In Apache Kafka every controller exports these
+//! metrics, so a sum over the cluster overcounts. Here only the active controller does.
 
 use milena_base::Now;
 use milena_metadata::Image;
@@ -15,30 +15,30 @@ static ACTIVE: Family = Family::gauge(
 static CONTROLLERS: Family = Family::gauge(
     "kafka_controller_kafkacontroller_newactivecontrollerscount",
     "kafka.controller:type=KafkaController,name=NewActiveControllersCount",
-    "How often this node has learned of a new active controller.",
+    "Changes of the active controller that this node has seen.",
 );
 static COMMITTED: Family = Family::gauge(
     "kafka_controller_kafkacontroller_lastcommittedrecordoffset",
     "kafka.controller:type=KafkaController,name=LastCommittedRecordOffset",
-    "The last metadata record that is committed, as this controller knows.",
+    "Offset of the last committed metadata record known to this controller.",
 );
 static APPLIED: Family = Family::gauge(
     "kafka_controller_kafkacontroller_lastappliedrecordoffset",
     "kafka.controller:type=KafkaController,name=LastAppliedRecordOffset",
-    "The last metadata record that this controller works with.",
+    "Offset of the last metadata record applied by this controller.",
 );
 static APPLIED_TIMESTAMP: Family = Family::gauge(
     "kafka_controller_kafkacontroller_lastappliedrecordtimestamp",
     "kafka.controller:type=KafkaController,name=LastAppliedRecordTimestamp",
-    "When that record was written, in milliseconds since 1970.",
+    "Timestamp of the last applied metadata record, in milliseconds since the Unix epoch.",
 );
 static APPLIED_LAG: Family = Family::gauge(
     "kafka_controller_kafkacontroller_lastappliedrecordlagms",
     "kafka.controller:type=KafkaController,name=LastAppliedRecordLagMs",
-    "How long ago that record was written.",
+    "Age of the last applied metadata record.",
 );
 type OfCluster = (Family<'static>, fn(&Image) -> usize);
-/// Numbers of the cluster.
+/// Cluster-wide gauges.
 static OF_CLUSTER: [OfCluster; 7] = [
     (
         Family::gauge(
@@ -52,7 +52,7 @@ static OF_CLUSTER: [OfCluster; 7] = [
         Family::gauge(
             "kafka_controller_kafkacontroller_fencedbrokercount",
             "kafka.controller:type=KafkaController,name=FencedBrokerCount",
-            "Brokers that are registered and fenced: they serve nobody.",
+            "Brokers that are registered but fenced, and so serve no clients.",
         ),
         |image| image.cluster.brokers.values().filter(|b| b.fenced).count(),
     ),
@@ -60,7 +60,7 @@ static OF_CLUSTER: [OfCluster; 7] = [
         Family::gauge(
             "kafka_controller_kafkacontroller_controlledshutdownbrokercount",
             "kafka.controller:type=KafkaController,name=ControlledShutdownBrokerCount",
-            "Brokers that are about to stop.",
+            "Brokers in controlled shutdown.",
         ),
         |image| {
             let brokers = image.cluster.brokers.values();
@@ -93,7 +93,7 @@ static OF_CLUSTER: [OfCluster; 7] = [
         Family::gauge(
             "kafka_controller_kafkacontroller_offlinepartitionscount",
             "kafka.controller:type=KafkaController,name=OfflinePartitionsCount",
-            "Partitions without a leader: nobody can read or write them.",
+            "Partitions without a leader, which cannot be read or written.",
         ),
         |image| {
             let all = image
@@ -107,7 +107,7 @@ static OF_CLUSTER: [OfCluster; 7] = [
         Family::gauge(
             "kafka_controller_kafkacontroller_preferredreplicaimbalancecount",
             "kafka.controller:type=KafkaController,name=PreferredReplicaImbalanceCount",
-            "Partitions that are not led by their first replica.",
+            "Partitions that are not led by their preferred replica.",
         ),
         |image| {
             let all = image
@@ -122,22 +122,22 @@ static OF_CLUSTER: [OfCluster; 7] = [
 static REGISTRATION: Family = Family::gauge(
     "kafka_controller_kafkacontroller_brokerregistrationstate",
     "kafka.controller:type=KafkaController,name=BrokerRegistrationState",
-    "10 for a broker that is fenced, 20 for one that is about to stop, 30 for one that serves.",
+    "Broker state: 10 if fenced, 20 in controlled shutdown, 30 if active.",
 );
 static HEARTBEAT: Family = Family::gauge(
     "kafka_controller_kafkacontroller_timesincelastheartbeatreceivedms",
     "kafka.controller:type=KafkaController,name=TimeSinceLastHeartbeatReceivedMs",
-    "Milliseconds since a broker was heard of last.",
+    "Milliseconds since a broker's last heartbeat.",
 );
 static UNCLEAN: Family = Family::meter(
     "kafka_controller_controllerstats_uncleanleaderelections_total",
     "kafka.controller:type=ControllerStats,name=UncleanLeaderElectionsPerSec",
-    "Leaders that were not in sync, so that records may be lost.",
+    "Unclean leader elections, which may have lost records.",
 );
 static ELIGIBLE: Family = Family::meter(
     "kafka_controller_controllerstats_electionfromeligibleleaderreplicas_total",
     "kafka.controller:type=ControllerStats,name=ElectionFromEligibleLeaderReplicasPerSec",
-    "Leaders that were not in sync, but had all that was acknowledged.",
+    "Elections of eligible leader replicas, which were out of sync but had all acknowledged records.",
 );
 
 pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
@@ -149,13 +149,13 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     let is_active = view.active_controller() == view.node().0;
     sink.one(&ACTIVE, is_active.into());
     sink.one(&CONTROLLERS, counts.quorum.controllers.get() as f64);
-    // The high watermark is behind the last record.
+    // The high watermark is the offset after the last committed record.
     sink.one(&COMMITTED, (counts.quorum.high_watermark.get() - 1) as f64);
     sink.one(&APPLIED, view.published().0 as f64);
     let written = counts.quorum.committed_at.get();
     sink.one(&APPLIED_TIMESTAMP, written as f64);
     sink.one(&APPLIED_LAG, (now.wall.0 - written).max(0) as f64);
-    // These count what this node has done: their sum is right whoever is active.
+    // These count this node's own elections, so their sum is correct whichever controller is active.
     sink.one(&UNCLEAN, counts.elections.unclean.get() as f64);
     sink.one(&ELIGIBLE, counts.elections.eligible.get() as f64);
     if !is_active {

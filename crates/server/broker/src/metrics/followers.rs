@@ -1,4 +1,4 @@
-//! Replicas that copy what other brokers lead, and how far each is behind.
+//! The lag of this broker's follower replicas.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,12 @@ use crate::broker::Broker;
 static LAG: Family = Family::gauge(
     "kafka_server_fetcherlagmetrics_consumerlag",
     "kafka.server:type=FetcherLagMetrics,name=ConsumerLag",
-    "Committed records that a replica here has not copied yet.",
+    "Committed records that a local follower has not replicated yet.",
 );
 static MAX_LAG: Family = Family::gauge(
     "kafka_server_replicafetchermanager_maxlag",
     "kafka.server:type=ReplicaFetcherManager,name=MaxLag",
-    "The greatest lag of a replica here.",
+    "Maximum lag of any local follower.",
 );
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {

@@ -1,4 +1,5 @@
-//! Groups as kafka_exporter shows them, and how long they have been behind. A group is shown by its coordinator, as the last survey found it.
+//! Group metrics under kafka_exporter's names, plus lag in time. Each group is exported by its coordinator, as of the
+//! last survey.
 
 use std::collections::BTreeMap;
 
@@ -17,12 +18,12 @@ static MEMBERS: Family = Family::own(
 static REBALANCES: Family = Family::own(
     Kind::Gauge,
     "kafka_consumergroup_rebalances_last_hour",
-    "How often all members of a classic group had to join again within the last hour.",
+    "Rebalances of a classic group in the last hour.",
 );
 static CURRENT_OFFSET: Family = Family::own(
     Kind::Gauge,
     "kafka_consumergroup_current_offset",
-    "The offset that a group has committed; of a share group, its first record that is not dealt with.",
+    "Committed offset of a group. For a share group, the first unprocessed offset.",
 );
 static CURRENT_OFFSET_SUM: Family = Family::own(
     Kind::Gauge,
@@ -32,25 +33,25 @@ static CURRENT_OFFSET_SUM: Family = Family::own(
 static LAG: Family = Family::own(
     Kind::Gauge,
     "kafka_consumergroup_lag",
-    "Records of a partition that a group has not committed.",
+    "Lag of a group on a partition, in records.",
 );
 static LAG_SUM: Family = Family::own(
     Kind::Gauge,
     "kafka_consumergroup_lag_sum",
-    "Records of a topic that a group has not committed.",
+    "Lag of a group on a topic, in records.",
 );
 static LAG_SECONDS: Family = Family::own(
     Kind::Gauge,
     "kafka_consumergroup_group_lag_seconds",
-    "How long ago the oldest record was appended that a group has not committed, by the broker's clock.",
+    "Age of the oldest record that a group has not committed, by the broker's clock.",
 );
 static OPEN_TRANSACTION: Family = Family::own(
     Kind::Gauge,
     "kafka_transaction_oldest_open_seconds",
-    "How long ago the oldest transaction began that is open and coordinated here; 0 where none is.",
+    "Age of the oldest open transaction that this broker coordinates, or 0 if there is none.",
 );
 
-/// Classic groups, which is what these count in Kafka, too.
+/// As in Kafka, these count only classic groups.
 static GROUPS: Family = classic(
     "kafka_coordinator_group_groupmetadatamanager_numgroups",
     "kafka.coordinator.group:type=GroupMetadataManager,name=NumGroups",
@@ -91,7 +92,7 @@ static BY_STATE: [(&str, Family); 5] = [
         classic(
             "kafka_coordinator_group_groupmetadatamanager_numgroupsdead",
             "kafka.coordinator.group:type=GroupMetadataManager,name=NumGroupsDead",
-            "Classic groups that are about to go.",
+            "Classic groups that are being deleted.",
         ),
     ),
     (
@@ -108,7 +109,7 @@ static BY_KIND: Family = Family::attribute(
     "kafka_server_group_coordinator_metrics_group_count",
     "kafka.server:type=group-coordinator-metrics",
     "group-count",
-    "Groups of a kind.",
+    "Groups by type.",
 );
 const KINDS: [&str; 4] = ["classic", "consumer", "share", "streams"];
 
@@ -116,7 +117,7 @@ const fn classic(name: &'static str, bean: &'static str, help: &'static str) -> 
     Family::gauge(name, bean, help)
 }
 
-/// Whether something is wanted that a survey has to find out.
+/// Whether any requested metric needs a survey.
 pub fn wants_survey(takes: impl Fn(&str) -> bool) -> bool {
     let of_groups = [
         &MEMBERS,

@@ -1,4 +1,4 @@
-//! `kafka.log`: log directories, and the cleaner that goes through them.
+//! `kafka.log`: log directories and the log cleaner.
 
 use milena_base::Instant;
 use milena_metrics::{Family, Label, Sink};
@@ -19,27 +19,27 @@ static OFFLINE: Family<'static> = Family::gauge(
 static CORDONED_COUNT: Family<'static> = Family::gauge(
     "kafka_log_logmanager_cordonedlogdirectorycount",
     "kafka.log:type=LogManager,name=CordonedLogDirectoryCount",
-    "Log directories that take no new partitions.",
+    "Cordoned log directories, which accept no new partitions.",
 );
 static CORDONED: Family<'static> = Family::gauge(
     "kafka_log_logmanager_logdirectorycordoned",
     "kafka.log:type=LogManager,name=LogDirectoryCordoned",
-    "1 for a log directory that takes no new partitions.",
+    "1 for a cordoned log directory, which accepts no new partitions.",
 );
 static UNCLEANABLE: Family<'static> = Family::gauge(
     "kafka_log_logcleanermanager_uncleanable_partitions_count",
     "kafka.log:type=LogCleanerManager,name=uncleanable-partitions-count",
-    "Compacted partitions that can't be cleaned; the log says why.",
+    "Compacted partitions that cannot be cleaned. The server log gives the reason.",
 );
 static SINCE_LAST_LOOK: Family<'static> = Family::gauge(
     "kafka_log_logcleanermanager_time_since_last_run_ms",
     "kafka.log:type=LogCleanerManager,name=time-since-last-run-ms",
-    "Milliseconds since the cleaner last looked for what is to be cleaned, or since the start.",
+    "Milliseconds since the cleaner's last scan, or since startup.",
 );
 static DIRTIEST: Family<'static> = Family::gauge(
     "kafka_log_logcleanermanager_max_dirty_percent",
     "kafka.log:type=LogCleanerManager,name=max-dirty-percent",
-    "How much of the dirtiest compacted log is not cleaned yet.",
+    "Uncleaned percentage of the dirtiest compacted log.",
 );
 static LAST_SECONDS: Family<'static> = Family::gauge(
     "kafka_log_logcleaner_max_clean_time_secs",
@@ -49,12 +49,12 @@ static LAST_SECONDS: Family<'static> = Family::gauge(
 static LAST_KEPT: Family<'static> = Family::gauge(
     "kafka_log_logcleaner_cleaner_recopy_percent",
     "kafka.log:type=LogCleaner,name=cleaner-recopy-percent",
-    "How much of what the last cleaning read was kept.",
+    "Percentage of the bytes read that the last cleaning retained.",
 );
 
 type Holds = fn(&Dir) -> bool;
 
-/// The label `logDirectory`: as in Kafka's MBeans a path stands in quotes.
+/// The `logDirectory` label. The path is quoted, as in Kafka's MBeans.
 pub(super) fn quoted(dir: &Dir) -> String {
     format!("\"{}\"", dir.log_dir.path().display())
 }

@@ -1,4 +1,4 @@
-//! How busy this node is with metadata: its replica of the quorum with the controller, and what becomes of committed records.
+//! The utilization of the quorum mailbox, which includes the controller, and of the metadata publisher.
 
 use milena_base::Instant;
 use milena_metrics::{Distribution, Family, Kind, Sink, distribution};
@@ -15,26 +15,26 @@ static QUORUM_IDLE: [Family; 2] = [
     Family::gauge(
         "kafka_controller_controllereventmanager_avgidleratio",
         "kafka.controller:type=ControllerEventManager,name=AvgIdleRatio",
-        "The part of its time in which the controller has nothing to do.",
+        "Fraction of time that the controller is idle.",
     ),
     Family::attribute(
         Kind::Gauge,
         "kafka_server_raftmetrics_poll_idle_ratio_avg",
         "kafka.server:type=raft-metrics",
         "poll-idle-ratio-avg",
-        "The part of its time in which this replica of the quorum has nothing to do.",
+        "Fraction of time that this quorum replica is idle.",
     ),
 ];
 static METADATA_TIMES: Distribution = distribution!(
     "kafka_server_brokermetadatalistener_metadatabatchprocessingtimeus",
     "kafka.server:type=BrokerMetadataListener,name=MetadataBatchProcessingTimeUs",
     1,
-    "Microseconds that it took to act upon committed metadata."
+    "Microseconds spent applying committed metadata."
 );
 static METADATA_IDLE: Family = Family::gauge(
     "kafka_server_metadataloader_avgidleratio",
     "kafka.server:type=MetadataLoader,name=AvgIdleRatio",
-    "The part of the time in which there is no new metadata to act upon.",
+    "Fraction of time that the metadata publisher is idle.",
 );
 
 pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {

@@ -1,8 +1,8 @@
-//! Every number that this node shows, under Kafka's names. One file for each subject; each has a `collect` that hands its families
-//! to the sink, one after the other.
+//! The metrics that this node exports, under Kafka's names. Each file covers one subject and has a `collect` function
+//! that passes its families to the sink.
 //!
-//! A family is shown where its number is true, and left out where it is not known. Each series comes from one node: a partition's
-//! from its leader, a group's from its coordinator.
+//! A family is omitted if its value is unknown. Each series comes from one node: a partition's from its leader, and a
+//! group's from its coordinator.
 
 mod broker_topics;
 mod controller;
@@ -31,7 +31,7 @@ use crate::broker::Broker;
 pub use groups::wants_survey;
 pub use server::is_ready;
 
-/// Shows everything. A request never waits for this: what takes long is copied first, and computed without a lock.
+/// Collects all metrics. This never blocks requests: expensive values are computed from copies, without holding locks.
 pub fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     requests::collect(broker, now.mono, sink);
     if let Some(machine) = broker.view.counts.machine.get() {

@@ -1,5 +1,5 @@
-//! `kafka.network:type=SocketServer` and its kin, and `kafka.server:type=socket-server-metrics`: connections, and the threads that serve
-//! them. All threads serve all connections, so they are Kafka's one processor, number 0.
+//! `kafka.network:type=SocketServer`, related MBeans, and `kafka.server:type=socket-server-metrics`: connections and
+//! network threads. Any thread serves any connection, so they are exported as a single Kafka processor, number 0.
 
 use milena_metrics::{Bean, Family, Kind, Label, Sink};
 
@@ -8,7 +8,7 @@ use crate::counts::machine::{ListenerTraffic, Machine};
 
 type Value = fn(&ListenerTraffic) -> u64;
 
-/// What is counted, and how much of it there is in a second.
+/// A total and its per-second rate.
 struct Counted {
     total: Family<'static>,
     rate: Family<'static>,
@@ -46,7 +46,7 @@ macro_rules! counted {
             rate: sockets(
                 concat!("kafka_server_socket_server_metrics_", $name, "_rate"),
                 concat!($attribute, "-rate"),
-                concat!($help, ", in a second of the last minute."),
+                concat!($help, ", per second over the last minute."),
                 Kind::Gauge,
             ),
             value: $value,
@@ -61,7 +61,7 @@ static CONNECTIONS: Family<'static> = sockets(
     Kind::Gauge,
 );
 
-/// The names are those of a client's connection: what goes out is a request.
+/// The names are from a client's perspective, so outgoing messages are called requests.
 static COUNTED: [Counted; 8] = [
     counted!(
         "connection_creation",
@@ -72,7 +72,7 @@ static COUNTED: [Counted; 8] = [
     counted!(
         "connection_close",
         "connection-close",
-        "Connections that have ended",
+        "Connections that were closed",
         |traffic| traffic.opened - traffic.connections
     ),
     counted!(
@@ -87,22 +87,22 @@ static COUNTED: [Counted; 8] = [
         "Bytes that were sent to clients",
         |traffic| traffic.bytes_out
     ),
-    counted!("request", "request", "Answers that were sent", |traffic| {
+    counted!("request", "request", "Responses that were sent", |traffic| {
         traffic.answers
     }),
-    counted!("response", "response", "Requests that came", |traffic| {
+    counted!("response", "response", "Requests that were received", |traffic| {
         traffic.requests
     }),
     counted!(
         "successful_authentication",
         "successful-authentication",
-        "Clients that have logged in, by SASL or by TLS alone",
+        "Successful SASL or TLS authentications",
         |traffic| traffic.logins
     ),
     counted!(
         "failed_authentication",
         "failed-authentication",
-        "Clients whose login or TLS handshake was refused",
+        "Failed authentications and TLS handshakes",
         |traffic| traffic.refused_logins
     ),
 ];
@@ -110,17 +110,17 @@ static COUNTED: [Counted; 8] = [
 static NETWORK_IDLE: Family<'static> = Family::gauge(
     "kafka_network_socketserver_networkprocessoravgidle_percent",
     "kafka.network:type=SocketServer,name=NetworkProcessorAvgIdlePercent",
-    "The part of the last minute in which the network threads did nothing: 0 to 1.",
+    "Fraction of the last minute in which the network threads were idle, from 0 to 1.",
 );
 static PROCESSOR_IDLE: Family<'static> = Family::gauge(
     "kafka_network_processor_idle_percent",
     "kafka.network:type=Processor,name=IdlePercent",
-    "The same for each processor: here there is one.",
+    "Idle fraction of each network processor. There is only one.",
 );
 static HANDLERS_IDLE: Family<'static> = Family {
     name: "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
     kind: Kind::Gauge,
-    help: "The part of the last minute in which the network threads executed no request: 0 to 1.",
+    help: "Fraction of the last minute in which the network threads handled no request, from 0 to 1.",
     bean: Some(Bean {
         name: "kafka.server:type=KafkaRequestHandlerPool,name=RequestHandlerAvgIdlePercent",
         attribute: "MeanRate",
@@ -129,7 +129,7 @@ static HANDLERS_IDLE: Family<'static> = Family {
 static BROKER_HANDLERS_IDLE: Family<'static> = Family {
     name: "kafka_server_kafkarequesthandlerpool_brokerrequesthandleravgidle_percent",
     kind: Kind::Gauge,
-    help: "The same: they serve the listeners of brokers.",
+    help: "Idle fraction of the request handlers of broker listeners, which are the network threads.",
     bean: Some(Bean {
         name: "kafka.server:type=KafkaRequestHandlerPool,name=BrokerRequestHandlerAvgIdlePercent",
         attribute: "MeanRate",
@@ -148,7 +148,7 @@ static MEMORY_AVAILABLE: Family<'static> = Family::gauge(
 static MEMORY_USED: Family<'static> = Family::gauge(
     "kafka_network_socketserver_memorypoolused",
     "kafka.network:type=SocketServer,name=MemoryPoolUsed",
-    "Bytes of queued.max.request.bytes that requests have taken.",
+    "Bytes of queued.max.request.bytes that are in use.",
 );
 
 fn listeners(broker: &Broker, machine: &Machine, sink: &mut dyn Sink) {

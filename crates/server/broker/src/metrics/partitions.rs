@@ -1,4 +1,4 @@
-//! `kafka.cluster:type=Partition` and `kafka.log:type=Log`: numbers of each replica on this broker.
+//! `kafka.cluster:type=Partition` and `kafka.log:type=Log`: metrics of each replica on this broker.
 
 use milena_metrics::{Family, Label, Sink};
 
@@ -10,7 +10,7 @@ fn led(replica: &Replica, value: fn(&Led) -> usize) -> f64 {
     replica.leads.as_ref().map_or(0.0, |led| value(led) as f64)
 }
 
-/// As in Kafka, what only a leader knows is 0 for other replicas.
+/// As in Kafka, leader-only values are 0 on followers.
 static FAMILIES: [(Family<'static>, Value); 11] = [
     (
         Family::gauge(
@@ -24,7 +24,7 @@ static FAMILIES: [(Family<'static>, Value); 11] = [
         Family::gauge(
             "kafka_cluster_partition_insyncreplicascount",
             "kafka.cluster:type=Partition,name=InSyncReplicasCount",
-            "How many replicas of a partition are in sync; at its leader.",
+            "In-sync replicas of a partition, reported by its leader.",
         ),
         |replica| led(replica, |led| led.in_sync),
     ),
@@ -40,7 +40,7 @@ static FAMILIES: [(Family<'static>, Value); 11] = [
         Family::gauge(
             "kafka_cluster_partition_atminisr",
             "kafka.cluster:type=Partition,name=AtMinIsr",
-            "1 at the leader of a partition with just min.insync.replicas in sync.",
+            "1 at the leader of a partition with exactly min.insync.replicas in sync.",
         ),
         |replica| led(replica, |led| led.is_at_min().into()),
     ),
@@ -48,7 +48,7 @@ static FAMILIES: [(Family<'static>, Value); 11] = [
         Family::gauge(
             "kafka_cluster_partition_replicascount",
             "kafka.cluster:type=Partition,name=ReplicasCount",
-            "How many replicas a partition has; at its leader.",
+            "Replicas of a partition, reported by its leader.",
         ),
         |replica| led(replica, |led| led.replicas),
     ),
@@ -56,7 +56,7 @@ static FAMILIES: [(Family<'static>, Value); 11] = [
         Family::gauge(
             "kafka_cluster_partition_laststableoffsetlag",
             "kafka.cluster:type=Partition,name=LastStableOffsetLag",
-            "Committed records that open transactions keep from read_committed consumers.",
+            "Committed records that open transactions hide from read_committed consumers.",
         ),
         |replica| {
             let offsets = replica.hosted.partition.offsets();
@@ -83,7 +83,7 @@ static FAMILIES: [(Family<'static>, Value); 11] = [
         Family::gauge(
             "kafka_log_log_logstartoffset",
             "kafka.log:type=Log,name=LogStartOffset",
-            "The first offset in a replica's log.",
+            "Log start offset of a replica.",
         ),
         |replica| replica.hosted.partition.reader().log_start().0 as f64,
     ),
@@ -91,7 +91,7 @@ static FAMILIES: [(Family<'static>, Value); 11] = [
         Family::gauge(
             "kafka_log_log_logendoffset",
             "kafka.log:type=Log,name=LogEndOffset",
-            "The offset that the next record in a replica's log gets.",
+            "Log end offset of a replica.",
         ),
         |replica| replica.hosted.partition.reader().log_end().0 as f64,
     ),

@@ -1,4 +1,4 @@
-//! The process, under the names of Prometheus' own libraries, and those of the JVM that have a meaning here.
+//! Process metrics, under the names used by the Prometheus client libraries and, as far as they apply, by the JVM.
 
 use milena_metrics::{Family, Kind, Label, Sink};
 
@@ -23,7 +23,7 @@ static FAMILIES: [(Family<'static>, Value); 9] = [
         Family::own(
             Kind::Counter,
             "process_cpu_seconds_total",
-            "Seconds of a core that the process has used.",
+            "CPU time used by the process, in seconds.",
         ),
         |process| process.cpu_seconds,
     ),
@@ -35,7 +35,7 @@ static FAMILIES: [(Family<'static>, Value); 9] = [
         Family::own(
             Kind::Gauge,
             "process_max_fds",
-            "How many files and sockets may be open.",
+            "Maximum number of open files and sockets.",
         ),
         |process| whole(process.open_files_max),
     ),
@@ -43,7 +43,7 @@ static FAMILIES: [(Family<'static>, Value); 9] = [
         Family::own(
             Kind::Gauge,
             "process_virtual_memory_bytes",
-            "Address space that the process has taken.",
+            "Virtual memory of the process.",
         ),
         |process| whole(process.virtual_bytes),
     ),
@@ -51,7 +51,7 @@ static FAMILIES: [(Family<'static>, Value); 9] = [
         Family::own(
             Kind::Gauge,
             "process_resident_memory_bytes",
-            "Memory that the process has.",
+            "Resident memory of the process.",
         ),
         |process| whole(process.resident_bytes),
     ),
@@ -84,7 +84,7 @@ static FAMILIES: [(Family<'static>, Value); 9] = [
 static MEMORY_USED: Family<'static> = Family::own(
     Kind::Gauge,
     "jvm_memory_used_bytes",
-    "Memory that the process has. There is no JVM: heap is its own, nonheap what it shares with files.",
+    "Resident memory of the process. There is no JVM: heap is anonymous memory, and nonheap is file-backed memory.",
 );
 
 pub(super) fn collect(process: &Process, sink: &mut dyn Sink) {

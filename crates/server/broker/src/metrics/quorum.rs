@@ -1,4 +1,4 @@
-//! The metadata quorum, as this node's replica of it has it, and the metadata that the node works with.
+//! Metrics of the local metadata quorum replica and of the applied metadata.
 
 use milena_base::Now;
 use milena_metadata::FEATURES;
@@ -33,14 +33,14 @@ static STATE: Family = gauge(
     "current-state",
     "The role of this node in the quorum, as a label.",
 );
-/// What each replica of the quorum knows.
+/// The gauges of every quorum replica.
 static OF_REPLICA: [Known; 7] = [
     (
         gauge(
             "kafka_server_raftmetrics_current_leader",
             RAFT,
             "current-leader",
-            "The quorum's leader; -1 where none is known.",
+            "The quorum leader, or -1 if unknown.",
         ),
         |counts| counts.leader.get(),
     ),
@@ -49,7 +49,7 @@ static OF_REPLICA: [Known; 7] = [
             "kafka_server_raftmetrics_current_vote",
             RAFT,
             "current-vote",
-            "Who has this node's vote; -1 for nobody.",
+            "The node that this node voted for, or -1.",
         ),
         |counts| counts.vote.get(),
     ),
@@ -67,7 +67,7 @@ static OF_REPLICA: [Known; 7] = [
             "kafka_server_raftmetrics_high_watermark",
             RAFT,
             "high-watermark",
-            "The end of what is committed of the metadata log; -1 where it is not known.",
+            "High watermark of the metadata log, or -1 if unknown.",
         ),
         |counts| counts.high_watermark.get(),
     ),
@@ -76,7 +76,7 @@ static OF_REPLICA: [Known; 7] = [
             "kafka_server_raftmetrics_log_end_offset",
             RAFT,
             "log-end-offset",
-            "The end of the metadata log on this node.",
+            "End offset of the metadata log on this node.",
         ),
         |counts| counts.log_end.get(),
     ),
@@ -99,14 +99,14 @@ static OF_REPLICA: [Known; 7] = [
         |counts| counts.voters.get(),
     ),
 ];
-/// What its leader alone knows.
+/// The gauges that only the leader has.
 static OF_LEADER: [Known; 2] = [
     (
         gauge(
             "kafka_server_raftmetrics_number_of_observers",
             RAFT,
             "number-of-observers",
-            "Nodes that read the metadata log without a vote.",
+            "Observers, which fetch the metadata log but do not vote.",
         ),
         |counts| counts.observers.get(),
     ),
@@ -124,13 +124,13 @@ static APPENDED: Family = gauge(
     "kafka_server_raftmetrics_append_records_rate",
     RAFT,
     "append-records-rate",
-    "Metadata records that this node appended as leader, a second.",
+    "Metadata records per second that this node appended as leader.",
 );
 static FETCHED: Family = gauge(
     "kafka_server_raftmetrics_fetch_records_rate",
     RAFT,
     "fetch-records-rate",
-    "Metadata records that this node copied from the leader, a second.",
+    "Metadata records per second that this node fetched from the leader.",
 );
 static COMMIT: [Family; 2] = [
     gauge(
@@ -164,14 +164,14 @@ static CONNECTIONS: Family = gauge(
     "kafka_server_raftchannelmetrics_connection_count",
     CHANNEL,
     "connection-count",
-    "Connections of this node to others of the quorum.",
+    "Open connections from this node to other quorum nodes.",
 );
 static OF_CHANNEL: [Counted; 6] = [
     (
         total(
             "kafka_server_raftchannelmetrics_connection_creation_total",
             "connection-creation-total",
-            "Connections that this node opened to others of the quorum.",
+            "Connections that this node opened to other quorum nodes.",
         ),
         |counts| counts.channel.connected.get(),
     ),
@@ -179,7 +179,7 @@ static OF_CHANNEL: [Counted; 6] = [
         total(
             "kafka_server_raftchannelmetrics_connection_close_total",
             "connection-close-total",
-            "Connections to others of the quorum that were closed.",
+            "Connections to other quorum nodes that were closed.",
         ),
         |counts| counts.channel.closed.get(),
     ),
@@ -187,7 +187,7 @@ static OF_CHANNEL: [Counted; 6] = [
         total(
             "kafka_server_raftchannelmetrics_request_total",
             "request-total",
-            "Requests of this node to others of the quorum.",
+            "Requests sent to other quorum nodes.",
         ),
         |counts| counts.channel.requests.get(),
     ),
@@ -195,7 +195,7 @@ static OF_CHANNEL: [Counted; 6] = [
         total(
             "kafka_server_raftchannelmetrics_response_total",
             "response-total",
-            "Answers to requests of this node to others of the quorum.",
+            "Responses received from other quorum nodes.",
         ),
         |counts| counts.channel.responses.get(),
     ),
@@ -203,7 +203,7 @@ static OF_CHANNEL: [Counted; 6] = [
         total(
             "kafka_server_raftchannelmetrics_incoming_byte_total",
             "incoming-byte-total",
-            "Bytes that others of the quorum answered.",
+            "Bytes received from other quorum nodes.",
         ),
         |counts| counts.channel.bytes_in.get(),
     ),
@@ -211,7 +211,7 @@ static OF_CHANNEL: [Counted; 6] = [
         total(
             "kafka_server_raftchannelmetrics_outgoing_byte_total",
             "outgoing-byte-total",
-            "Bytes that this node sent to others of the quorum.",
+            "Bytes sent to other quorum nodes.",
         ),
         |counts| counts.channel.bytes_out.get(),
     ),
@@ -220,19 +220,19 @@ static APPLIED_OFFSET: Family = gauge(
     "kafka_server_brokermetadatametrics_last_applied_record_offset",
     APPLIED,
     "last-applied-record-offset",
-    "The last metadata record that this node works with.",
+    "Offset of the last metadata record applied by this node.",
 );
 static APPLIED_TIMESTAMP: Family = gauge(
     "kafka_server_brokermetadatametrics_last_applied_record_timestamp",
     APPLIED,
     "last-applied-record-timestamp",
-    "When that record was written, in milliseconds since 1970.",
+    "Timestamp of the last applied metadata record, in milliseconds since the Unix epoch.",
 );
 static APPLIED_LAG: Family = gauge(
     "kafka_server_brokermetadatametrics_last_applied_record_lag_ms",
     APPLIED,
     "last-applied-record-lag-ms",
-    "How long ago that record was written.",
+    "Age of the last applied metadata record.",
 );
 static METADATA_VERSION: Family = Family::gauge(
     "kafka_server_metadataloader_currentmetadataversion",
@@ -242,7 +242,7 @@ static METADATA_VERSION: Family = Family::gauge(
 static CONTROLLER: Family = Family::gauge(
     "kafka_server_metadataloader_currentcontrollerid",
     "kafka.server:type=MetadataLoader,name=CurrentControllerId",
-    "The active controller; -1 where none is known.",
+    "The active controller, or -1 if unknown.",
 );
 static SNAPSHOTS_LOADED: Family = Family::gauge(
     "kafka_server_metadataloader_handleloadsnapshotcount",
@@ -262,7 +262,7 @@ static SNAPSHOT_BYTES: Family = Family::gauge(
 static SNAPSHOT_AGE: Family = Family::gauge(
     "kafka_server_snapshotemitter_latestsnapshotgeneratedagems",
     "kafka.server:type=SnapshotEmitter,name=LatestSnapshotGeneratedAgeMs",
-    "How long ago that was; without a snapshot, how long ago this node started.",
+    "Age of the last snapshot that this node wrote, or the time since startup if there is none.",
 );
 
 pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
@@ -321,7 +321,7 @@ fn metadata(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     sink.one(&SNAPSHOT_AGE, age as f64);
 }
 
-/// Kafka's way to write a feature's name in an MBean: `metadataVersion`.
+/// Converts a feature name to the camel case of Kafka's MBeans, such as `metadataVersion`.
 fn in_one_word(name: &str) -> String {
     let mut word = String::new();
     let mut begins = false;

@@ -1,4 +1,4 @@
-//! What clients with a quota use of it.
+//! The quota usage of clients.
 
 use milena_base::Instant;
 use milena_metrics::{Family, Kind as FamilyKind, Label, Sink};
@@ -9,12 +9,12 @@ use crate::view::quotas::Kind;
 static BYTE_RATE: Family<'static> = Family::own(
     FamilyKind::Gauge,
     "kafka_server_quota_byte_rate",
-    "Bytes a second that clients with a quota produce or fetch.",
+    "Bytes per second that clients with a quota produce or fetch.",
 );
 static REQUEST_TIME: Family<'static> = Family::own(
     FamilyKind::Gauge,
     "kafka_server_quota_request_time",
-    "Percent of a thread that the requests of clients with a quota take.",
+    "Percentage of a thread used by the requests of clients with a quota.",
 );
 
 pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {

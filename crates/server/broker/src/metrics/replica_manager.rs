@@ -1,4 +1,4 @@
-//! `kafka.server:type=ReplicaManager`: the replicas on this broker, and those of them that lead.
+//! `kafka.server:type=ReplicaManager`: the replicas and leaders on this broker.
 
 use milena_log::Log;
 use milena_metrics::{Family, Sink};
@@ -30,12 +30,12 @@ static OFFLINE: Family<'static> = gauge!(
 static PRODUCERS: Family<'static> = gauge!(
     "produceridcount",
     "ProducerIdCount",
-    "Producer ids that the replicas' logs remember."
+    "Producer ids tracked by the replicas on this broker."
 );
 
 type Holds = fn(&Led) -> bool;
 
-/// How many of the partitions that this broker leads are like that.
+/// Counts of the locally led partitions that satisfy each condition.
 static LED: [(Family<'static>, Holds); 5] = [
     (
         gauge!(
@@ -65,7 +65,7 @@ static LED: [(Family<'static>, Holds); 5] = [
         gauge!(
             "atminisrpartitioncount",
             "AtMinIsrPartitionCount",
-            "Partitions that this broker leads, with just min.insync.replicas in sync."
+            "Partitions that this broker leads, with exactly min.insync.replicas in sync."
         ),
         Led::is_at_min,
     ),
@@ -73,7 +73,7 @@ static LED: [(Family<'static>, Holds); 5] = [
         gauge!(
             "reassigningpartitions",
             "ReassigningPartitions",
-            "Partitions that this broker leads and whose replicas are being moved."
+            "Partitions that this broker leads and that are being reassigned."
         ),
         |led| led.is_reassigning,
     ),
@@ -82,17 +82,17 @@ static LED: [(Family<'static>, Holds); 5] = [
 static ISR_EXPANDS: Family<'static> = Family::meter(
     "kafka_server_replicamanager_isrexpands_total",
     "kafka.server:type=ReplicaManager,name=IsrExpandsPerSec",
-    "How often a replica joined the in-sync replicas of a partition that this broker leads.",
+    "ISR expansions of partitions that this broker leads.",
 );
 static ISR_SHRINKS: Family<'static> = Family::meter(
     "kafka_server_replicamanager_isrshrinks_total",
     "kafka.server:type=ReplicaManager,name=IsrShrinksPerSec",
-    "How often replicas left the in-sync replicas of a partition that this broker leads.",
+    "ISR shrinks of partitions that this broker leads.",
 );
 static FAILED_ISR_UPDATES: Family<'static> = Family::meter(
     "kafka_server_replicamanager_failedisrupdates_total",
     "kafka.server:type=ReplicaManager,name=FailedIsrUpdatesPerSec",
-    "How often the controller refused a change of the in-sync replicas.",
+    "ISR changes that the controller rejected.",
 );
 
 pub(super) fn collect(broker: &Broker, replicas: &[Replica], sink: &mut dyn Sink) {
@@ -108,7 +108,7 @@ pub(super) fn collect(broker: &Broker, replicas: &[Replica], sink: &mut dyn Sink
         sink.one(family, led.filter(|led| holds(led)).count() as f64);
     }
     if sink.family(&PRODUCERS) {
-        // A log whose device does not answer may be locked for long.
+        // A log on an unresponsive device may stay locked for a long time.
         let partitions = &broker.partitions;
         let hosted = replicas.iter().map(|replica| &replica.hosted);
         let quick = hosted.filter(|hosted| !partitions.is_slow(hosted));

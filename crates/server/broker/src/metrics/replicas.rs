@@ -1,4 +1,4 @@
-//! The replicas on this broker, looked at once for all families about them.
+//! One snapshot of this broker's replicas, shared by all families about them.
 
 use std::sync::Arc;
 
@@ -7,17 +7,17 @@ use milena_metadata::Partition as Assigned;
 use crate::broker::Broker;
 use crate::partitions::hosted::Hosted;
 
-/// A replica on this broker, and what the published metadata says of its partition.
+/// A local replica and the published metadata of its partition.
 pub(super) struct Replica {
     pub hosted: Arc<Hosted>,
-    /// Where it leads.
+    /// Set if this replica is the leader.
     pub leads: Option<Led>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Led {
     pub in_sync: usize,
-    /// Without those that a reassignment adds.
+    /// Excludes replicas that a reassignment is adding.
     pub replicas: usize,
     pub is_under_replicated: bool,
     pub is_reassigning: bool,
@@ -48,7 +48,7 @@ impl Led {
     }
 }
 
-/// Logs that are not open yet are left out: a look opens none.
+/// Logs that are not open yet are omitted, because a scrape must not open them.
 pub(super) fn look(broker: &Broker) -> Vec<Replica> {
     let (image, me) = (broker.view.image(), broker.view.node().0);
     let all = broker.partitions.all_open().into_iter();

@@ -1,4 +1,4 @@
-//! `kafka.network:type=RequestMetrics`: requests by API, what they were answered, and how long the parts of their way took.
+//! `kafka.network:type=RequestMetrics`: request counts, error codes and per-stage latencies by API.
 
 use milena_base::{ErrorCode, Instant};
 use milena_metrics::{Distribution, Family, Histogram, Label, Sink, distribution};
@@ -14,7 +14,7 @@ static REQUESTS: Family<'static> = Family::meter(
 static ERRORS: Family<'static> = Family::meter(
     "kafka_network_requestmetrics_errors_total",
     "kafka.network:type=RequestMetrics,name=ErrorsPerSec",
-    "Error codes in answers, NONE among them.",
+    "Error codes in responses, including NONE.",
 );
 
 type Of = fn(&Times) -> &Histogram;
@@ -25,7 +25,7 @@ static DISTRIBUTIONS: [(Distribution, Of); 8] = [
             "kafka_network_requestmetrics_totaltimems",
             "kafka.network:type=RequestMetrics,name=TotalTimeMs",
             1_000,
-            "Milliseconds from a request's arrival until its answer was out."
+            "Milliseconds from a request's arrival until its response was sent."
         ),
         |times| &times.total,
     ),
@@ -34,7 +34,7 @@ static DISTRIBUTIONS: [(Distribution, Of); 8] = [
             "kafka_network_requestmetrics_requestqueuetimems",
             "kafka.network:type=RequestMetrics,name=RequestQueueTimeMs",
             1_000,
-            "Milliseconds that a request waited before it was begun."
+            "Milliseconds that a request waited before processing."
         ),
         |times| &times.queued,
     ),
@@ -43,7 +43,7 @@ static DISTRIBUTIONS: [(Distribution, Of); 8] = [
             "kafka_network_requestmetrics_localtimems",
             "kafka.network:type=RequestMetrics,name=LocalTimeMs",
             1_000,
-            "Milliseconds that a request was executed."
+            "Milliseconds spent processing a request locally."
         ),
         |times| &times.local,
     ),
@@ -61,7 +61,7 @@ static DISTRIBUTIONS: [(Distribution, Of); 8] = [
             "kafka_network_requestmetrics_throttletimems",
             "kafka.network:type=RequestMetrics,name=ThrottleTimeMs",
             1_000,
-            "Milliseconds that a client was held back behind the answer, for its quotas' sake."
+            "Milliseconds that a client was throttled after the response."
         ),
         |times| &times.throttled,
     ),
@@ -70,7 +70,7 @@ static DISTRIBUTIONS: [(Distribution, Of); 8] = [
             "kafka_network_requestmetrics_responsequeuetimems",
             "kafka.network:type=RequestMetrics,name=ResponseQueueTimeMs",
             1_000,
-            "Milliseconds that an answer waited for earlier ones."
+            "Milliseconds that a response waited in the queue."
         ),
         |times| &times.answer_queued,
     ),
@@ -79,7 +79,7 @@ static DISTRIBUTIONS: [(Distribution, Of); 8] = [
             "kafka_network_requestmetrics_responsesendtimems",
             "kafka.network:type=RequestMetrics,name=ResponseSendTimeMs",
             1_000,
-            "Milliseconds that it took to send an answer."
+            "Milliseconds spent sending a response."
         ),
         |times| &times.sent,
     ),
@@ -131,7 +131,7 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     for (distribution, of) in &DISTRIBUTIONS {
         let rows = labels.iter().zip(&all).zip(&versions);
         let rows = rows.map(|((labels, (_, kind)), (_, versions))| {
-            // Some were timed, and all are counted.
+            // Timings are sampled, but the count covers all requests.
             let count = versions.iter().map(|(_, count)| count).sum();
             (&labels[..], of(&kind.times), count)
         });

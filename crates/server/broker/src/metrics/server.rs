@@ -1,4 +1,4 @@
-//! `kafka.server:type=KafkaServer`: how far this broker is.
+//! `kafka.server:type=KafkaServer`: the broker's lifecycle state.
 
 use milena_base::Offset;
 use milena_metrics::{Family, Sink};
@@ -8,11 +8,11 @@ use crate::broker::Broker;
 static STATE: Family<'static> = Family::gauge(
     "kafka_server_kafkaserver_brokerstate",
     "kafka.server:type=KafkaServer,name=BrokerState",
-    "1 while the broker starts, 3 while it serves, 6 while it leaves the cluster.",
+    "Broker state: 1 while starting, 3 while running, 6 in controlled shutdown.",
 );
 
-/// Whether clients are served: the broker is registered and not fenced, and its logs are open. A node that is a controller alone
-/// has to know the cluster's metadata.
+/// Whether clients are served: the broker is registered and unfenced, and its logs are open. A controller-only node
+/// must have the cluster metadata.
 pub fn is_ready(broker: &Broker) -> bool {
     if !broker.view.layers().current().is_broker() {
         return broker.view.published() >= Offset::ZERO;
@@ -20,7 +20,7 @@ pub fn is_ready(broker: &Broker) -> bool {
     state(broker) == 3 && !broker.partitions.unopened.are_any() && !broker.partitions.is_stopping()
 }
 
-/// Kafka's numbers.
+/// The value of Kafka's `BrokerState`.
 fn state(broker: &Broker) -> i32 {
     let image = broker.view.image();
     let own = image.cluster.broker(broker.view.node().0);

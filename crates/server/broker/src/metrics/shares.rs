@@ -1,4 +1,4 @@
-//! Share groups at the leaders of their partitions: sessions, and what members say of records.
+//! Share group metrics on partition leaders: sessions and acknowledgements.
 
 use milena_metrics::{Family, Sink};
 
@@ -13,12 +13,12 @@ static SESSIONS: Family = Family::gauge(
 static PARTITIONS: Family = Family::gauge(
     "kafka_server_sharesessioncache_sharepartitionscount",
     "kafka.server:type=ShareSessionCache,name=SharePartitionsCount",
-    "Partitions that these members fetch, once for each member.",
+    "Partitions in all share sessions, counted once per member.",
 );
 static ACKNOWLEDGED: Family = Family::meter(
     "kafka_server_sharegroupmetrics_recordacknowledgements_total",
     "kafka.server:type=ShareGroupMetrics,name=RecordAcknowledgementsPerSec",
-    "Records that members of share groups acknowledged, by what they said of them.",
+    "Records that members of share groups acknowledged, by acknowledgement type.",
 );
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {

@@ -1,5 +1,6 @@
-//! Topics and brokers as kafka_exporter shows them. A partition is shown by its leader, a topic by the leader of its first partition that has
-//! one, and what nobody leads by the broker with the lowest id that clients are served by: so each series comes from one node.
+//! Topic and broker metrics under kafka_exporter's names. Each series comes from one node: a partition's from its
+//! leader, a topic's from the leader of its first partition that has one, and anything leaderless from the active
+//! broker with the lowest id.
 
 use milena_metadata::{Image, Partition};
 use milena_metrics::{Family, Kind, Label, Sink};
@@ -11,7 +12,7 @@ static BROKERS: Family = Family::own(Kind::Gauge, "kafka_brokers", "Brokers that
 static BROKER_INFO: Family = Family::own(
     Kind::Gauge,
     "kafka_broker_info",
-    "1 for each broker that serves clients, with the address that it tells them first.",
+    "1 for each broker that serves clients, with its first advertised address.",
 );
 static PARTITIONS: Family = Family::own(
     Kind::Gauge,
@@ -19,13 +20,13 @@ static PARTITIONS: Family = Family::own(
     "Partitions of a topic.",
 );
 type OfPartition = (Family<'static>, fn(&Shown<'_>) -> Option<f64>);
-/// What is shown of each partition.
+/// The metrics of each partition.
 static OF_PARTITION: [OfPartition; 7] = [
     (
         Family::own(
             Kind::Gauge,
             "kafka_topic_partition_current_offset",
-            "Where a partition ends for its consumers.",
+            "End offset of a partition as seen by consumers.",
         ),
         |shown| Some(shown.offsets?.1 as f64),
     ),
@@ -33,7 +34,7 @@ static OF_PARTITION: [OfPartition; 7] = [
         Family::own(
             Kind::Gauge,
             "kafka_topic_partition_oldest_offset",
-            "The first offset that a partition still has.",
+            "Log start offset of a partition.",
         ),
         |shown| Some(shown.offsets?.0 as f64),
     ),
@@ -68,7 +69,7 @@ static OF_PARTITION: [OfPartition; 7] = [
         Family::own(
             Kind::Gauge,
             "kafka_topic_partition_leader_is_preferred",
-            "1 where a partition is led by its first replica.",
+            "1 if a partition is led by its preferred replica.",
         ),
         |shown| Some(shown.assigned.has_preferred_leader().into()),
     ),
@@ -76,18 +77,18 @@ static OF_PARTITION: [OfPartition; 7] = [
         Family::own(
             Kind::Gauge,
             "kafka_topic_partition_under_replicated_partition",
-            "1 where a partition has replicas that are not in sync.",
+            "1 if a partition is under-replicated.",
         ),
         |shown| Some((shown.assigned.isr.len() < shown.assigned.replicas.len()).into()),
     ),
 ];
 
-/// A partition that this node shows.
+/// A partition that this node exports.
 struct Shown<'a> {
     topic: &'a str,
     partition: i32,
     assigned: &'a Partition,
-    /// Its first offset and its end, where it is led here.
+    /// Its start and end offsets, if this broker leads it.
     offsets: Option<(i64, i64)>,
 }
 

@@ -1,4 +1,4 @@
-//! Kafka's purgatories and fetch sessions: requests that wait, and what fetchers were told.
+//! Metrics of parked requests (Kafka's purgatories) and fetch sessions.
 
 use milena_metrics::{Family, Label, Sink};
 
@@ -8,22 +8,22 @@ use crate::waiting::parked::{Delayed, DelayedOperation};
 static OPERATIONS: Family<'static> = Family::gauge(
     "kafka_server_delayedoperationpurgatory_numdelayedoperations",
     "kafka.server:type=DelayedOperationPurgatory,name=NumDelayedOperations",
-    "Requests that wait.",
+    "Delayed requests.",
 );
 static CAUSES: Family<'static> = Family::gauge(
     "kafka_server_delayedoperationpurgatory_purgatorysize",
     "kafka.server:type=DelayedOperationPurgatory,name=PurgatorySize",
-    "What they wait for: one that waits for two partitions counts twice.",
+    "Watch entries of delayed requests. A request that waits for two partitions counts twice.",
 );
 static EXPIRED_FETCHES: Family<'static> = Family::meter(
     "kafka_server_delayedfetchmetrics_expires_total",
     "kafka.server:type=DelayedFetchMetrics,name=ExpiresPerSec",
-    "Fetches that were answered with less than they asked for, since their time was up.",
+    "Fetch requests that expired before enough data arrived.",
 );
 static EXPIRED_PRODUCES: Family<'static> = Family::meter(
     "kafka_server_delayedproducemetrics_expires_total",
     "kafka.server:type=DelayedProduceMetrics,name=ExpiresPerSec",
-    "Produces whose time was up before all in-sync replicas had the records.",
+    "Produce requests that expired before all in-sync replicas had the records.",
 );
 static SESSIONS: Family<'static> = Family::gauge(
     "kafka_server_fetchsessioncache_numincrementalfetchsessions",

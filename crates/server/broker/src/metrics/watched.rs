@@ -1,4 +1,4 @@
-//! What goes wrong some day where nobody looks, and no Apache Kafka shows: certificates that end, disks that fill, letters that are lost.
+//! Early warnings that Apache Kafka does not export: expiring certificates, filling disks and lost dead letters.
 
 use milena_metrics::{Family, Kind, Label, Sink};
 
@@ -7,17 +7,18 @@ use crate::broker::Broker;
 static CERTIFICATE_END: Family = Family::own(
     Kind::Gauge,
     "kafka_certificate_expiry_timestamp_seconds",
-    "When a certificate that this node shows ends, in seconds since 1970.",
+    "Expiry time of a certificate that this node presents, in seconds since the Unix epoch.",
 );
 static DAYS_LEFT: Family = Family::own(
     Kind::Gauge,
     "kafka_log_directory_full_in_days",
-    "Days until the disk of a log directory is full, at the rate of the last day; infinite where it does not fill.",
+    "Days until the disk of a log directory is full, at the rate of the last day. Infinite if it is not filling.",
 );
 static LETTERS_LOST: Family = Family::own(
     Kind::Counter,
     "kafka_consumergroup_dead_letters_lost_total",
-    "Records that a share group gave up and whose dead letters could not be written. The log says which they are.",
+    "Records that a share group gave up on and that could not be written as dead letters. The server log identifies \
+     them.",
 );
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {

@@ -1,4 +1,4 @@
-//! What a log directory's checkpoints say of the partitions in it.
+//! Builds the checkpoint entries of a log directory's partitions.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use milena_log::{Closed, Fault, LogDir};
 
 use super::hosted::{FutureReplica, Hosted};
 
-/// What the checkpoints of one directory say of one partition.
+/// The checkpoint values of one partition in one directory.
 pub(crate) struct Row {
     pub hosted: Arc<Hosted>,
     /// Index of that directory.
@@ -17,7 +17,8 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    /// `None` where the partition has left the directory since its offsets were looked up: another may have the name.
+    /// Returns `None` if the partition has left the directory since its offsets were read, because another may have its
+    /// name now.
     pub(crate) fn say(&self, offset: Offset) -> Option<(&TopicPartition, Offset)> {
         let is_here = self.hosted.lies_in(self.dir);
         is_here.then_some((&self.hosted.partition.name, offset))
@@ -91,7 +92,7 @@ fn future_row(hosted: &Arc<Hosted>, future: &FutureReplica) -> Row {
         end: Closed {
             log_start: reader.log_start(),
             first_segment_base: reader.segment_base_of(Offset::ZERO),
-            // As `Log::recovered_from`, without the log's lock: so the active segment will be checked whole.
+            // Like `Log::recovered_from`, but without the log's lock, so the whole active segment will be verified.
             recovery_point: reader
                 .recovery_point()
                 .min(reader.segment_base_of(Offset::MAX)),

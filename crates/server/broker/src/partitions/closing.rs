@@ -1,8 +1,9 @@
-//! The end of a clean stop: every log closed, all of it durable, and then the marker that says so.
+//! The last steps of a clean shutdown: close every log, make it durable, and write the clean shutdown marker.
 //!
-//! The marker is true when records, indexes, producer snapshots, epochs and checkpoints are on the disk. Logs that nothing
-//! was appended to since the last clean stop have nothing to write. The others are written first and then wait together, for
-//! two syncs of their file system; a few segments, or a file system that can't be relied upon for that, are synced one by one.
+//! The marker guarantees that records, indexes, producer snapshots, epochs and checkpoints are on disk. Logs with no
+//! appends since the last clean shutdown have nothing to write. The others are written first and then share two syncs
+//! of their file system. If there are only a few segments, or the file system's sync is unreliable, they are synced
+//! individually.
 
 use std::sync::Arc;
 
@@ -15,7 +16,8 @@ use super::checkpoints::{Row, write_checkpoints};
 use super::dirs::Dir;
 use super::hosted::Hosted;
 
-/// Up to so many segments are synced one by one: a sync of the file system also waits for what other processes have written there.
+/// Up to this many segments are synced individually, because a file system sync also waits for the writes of other
+/// processes.
 const EACH_ALONE_MAX: usize = 16;
 
 struct Open {
@@ -49,8 +51,8 @@ impl Open {
 }
 
 impl Partitions {
-    /// Closes all logs and leaves every directory as a clean stop leaves it. Directories with a log that could not be
-    /// closed are left to recovery.
+    /// Closes all logs and marks every directory as cleanly shut down. A directory with a log that failed to close is
+    /// left to recovery.
     pub fn close(&self, now: Now) {
         if !self.dirs.is_in_use() {
             return self.leave_as_found();
@@ -77,7 +79,7 @@ impl Partitions {
         }
         for ((index, dir), logs) in self.dirs.all().iter().enumerate().zip(open) {
             if silent.contains(&index) {
-                continue; // recovery checks it at the next start: a stop waits for no silent device
+                continue; // shutdown does not wait for an unresponsive device; the next startup recovers it
             }
             let closed = self.close_logs(&dir.log_dir, logs, now);
             if dir.is_offline() || unopened.contains(&index) {
@@ -88,7 +90,7 @@ impl Partitions {
         }
     }
 
-    /// No log was opened: a directory is as clean as it was.
+    /// No log was opened, so each directory keeps its previous clean or unclean state.
     fn leave_as_found(&self) {
         let all = self.dirs.all().iter();
         let was_clean = |dir: &Dir| dir.log_dir.was_clean() || planted(Plant::Kafka10471);
@@ -96,10 +98,10 @@ impl Partitions {
         clean.for_each(|dir| self.mark(dir, Ok(())));
     }
 
-    /// A directory's marker of a clean stop, or why it has none.
+    /// Writes a directory's clean shutdown marker, or logs why it gets none.
     fn mark(&self, dir: &Dir, closed: Result<(), Fault>) {
         let epoch = match self.view.broker_epoch() {
-            // The broker never registered: the controller knows it by the epoch of its earlier life.
+            // The broker never registered, so the controller still has the epoch of its previous process.
             -1 => dir.log_dir.clean_broker_epoch().unwrap_or(-1),
             epoch => epoch,
         };
@@ -111,7 +113,7 @@ impl Partitions {
         }
     }
 
-    /// Closes all logs, also behind one that can't be.
+    /// Closes all logs, continuing after a failure.
     fn close_logs(&self, dir: &LogDir, logs: Vec<Open>, now: Now) -> Result<Vec<Row>, Fault> {
         let dirty: usize = logs.iter().map(|open| open.log.dirty_segments()).sum();
         if dirty <= EACH_ALONE_MAX || !dir.can_sync_file_system() {

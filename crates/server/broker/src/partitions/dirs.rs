@@ -1,5 +1,4 @@
-//! The node's log directories: which partition lies where, what their checkpoints say, and what becomes of one whose
-//! disk failed.
+//! The node's log directories: partition placement, checkpoints and failure handling.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -26,13 +25,13 @@ use crate::partitions::make_room::Freeing;
 use crate::partitions::pace::Pace;
 use crate::partitions::reserve::{Reserve, ReservingDisk};
 
-/// A log that so much of was checked after a crash has a line of its own; thousands that were hardly written to have none.
+/// A log gets its own log line only if recovery verified at least this many bytes of it.
 const RECOVERED_BYTES_SAID: u64 = 64 << 20;
 
-/// So many partitions may be kept for which AlterReplicaLogDirs has named a directory in advance.
+/// The maximum number of partitions for which a directory from AlterReplicaLogDirs is remembered in advance.
 const PREFERRED_MAX: usize = 10_000;
 
-/// A partition's open log, and what the checkpoints say beside it.
+/// A partition's open log and its checkpointed values.
 pub struct OpenLog {
     pub log: Log,
     pub high_watermark: Offset,
@@ -44,9 +43,9 @@ pub struct Dir {
     pub id: Uuid,
     pub log_dir: LogDir,
     offline: AtomicBool,
-    /// It gets no new replicas (KIP-1066).
+    /// Whether it is closed to new replicas (KIP-1066).
     cordoned: AtomicBool,
-    /// Whether its device answers.
+    /// Whether its device is responsive.
     pub pace: Pace,
     /// Held by the thread that writes the directory's checkpoints.
     writing: Mutex<()>,
@@ -59,8 +58,8 @@ pub struct Dir {
 }
 
 impl Dir {
-    /// For as long as the guard lives nobody else writes checkpoints here. Taken before the logs are asked, so that none is
-    /// written over by one that is older.
+    /// Locks the directory's checkpoints. The lock is taken before reading the logs, so that an older checkpoint never
+    /// overwrites a newer one.
     pub(crate) fn write_checkpoints_alone(&self) -> MutexGuard<'_, ()> {
         self.writing.lock().expect("no panic while held")
     }
@@ -89,23 +88,23 @@ impl Dir {
     }
 }
 
-/// All of them, in the order of `log.dirs`.
+/// All log directories, in the order of `log.dirs`.
 pub struct Dirs {
     pub disk: Arc<dyn Disk>,
     dirs: Vec<Dir>,
-    /// One that holds the metadata log alone: kept for its lock.
+    /// A dedicated metadata log directory, kept for its lock.
     _metadata: Option<LogDir>,
-    /// Where replicas that are not here yet are to be made (AlterReplicaLogDirs), and of which topic; `None` where there was
-    /// none of the name.
+    /// The directories requested by AlterReplicaLogDirs for replicas that do not exist yet, with the topic id if the
+    /// topic existed.
     preferred: Mutex<BTreeMap<TopicPartition, (Option<Uuid>, usize)>>,
     /// The logs that belong to this broker have been opened.
     in_use: AtomicBool,
-    /// How often a request failed because this process had too few files, or too little memory.
+    /// The number of requests that failed for lack of file descriptors or memory.
     exhausted: AtomicU64,
 }
 
 impl Dirs {
-    /// Directories that are locked and loaded, and one of the metadata log's own.
+    /// Takes the locked and loaded log directories, and the dedicated metadata directory if there is one.
     pub(crate) fn new(
         disk: Arc<ReservingDisk>,
         loaded: Vec<(Uuid, LogDir)>,
@@ -155,12 +154,12 @@ impl Dirs {
         self.dirs.iter().position(|dir| dir.id == id)
     }
 
-    /// Whether every log directory was left by a clean stop.
+    /// Whether every log directory was shut down cleanly.
     pub(crate) fn were_clean(&self) -> bool {
         self.dirs.iter().all(|dir| dir.log_dir.was_clean())
     }
 
-    /// The directories whose devices do not answer now.
+    /// The directories whose devices are currently unresponsive.
     pub(crate) fn silent(&self) -> BTreeSet<usize> {
         let all = self.dirs.iter().enumerate();
         let silent = all.filter(|(_, dir)| dir.pace.is_silent());
@@ -171,14 +170,14 @@ impl Dirs {
         self.dirs.iter().any(|dir| !dir.is_offline())
     }
 
-    /// The ids of those that get no new replicas; `None` while the cluster knows of no such thing.
+    /// The ids of the cordoned directories, or `None` if the metadata version does not support cordoning.
     pub(crate) fn cordoned(&self, version: MetadataVersion) -> Option<Vec<Uuid>> {
         let cordoned = self.dirs.iter().filter(|dir| dir.is_cordoned());
         let supported = version.supports_cordoned_log_dirs();
         supported.then(|| cordoned.map(|dir| dir.id).collect())
     }
 
-    /// The directory of this path, as `log.dirs` has it.
+    /// The index of the directory with this path in `log.dirs`.
     pub(crate) fn at_path(&self, path: &str) -> Option<usize> {
         let paths = self.dirs.iter().map(|dir| dir.log_dir.path());
         let mut all = paths.enumerate();
@@ -186,7 +185,8 @@ impl Dirs {
             .map(|(index, _)| index)
     }
 
-    /// A replica that comes to this broker is to be made there. Beyond so many it is made anywhere: a client may name any.
+    /// Remembers the directory in which to create a future replica. The number of entries is bounded because a client
+    /// may name any partition.
     pub(crate) fn prefer(&self, partition: TopicPartition, topic: Option<Uuid>, index: usize) {
         let mut preferred = self.preferred.lock().expect("no panic while held");
         if preferred.len() < PREFERRED_MAX || preferred.contains_key(&partition) {
@@ -194,7 +194,7 @@ impl Dirs {
         }
     }
 
-    /// Where a replica is to be made; asked when it comes.
+    /// Removes and returns the preferred directory of a new replica.
     fn take_preferred(&self, partition: &TopicPartition, topic: Uuid) -> Option<usize> {
         let mut preferred = self.preferred.lock().expect("no panic while held");
         let (of_topic, index) = preferred.remove(partition)?;
@@ -213,7 +213,7 @@ impl Dirs {
         is_online && (self.dirs.len() == 1 || self.holds(index, partition))
     }
 
-    /// Opens a partition's log, or makes it.
+    /// Opens or creates a partition's log.
     pub fn open(
         &self,
         index: usize,

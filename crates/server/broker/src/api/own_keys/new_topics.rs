@@ -1,4 +1,5 @@
-//! Our keys among the configs of a topic that is to be created. They are stored once the topic has its id, just after the answer.
+//! Milena-specific configs in a CreateTopics request. They are stored just after the response, once the topic has an
+//! id.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,13 +24,14 @@ use crate::view::View;
 use crate::view::configs::Own;
 use crate::view::loggers::Refusal;
 
-/// From this version on the answer has the topics' ids.
+/// The first version with topic ids in the response.
 const IDS_FROM: i16 = 7;
 
 /// The keys of each topic, by its name.
 type Taken = BTreeMap<Str, Vec<CreatableTopicConfig>>;
 
-/// Takes our keys out of the request, since a controller of Apache Kafka would refuse the topic. What is returned stores them.
+/// Removes Milena-specific configs from the request, because an Apache Kafka controller would reject the topic. The
+/// returned value stores them later.
 pub(in crate::api) fn take_from_new_topics(
     broker: &Broker,
     caller: &Caller,
@@ -83,12 +85,12 @@ fn check(
 ) -> Result<(), Refusal> {
     let name = &ours[0].name;
     if caller.version() < IDS_FROM {
-        let why = format!("{name} can be set once the topic is there");
+        let why = format!("{name} can only be set after the topic is created");
         return Err(invalid(why));
     }
     let right = caller.need(Operation::AlterConfigs, Resource::Cluster);
     right.map_err(|code| {
-        let why = format!("{name} needs the right to alter the cluster's configs");
+        let why = format!("{name} requires the ALTER_CONFIGS permission on the cluster");
         (code, why)
     })?;
     let others = topic.configs.iter();
@@ -96,7 +98,7 @@ fn check(
         .filter_map(|config| Some((config.name.to_string(), config.value.as_ref()?.to_string())))
         .collect();
     for config in ours {
-        let key = OwnKey::of(Owner::Topic, &config.name).expect("these are ours");
+        let key = OwnKey::of(Owner::Topic, &config.name).expect("the key is Milena-specific");
         let value = config.value.as_deref();
         let value = value.ok_or_else(|| invalid(format!("{} has no value", key.name)))?;
         key.check(value).map_err(|why| invalid(why.0))?;
@@ -145,7 +147,7 @@ fn store(
     out.posts.push(view.route(ask));
 }
 
-/// The client has its answer already: only the log can tell of a failure.
+/// The client already has its response, so a failure can only be logged.
 #[derive(Debug)]
 struct Stored;
 
@@ -155,7 +157,7 @@ impl Then for Stored {
         for told in answer.responses.iter().filter(|told| told.error_code != 0) {
             let why = told.error_message.as_deref().unwrap_or_default();
             let code = told.error_code;
-            warn!("a new topic lacks the configs that it was to have (error {code}): {why}");
+            warn!("failed to store the configs of a new topic (error {code}): {why}");
         }
     }
 }

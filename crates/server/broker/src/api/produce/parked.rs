@@ -15,14 +15,14 @@ pub(super) struct Pending {
     pub partition: TopicIdPartition,
     /// The indexes of its topic and partition in the response.
     pub place: (usize, usize),
-    /// The leader epoch of the append: under another one the offset means something else.
+    /// The leader epoch of the append. In another epoch, the offset may refer to different records.
     pub epoch: Epoch,
     /// The high watermark that completes it.
     pub until: Offset,
 }
 
 impl Pending {
-    /// What became of the append; `None` while that is open.
+    /// The result of the append, or `None` while it is pending.
     fn outcome(&self, partitions: &Partitions, expired: bool) -> Option<ErrorCode> {
         let Some(hosted) = partitions.hosted(self.partition) else {
             return Some(ErrorCode::NotLeaderOrFollower);

@@ -1,4 +1,4 @@
-//! What partitions' leaders are asked: where a partition ends, and what time stands in the record at an offset.
+//! Queries partition leaders for end offsets and for the timestamp of the record at an offset.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,31 +15,32 @@ use crate::events::reply::Outbox;
 use crate::partitions::Partitions;
 use crate::survey::{Growth, Named};
 
-/// How long an answer is waited for.
+/// The request timeout.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// ListOffsets: the end of a partition.
+/// The ListOffsets timestamp that selects the latest offset.
 const LATEST: i64 = -1;
 /// The last version of Fetch that names topics.
 const FETCH_BY_NAME: i16 = 12;
-/// A broker sends the batch at an offset whole, so one request asks for few and has a bound. What is missing is asked for next time.
+/// A broker returns the whole batch at an offset, so each request is limited in partitions and bytes. The rest is
+/// requested by the next survey.
 const DATES_MAX: usize = 64;
 const DATES_BYTES_MAX: i32 = 4 << 20;
 const BATCH_BYTES_MAX: i32 = 64 << 10;
-/// Here a batch's header is enough.
+/// Local lookups read only batch headers, so their limit is higher.
 const DATES_HERE_MAX: usize = 1000;
 
-/// What a leader has said of a partition.
+/// A leader's result for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Said {
     End(i64),
-    /// Of the record at this offset.
+    /// An offset and the timestamp of its record.
     Timestamp(i64, i64),
 }
 
-/// The questions that are under way.
+/// The in-flight requests.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
-    /// By tag: the partitions with the offsets that are asked about; none where ends are.
+    /// The partitions and offsets of each request, by tag. Empty for end offset requests.
     asked: BTreeMap<u64, BTreeMap<Named, i64>>,
     last: u64,
 }
@@ -129,7 +130,7 @@ impl Calls {
         });
     }
 
-    /// What the answer says. Partitions that are refused are left out: the next survey asks for them again.
+    /// Parses a response. Partitions with errors are omitted, and the next survey retries them.
     pub fn answered(&mut self, answer: PeerAnswer) -> Vec<(Named, Said)> {
         let Some(asked) = self.asked.remove(&answer.tag) else {
             return Vec::new();
@@ -174,10 +175,10 @@ fn dates(
     Ok(said)
 }
 
-/// The time in a batch, as its header has it.
+/// The timestamp in a batch's header.
 fn timestamp_in(batch: &[u8]) -> Option<i64> {
     let header = BatchHeader::parse(batch)?;
-    // Compaction keeps another time in place of the first record's.
+    // Compaction replaces the base timestamp with the delete horizon.
     let is_last = header.delete_horizon().is_some();
     let timestamp = match header.timestamp_type() {
         TimestampType::CreateTime if !is_last => header.base_timestamp(),
@@ -186,7 +187,8 @@ fn timestamp_in(batch: &[u8]) -> Option<i64> {
     (timestamp.0 >= 0).then_some(timestamp.0)
 }
 
-/// As [`Calls::ask_dates`], of a partition that is led here. Records that were deleted are as old as the first that is left.
+/// Like [`Calls::ask_dates`], for a locally led partition. Deleted records get the timestamp of the first remaining
+/// record.
 pub(super) fn date_here(
     partitions: &Partitions,
     id: TopicIdPartition,
@@ -214,7 +216,7 @@ pub(super) fn date_here(
     }
 }
 
-/// Partitions of one topic come together.
+/// Groups consecutive partitions of the same topic.
 fn by_topic<A, P>(asked: Vec<A>, one: impl Fn(A) -> (Str, P)) -> Vec<(Str, Vec<P>)> {
     let mut topics: Vec<(Str, Vec<P>)> = Vec::new();
     for (topic, partition) in asked.into_iter().map(one) {

@@ -1,6 +1,6 @@
-//! Looks at what the coordinators here have, every few seconds while somebody reads the metrics, and once a minute for the console's history
-//! of lags. The committed offsets come first, then the ends
-//! of their partitions from those that lead them, Apache Kafka's brokers too; so a lag is never less than nothing.
+//! Surveys the state of the local coordinators: every few seconds while metrics are being scraped, and once a minute
+//! for the console's lag history. Committed offsets are read before the end offsets are fetched from the partition
+//! leaders (which may be Apache Kafka brokers), so lag is never negative.
 
 mod leaders;
 
@@ -23,15 +23,15 @@ use crate::events::survey::{SeenGroups, SurveyEvent};
 use crate::survey::{Growth, Named, SharePlace, Survey};
 use leaders::{Calls, Said};
 
-/// Metrics are read every minute or more often; nobody reads them any more after three.
+/// Metrics are usually scraped at least once a minute. Surveys stop after three minutes without a scrape.
 const WANTED_FOR: Duration = Duration::from_secs(180);
 const SURVEY_EVERY: Duration = Duration::from_secs(5);
 const HISTORY_WANTED_FOR: Duration = Duration::from_secs(24 * 3600);
 /// A little less than a minute, so that each minute has a sample.
 const HISTORY_EVERY: Duration = Duration::from_secs(55);
-/// Many offsets take a while to go through: then the next survey comes later, by a second for so many.
+/// Surveying many offsets is slow, so the next survey is delayed by one second per this many offsets.
 const OFFSETS_A_SECOND: usize = 20_000;
-/// Each partition of a share group is a question of its own.
+/// Share groups are surveyed less often, because each partition needs a separate request.
 const SHARES_EVERY: Duration = Duration::from_secs(15);
 /// How long a survey waits for the share coordinators.
 const SHARES_PATIENCE: Duration = Duration::from_secs(2);
@@ -41,14 +41,14 @@ pub struct Surveyor {
     broker: Broker,
     wanted_until: Instant,
     history_until: Instant,
-    /// The survey before: it knows how the partitions have grown.
+    /// The previous survey, which records how the partitions have grown.
     last: Option<Arc<Survey>>,
-    /// When the next survey begins; never where nobody wants one.
+    /// When the next survey starts. `NEVER` if there is no demand for one.
     next: Instant,
     next_shares: Instant,
     shares: Vec<SharePlace>,
     open_since: Option<Timestamp>,
-    /// The groups of a survey that waits for the share coordinators, until this time.
+    /// The groups of a survey that is waiting for the share coordinators, and its deadline.
     held: Option<(Instant, Box<SeenGroups>)>,
     begun: Option<Begun>,
     calls: Calls,
@@ -58,7 +58,7 @@ pub struct Surveyor {
 /// A survey that waits for other brokers.
 struct Begun {
     survey: Survey,
-    /// The ends are known: what is asked for now is when records were appended.
+    /// Whether the end offsets are known, so that the pending requests are for record timestamps.
     has_ends: bool,
 }
 
@@ -101,7 +101,7 @@ impl Surveyor {
         }
     }
 
-    /// Forgets what nobody has asked for lately, and begins a survey for the rest.
+    /// Drops data that was not requested recently, and starts a survey for the rest.
     fn due(&mut self, now: Now, out: &mut Outbox) {
         let for_metrics = now.mono < self.wanted_until;
         if !for_metrics {
@@ -146,7 +146,7 @@ impl Surveyor {
     fn begin(&mut self, seen: SeenGroups, now: Now, out: &mut Outbox) {
         let read = seen.offsets.iter().map(OffsetTable::len).sum::<usize>();
         self.next += Duration::from_secs((read / OFFSETS_A_SECOND) as u64);
-        // Without a share group nobody is asked, so no answer replaces what the last one had.
+        // Without share groups no request is sent, so no response would replace the previous results.
         if !seen.groups.iter().any(|group| group.kind == "share") {
             self.shares.clear();
         }
@@ -191,7 +191,7 @@ impl Surveyor {
         }
     }
 
-    /// Does what is next in a survey that waits for nobody.
+    /// Advances the survey while it has no pending requests.
     fn go_on(&mut self, now: Now, out: &mut Outbox) {
         while self.calls.are_over()
             && let Some(mut begun) = self.begun.take()
@@ -210,13 +210,13 @@ impl Surveyor {
             return;
         }
         self.broker.surveyed.add_to_history(&survey, now);
-        // Whoever reads the metrics again is not to find what was true when the last one left.
+        // Clear the result when scraping stops, so that a later scrape does not see stale values.
         let is_wanted = now.mono < self.wanted_until;
         self.broker.surveyed.set(is_wanted.then(|| survey.clone()));
         self.last = Some(survey);
     }
 
-    /// Finds out when records were appended that groups want next, where no earlier survey has seen them come.
+    /// Looks up the timestamps of the groups' next unconsumed records, unless an earlier survey saw them arrive.
     fn date_oldest(&mut self, survey: &mut Survey, now: Now, out: &mut Outbox) {
         let mut undated: BTreeMap<Named, BTreeSet<i64>> = BTreeMap::new();
         let mut look = |name: Named, offset: i64| {
@@ -240,7 +240,7 @@ impl Surveyor {
                     let growth = survey.partitions.entry(name).or_default();
                     leaders::date_here(&self.broker.partitions, id, &offsets, growth);
                 }
-                // One of them now: the others follow with the next surveys.
+                // Request one offset now. Later surveys request the others.
                 Some((_, leader)) if leader.0 >= 0 => {
                     let asked = offsets.first().map(|offset| (name, *offset));
                     elsewhere.entry(leader).or_default().extend(asked);
@@ -268,14 +268,14 @@ impl Surveyor {
     }
 }
 
-/// When the oldest open transaction began. One that is being ended still holds up its readers.
+/// The start time of the oldest open transaction. A transaction that is completing still blocks consumers.
 fn open_since(shards: &[Transactions]) -> Option<Timestamp> {
     let transactions = shards.iter().flat_map(|shard| shard.values());
     let open = transactions.filter(|txn| txn.state == State::Ongoing || txn.state.is_prepared());
     open.map(|txn| Timestamp(txn.start_ms)).min()
 }
 
-/// The partitions that groups read, each with the first record that one of them wants.
+/// The partitions that groups consume, each with the lowest offset that any group still has to read.
 fn least_offsets(survey: &Survey) -> BTreeMap<Named, i64> {
     let mut least = BTreeMap::new();
     let mut note = |name: Named, offset: i64| {
@@ -291,7 +291,7 @@ fn least_offsets(survey: &Survey) -> BTreeMap<Named, i64> {
     least
 }
 
-/// −1 stands for a partition without leader.
+/// The leader is −1 if the partition has none.
 fn leader_of(image: &Image, (topic, partition): &Named) -> Option<(TopicIdPartition, BrokerId)> {
     let topic = image.topics.named(topic)?;
     let leader = topic.partitions.get(partition)?.leader;

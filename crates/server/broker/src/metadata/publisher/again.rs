@@ -1,5 +1,5 @@
-//! Logs that could not be opened for lack of room are tried again: nobody restarts a broker because its disk was full for a
-//! moment. The same holds for what is to be done to partitions whose directory does not answer.
+//! Retries opening logs that failed for lack of space, so that a briefly full disk needs no restart. Changes to
+//! partitions in an unresponsive directory are retried in the same way.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,7 +15,7 @@ const AGAIN_AFTER: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct Unopened {
     ids: BTreeSet<TopicIdPartition>,
-    /// Partitions whose logs are open and whose roles could not be taken.
+    /// Partitions whose logs are open but whose roles could not be applied.
     left: BTreeSet<TopicIdPartition>,
     again_at: Instant,
 }
@@ -41,7 +41,7 @@ impl Unopened {
 }
 
 impl Publisher {
-    /// Takes the roles that wait for room on a disk.
+    /// Retries the role changes that are waiting for disk space.
     pub(super) fn open_again(&mut self, now: Now, out: &mut Outbox) {
         if now.mono < self.unopened.again_at() {
             return;

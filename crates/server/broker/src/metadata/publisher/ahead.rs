@@ -1,4 +1,4 @@
-//! At a start the logs of many partitions are opened side by side, before their roles are taken. Partitions with one replica are left for later.
+//! Opens logs in parallel at startup, before roles are applied. Single-replica partitions are opened lazily.
 
 use std::sync::Arc;
 
@@ -12,14 +12,14 @@ use super::{Publisher, assignment};
 use crate::partitions::dirs::OpenLog;
 use crate::partitions::unopened::UnopenedLog;
 
-/// What [`Dirs::open`](crate::Dirs::open) said.
+/// The result of [`Dirs::open`](crate::Dirs::open).
 pub(super) type Opened = Result<OpenLog, Fault>;
 
 impl Publisher {
-    /// Opens the logs of all partitions that come to this broker, where it is certain in which directory they lie.
+    /// Opens the logs of all assigned partitions whose directory is known for certain.
     pub(super) fn open_ahead(&mut self, delta: &Delta, now: Now) {
         if self.published_once {
-            return; // a new log is a new name in one directory, which threads can't make side by side
+            return; // new logs are created in one parent directory, which does not parallelize
         }
         let broker = self.broker.clone();
         let mut coming = Vec::new();
@@ -70,7 +70,7 @@ impl Publisher {
         info!("logs are open");
     }
 
-    /// A topic's settings. Its partitions come one after another.
+    /// Returns a topic's settings. The last result is cached because a topic's partitions are consecutive.
     pub(super) fn settings(&mut self, image: &Image, topic: &str) -> Arc<TopicSettings> {
         match &self.topic {
             Some((name, settings)) if name == topic => settings.clone(),

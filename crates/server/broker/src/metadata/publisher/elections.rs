@@ -1,4 +1,4 @@
-//! Counts leaders that were not in sync when they were elected, on the node whose controller is active.
+//! Counts elections of out-of-sync leaders, on the active controller's node.
 
 use milena_metadata::Delta;
 

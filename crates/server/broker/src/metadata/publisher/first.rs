@@ -1,8 +1,8 @@
-//! The first image that this broker acts upon.
+//! Publishes the first metadata image after startup.
 //!
-//! A process that starts again is a new broker: until its registration is committed, the metadata speaks of the roles of an
-//! earlier life, and to take those would be to write under their old epochs. Apache Kafka waits in the same way
-//! (`BrokerServer`: publishers are installed once the controller counts the broker as caught up).
+//! Until the new registration is committed, the metadata describes the roles of the previous process, and assuming them
+//! would mean writing under stale epochs. Apache Kafka waits in the same way (`BrokerServer` installs its publishers
+//! once the controller considers the broker caught up).
 
 use milena_base::{Now, Offset};
 use milena_metadata::{Delta, Image};
@@ -12,7 +12,7 @@ use super::Publisher;
 use crate::events::reply::Outbox;
 
 impl Publisher {
-    /// Takes all roles at once, where it is time for them. Until then the image can be read, and nothing more.
+    /// Applies all roles once the broker is ready for them. Until then the image is only available for reading.
     pub(super) fn begin(&mut self, now: Now, out: &mut Outbox) {
         if !self.caught_up || self.loader.image().provenance.offset < Offset::ZERO {
             return;
@@ -23,8 +23,8 @@ impl Publisher {
                 self.broker.view.set_image(self.loader.image().clone());
                 return;
             };
-            // The answer to the registration may be on its way yet. A fetch without the epoch would pass for one of a broker
-            // that knows of none, and let a later life of this one into the in-sync replicas (KAFKA-14617).
+            // The registration response may not have arrived yet. A fetch without the broker epoch would skip the epoch
+            // check, and could let a later incarnation of this broker into the ISR (KAFKA-14617).
             self.broker.view.set_broker_epoch(known.epoch);
         }
         let all = Delta::between(&Image::default(), self.loader.image());

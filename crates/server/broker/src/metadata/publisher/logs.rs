@@ -1,4 +1,4 @@
-//! The logs behind the roles: where each lies, and what becomes of directories that no partition claims.
+//! Locates and opens partition logs, and sets aside directories that belong to no assigned partition.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::events::upkeep::{Chore, MovesEvent};
 use crate::partitions::dirs::OpenLog;
 use crate::partitions::hosted::Hosted;
 
-/// So many directories that were set aside are named in the log.
+/// The maximum number of stray directories named in the warning.
 const STRAYS_NAMED_MAX: usize = 3;
 
 impl Publisher {
@@ -84,7 +84,7 @@ impl Publisher {
         Some(hosted)
     }
 
-    /// Opens a partition's log, or makes it. What another topic of the name has left is set aside.
+    /// Opens or creates a partition's log. Leftovers of another topic with the same name are set aside.
     fn open_log(
         &mut self,
         index: usize,
@@ -152,7 +152,7 @@ impl Publisher {
         let assigned = known.and_then(|topic| topic.partitions.get(&name.partition));
         if assigned.is_some_and(|partition| self.is_mine(partition)) {
             let id = known.map(|topic| TopicIdPartition::new(topic.id, name.partition));
-            // A crash of Apache Kafka may leave two: the metadata's is in service.
+            // A crash of Apache Kafka can leave two copies. The one that the metadata names is in use.
             if id
                 .and_then(|id| self.broker.partitions.lies_in(id))
                 .is_none_or(|dir| dir == index)
@@ -196,7 +196,7 @@ impl Publisher {
     }
 }
 
-/// In one word with those before it: each word wakes a thread.
+/// Batches the log with earlier ones, because each post wakes a thread.
 fn tell_of_new_log(id: TopicIdPartition, out: &mut Outbox) {
     match out.posts.last_mut() {
         Some(Post::Chore(Chore::NewLogs(ids))) => ids.push(id),

@@ -1,5 +1,5 @@
-//! How a decision of the active controller becomes records. Where they can't be appended, the reason decides: a client that
-//! asked for too much is refused, a full disk is tried again, and only a lost leadership ends the controller's epoch.
+//! Appends the active controller's records to the metadata log. If the append fails, an oversized request is rejected,
+//! a full disk is retried, and only a loss of leadership ends the controller's epoch.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::{Parked, Quorum};
 use crate::events::ask::Ask;
 use crate::events::reply::Outbox;
 
-/// How long the controller waits where the disk is full.
+/// The controller's backoff when the disk is full.
 const FULL_PAUSE: Duration = Duration::from_secs(1);
 
 /// Why a decision's records were not appended.
@@ -25,7 +25,7 @@ enum Undone {
 }
 
 impl Quorum {
-    /// Appends a decision's records, replays them, and parks its answer until they are committed.
+    /// Appends a decision's records, replays them, and parks its response until they are committed.
     pub(super) fn append(
         &mut self,
         decision: Decision,
@@ -64,7 +64,7 @@ impl Quorum {
         Ok(())
     }
 
-    /// Appends records in as many batches as their bytes need; atomic ones in one, or not at all.
+    /// Appends records in as many batches as their size requires. Atomic records go into one batch or fail.
     fn append_some(
         &mut self,
         records: &[VersionedRecord],
@@ -116,7 +116,7 @@ impl Quorum {
             Err(NotAppended::TooLarge) => return Ok(Err(Undone::TooLarge)),
             Err(NotAppended::Full(_)) => return Ok(Err(Undone::Full)),
             Err(NotAppended::NotLeader) => {
-                error!("this node's controller is active no more: others lead the quorum");
+                error!("this node's controller is no longer active: it lost the quorum leadership");
                 self.step_down(None, out);
                 self.raft.step(Event::Resign(epoch), now, &mut effects)?;
             }
@@ -125,7 +125,8 @@ impl Quorum {
         Ok(self.active.map(drop).ok_or(Undone::NotActive))
     }
 
-    /// Ends a decision whose records were not appended. None of them was replayed, so the controller goes on as before.
+    /// Abandons a decision whose records were not appended. None of them was replayed, so the controller's state is
+    /// unchanged.
     fn give_up(&mut self, undone: Undone, ask: Option<Box<Ask>>, now: Now, out: &mut Outbox) {
         let code = match undone {
             Undone::NotActive => {
@@ -137,7 +138,7 @@ impl Quorum {
             Undone::TooLarge => {
                 reached("a request asks for more than a metadata batch holds");
                 if ask.is_none() {
-                    error!("the controller decided more than a metadata batch holds");
+                    error!("the controller's records exceed the maximum metadata batch size");
                 }
                 ErrorCode::PolicyViolation
             }
@@ -152,7 +153,7 @@ impl Quorum {
         }
     }
 
-    /// The controller's first records of its epoch, upon all that was appended before.
+    /// Appends the controller's first records of its epoch, based on everything appended earlier.
     pub(super) fn begin_epoch(
         &mut self,
         epoch: Epoch,
@@ -165,13 +166,13 @@ impl Quorum {
             .controller
             .on_elected(epoch.0, image, self.in_transaction, next, now);
         self.append(decision, None, now, out)?;
-        // The record that ends the transaction may have found no room.
+        // The record that ends the transaction may not have fit on the disk.
         self.in_transaction &= self.begins_anew_at.is_some();
         Ok(())
     }
 
-    /// Goes on after the disk was full. What the controller wanted to write it holds for done, for example that a broker's
-    /// session is over: so it looks at everything again, as at the beginning of its epoch.
+    /// Resumes after the disk was full. The controller assumes that its failed writes, such as expiring a broker's
+    /// session, took effect, so it re-examines everything as at the start of its epoch.
     pub(super) fn begin_anew(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
         self.begins_anew_at = None;
         match self.active {

@@ -1,4 +1,4 @@
-//! The log's lines about what the active controller has changed, told once it is committed.
+//! Logs the active controller's changes once they are committed.
 
 use milena_base::Offset;
 use milena_controller::{Decision, LogLine};
@@ -19,7 +19,7 @@ impl Quorum {
         lines
     }
 
-    /// The lines wait until everything below `until` is committed.
+    /// Queues the lines until everything below `until` is committed.
     pub(super) fn tell_later(&mut self, lines: Vec<LogLine>, until: Offset) {
         self.told
             .extend(lines.into_iter().map(|line| (until, line)));

@@ -1,4 +1,4 @@
-//! What the quorum's mailbox lets others know: where this replica stands, and how long commits and elections take.
+//! Updates the quorum metrics: the state of this replica, and commit and election latencies.
 
 use std::collections::VecDeque;
 
@@ -7,21 +7,21 @@ use milena_base::{Instant, Now, Offset};
 use super::Quorum;
 use crate::counts::quorum::ROLES;
 
-/// Appended batches whose commit is awaited; later ones are not timed.
+/// The maximum number of uncommitted batches that are timed.
 const AWAITED_MAX: usize = 1000;
 
 #[derive(Debug, Default)]
 pub(super) struct Watch {
-    /// The end of the log at the last look.
+    /// The log end offset at the last update.
     end: Option<Offset>,
-    /// Ends of batches that this replica appended as leader, and when.
+    /// The end offsets and times of the batches that this replica appended as leader.
     awaited: VecDeque<(Offset, Instant)>,
-    /// When the election began that is under way here.
+    /// When the current election started on this node.
     election: Option<Instant>,
 }
 
 impl Quorum {
-    /// What its leader knows of other nodes.
+    /// Updates the metrics that the leader keeps about other nodes.
     pub(super) fn watch_others(&mut self, now: Now) {
         let counts = &self.broker.view.counts.quorum;
         counts.observers.set(self.raft.observers(now) as i64);

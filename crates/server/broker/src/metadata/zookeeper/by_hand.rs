@@ -1,5 +1,6 @@
-//! An old cluster that is taken over by `kafka-storage format --from-zookeeper`: each node's directories are formatted by hand, and the
-//! nodes start by files that name no ZooKeeper, also those of Apache Kafka 4.
+//! Manual takeover of a ZooKeeper-based cluster with `kafka-storage format --from-zookeeper`. Each node's directories
+//! are formatted separately, and the nodes (which may also run Apache Kafka 4) then start without ZooKeeper in their
+//! configuration.
 
 use std::sync::Arc;
 
@@ -14,7 +15,8 @@ use super::entry::{Member, TRIES_MAX, Trouble, busy, read_cluster};
 use super::home::refused;
 use super::takeover::{check_stopped, cluster_of, look};
 
-/// Whose the old cluster is: by the directories, or where all are new, as for a controller of its own, by ZooKeeper.
+/// The id of the old cluster. It comes from the directories, or from ZooKeeper if they are all new, as on a dedicated
+/// controller.
 pub fn cluster_id(
     tree: &mut dyn Tree,
     disk: &dyn Disk,
@@ -25,7 +27,7 @@ pub fn cluster_id(
     cluster_of(tree, disk, &ensemble)
 }
 
-/// Formats one node's directories. The first node puts up the fence; the others come to the same records.
+/// Formats one node's directories. The first node sets the fence, and the others derive the same records.
 pub fn format_by_hand(
     tree: &mut dyn Tree,
     disk: &Arc<dyn Disk>,

@@ -1,5 +1,5 @@
-//! Configurations in ZooKeeper, as old tools and old brokers read them. While a cluster may go back, what only its old brokers
-//! understand stays there: passwords that they have encrypted, and keys of their time.
+//! Writes configs to ZooKeeper in the format of old tools and brokers. While a rollback is possible, values that only
+//! the old brokers understand are kept: their encrypted passwords and obsolete keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,12 +11,12 @@ use milena_zookeeper::{Answer, Code, Request, Tree, nodes};
 
 use super::mirror::{put, put_all, remove};
 
-/// What is said about a topic, a broker, or all brokers.
+/// The configs written for a topic, a broker, or the cluster-wide default.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShownConfigs {
     scope: Scope,
     open: BTreeMap<Str, Str>,
-    /// Keys of passwords, which are not written there.
+    /// Password keys, which are not written to ZooKeeper.
     secret: BTreeSet<Str>,
     may_go_back: bool,
 }
@@ -31,12 +31,12 @@ impl ShownConfigs {
         }
     }
 
-    /// Whether an old broker's value stays beside those of today.
+    /// Whether an old broker's value is kept alongside the current configs.
     fn keeps(&self, key: &str) -> bool {
         self.may_go_back && (self.secret.contains(key) || key_of_today(self.scope, key).is_none())
     }
 
-    /// With what stays of a node that is there.
+    /// Merges in the values to keep from an existing znode.
     fn beside(&self, known: &[u8]) -> BTreeMap<String, String> {
         let mut values = nodes::config_values(known).unwrap_or_default();
         values.retain(|key, _| self.keeps(key));
@@ -45,7 +45,8 @@ impl ShownConfigs {
         values
     }
 
-    /// Makes a broker's node say this. Where nothing is said there is none: Apache Kafka 1.0 does not start with one for all brokers.
+    /// Writes a broker's config znode. An empty config gets no znode, because Apache Kafka 1.0 does not start with a
+    /// cluster-wide one.
     fn tell_broker(&self, tree: &mut dyn Tree, path: &str) -> Result<(), Code> {
         let known = tree.get(path)?.map(|(data, _)| data);
         let values = self.beside(known.as_deref().unwrap_or_default());
@@ -61,7 +62,7 @@ fn text_of(values: &BTreeMap<String, String>) -> Vec<u8> {
     nodes::config(values.iter().map(|(key, value)| (&**key, &**value)))
 }
 
-/// Makes the nodes of topics say this. Each topic has one.
+/// Writes the config znodes of topics. Every topic has one.
 pub fn tell_topics(tree: &mut dyn Tree, told: &[(&str, &ShownConfigs)]) -> Result<(), Code> {
     let path = |topic: &str| format!("{}/{topic}", nodes::TOPIC_CONFIGS);
     let look = told.iter().map(|(topic, _)| Request::Get {
@@ -89,7 +90,7 @@ pub fn of_topic(image: &Image, topic: &str) -> ShownConfigs {
     }
 }
 
-/// By the paths of their nodes.
+/// The broker configs by znode path.
 pub fn of_brokers(image: &Image) -> BTreeMap<String, ShownConfigs> {
     let resources = image.configs.iter();
     let resources = resources.filter(|(resource, _)| resource.kind == ConfigResource::BROKER);
@@ -113,7 +114,8 @@ pub fn of_brokers(image: &Image) -> BTreeMap<String, ShownConfigs> {
     told.collect()
 }
 
-/// Brings the nodes of all brokers up to date. `before` is what was told last; at first they are looked through.
+/// Updates the config znodes of all brokers. `before` is the last written state. Without it, the existing znodes are
+/// scanned.
 pub fn tell_brokers(
     tree: &mut dyn Tree,
     image: &Image,

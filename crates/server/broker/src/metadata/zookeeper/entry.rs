@@ -1,11 +1,13 @@
-//! The way into a cluster by ZooKeeper.
+//! Founding or joining a cluster through ZooKeeper.
 //!
-//! 1. A newcomer has an identity on its disk. It makes the node `/milena` with it, and ZooKeeper lets exactly one do so: the founder.
-//! 2. The founder formats its disk, and then says that the cluster runs. Before that nobody serves and nobody joins, so a founder
-//!    that dies may come back and go on, and one that stays away is replaced.
-//! 3. The others join the controllers that run. A node with metadata on its disk needs none of this: it appears there when it can.
+//! 1. A new node has an identity on its disk. It tries to create the znode `/milena` with it, and exactly one node
+//!    succeeds: the founder.
+//! 2. The founder formats its disk and then marks the cluster as running. Until then no node serves or joins, so a
+//!    crashed founder can resume, and one that never returns is replaced.
+//! 3. The other nodes join the running controllers. A node with metadata on its disk skips these steps and registers in
+//!    ZooKeeper when it can.
 //!
-//! So there is no count of nodes and no order of starts.
+//! Neither the number of nodes nor their start order has to be configured.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -15,26 +17,26 @@ use milena_zookeeper::{ANY_VERSION, Answer, Code, Mode, Request, Tree};
 
 use super::used_ids;
 
-/// How often somebody else may be quicker.
+/// The maximum number of attempts when racing with other nodes.
 pub(super) const TRIES_MAX: u32 = 10;
 
-/// Controllers' addresses by their nodes' ids.
+/// Controller addresses by node id.
 pub type Addresses = BTreeMap<i32, (String, u16)>;
 
 /// A node without metadata.
 #[derive(Clone, Debug)]
 pub struct Newcomer {
-    /// On its disk already.
+    /// Already stored on its disk.
     pub running: Running,
     /// The id of the cluster that it would found.
     pub cluster_id: String,
-    /// `broker.id`; ZooKeeper gives one where it is `None`.
+    /// `broker.id`. If it is `None`, ZooKeeper assigns one.
     pub node: Option<i32>,
     /// `reserved.broker.max.id`.
     pub reserved_id_max: i32,
     /// A cluster whose disks are lost.
     pub forget: Option<String>,
-    /// Whether a cluster that was left was waited for long enough.
+    /// Whether the wait for a stopped single-node cluster has expired.
     pub replaces_left: bool,
 }
 
@@ -46,11 +48,11 @@ pub struct Member {
     pub running: Running,
 }
 
-/// A newcomer that belongs to a cluster now.
+/// A new node that has founded or joined a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entered {
     pub member: Member,
-    /// It is the cluster's first node. Before it serves it says [`Member::appear`].
+    /// Whether it is the cluster's first node, which must call [`Member::appear`] before serving.
     pub is_founder: bool,
     pub controllers: Addresses,
 }
@@ -58,11 +60,11 @@ pub struct Entered {
 /// Why a node is in no cluster yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// ZooKeeper did not answer, or not as it should.
+    /// ZooKeeper did not respond, or returned an unexpected error.
     Unheard(Code),
-    /// It may pass: ask again.
+    /// A temporary condition. The caller should retry.
     Waits(String),
-    /// The cluster's only node has stopped in order. It may come back.
+    /// The cluster's only node shut down cleanly and may return.
     Left(String),
     Refused(String),
 }
@@ -83,10 +85,10 @@ impl fmt::Display for Trouble {
 }
 
 pub(super) fn busy() -> Trouble {
-    Trouble::Waits("others change its tree all the time".into())
+    Trouble::Waits("its tree keeps being modified concurrently".into())
 }
 
-/// Founds a cluster, or joins the one that is there. A newcomer keeps the id that it was given for its next try.
+/// Founds a cluster or joins the existing one. A new node keeps its assigned id for the next attempt.
 pub fn enter(
     tree: &mut dyn Tree,
     newcomer: &mut Newcomer,
@@ -126,7 +128,7 @@ pub fn enter(
     Err(busy())
 }
 
-/// The cluster that this tree belongs to, and the version of its node.
+/// The cluster that this tree belongs to, and the version of its znode.
 pub(super) fn read_cluster(tree: &mut dyn Tree) -> Result<Option<(Cluster, i32)>, Trouble> {
     let Some((data, stat)) = tree.get(nodes::CLUSTER)? else {
         return Ok(None);
@@ -142,13 +144,14 @@ pub(super) fn is_of(tree: &mut dyn Tree, cluster_id: &str) -> Result<bool, Troub
     Ok(known.is_some_and(|(cluster, _)| cluster.id == cluster_id))
 }
 
-/// The id that Apache Kafka's brokers and Milena's nodes keep there alike.
+/// Reads the cluster id, which Apache Kafka and Milena store in the same znode.
 pub(super) fn read_cluster_id(tree: &mut dyn Tree) -> Result<Option<String>, Code> {
     let known = tree.get(nodes::CLUSTER_ID)?;
     Ok(known.and_then(|(data, _)| nodes::read_cluster_id(&data)))
 }
 
-/// The id, in brackets, of a cluster that brokers of Apache Kafka keep there. What Milena has shown to old tools is none.
+/// The parenthesized id of an Apache Kafka cluster in this tree, if any. Znodes that Milena mirrored for old tools do
+/// not count.
 fn old_cluster(tree: &mut dyn Tree) -> Result<Option<String>, Trouble> {
     let controller = tree.get(nodes::CONTROLLER)?;
     if let Some((data, _)) = &controller
@@ -161,13 +164,13 @@ fn old_cluster(tree: &mut dyn Tree) -> Result<Option<String>, Trouble> {
         || id.is_some()
         || !tree.children(nodes::BROKER_IDS, false)?.is_empty()
         || !tree.children(nodes::BROKER_TOPICS, false)?.is_empty();
-    // Another newcomer may have come between these questions.
+    // Another new node may have arrived between these reads.
     let is_old = is_used && tree.get(nodes::CLUSTER)?.is_none();
     let id = id.and_then(|(data, _)| nodes::read_cluster_id(&data));
     Ok(is_old.then(|| id.map_or(String::new(), |id| format!(" ({id})"))))
 }
 
-/// The founder comes back, and has perhaps not formatted its disk yet.
+/// Resumes founding after a restart. The founder's disk may not be formatted yet.
 pub(super) fn go_on(
     tree: &mut dyn Tree,
     newcomer: &Newcomer,
@@ -182,8 +185,8 @@ pub(super) fn go_on(
     })
 }
 
-/// Whether a new cluster may take the place of this one: it never served, its only node left and stays away, or somebody says that
-/// its disks are lost. None of its nodes runs.
+/// Whether a new cluster may replace this one. None of its nodes may be running, and it must have never served, been
+/// abandoned by its only node, or been declared lost by the operator.
 pub(super) fn may_replace(
     tree: &mut dyn Tree,
     newcomer: &Newcomer,
@@ -274,7 +277,7 @@ fn running_path(node: i32) -> String {
     format!("{}/{node}", nodes::RUNNING)
 }
 
-/// Where the controllers of the nodes that run are. The list is watched.
+/// Reads the controller addresses of the running nodes, and watches the list.
 pub(super) fn read_running(tree: &mut dyn Tree) -> Result<Addresses, Trouble> {
     let mut running = Addresses::new();
     for name in tree.children(nodes::RUNNING, true)? {
@@ -303,7 +306,7 @@ pub(super) fn set(path: &str, data: Vec<u8>, version: i32) -> Request {
     }
 }
 
-/// Whether changes that depend on what was read were made; false where somebody else was quicker.
+/// Whether a conditional update succeeded. Returns false if another node won the race.
 pub(super) fn decided(asked: Result<Answer, Code>) -> Result<bool, Trouble> {
     match asked {
         Ok(_) => Ok(true),
@@ -323,10 +326,12 @@ impl Newcomer {
 }
 
 impl Member {
-    /// Says that this node runs, and learns where the others do. A ZooKeeper that knows nothing of the cluster is told.
+    /// Registers this node as running and returns the addresses of the others. Restores the cluster's znodes if
+    /// ZooKeeper lacks them.
     ///
     /// # Errors
-    /// It belongs to another cluster: this node must not serve.
+    ///
+    /// Fails if the tree belongs to another cluster, in which case this node must not serve.
     pub fn appear(&self, tree: &mut dyn Tree, now_ms: i64) -> Result<Addresses, Trouble> {
         for _ in 0..TRIES_MAX {
             let told = match read_cluster(tree)? {
@@ -340,7 +345,7 @@ impl Member {
                     return Err(self.is_elsewhere(&format!("cluster {}", cluster.id)));
                 }
                 Some((cluster, _)) if cluster.state == State::Running => true,
-                // An old cluster keeps its id, whoever takes it over.
+                // An old cluster keeps its id, whichever node takes it over.
                 Some((cluster, _))
                     if cluster.state == State::Founding
                         && cluster.founder != self.running.identity =>
@@ -366,8 +371,8 @@ impl Member {
         ))
     }
 
-    /// Writes down whose tree this is, all at once, so that neither a newcomer nor a broker of Apache Kafka comes in between.
-    /// False where one did. `version` is that of the cluster that is replaced.
+    /// Claims the tree atomically, so that neither a new node nor an Apache Kafka broker can interleave. Returns false
+    /// if one got there first. `version` is the znode version of the cluster being replaced.
     pub(super) fn establish(
         &self,
         tree: &mut dyn Tree,
@@ -388,7 +393,7 @@ impl Member {
             Some(version) => set(nodes::CLUSTER, cluster.write(), version),
             None => create(nodes::CLUSTER, Some(cluster.write()), Mode::Persistent),
         }];
-        // The second one stays, so that a broker of Apache Kafka which starts here leads nothing.
+        // The second znode is persistent, so that an Apache Kafka broker that starts here cannot become a leader.
         for (path, data) in [
             (nodes::CLUSTER_ID, nodes::cluster_id(&self.cluster_id)),
             (nodes::CONTROLLER, nodes::controller(self.node, now_ms)),
@@ -403,7 +408,7 @@ impl Member {
                 None => create(path, Some(data), Mode::Persistent),
             });
         }
-        // What an old controller has not written yet comes to nothing.
+        // Bumping the epoch fences any pending writes of an old controller.
         if let Some((data, stat)) = tree.get(nodes::CONTROLLER_EPOCH)? {
             let next = nodes::controller_epoch(&data).saturating_add(1);
             let next = next.to_string().into_bytes();
@@ -420,7 +425,7 @@ impl Member {
         decided(tree.ask(Request::Multi(requests)))
     }
 
-    /// What takes this node's place among those that run, also where its own earlier session still holds it.
+    /// The requests that register this node as running, replacing the znode of its own earlier session if necessary.
     fn claims(&self, tree: &mut dyn Tree) -> Result<Vec<Request>, Trouble> {
         let path = running_path(self.node);
         let data = Some(self.running.write());
@@ -452,7 +457,7 @@ impl Member {
         Err(busy())
     }
 
-    /// Says that the cluster's only node stops in order.
+    /// Records the clean shutdown of the cluster's only node.
     pub(super) fn leave(&self, tree: &mut dyn Tree) -> Result<(), Trouble> {
         if let Some((cluster, version)) = read_cluster(tree)?
             && cluster.id == self.cluster_id

@@ -1,5 +1,5 @@
-//! A node's directories before it is in a cluster, and how they become a member's: each step can be the last one of the process, and
-//! the next process goes on behind it.
+//! Prepares a node's directories for membership in a cluster. The process may crash after any step, and the next
+//! process resumes from there.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::entry::{Addresses, Entered, Member, Newcomer, Trouble, enter, is_of};
 use super::own::Own;
 use super::takeover::cluster_of;
 
-/// See the module's words.
+/// A node's directories and its progress in joining a cluster.
 pub struct Home {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) start: ZooKeeperStart,
@@ -29,9 +29,9 @@ pub struct Home {
     pub(super) own: Own,
     /// The address by which others reach this node.
     pub host: String,
-    /// The id that ZooKeeper gave, kept between tries.
+    /// The id that ZooKeeper assigned, kept between attempts.
     given: Option<i32>,
-    /// The old cluster that this node has taken over, for whoever tells of it.
+    /// The old cluster that this node has taken over, for reporting.
     pub taken_over: Option<Arc<TakenOver>>,
 }
 
@@ -40,14 +40,14 @@ pub(super) fn refused(why: impl std::fmt::Display) -> Trouble {
 }
 
 impl Home {
-    /// Reads what the disk knows, and changes nothing. `free_port` finds one for the controller: the one that it had, where that is free.
+    /// Reads the state on disk without changing it. `free_port` picks the controller port, preferring the previous one.
     pub fn open(
         disk: Arc<dyn Disk>,
         start: ZooKeeperStart,
         free_port: impl FnOnce(&ZooKeeperStart, Option<u16>) -> u16,
         prng: &mut Prng,
     ) -> Result<Home, String> {
-        // What is wrong in the file is said before anybody is asked.
+        // Report configuration errors before contacting ZooKeeper.
         let config = start.node_properties(&Place::default());
         let config = NodeConfig::from_properties(&config).map_err(|error| error.to_string())?;
         let (dirs, metadata_dir) = (config.0.log_dirs(), config.0.metadata_log_dir());
@@ -95,7 +95,7 @@ impl Home {
         Ok(ensemble.formatted.iter().find_map(of))
     }
 
-    /// The id of a broker with ZooKeeper whose directories these are, or some of them.
+    /// The id of the ZooKeeper-based broker that owns any of these directories.
     fn old_broker(&self) -> Result<Option<i32>, String> {
         let formatted = self.formatted()?.formatted;
         let Some((dir, meta)) = formatted.iter().find(|(_, meta)| meta.version == 0) else {
@@ -108,7 +108,7 @@ impl Home {
         Ok(Some(node.0))
     }
 
-    /// Whether the directories are those of a broker with ZooKeeper.
+    /// Whether the directories belong to a ZooKeeper-based broker.
     pub fn has_old_data(&self) -> Result<bool, String> {
         self.old_broker().map(|old| old.is_some())
     }
@@ -121,7 +121,7 @@ impl Home {
         }
     }
 
-    /// This node, where its disk says all that has to be known: it starts without ZooKeeper.
+    /// Returns this node if its disk has everything needed to start without ZooKeeper.
     pub fn member(&self) -> Result<Option<Member>, String> {
         if self.own.founding.is_some() || self.old_broker()?.is_some() {
             return Ok(None);
@@ -146,8 +146,8 @@ impl Home {
         }
     }
 
-    /// Founds a cluster or joins the one that is there, and formats the directories for it. An old cluster's directories bring it
-    /// along.
+    /// Founds or joins a cluster and formats the directories for it. If they belong to an old cluster, that cluster is
+    /// taken over.
     pub fn enter(
         &mut self,
         tree: &mut dyn Tree,
@@ -165,7 +165,7 @@ impl Home {
             Some(id) => id.clone(),
             None => Uuid::random(prng).to_string(),
         };
-        // Whoever founds a cluster must know it after a crash.
+        // The founder must remember its role after a crash.
         self.own.founding = Some(cluster_id.clone());
         self.keep()?;
         let known = self.identified().map_err(refused)?;
@@ -182,7 +182,7 @@ impl Home {
         if let Some((cluster_id, node)) = known.filter(|_| is_whole)
             && is_of(tree, &cluster_id)?
         {
-            // The process before this one was almost done.
+            // The previous process had almost finished.
             let running = self.running();
             let member = Member {
                 cluster_id,
@@ -198,14 +198,14 @@ impl Home {
         self.settle(tree, entered.member, now)
     }
 
-    /// The cluster runs, as far as this node is concerned.
+    /// Completes this node's entry into the cluster.
     pub(super) fn settle(
         &mut self,
         tree: &mut dyn Tree,
         member: Member,
         now: Now,
     ) -> Result<(Member, Addresses), Trouble> {
-        // Another founder may have been quicker than this disk: the next try joins it.
+        // Another founder may have won while this disk was being formatted. The next attempt joins it.
         let others = member
             .appear(tree, now.wall.0)
             .map_err(|trouble| match trouble {
@@ -230,10 +230,10 @@ impl Home {
         now: Now,
     ) -> Result<(), Trouble> {
         let member = &entered.member;
-        // What was formatted for a cluster that came to nothing has served nobody.
+        // Directories formatted for an abandoned cluster have never served clients.
         let ensemble = self.formatted().map_err(refused)?;
         for (dir, meta) in &ensemble.formatted {
-            // A broker before Kafka 2.4 has left no cluster's id, and its file is kept.
+            // Brokers before Kafka 2.4 stored no cluster id. Their file is kept.
             let is_of_it = match &meta.cluster_id {
                 Some(known) => *known == member.cluster_id,
                 None => meta.version == 0,

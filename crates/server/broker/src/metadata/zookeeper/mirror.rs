@@ -1,5 +1,5 @@
-//! Topics and configurations as old tools look for them in ZooKeeper. The active controller writes them there, compares all after an
-//! absence, and never reads them back.
+//! Mirrors topics and configs to ZooKeeper for old tools. The active controller writes them, reconciles everything
+//! after a disconnection, and never uses them as a source of metadata.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,40 +11,41 @@ use milena_zookeeper::{ANY_VERSION, Answer, Code, Mode, Request, Tree};
 
 use super::configs::{ShownConfigs, of_topic, tell_brokers, tell_topics};
 
-/// So many changes are made at once, with so many bytes: ZooKeeper takes messages of 1 MiB.
+/// The limits of one batch of changes. ZooKeeper accepts messages of up to 1 MiB.
 const REQUESTS_MAX: usize = 200;
 const BYTES_MAX: usize = 1 << 19;
-/// After so many topics others have their turn.
+/// The number of topics written before yielding to other work.
 const TOPICS_MAX: usize = 100;
 
 /// Paths with their data, parents first.
 type Nodes = Vec<(String, Option<Vec<u8>>)>;
 
-/// A topic as it was told.
+/// A topic as it was last mirrored.
 struct Shown {
     topic: Arc<Topic>,
     config: ShownConfigs,
     nodes: Nodes,
 }
 
-/// What was told, as it was then.
+/// The state that was last mirrored.
 #[derive(Default)]
 pub struct Mirror {
     topics: BTreeMap<Str, Shown>,
     brokers: Option<BTreeMap<String, ShownConfigs>>,
-    /// Whether the tree was looked through for what the cluster does not have.
+    /// Whether the tree has been scanned for entries that the cluster does not have.
     is_compared: bool,
 }
 
 impl Mirror {
-    /// Brings a piece up to date; whether there is more. `has_changed`: somebody has perhaps written there.
+    /// Mirrors one batch of changes and returns whether more remain. `has_changed` means that another client may have
+    /// written to the tree.
     pub fn step(
         &mut self,
         tree: &mut dyn Tree,
         image: &Image,
         has_changed: bool,
     ) -> Result<bool, Code> {
-        // A topic that was made anew under the same name has nothing of the earlier one.
+        // A recreated topic inherits nothing from its predecessor.
         let gone = self.topics.iter().filter(|(name, shown)| {
             let today = image.topics.named(name);
             today.is_none_or(|today| today.id != shown.topic.id)
@@ -59,8 +60,8 @@ impl Mirror {
             let removed = remove_strangers(tree, image)?;
             if self.is_compared && !removed.is_empty() {
                 tracing::warn!(
-                    "somebody has written topics into ZooKeeper, where they are not read: {}. Brokers make them: kafka-topics.sh --create \
-                     --bootstrap-server …",
+                    "topics were written directly to ZooKeeper, where they are not read: {}. Create them through a \
+                     broker: kafka-topics.sh --create --bootstrap-server …",
                     removed.join(", ")
                 );
             }
@@ -90,7 +91,7 @@ impl Mirror {
         Ok(false)
     }
 
-    /// Writes what has changed of these topics.
+    /// Writes the changes of these topics.
     fn tell(&mut self, tree: &mut dyn Tree, piece: Vec<Shown>) -> Result<(), Code> {
         let mut changed = Vec::new();
         let mut configs = Vec::new();
@@ -143,7 +144,7 @@ fn topic_nodes(topic: &Topic, epoch: i32) -> Nodes {
         (format!("{path}/partitions"), None),
     ];
     for (index, p) in &topic.partitions {
-        // Old brokers know of no eligible leader replicas, which have all records, too.
+        // Old brokers do not support eligible leader replicas. Those also have all committed records.
         let isr = if p.isr.is_empty() { &p.elr } else { &p.isr };
         let state = nodes::partition(p.leader, p.leader_epoch, isr, epoch);
         found.push((format!("{path}/partitions/{index}"), None));
@@ -152,7 +153,7 @@ fn topic_nodes(topic: &Topic, epoch: i32) -> Nodes {
     found
 }
 
-/// Looks at these nodes, and makes those that differ say this.
+/// Reads these znodes and overwrites those that differ.
 pub(super) fn put_all(
     tree: &mut dyn Tree,
     nodes: &[&(String, Option<Vec<u8>>)],
@@ -203,7 +204,7 @@ fn put_piece(tree: &mut dyn Tree, nodes: &[&(String, Option<Vec<u8>>)]) -> Resul
     }
 }
 
-/// Makes a node say this, whatever is there.
+/// Creates or overwrites a znode.
 pub(super) fn put(tree: &mut dyn Tree, path: &str, data: &Option<Vec<u8>>) -> Result<(), Code> {
     let Some((known, _)) = tree.get(path)? else {
         return tree.create(path, data.clone(), Mode::Persistent);
@@ -219,7 +220,8 @@ pub(super) fn put(tree: &mut dyn Tree, path: &str, data: &Option<Vec<u8>>) -> Re
     tree.ask(set).map(drop)
 }
 
-/// Topics that the cluster does not have: of an earlier time, or an old tool's. Those below `/brokers/topics`, which is watched.
+/// Removes unknown topics, either stale or written by an old tool. Returns those under `/brokers/topics`, which is
+/// watched.
 fn remove_strangers(tree: &mut dyn Tree, image: &Image) -> Result<Vec<String>, Code> {
     let mut removed = Vec::new();
     for folder in [nodes::TOPIC_CONFIGS, nodes::BROKER_TOPICS] {
@@ -232,7 +234,7 @@ fn remove_strangers(tree: &mut dyn Tree, image: &Image) -> Result<Vec<String>, C
     Ok(removed)
 }
 
-/// What tools asked an old controller for. One that comes back must not do it to topics of today.
+/// Removes pending admin requests, so that a returning old controller does not apply them to current topics.
 fn forget_wishes(tree: &mut dyn Tree) -> Result<(), Code> {
     for name in tree.children(nodes::DELETIONS, false)? {
         remove(tree, &format!("{}/{name}", nodes::DELETIONS))?;
@@ -248,7 +250,7 @@ fn remove_topic(tree: &mut dyn Tree, name: &str) -> Result<(), Code> {
     remove(tree, &format!("{}/{name}", nodes::TOPIC_CONFIGS))
 }
 
-/// With everything below.
+/// Removes a znode recursively.
 pub(super) fn remove(tree: &mut dyn Tree, path: &str) -> Result<(), Code> {
     for name in tree.children(path, false)? {
         remove(tree, &format!("{path}/{name}"))?;

@@ -1,5 +1,5 @@
-//! What a node does with a ZooKeeper: it founds a cluster there or finds one, learns where the others are, and shows old tools
-//! what they look for. Nothing that counts is kept there: a node that has metadata starts without it.
+//! A node's use of ZooKeeper: founding or finding a cluster, discovering other nodes, and mirroring metadata for old
+//! tools. Nothing authoritative is stored there, so a node that has metadata starts without ZooKeeper.
 
 mod by_hand;
 mod configs;

@@ -1,5 +1,5 @@
-//! Directories that a broker with ZooKeeper has left, and how they become a member's. Until their cluster runs here they can go back
-//! to the old broker at any time: it finds what it has left.
+//! Converts the directories of a ZooKeeper-based broker. Until the cluster is running under Milena, the old broker can
+//! take them back unchanged at any time.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,11 +19,11 @@ use super::entry::{Addresses, Member, Newcomer, Trouble, read_cluster};
 use super::home::{Home, refused};
 use super::takeover::{check_cluster, check_stopped, enter, give_back, look};
 
-/// By which an old broker keeps others out of its directory.
+/// The file with which an old broker locks its directory.
 const LOCK: &str = ".lock";
 
 impl Home {
-    /// Takes the old cluster over, or joins whoever has done so.
+    /// Takes over the old cluster, or joins the node that already has.
     pub(super) fn take_over(
         &mut self,
         tree: &mut dyn Tree,
@@ -53,7 +53,7 @@ impl Home {
         let entered = enter(tree, &mut newcomer, now.wall.0)?;
         let mut old = OldBroker::default();
         if entered.is_founder {
-            // An old broker may have come before the fence was there.
+            // An old broker may have started before the fence was set.
             check_stopped(tree)?;
             let found = look(tree, &cluster_id, &options);
             if matches!(found, Err(Trouble::Refused(_))) {
@@ -94,7 +94,7 @@ impl Home {
         self.disk.stat(path).is_ok_and(|stat| stat.is_some())
     }
 
-    /// What the old broker's properties file says about its cluster.
+    /// The cluster options from the old broker's properties file.
     fn old_options(&self, now: Now) -> Result<Options, String> {
         let properties = self.start.node_properties(&Place::default());
         let config = NodeConfig::from_properties(&properties);
@@ -103,8 +103,8 @@ impl Home {
         Ok(Options::new(&config, secrets, now.wall))
     }
 
-    /// A process before this one has formatted old directories, and did not get to the point where their cluster runs. If another
-    /// node has taken it over since, they have to be the old broker's again first: this node's own beginning of the metadata is void.
+    /// Handles old directories that a previous process formatted without completing the takeover. If another node has
+    /// taken over since, this node's initial metadata is void and the directories must first be restored.
     pub(super) fn undo_if_replaced(&self, tree: &mut dyn Tree) -> Result<(), Trouble> {
         let kept = self
             .dirs

@@ -1,4 +1,4 @@
-//! What a node keeps for its ZooKeeper, in a small file beside `meta.properties`. Apache Kafka passes over it.
+//! A node's ZooKeeper-related state, stored in a small file next to `meta.properties`. Apache Kafka ignores it.
 
 use std::fmt::Write;
 use std::io;
@@ -11,14 +11,14 @@ use milena_disk::{Disk, read_all};
 const FILE: &str = "zookeeper.properties";
 const BYTES_MAX: u64 = 1 << 16;
 
-/// See the module's words.
+/// The contents of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Own {
-    /// By which the node knows what is its own in ZooKeeper, also before it has an id.
+    /// Identifies this node's znodes, even before it has an id.
     pub identity: Uuid,
-    /// Where its controller listens: the others have written it down.
+    /// The port of its controller, which the other nodes have stored.
     pub controller_port: u16,
-    /// The cluster that it founds. Until that is done the directories' content has served nobody.
+    /// The cluster that it is founding. Until that completes, the directories have served no client.
     pub founding: Option<String>,
 }
 
@@ -44,7 +44,7 @@ impl Own {
         }))
     }
 
-    /// It is durable afterwards, and so is the directory.
+    /// Durably writes the file and syncs its directory.
     pub fn write(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         let mut text = String::from("# Milena keeps this for its ZooKeeper.\n");
         let mut line = |key: &str, value: &dyn std::fmt::Display| {

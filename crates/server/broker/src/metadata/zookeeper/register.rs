@@ -1,5 +1,5 @@
-//! Keeps a running node in ZooKeeper: its place, what old tools look for, and where the other controllers are. It is asked to look
-//! after that again and again; ZooKeeper may be away for as long as it likes.
+//! Maintains a running node's state in ZooKeeper: its registration, the mirror for old tools, and the addresses of
+//! other controllers. It is called periodically and tolerates ZooKeeper outages of any length.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::way_back::raise_epoch;
 use crate::broker::Broker;
 use crate::view::settings::ListenerKind;
 
-/// When to come again.
+/// When the next update is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Visit {
     AtOnce,
@@ -29,19 +29,19 @@ pub enum Visit {
     Later,
 }
 
-/// See the module's words.
+/// A running node's registration in ZooKeeper.
 pub struct Register {
     broker: Broker,
     member: Member,
-    /// The session in which all this was told.
+    /// The ZooKeeper session in which the state below was written.
     session: i64,
-    /// What this broker told of itself.
+    /// The last registration data that this broker wrote.
     told: Option<Vec<u8>>,
     /// The broker ids that this node has published in this session.
     published_ids: BTreeSet<i32>,
     /// On the active controller alone.
     mirror: Option<Mirror>,
-    /// That another broker advertises the same address.
+    /// Whether the duplicate advertised address has been logged.
     is_said: bool,
 }
 
@@ -58,10 +58,12 @@ impl Register {
         }
     }
 
-    /// Brings ZooKeeper up to date, and this node's addresses of others.
+    /// Updates ZooKeeper, and refreshes the addresses of other nodes.
     ///
     /// # Errors
-    /// [`Trouble::Refused`]: it belongs to another cluster, and this node must not go on. Everything else may pass.
+    ///
+    /// [`Trouble::Refused`] if the tree belongs to another cluster, in which case this node must stop. All other errors
+    /// are retriable.
     pub fn visit(&mut self, tree: &mut dyn Tree, now: Now) -> Result<Visit, Trouble> {
         let view = &self.broker.view;
         let has_changed = tree.has_changed();
@@ -119,7 +121,7 @@ impl Register {
         });
         let listeners: Vec<Listener> = listeners.collect();
         let data = |time| nodes::broker(&listeners, own.rack.as_deref(), time);
-        // The time is that of the registration: it makes no difference.
+        // Ignore the registration timestamp in the comparison.
         let timeless = data(0);
         if self.told.as_ref() == Some(&timeless) {
             return Ok(());
@@ -127,7 +129,7 @@ impl Register {
         let path = format!("{}/{}", nodes::BROKER_IDS, self.member.node);
         let mut requests = Vec::new();
         if let Some((_, stat)) = tree.get(&path)? {
-            // Of an earlier session, or of an earlier address.
+            // The znode is from an earlier session or has an earlier address.
             requests.push(Request::Delete {
                 path: path.clone(),
                 version: stat.version,
@@ -143,7 +145,7 @@ impl Register {
         Ok(())
     }
 
-    /// Said once: it looks like a mistake, and is none between containers.
+    /// Logs a duplicate address once. It looks like a mistake, but is normal between containers.
     fn say_if_same_address(&mut self) {
         let (image, settings) = (self.broker.view.image(), &self.broker.view.settings);
         if self.is_said || settings.inter_broker_listener != CONTAINERS {
@@ -159,7 +161,8 @@ impl Register {
         if let Some(other) = image.cluster.brokers.values().find(is_same) {
             let (host, port) = (&own.advertised_host, own.advertised_port);
             info!(
-                "broker {} advertises {host}:{port}, too: each is told by it to whoever asks there, and the others by their containers' addresses",
+                "broker {} advertises {host}:{port}, too: each broker returns that address for itself, and the \
+                 container addresses for the other brokers",
                 other.id
             );
             self.is_said = true;
@@ -179,7 +182,7 @@ impl Register {
         }
         let image = view.image();
         if self.mirror.is_none() {
-            // Of an old cluster it may be the higher one, and it never goes back.
+            // An old cluster's epoch may be higher, and it must never decrease.
             raise_epoch(tree, image.provenance.epoch.0)?;
             let controller = nodes::controller(self.member.node, now.wall.0);
             put(tree, nodes::CONTROLLER, &Some(controller))?;
@@ -191,8 +194,8 @@ impl Register {
         }
     }
 
-    /// The node stops in order. Where it was the only one, its cluster is left, and a new one may take the tree. Not so while old
-    /// brokers may come back: the tree is all the metadata that they have.
+    /// Handles a clean shutdown. If this was the only node, the cluster is marked as left so that a new one may use the
+    /// tree. That does not happen while a rollback is possible, because the tree is the old brokers' only metadata.
     pub fn leave(&self, tree: &mut dyn Tree) -> Result<(), Trouble> {
         let image = self.broker.view.image();
         let mut brokers = image.cluster.brokers.keys();

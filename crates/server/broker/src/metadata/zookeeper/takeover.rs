@@ -1,10 +1,11 @@
-//! Old clusters of Apache Kafka, and how a node takes one over.
+//! Takes over a ZooKeeper-based Apache Kafka cluster.
 //!
-//! 1. The tree is read and looked at: what stands in the way is said before anything has changed.
-//! 2. A fence: the epoch of the controllers is raised, and a node like Milena's takes the controller's place for good. An old broker
-//!    that starts now leads nothing. One that still runs is waited for.
-//! 3. The tree is read again, and becomes the first snapshot on this node's disk.
-//! 4. The cluster runs, and the others join. Before that nobody serves, and the old directories are as they were.
+//! 1. The tree is read and validated. Any obstacle is reported before anything changes.
+//! 2. The cluster is fenced: the controller epoch is bumped and a persistent controller znode is written. An old broker
+//!    that starts now cannot lead, and the takeover waits for those that are still running.
+//! 3. The tree is read again and becomes the first snapshot on this node's disk.
+//! 4. The cluster is marked as running and the other nodes join. Until then no node serves, and the old directories are
+//!    unchanged.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +31,7 @@ impl From<Unread> for Trouble {
     }
 }
 
-/// The old cluster as this node would take it over. Nothing is changed. `cluster_id` is that of the directories.
+/// Reads the old cluster as it would be taken over, without changing anything. `cluster_id` comes from the directories.
 pub fn look(
     tree: &mut dyn Tree,
     cluster_id: &str,
@@ -42,8 +43,9 @@ pub fn look(
     metadata(&old, options).map_err(|stops| Trouble::Refused(stops.join("; ")))
 }
 
-/// The id of the cluster that these directories belong to. Before Kafka 2.4 it was in ZooKeeper alone: then the tree has to know at least
-/// half of the topics on the disk, since all others would be set aside. A few may be left of deletions.
+/// The id of the cluster that these directories belong to. Before Kafka 2.4 it was stored only in ZooKeeper. In that
+/// case the tree must contain at least half of the topics on disk, because the rest would be set aside. A few may be
+/// leftovers of deletions.
 pub(super) fn cluster_of(
     tree: &mut dyn Tree,
     disk: &dyn Disk,
@@ -73,7 +75,7 @@ pub(super) fn cluster_of(
     )))
 }
 
-/// ZooKeeper of another cluster, one that lost its state, or a wrong path.
+/// Detects a ZooKeeper that belongs to another cluster or lost its state, or a wrong path.
 pub(super) fn check_cluster(tree: &mut dyn Tree, cluster_id: &str) -> Result<(), Trouble> {
     let why = match read_cluster_id(tree)? {
         Some(known) if known == cluster_id => return Ok(()),
@@ -86,7 +88,7 @@ pub(super) fn check_cluster(tree: &mut dyn Tree, cluster_id: &str) -> Result<(),
     )))
 }
 
-/// Apache Kafka's own way from ZooKeeper to KRaft.
+/// Checks for Apache Kafka's own ZooKeeper to KRaft migration.
 fn check_migration(tree: &mut dyn Tree) -> Result<(), Trouble> {
     let begun = tree
         .get(MIGRATION)?
@@ -99,7 +101,7 @@ fn check_migration(tree: &mut dyn Tree) -> Result<(), Trouble> {
     }
 }
 
-/// Old brokers that run, by their ids and addresses.
+/// The ids and addresses of the running old brokers.
 pub fn running(tree: &mut dyn Tree) -> Result<Vec<(String, String)>, Code> {
     let mut running = Vec::new();
     for id in tree.children(nodes::BROKER_IDS, false)? {
@@ -111,7 +113,7 @@ pub fn running(tree: &mut dyn Tree) -> Result<Vec<(String, String)>, Code> {
     Ok(running)
 }
 
-/// Each of them has to stop before anything of the cluster is taken.
+/// Checks that all old brokers have stopped, which must precede the takeover.
 pub(super) fn check_stopped(tree: &mut dyn Tree) -> Result<(), Trouble> {
     let running = running(tree)?;
     let named = running.iter();
@@ -128,7 +130,7 @@ pub(super) fn check_stopped(tree: &mut dyn Tree) -> Result<(), Trouble> {
     )))
 }
 
-/// Puts up the fence, or joins whoever has taken the cluster over.
+/// Sets the fence, or joins the node that has taken over the cluster.
 pub(super) fn enter(
     tree: &mut dyn Tree,
     newcomer: &mut Newcomer,
@@ -141,7 +143,7 @@ pub(super) fn enter(
             if is_own && cluster.state == State::Founding {
                 return go_on(tree, newcomer, cluster);
             }
-            // A node that was alone and has stopped has taken the data with it.
+            // A stopped single node still holds the cluster's data.
             if cluster.state == State::Left || !may_replace(tree, newcomer, cluster)? {
                 return join(tree, newcomer, cluster);
             }
@@ -161,7 +163,7 @@ pub(super) fn enter(
     Err(busy())
 }
 
-/// Takes the fence away: the old brokers can go on.
+/// Removes the fence, so that the old brokers can resume.
 pub fn give_back(tree: &mut dyn Tree) -> Result<(), Code> {
     let mut paths = Vec::new();
     for folder in tree.children(nodes::CLUSTER, false)? {

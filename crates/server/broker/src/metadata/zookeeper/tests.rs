@@ -1,5 +1,5 @@
-//! Founding and joining on simulated disks and a simulated ZooKeeper: a process may die at each question and each change of its disk,
-//! and others may come in between.
+//! Tests founding and joining with simulated disks and a simulated ZooKeeper. A process may crash at any request or
+//! disk write, and other nodes may interleave.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -46,7 +46,7 @@ impl Machine {
         Ok(home)
     }
 
-    /// One try of a process. A node with a whole disk needs no ZooKeeper, and appears there.
+    /// One startup attempt. A node with a complete disk does not need ZooKeeper, but registers there.
     fn boot(&self, tree: &mut dyn Tree) -> Result<Member, Trouble> {
         self.boot_after(tree, false)
     }
@@ -59,7 +59,7 @@ impl Machine {
         }
         let mut prng = Prng::new(self.seed);
         let (member, _) = home.enter(tree, replaces_left, &mut prng, Now::default())?;
-        // What starts is what was told.
+        // The state on disk matches the reported member.
         let on_disk = self.home().and_then(|home| home.member());
         let on_disk = on_disk.expect("it is readable").expect("it is whole");
         assert_eq!(
@@ -69,7 +69,7 @@ impl Machine {
         Ok(member)
     }
 
-    /// Until it is in.
+    /// Retries until the node has joined.
     fn run(&self, zookeeper: &Shared) -> Member {
         let mut last = None;
         for _ in 0..5 {
@@ -82,7 +82,7 @@ impl Machine {
     }
 }
 
-/// A process that dies at its `nth` question, before it is asked or before the answer comes.
+/// A process that crashes at its `nth` request, either before sending it or before receiving the response.
 struct Dying {
     visitor: Visitor,
     nth: u32,
@@ -118,7 +118,7 @@ fn clusters(members: &[Member]) -> BTreeSet<&str> {
 }
 
 #[test]
-fn the_first_one_founds_and_the_others_join() {
+fn the_first_node_founds_the_cluster_and_the_others_join() {
     let zookeeper = zookeeper();
     let members: Vec<Member> = (1..=3)
         .map(|seed| Machine::new(seed).run(&zookeeper))
@@ -131,7 +131,7 @@ fn the_first_one_founds_and_the_others_join() {
     assert!(listed.contains_key("/milena/nodes/1003"));
 }
 
-/// How many questions and changes of the disk it takes to found a cluster.
+/// The numbers of ZooKeeper requests and disk writes needed to found a cluster.
 fn effort() -> (u32, u64) {
     let (zookeeper, machine) = (zookeeper(), Machine::new(1));
     let mut visitor = Visitor::new(&zookeeper);
@@ -139,7 +139,7 @@ fn effort() -> (u32, u64) {
     (visitor.asked(), machine.disk.mutations())
 }
 
-/// `zookeeper` has lost a founder, which comes back before or after another node. In the end there is one cluster.
+/// Checks that a single cluster results when a crashed founder returns before or after another node.
 fn all_agree(zookeeper: &Shared, first: &Machine, comes_back_first: bool, what: &str) {
     let second = Machine::new(2);
     let order = match comes_back_first {
@@ -164,7 +164,7 @@ fn all_agree(zookeeper: &Shared, first: &Machine, comes_back_first: bool, what: 
 }
 
 #[test]
-fn a_founder_may_die_at_each_question() {
+fn a_founder_may_crash_at_each_request() {
     let (questions, _) = effort();
     assert!(questions > 10);
     for nth in 0..questions {
@@ -190,7 +190,7 @@ fn a_founder_may_die_at_each_question() {
 }
 
 #[test]
-fn a_founder_may_lose_its_power_at_each_change_of_its_disk() {
+fn a_founder_may_lose_power_at_each_disk_write() {
     let (_, changes) = effort();
     for nth in 1..=changes {
         for comes_back_first in [false, true] {
@@ -207,7 +207,7 @@ fn a_founder_may_lose_its_power_at_each_change_of_its_disk() {
 }
 
 #[test]
-fn another_node_may_come_between_any_two_questions() {
+fn another_node_may_start_between_any_two_requests() {
     let (questions, _) = effort();
     for nth in 0..questions {
         let (zookeeper, second) = (zookeeper(), Rc::new(Machine::new(2)));
@@ -215,7 +215,7 @@ fn another_node_may_come_between_any_two_questions() {
         let kept = visits.clone();
         let before = move |asked: u32, zookeeper: &Shared| {
             if asked == nth && kept.borrow().is_none() {
-                // Its session goes on.
+                // Its session stays open.
                 let mut visitor = Visitor::new(zookeeper);
                 let _ = other.boot(&mut visitor);
                 *kept.borrow_mut() = Some(visitor);
@@ -238,7 +238,7 @@ fn another_node_may_come_between_any_two_questions() {
 }
 
 #[test]
-fn a_node_of_another_cluster_is_not_let_in() {
+fn a_node_of_another_cluster_is_rejected() {
     let (here, elsewhere) = (zookeeper(), zookeeper());
     let (first, stranger) = (Machine::new(1), Machine::new(2));
     let known = first.run(&here).cluster_id;
@@ -249,7 +249,7 @@ fn a_node_of_another_cluster_is_not_let_in() {
     };
     assert!(why.contains(&known) && why.contains(&other), "{why}");
     assert!(why.contains("zookeeper.connect"), "{why}");
-    // A ZooKeeper that has lost everything is told again by whoever knows.
+    // An existing member restores a ZooKeeper that lost all its data.
     here.borrow_mut().forget();
     assert_eq!(first.run(&here).cluster_id, known);
     used_ids::add(&mut Visitor::new(&here), &BTreeSet::from([1001])).expect("it is written");
@@ -281,7 +281,7 @@ fn a_new_node_skips_used_ids_after_zookeeper_has_lost_its_data() {
     assert_eq!(newcomer.run(&zookeeper).node, 1005);
 }
 
-/// A newcomer without data waits for those who have it.
+/// A new node without data waits for the nodes that have it.
 #[test]
 fn a_tree_of_apache_kafka_is_left_as_it_is() {
     let zookeeper = zookeeper();
@@ -300,7 +300,7 @@ fn a_tree_of_apache_kafka_is_left_as_it_is() {
 }
 
 #[test]
-fn each_node_has_an_id_of_its_own() {
+fn each_node_has_a_unique_id() {
     let zookeeper = zookeeper();
     let with_id = |seed| Machine {
         more: "broker.id=7\n",
@@ -314,13 +314,13 @@ fn each_node_has_an_id_of_its_own() {
         matches!(&refused, Err(Trouble::Waits(why)) if why.contains("broker.id")),
         "{refused:?}"
     );
-    // The same machine takes its place from its own earlier session.
+    // The same machine replaces the registration of its earlier session.
     first.disk.kill();
     assert_eq!(first.run(&zookeeper).node, 7);
 }
 
 #[test]
-fn a_cluster_whose_disks_are_lost_is_forgotten_when_somebody_says_so() {
+fn a_cluster_whose_disks_are_lost_is_forgotten_on_request() {
     let zookeeper = zookeeper();
     let mut visitor = Visitor::new(&zookeeper);
     let lost = Machine::new(1).boot(&mut visitor).expect("it founds");
@@ -337,7 +337,7 @@ fn a_cluster_whose_disks_are_lost_is_forgotten_when_somebody_says_so() {
         ..newcomer
     };
     assert_ne!(newcomer.run(&zookeeper).cluster_id, lost.cluster_id);
-    // And only that one.
+    // The setting applies only to the named cluster.
     let third = Machine {
         seed: 3,
         disk: SimDisk::new(3),
@@ -357,7 +357,7 @@ fn a_cluster_that_was_left_is_waited_for_and_then_replaced() {
     let second = Machine::new(2);
     let early = second.boot(&mut Visitor::new(&zookeeper));
     assert!(matches!(early, Err(Trouble::Left(_))), "{early:?}");
-    // The node itself comes back at any time.
+    // The original node can return at any time.
     let mut visitor = Visitor::new(&zookeeper);
     assert_eq!(
         first.boot(&mut visitor).expect("it is its own").cluster_id,

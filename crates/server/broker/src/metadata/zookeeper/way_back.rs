@@ -1,5 +1,5 @@
-//! A cluster that was taken over goes back to its old brokers: the tree says again what they have to know, and when all nodes have given
-//! their directories back, the fence goes.
+//! Rolls a cluster back to its ZooKeeper-based brokers. The current metadata is written to the tree, and the fence is
+//! removed once all nodes have returned their directories.
 
 use std::collections::BTreeSet;
 
@@ -11,14 +11,15 @@ use super::entry::{Trouble, read_cluster};
 use super::mirror::{Mirror, put, remove};
 use super::takeover::{check_cluster, give_back};
 
-/// Below it each node that has given its directories back has one, under its id. Its data says which metadata the tree has.
+/// Has one child per node that has returned its directories, named by node id. Its data identifies the metadata in the
+/// tree.
 const RETURNED: &str = "/milena/returned";
 
 /// The metadata that the tree has.
 struct TreeMetadata {
     /// Its epoch and offset.
     at: (i32, i64),
-    /// The brokers that have to go back.
+    /// The brokers that must be rolled back.
     brokers: BTreeSet<i32>,
 }
 
@@ -58,11 +59,12 @@ fn not_told() -> Trouble {
     )
 }
 
-/// Makes the tree say what the metadata of a stopped node does, unless that of another node was newer. A node has no `image` if it
-/// never served, or has given its directories back already.
+/// Writes a stopped node's metadata to the tree, unless another node has written newer metadata. A node has no `image`
+/// if it never served or has already returned its directories.
 ///
 /// # Errors
-/// The tree is another cluster's, a node of Milena still runs, or ZooKeeper does not answer.
+///
+/// Fails if the tree belongs to another cluster, a Milena node is still running, or ZooKeeper does not respond.
 pub fn tell_last(
     tree: &mut dyn Tree,
     cluster_id: &str,
@@ -90,7 +92,7 @@ pub fn tell_last(
         return Ok(());
     }
     let mut mirror = Mirror::default();
-    // Nobody else writes there now: what is strange is looked for once, and not again for each piece.
+    // There are no other writers now, so one scan for unknown entries is enough.
     while mirror.step(tree, image, false)? {}
     let told = nodes_of(image);
     let is_told = |path: &str| {
@@ -114,7 +116,8 @@ pub fn tell_last(
     Ok(())
 }
 
-/// An old controller leads no partition that a later one has changed: its epoch has to be above that of all states. It takes the next one.
+/// An old controller does not manage partitions changed by a later one, so its epoch must exceed that of all partition
+/// states. It will use the epoch after this one.
 pub(super) fn raise_epoch(tree: &mut dyn Tree, epoch: i32) -> Result<(), Code> {
     let known = tree.get(nodes::CONTROLLER_EPOCH)?;
     let known = known.map_or(0, |(data, _)| nodes::controller_epoch(&data));
@@ -122,7 +125,7 @@ pub(super) fn raise_epoch(tree: &mut dyn Tree, epoch: i32) -> Result<(), Code> {
     put(tree, nodes::CONTROLLER_EPOCH, &Some(epoch))
 }
 
-/// The folders of ACLs hold one for each kind of resource, which stays.
+/// The ACL folders have one child per resource type, which is kept.
 fn remove_others(
     tree: &mut dyn Tree,
     folder: &str,
@@ -134,7 +137,7 @@ fn remove_others(
         match is_told(&path) {
             true => {
                 if !has_data(&path) {
-                    // What it said is over, as a deleted user's password: only what is below it stays.
+                    // Its data is obsolete, such as a deleted user's password. Only its children are kept.
                     put(tree, &path, &None)?;
                 }
                 remove_others(tree, &path, is_told, has_data)?;
@@ -145,8 +148,8 @@ fn remove_others(
     Ok(())
 }
 
-/// Notes that a node's directories are the old broker's. Gives the ids of brokers that have not gone so far; when there are none, or with
-/// `is_last`, the old brokers may lead again.
+/// Records that a node has returned its directories, and returns the ids of the brokers that have not. If none remain,
+/// or if `is_last` is set, the old brokers may lead again.
 pub fn note_returned(tree: &mut dyn Tree, node: i32, is_last: bool) -> Result<Vec<i32>, Trouble> {
     let told = TreeMetadata::read(tree)?.ok_or_else(not_told)?;
     tree.make(&format!("{RETURNED}/{node}"))?;

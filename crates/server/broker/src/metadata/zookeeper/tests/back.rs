@@ -1,4 +1,4 @@
-//! What old brokers find in the tree when their cluster comes back to them.
+//! Tests the tree that old brokers find after a rollback.
 
 use std::path::Path;
 
@@ -17,7 +17,7 @@ use crate::metadata::zookeeper::{look, note_returned, tell_last};
 const BROKER: &str = "/config/brokers/1";
 const TOPIC: &str = "/config/topics/orders";
 const LOGIN: &str = "listener.name.inner.scram-sha-256.sasl.jaas.config";
-/// `geheim` by the secret `sesame`, as Apache Kafka 2.5.0 wrote it.
+/// The password `geheim`, encrypted by Apache Kafka 2.5.0 with the secret `sesame`.
 const ENCRYPTED: &str = "encryptedPassword:S5kqbXrtwi/tWi0NrPKLYg==,keyLength:128,cipherAlgorithm:AES/CBC/PKCS5Padding,initializationVector:Ep5eB8zK8ZN3uD+48aZZkw==,keyFactoryAlgorithm:PBKDF2WithHmacSHA512,salt:CaI2W6RLSHBIFmoAowJ3eT0HRh06Tq5tfiuBKNaVeeXLRr/rYbHigb4N7U+Nq/ThaHDuwqnM05suEw4DypBbYt46a9aK9IebZXgmpXgHWfIEGb/+eftUC2bP+bI6f8DYt3Q7io9euDnLvTZSyDeEqw5WP/JPmn1i15owOSlbi7Oa6L281Qz3vASpV+8qZYiNiz4Lyk5Igfcls1Mj1igvkQwzFqd5ctYZ6bRJY52l1tz7+8pKwpWzf4uEhsnuFarjF7O8uxcWi6Iqfaf49sCor1AAQ9SMTYuQEE9nJkPrr3In+xjAz0ypICO+z3pYlBcRTSM2mB+fO+jWFrZlryPtRA==,iterations:4096,passwordLength:6";
 
 /// The old cluster as Milena has taken it over.
@@ -78,7 +78,7 @@ fn old_brokers_find_their_own_passwords_and_keys_and_nothing_that_was_deleted() 
     let listed = tell(&image);
     assert!(listed[BROKER].contains(ENCRYPTED) && listed[BROKER].contains("log.cleaner.threads"));
     assert!(listed[TOPIC].contains("0.10.2") && listed[TOPIC].contains("1048576"));
-    // Apache Kafka 1.0 does not start with one, and nobody has asked for it.
+    // Apache Kafka 1.0 does not start with this znode, and no cluster-wide config was set.
     assert!(!listed.contains_key("/config/brokers/<default>"));
 
     set(&mut image, "1", "log.cleaner.threads", None);
@@ -96,9 +96,10 @@ fn old_brokers_find_their_own_passwords_and_keys_and_nothing_that_was_deleted() 
     assert_eq!(left.count(), 0);
 }
 
-/// An old controller leads only what was changed under an epoch below its own, and gives producer ids behind the last block.
+/// An old controller manages only partitions last changed under a lower epoch, and allocates producer ids after the
+/// last block.
 #[test]
-fn no_epoch_and_no_producer_id_goes_back() {
+fn epochs_and_producer_ids_never_decrease() {
     let zookeeper = old_zookeeper();
     let mut image = taken_over(&zookeeper);
     old_machine(1).run(&zookeeper);
@@ -115,13 +116,13 @@ fn no_epoch_and_no_producer_id_goes_back() {
     }
     assert_eq!(zookeeper.borrow().listed(), before);
     tell_last(&mut tree, CLUSTER, Some(&image)).expect("nobody runs");
-    // A node that stopped earlier knows less.
+    // A node that stopped earlier has older metadata.
     let mut older = image.clone();
     older.provenance.offset = Offset(999);
     older.next_producer_id = Some(0);
     tell_last(&mut tree, CLUSTER, Some(&older)).expect("nobody runs");
     assert_eq!(note_returned(&mut tree, 1, false), Ok(vec![2]));
-    // The other node is lost, and this one has given its metadata away by now.
+    // The other node is lost, and this one has already returned its metadata.
     tell_last(&mut tree, CLUSTER, None).expect("the tree has it");
     assert_eq!(note_returned(&mut tree, 1, true), Ok(vec![]));
     let listed = zookeeper.borrow().listed();
@@ -145,7 +146,7 @@ fn no_epoch_and_no_producer_id_goes_back() {
 }
 
 #[test]
-fn directories_go_back_without_topic_ids_also_those_of_a_node_that_was_added() {
+fn rollback_removes_topic_ids_even_on_an_added_node() {
     let zookeeper = old_zookeeper();
     let (old, added) = (old_machine(1), Machine::new(2));
     let before = files(&old);
@@ -153,7 +154,7 @@ fn directories_go_back_without_topic_ids_also_those_of_a_node_that_was_added() {
     added.run(&zookeeper);
     let id = Path::new("/b/orders-0/partition.metadata");
     milena_disk::replace(&old.disk, id, b"an id").expect("it is written");
-    // The second time is that after an interruption.
+    // The second run simulates a retry after an interruption.
     for machine in [&old, &added, &old, &added] {
         let ensemble = Ensemble::load(&machine.disk, &["/a".into(), "/b".into()]);
         let ensemble = ensemble.expect("it can be read");

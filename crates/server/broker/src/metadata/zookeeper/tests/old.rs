@@ -1,4 +1,4 @@
-//! Old clusters: one node takes them over, at most once, and until that is done everything of theirs is as it was.
+//! Tests takeovers: one node takes over the old cluster at most once, and its data is unchanged until that completes.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +44,7 @@ pub(super) fn old_zookeeper() -> Shared {
     zookeeper
 }
 
-/// What the broker of this number has left.
+/// A machine with the data of the old broker with this number.
 pub(super) fn old_machine(seed: u64) -> Machine {
     let machine = Machine::new(seed);
     let disk: &dyn Disk = &machine.disk;
@@ -71,7 +71,7 @@ pub(super) fn files(machine: &Machine) -> Files {
     files
 }
 
-/// The old broker finds everything, or could with one file renamed.
+/// Checks that the old broker's files are intact, apart from at most one rename.
 fn check_kept(machine: &Machine, before: &Files, what: &str) {
     let now = files(machine);
     for (path, content) in before {
@@ -81,7 +81,7 @@ fn check_kept(machine: &Machine, before: &Files, what: &str) {
     }
 }
 
-/// The records with which this machine's metadata begins, where it began any.
+/// This machine's bootstrap metadata records, if it has any.
 fn beginning(machine: &Machine) -> Vec<MetadataRecord> {
     let records = bootstrap_records(&machine.disk, std::path::Path::new("/a"));
     let records = records.expect("it can be read");
@@ -91,7 +91,7 @@ fn beginning(machine: &Machine) -> Vec<MetadataRecord> {
         .expect("they are metadata")
 }
 
-/// One beginning for all, with higher epochs and new producer ids.
+/// Checks that all nodes share one initial state, with higher epochs and new producer ids.
 fn check_taken_over(machines: [&Machine; 2], what: &str) {
     let begun = machines.map(beginning);
     let topics = begun.iter().map(|records| {
@@ -211,7 +211,8 @@ fn a_takeover_survives_a_power_cut_at_each_write() {
     }
 }
 
-/// Between any two questions an old broker starts. It may keep the cluster, or come too late: never both lead.
+/// An old broker starts between any two requests. It either keeps the cluster or is fenced, but the two never both
+/// lead.
 #[test]
 fn an_old_broker_may_come_at_any_time() {
     let mut visitor = Visitor::new(&old_zookeeper());
@@ -251,7 +252,7 @@ fn an_old_broker_may_come_at_any_time() {
 }
 
 #[test]
-fn what_is_in_the_way_is_said_and_nothing_is_touched() {
+fn obstacles_are_reported_and_nothing_is_changed() {
     let node = |path: &'static str, data: &'static str| (path, data.as_bytes().to_vec());
     for (set, word) in [
         (
@@ -301,7 +302,7 @@ fn what_is_in_the_way_is_said_and_nothing_is_touched() {
         }
         check_refused(&zookeeper, &machine, Box::new(|_, _| Ok(())), word);
     }
-    // What may not be read is not taken as empty.
+    // An unreadable znode is not treated as empty.
     let mut visitor = Visitor::new(&old_zookeeper());
     old_machine(1)
         .boot(&mut visitor)
@@ -325,7 +326,7 @@ fn old_directories_join_no_other_cluster() {
         Box::new(|_, _| Ok(())),
         "it belongs to cluster",
     );
-    // Before Kafka 2.4 only the topics tell whose directories these are.
+    // Before Kafka 2.4, only the topics identify the cluster of these directories.
     for path in ["/a/meta.properties", "/b/meta.properties"] {
         let meta = b"version=0\nbroker.id=1\n";
         milena_disk::replace(&machine.disk, path.as_ref(), meta).expect("it is written");
