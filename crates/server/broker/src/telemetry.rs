@@ -1,4 +1,5 @@
-//! What clients push of their metrics: the subscriptions stand in the published metadata, and each client is known by its connection.
+//! Client telemetry (KIP-714). Subscriptions come from the published metadata, and clients are identified by their
+//! connection.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -12,7 +13,7 @@ use tracing::warn;
 
 use crate::events::caller::Caller;
 
-/// See the module's words.
+/// The node's client telemetry state.
 pub struct Telemetry {
     pub clients: ClientMetrics,
     subscribed: Mutex<Subscribed>,
@@ -20,7 +21,7 @@ pub struct Telemetry {
     pub(crate) refusals: LogLimit<()>,
 }
 
-/// The configurations from which the subscriptions were made, and what they say of clients' metrics.
+/// The configs from which the current subscriptions were built.
 #[derive(Default)]
 struct Subscribed {
     configs: Configs,
@@ -40,7 +41,7 @@ impl Telemetry {
         }
     }
 
-    /// Follows the subscriptions of this metadata. That costs next to nothing where no configuration has changed.
+    /// Updates the subscriptions from this metadata. It is nearly free if no config has changed.
     pub(crate) fn follow(&self, image: &Image) {
         let mut subscribed = { self.subscribed.lock() }.unwrap_or_else(PoisonError::into_inner);
         if subscribed.configs.is_same(&image.configs) {
@@ -55,7 +56,7 @@ impl Telemetry {
         let all = all.map(|(name, values)| (name.as_str(), values.clone()));
         for name in self.clients.subscribe(all) {
             warn!(
-                "the client metrics subscription {name} is for no client: its match has a pattern that can't be read here"
+                "the client metrics subscription {name} matches no client: its match has an unsupported pattern"
             );
         }
         subscribed.resources = resources;
@@ -73,7 +74,7 @@ fn resources(image: &Image) -> Resources {
     texts.collect()
 }
 
-/// The client as the request shows it.
+/// Describes the client that sent a request.
 pub(crate) fn client<'a>(caller: &'a Caller, session: &'a Session) -> Client<'a> {
     let (software_name, software_version) = session.software();
     Client {

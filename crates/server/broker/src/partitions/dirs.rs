@@ -275,7 +275,7 @@ impl Dirs {
         self.dirs[index].log_dir.rename(partition, kind, unique)
     }
 
-    /// Logs that this process has too few files or too little memory: at the 1st, 2nd, 4th, 8th… failure.
+    /// Logs a shortage of file descriptors or memory, on the 1st, 2nd, 4th, 8th… failure.
     fn note_exhausted(&self, fault: &Fault) {
         let times = self.exhausted.fetch_add(1, Ordering::AcqRel) + 1;
         if times.is_power_of_two() {
@@ -293,8 +293,8 @@ impl Dirs {
 }
 
 impl Partitions {
-    /// Where a replica's log is, or is to be made; `assigned` is what the metadata says. `None` where its directory has
-    /// failed, or all have.
+    /// The directory that holds or will hold a replica's log. `assigned` comes from the metadata. Returns `None` if its
+    /// directory has failed, or all have.
     pub(crate) fn place(
         &self,
         partition: &TopicPartition,
@@ -320,12 +320,12 @@ impl Partitions {
         }
         if lies_in_failed && dirs.dirs.iter().any(Dir::is_offline) && !planted(Plant::Kafka16234) {
             reached("a replica lies in a directory that has failed");
-            return Ok(None); // it would be made anew beside one that comes back
+            return Ok(None); // a new log would duplicate the one in a directory that may come back
         }
         Ok(preferred.or(assigned).or_else(|| self.emptiest()))
     }
 
-    /// The online directory with the fewest partitions; a cordoned one only where there is no other.
+    /// The online directory with the fewest partitions. A cordoned one is chosen only if there is no other.
     fn emptiest(&self) -> Option<usize> {
         let dirs = &self.dirs.dirs;
         let mut counts: BTreeMap<usize, usize> = BTreeMap::new();
@@ -342,7 +342,7 @@ impl Partitions {
         })
     }
 
-    /// Takes the directory of a failed file offline until the next start, with all its partitions.
+    /// Takes the directory of a failed file and all its partitions offline until the next restart.
     pub(crate) fn take_offline(&self, fault: &Fault, out: &mut Outbox) {
         let Some((index, dir)) = self.dirs.index_and_dir(fault) else {
             error!("a disk failed outside of the log directories: {fault}");
@@ -368,7 +368,7 @@ impl Partitions {
         }
     }
 
-    /// Takes over `cordoned.log.dirs`.
+    /// Applies `cordoned.log.dirs`.
     pub(crate) fn set_cordoned_dirs(&self) {
         let layers = self.view.layers();
         let cordoned = layers.current().list("cordoned.log.dirs");
@@ -381,7 +381,7 @@ impl Partitions {
         }
     }
 
-    /// Tells the controller in which directory a replica lies (KIP-858).
+    /// Reports a replica's directory to the controller (KIP-858).
     pub(crate) fn tell_directory(&self, id: TopicIdPartition, index: usize, out: &mut Outbox) {
         let request = AssignReplicasToDirsRequest {
             broker_id: self.view.node().0,
@@ -399,7 +399,7 @@ impl Partitions {
         self.view.ask_controller(request, None, out);
     }
 
-    /// What is said of an append that was refused, and why.
+    /// The error code and message for a rejected append.
     pub(crate) fn refusal(&self, refused: AppendRefused, out: &mut Outbox) -> (ErrorCode, String) {
         match refused {
             AppendRefused::Refused(code, why) => (code, why),
@@ -410,11 +410,11 @@ impl Partitions {
         }
     }
 
-    /// A disk failed under a partition: its directory goes offline, unless it was only full, or this process has too few files
-    /// or too little memory. A failed sync always takes it offline, even for a lack of space.
+    /// Handles a disk error in a partition. The directory goes offline unless the cause is a full disk or a shortage of
+    /// file descriptors or memory. A failed sync always takes it offline, even on a full disk.
     pub(crate) fn on_fault(&self, fault: Fault, out: &mut Outbox) {
         if fault.is_full() {
-            return; // told where it was met (`reserve`)
+            return; // already logged in `reserve`
         }
         if fault.is_exhausted() {
             self.dirs.note_exhausted(&fault);

@@ -1,4 +1,4 @@
-//! One partition that this broker holds.
+//! A partition that this broker hosts.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -11,19 +11,19 @@ use milena_replica::Partition;
 use crate::counts::topics::OfPartition;
 use crate::view::topic_rules::TopicRules;
 
-/// A partition that this broker holds, and what its topic's configuration says about it.
+/// A hosted partition and the settings derived from its topic's configuration.
 pub struct Hosted {
     pub partition: Partition,
     topic: ArcSwap<TopicRules>,
-    /// Index into the node's log directories. Changes under the partition's lock alone.
+    /// Index into the node's log directories. It changes only under the partition lock.
     dir: AtomicUsize,
-    /// The copy that is to take the partition to another directory.
+    /// The future replica, while the partition is moving to another directory.
     future: ArcSwapOption<FutureReplica>,
-    /// Below it the log is clean, as the cleaner's checkpoint has it; −1 where it says nothing.
+    /// The cleaner checkpoint, below which the log is clean. −1 if there is none.
     cleaned_to: AtomicI64,
-    /// Committed records that this replica has not copied, as its leader last said.
+    /// The number of committed records that this follower lacks, as of the last fetch response.
     lag: AtomicI64,
-    /// The broker holds the partition no more.
+    /// Whether the partition is no longer hosted here.
     is_gone: AtomicBool,
     pub(crate) traffic: OfPartition,
 }
@@ -53,7 +53,7 @@ impl Hosted {
         self.dir.load(Ordering::Acquire)
     }
 
-    /// How far this replica is behind its leader, in records.
+    /// This follower's lag, in records.
     pub(crate) fn lag(&self) -> i64 {
         self.lag.load(Ordering::Relaxed)
     }
@@ -62,7 +62,7 @@ impl Hosted {
         self.lag.store(lag.max(0), Ordering::Relaxed);
     }
 
-    /// Whether this directory holds the partition, or a copy that is to take its place.
+    /// Whether this directory holds the partition or its future replica.
     pub(crate) fn lies_in(&self, dir: usize) -> bool {
         let is_copied_there = || self.future().is_some_and(|future| future.dir == dir);
         !self.is_gone.load(Ordering::Acquire) && (self.dir() == dir || is_copied_there())
@@ -86,7 +86,7 @@ impl Hosted {
         self.dir.store(dir, Ordering::Release);
     }
 
-    /// The copy in another log directory that is to take this one's place.
+    /// The future replica in another log directory, if any.
     pub(crate) fn future(&self) -> Option<Arc<FutureReplica>> {
         self.future.load_full()
     }
@@ -109,7 +109,7 @@ impl Hosted {
     }
 }
 
-/// A copy of a replica in another log directory, on its way to take its place.
+/// A copy of a replica in another log directory, which will replace it.
 pub struct FutureReplica {
     /// Index into the node's log directories.
     pub dir: usize,
@@ -127,11 +127,11 @@ impl FutureReplica {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Option<Log>> {
-        // A panic of the mailbox that copies stops the node, and then nothing is closed.
+        // A panic in the copying mailbox stops the node without closing any log.
         self.log.lock().expect("no panic while held")
     }
 
-    /// Gives the log up: to close it.
+    /// Takes the log out in order to close it.
     pub(crate) fn take_log(&self) -> Option<Log> {
         self.lock().take()
     }

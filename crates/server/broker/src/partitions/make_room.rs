@@ -1,9 +1,9 @@
-//! `retention.on.full`: where a topic's records find no room, the oldest segments of the topics with this key make some. They lie in the same log
-//! directory.
+//! `retention.on.full`: if the disk is too full for a topic's records, the oldest segments of topics with this setting
+//! in the same log directory are deleted.
 //!
-//! Removing a file does not always free its space at once. Btrfs frees it at its next commit, and a file with a hard
-//! link or a reader keeps it. So the removed bytes are counted, and no further segment is dropped while they would be
-//! enough. Appends are refused until the space appears.
+//! Removing a file does not always free its space immediately. Btrfs frees it at its next commit, and a file with a
+//! hard link or a reader keeps it. The removed bytes are therefore tracked, and no further segment is deleted while
+//! they would suffice. Appends are rejected until the space appears.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -94,7 +94,7 @@ fn usage(dir: &Dir) -> Result<Usage, Fault> {
 }
 
 impl Partitions {
-    /// Appends to a partition, and tries again as long as room can be made for it.
+    /// Appends to a partition, retrying for as long as space can be freed.
     pub(crate) fn making_room<T>(
         &self,
         id: TopicIdPartition,
@@ -161,7 +161,7 @@ impl Partitions {
         theirs.retain(|(id, hosted)| {
             droppable.contains(&id.topic_id) && !topics::is_internal(&hosted.partition.name.topic)
         });
-        // What was deleted already, and waits for `file.delete.delay.ms`, goes first.
+        // First remove segments that are already deleted and are waiting for `file.delete.delay.ms`.
         if let Some(bytes) = theirs.iter().find_map(|(_, it)| self.remove_deleted(it)) {
             return Ok(Some(bytes));
         }

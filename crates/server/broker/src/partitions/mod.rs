@@ -1,4 +1,4 @@
-//! What is hosted here: log directories, the partitions in them, and logs that are not open yet.
+//! The log directories, the hosted partitions, and logs that are not open yet.
 
 pub(crate) mod checkpoints;
 mod closing;
@@ -26,14 +26,14 @@ use throttle::Throttles;
 use unopened::UnopenedLogs;
 use workers::Workers;
 
-/// The log directories of this node, and the partitions in them. Shared by all threads of the edge.
+/// This node's log directories and their partitions. Shared by all threads.
 pub struct Partitions {
     pub view: Arc<View>,
     pub dirs: Dirs,
     hosted: RwLock<BTreeMap<TopicIdPartition, Arc<Hosted>>>,
     pub(crate) unopened: UnopenedLogs,
     pub(crate) throttles: Throttles,
-    /// Whether the device of any log directory keeps others waiting.
+    /// Whether any log directory is slow.
     any_slow: AtomicBool,
     workers: OnceLock<Arc<dyn Workers>>,
     stopping: AtomicBool,
@@ -55,7 +55,7 @@ impl Partitions {
         partitions
     }
 
-    /// The partition, if this broker holds it. Its log is opened where it is not open yet.
+    /// The partition, if this broker hosts it. Opens its log if necessary.
     pub fn hosted(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
         self.hosted_open(id).or_else(|| self.open_now(id))
     }
@@ -66,12 +66,12 @@ impl Partitions {
         hosted.get(&id).cloned()
     }
 
-    /// The partition, or what a client is told of one that is not held here.
+    /// The partition, or the error for a partition that is not hosted here.
     pub(crate) fn find(&self, id: TopicIdPartition) -> Result<Arc<Hosted>, ErrorCode> {
         self.hosted(id).ok_or_else(|| self.view.why_not_hosted(id))
     }
 
-    /// The same by the name of its topic.
+    /// Like `find`, by topic name.
     pub(crate) fn find_named(
         &self,
         topic: &str,
@@ -89,18 +89,18 @@ impl Partitions {
         Some(self.hosted_open(id)?.dir())
     }
 
-    /// All partitions held here. Logs that are not open yet are opened.
+    /// All hosted partitions. Opens any logs that are not open yet.
     pub(crate) fn all_hosted(&self) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
         self.open_all_now();
         self.all_open()
     }
 
-    /// All partitions held here whose logs are open.
+    /// All hosted partitions whose logs are open.
     pub fn all_open(&self) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
         self.open_where(|_| true)
     }
 
-    /// Those of them that pass a look, which is short and takes no lock.
+    /// The open partitions that match a predicate, which must be fast and take no lock.
     pub(crate) fn open_where(
         &self,
         is_wanted: impl Fn(&Hosted) -> bool,
@@ -110,7 +110,8 @@ impl Partitions {
         wanted.map(|(id, hosted)| (*id, hosted.clone())).collect()
     }
 
-    /// Shows all partitions held here, in order. The look must be short, and take no lock: none can come or go meanwhile.
+    /// Visits all hosted partitions in order. The callback must be fast and take no lock, because it blocks adding and
+    /// removing partitions.
     pub(crate) fn look_at_all(&self, look: impl FnMut((&TopicIdPartition, &Arc<Hosted>))) {
         self.open_all_now();
         let hosted = self.hosted.read().expect("no panic while held");
@@ -121,7 +122,7 @@ impl Partitions {
         let mut hosted = self.hosted.write().expect("no panic while held");
         hosted.insert(id, partition.clone());
         drop(hosted);
-        // The next checkpoint has it from here.
+        // From now on, checkpoints take their values from the open log.
         let log_dir = &self.dirs.get(partition.dir()).log_dir;
         log_dir.log_opened(&partition.partition.name);
     }
@@ -137,7 +138,7 @@ impl Partitions {
         Some(hosted)
     }
 
-    /// From here on nothing new is begun: all logs are about to be closed.
+    /// Stops new work from starting, because all logs are about to be closed.
     pub fn begin_stop(&self) {
         self.stopping.store(true, Ordering::Release);
     }

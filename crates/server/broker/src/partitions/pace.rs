@@ -1,9 +1,9 @@
-//! Whether the devices under the log directories answer. An append is a write to the page cache and takes microseconds, but a
-//! frozen, full or broken device makes it wait, for seconds or for ever, and nobody can call it back.
+//! Detects unresponsive log directories. An append normally writes to the page cache in microseconds, but a frozen,
+//! full or broken device can block it indefinitely, and it cannot be cancelled.
 //!
-//! A thread that works in a directory says so ([`Pace::begin`]). Where work is under way and none ends, others keep away: first
-//! requests, which then wait in a thread of the directory's own, then this node's own work. At last the partitions go to
-//! other leaders, if there are any.
+//! A thread registers its I/O in a directory with [`Pace::begin`]. If I/O is in progress and none completes, the
+//! directory is isolated in stages. First, its requests move to a dedicated thread. Then background work skips it.
+//! Finally, its partitions move to other leaders if possible.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
@@ -20,22 +20,23 @@ use crate::events::coordinators::Append;
 use crate::events::metadata::LifecycleEvent;
 use crate::events::reply::Outbox;
 
-/// A directory is slow when work is under way and none has ended for so long. An append takes a thousandth of it.
+/// A directory is slow if I/O is in progress and none has completed for this long. An append takes a thousandth of
+/// this.
 const SLOW_AFTER: Duration = Duration::from_millis(20);
-/// After so long a directory is silent: it is named in the log, and all mailboxes leave it alone.
+/// After this long a directory is silent: it is reported in the log, and all mailboxes skip it.
 const SILENT_AFTER: Duration = Duration::from_secs(2);
-/// After so long the directory's partitions go to other leaders.
+/// After this long the directory's partitions move to other leaders.
 const GIVEN_UP_AFTER: Duration = Duration::from_secs(30);
-/// How often it is looked whether others can lead: that goes through all partitions.
+/// How often to check whether other brokers can lead. The check scans all partitions.
 const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(5);
-/// Looks that are further apart tell nothing of a device: the whole process stood still.
+/// A longer gap between checks means that the whole process was paused, which says nothing about a device.
 const LOOKS_APART_MAX: Duration = Duration::from_secs(1);
 
 const ANSWERS: u8 = 0;
 const SLOW: u8 = 1;
 const SILENT: u8 = 2;
 
-/// What is under way in one directory.
+/// Tracks the I/O in progress in one directory.
 #[derive(Default)]
 pub struct Pace {
     begun: AtomicU64,
@@ -43,7 +44,7 @@ pub struct Pace {
     stage: AtomicU8,
 }
 
-/// Work that may wait for the device, until it is dropped.
+/// A guard for I/O that may block on the device.
 pub struct Begun<'a>(&'a Pace);
 
 impl Drop for Begun<'_> {
@@ -58,34 +59,34 @@ impl Pace {
         Begun(self)
     }
 
-    /// Threads that serve many clients keep away from the directory.
+    /// Whether threads that serve many clients should avoid the directory.
     pub fn is_slow(&self) -> bool {
         self.stage.load(Ordering::Acquire) >= SLOW
     }
 
-    /// All threads keep away from the directory.
+    /// Whether all threads should avoid the directory.
     pub fn is_silent(&self) -> bool {
         self.stage.load(Ordering::Acquire) >= SILENT
     }
 }
 
-/// What the last look found in a directory.
+/// The state of a directory at the last check.
 #[derive(Clone, Copy, Default)]
 struct Seen {
     ended: u64,
     was_idle: bool,
-    /// Since when something is under way and nothing has ended.
+    /// Since when I/O has been in progress with none completing.
     since: Instant,
-    /// When it is next looked whether others can lead.
+    /// When to check again whether other brokers can lead.
     asked_again: Instant,
 }
 
-/// Looks at the pace of all directories. The edge calls it, since it has the clock.
+/// Monitors all directories. The I/O layer drives it, because it owns the clock.
 pub struct PaceWatch {
     partitions: Arc<Partitions>,
     seen: Vec<Seen>,
     last_look: Instant,
-    /// This broker asked to be fenced: it has no directory that answers.
+    /// Whether this broker asked to be fenced because no directory is responsive.
     gave_way: bool,
 }
 
@@ -99,7 +100,8 @@ impl PaceWatch {
         }
     }
 
-    /// Whether something is under way. To be called every few milliseconds while it is, and now and then when nothing is.
+    /// Checks all directories and returns whether any I/O is in progress. Call it every few milliseconds while that is
+    /// true, and occasionally otherwise.
     pub fn look(&mut self, now: Now, out: &mut Outbox) -> bool {
         let stood_still = now.mono.since(self.last_look) > LOOKS_APART_MAX;
         self.last_look = now.mono;
@@ -157,7 +159,7 @@ impl PaceWatch {
         }
     }
 
-    /// Whether a partition in this directory is led here and in sync elsewhere.
+    /// Whether this broker leads a partition in this directory that has another in-sync replica.
     fn others_can_lead(&self, index: usize) -> bool {
         let image = self.partitions.view.image();
         let me = self.partitions.view.node().0;
@@ -169,8 +171,8 @@ impl PaceWatch {
         self.partitions.all_open().iter().any(can)
     }
 
-    /// A directory beside others that answer is given up until the next start, as one that failed. Where there is none, the
-    /// broker stands back until its directories answer: nobody has to start it again.
+    /// If other directories are responsive, this one is treated as failed until the next restart. Otherwise the broker
+    /// gives up leadership until a directory responds, which needs no restart.
     fn give_up(&mut self, index: usize, out: &mut Outbox) {
         let dirs = &self.partitions.dirs;
         let path = dirs.get(index).log_dir.path();
@@ -187,40 +189,40 @@ impl PaceWatch {
 }
 
 impl Partitions {
-    /// Whether the device of any log directory keeps others waiting.
+    /// Whether any log directory is slow.
     pub(crate) fn is_any_slow(&self) -> bool {
         self.any_slow.load(Ordering::Acquire)
     }
 
-    /// Whether the directory of a partition keeps others waiting.
+    /// Whether a partition's directory is slow.
     pub(crate) fn is_slow(&self, hosted: &Hosted) -> bool {
         self.is_any_slow() && self.dirs.get(hosted.dir()).pace.is_slow()
     }
 
-    /// Whether the thread that carries out an append would wait for its directory.
+    /// Whether an append would block on a slow directory.
     pub fn keeps_waiting(&self, append: &dyn Append) -> bool {
         let is_slow = |dir| self.dirs.get(dir).pace.is_slow();
         self.is_any_slow() && append.dir().is_some_and(is_slow)
     }
 
-    /// Whether the directory of a partition is silent: what takes its lock might wait for ever.
+    /// Whether a partition's directory is silent, in which case taking its lock might block forever.
     pub(crate) fn is_silent(&self, hosted: &Hosted) -> bool {
         self.dirs.get(hosted.dir()).pace.is_silent()
     }
 
-    /// All partitions held here except those in silent directories.
+    /// All hosted partitions except those in silent directories.
     pub(crate) fn all_answering(&self) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
         let mut all = self.all_hosted();
         all.retain(|(_, hosted)| !self.is_silent(hosted));
         all
     }
 
-    /// As [`Partitions::begin_in`]; `None` where the directory is silent.
+    /// Like [`Partitions::begin_in`], but returns `None` if the directory is silent.
     pub(crate) fn begin_unless_silent(&self, hosted: &Hosted) -> Option<Begun<'_>> {
         (!self.is_silent(hosted)).then(|| self.begin_in(hosted))
     }
 
-    /// Work in a partition's directory that may wait for the device.
+    /// Registers I/O in a partition's directory that may block on the device.
     pub(crate) fn begin_in(&self, hosted: &Hosted) -> Begun<'_> {
         self.dirs.get(hosted.dir()).pace.begin()
     }

@@ -1,5 +1,5 @@
-//! The recovery point checkpoint of a log directory where logs were truncated. After a crash nobody looks at what lies below
-//! a log's recovery point, so it falls before a new record takes the place of one that was cut off.
+//! Rewrites the recovery point checkpoint after truncations. Crash recovery skips everything below a log's recovery
+//! point, so the point must be lowered before new records replace truncated ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,7 +51,8 @@ impl Partitions {
         }
     }
 
-    /// Those of one directory. No log is opened for it: what the checkpoint said of one that is not open is still so.
+    /// The recovery points of one directory. Unopened logs stay unopened, because their checkpointed values are still
+    /// valid.
     fn recovery_points(&self, dir: usize) -> BTreeMap<TopicPartition, Offset> {
         let mut points = BTreeMap::new();
         for id in self.unopened.all() {

@@ -1,11 +1,11 @@
-//! Room kept aside in each log directory, so that a full disk ends no node.
+//! Reserves space in each log directory, so that a full disk does not stop the node.
 //!
-//! A file of `log.dir.reserve.bytes` lies there, which Apache Kafka passes over. Where the disk is full, records are refused.
-//! Metadata, checkpoints and a start need a few bytes all the same: the file shrinks and makes room for them. Records of
-//! clients get none of it: they wait until there is enough to make the file whole again. What the coordinators write gets half,
-//! since a consumer joins its group before it reads.
+//! Each directory has a file of `log.dir.reserve.bytes`, which Apache Kafka ignores. When the disk is full, records are
+//! rejected, but the file shrinks to make room for metadata, checkpoints and startup. Client records never use the
+//! reserve, and are accepted again only when the file can be fully restored. Coordinators may use half of it, because a
+//! consumer must join its group before it can read.
 //!
-//! The reserve is a `Disk` around another one: the logs that write through it do not know of it.
+//! The reserve is a `Disk` wrapper, so it is transparent to the logs.
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind};
@@ -23,17 +23,17 @@ use tracing::{error, info};
 
 use crate::view::topics;
 
-/// Its name in a log directory.
+/// The name of the reserve file in a log directory.
 pub const RESERVE_FILE: &str = "full-disk-reserve";
 
-/// Records are taken again only where so much is free, so that a disk is not full and not full by turns.
+/// Records are accepted again only when this much is free, so that the full state does not flap.
 const ROOM_MIN: u64 = 256 * 1024;
 
-/// The reserve is written in pieces of this size, and given up in so many, or fewer.
+/// The reserve is written in chunks of this size, and released in at most `PIECES` steps.
 const PIECE_BYTES: u64 = 128 * 1024;
 const PIECES: u64 = 16;
 
-/// What is kept in one log directory.
+/// The reserve of one log directory.
 #[derive(Debug)]
 pub(super) struct Reserve {
     disk: Arc<dyn Disk>,
@@ -41,11 +41,11 @@ pub(super) struct Reserve {
     bytes: u64,
     /// Records are refused until there is room.
     is_full: AtomicBool,
-    /// Bytes of the largest write that found no room.
+    /// The size of the largest write that failed for lack of space.
     wanted: AtomicU64,
     /// Bytes of all records that were written.
     written: AtomicU64,
-    /// Length of the file; `None` before anybody looked.
+    /// The length of the file, or `None` until it is first read.
     kept: Mutex<Option<u64>>,
 }
 
@@ -65,7 +65,7 @@ impl Reserve {
         (len, kept)
     }
 
-    /// Makes the file of a directory that is this node's, as large as it has to be.
+    /// Creates the file at its full size, once the directory is known to belong to this node.
     fn take(&self) {
         let (len, mut kept) = self.kept();
         if len > self.bytes {
@@ -74,12 +74,12 @@ impl Reserve {
         }
         drop(kept);
         if len != self.bytes && self.bytes > 0 && !self.restore(ROOM_MIN) {
-            // What an earlier life gave up is still needed for other things than records.
+            // Space that a previous process released is still needed for data other than records.
             self.note_full("there is none for log.dir.reserve.bytes");
         }
     }
 
-    /// Makes the file whole where that leaves so much room; whether there is so much.
+    /// Restores the file to its full size if that leaves `room` bytes free, and returns whether it does.
     fn restore(&self, room: u64) -> bool {
         let (len, mut kept) = self.kept();
         let free = self.disk.space(&self.dir).map_or(0, |space| space.free);
@@ -91,7 +91,8 @@ impl Reserve {
         missing == 0 || self.write(len).is_ok()
     }
 
-    /// Where no room can be had without bytes they are noise, since some file systems give none to zeros. It need not be durable.
+    /// If space cannot be preallocated, random bytes are written, because some file systems do not allocate zeros. They
+    /// need not be durable.
     fn write(&self, from: u64) -> io::Result<()> {
         let file = self.disk.open(&self.path(), OpenMode::Create)?;
         if from < self.bytes && file.allocate(from, self.bytes - from).is_ok() {
@@ -109,7 +110,8 @@ impl Reserve {
         Ok(())
     }
 
-    /// Cuts a piece off the file; `false` where `least` would not be left. In pieces, since others may fill the disk, too.
+    /// Shrinks the file by one step. Returns false if less than `least` would remain. It shrinks gradually because
+    /// other processes may be filling the disk.
     fn give_up_some(&self, least: u64) -> bool {
         let (len, mut kept) = self.kept();
         if len == 0 || len <= least {
@@ -131,7 +133,7 @@ impl Reserve {
         }
     }
 
-    /// Does what the node can't do without. Where there is no room, the reserve makes some, down to `least`.
+    /// Runs an essential write. If the disk is full, the reserve shrinks to make room, down to `least`.
     fn make_room_for<T>(&self, least: u64, work: impl Fn() -> io::Result<T>) -> io::Result<T> {
         loop {
             let done = work();
@@ -145,7 +147,7 @@ impl Reserve {
         }
     }
 
-    /// Writes records of clients, and other things that may take much room.
+    /// Writes client records and other potentially large data.
     fn write_records(&self, len: u64, write: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         if self.is_full.load(Ordering::Acquire) && !self.has_room() {
             let why = format!("no space in {} for records", self.dir.display());
@@ -179,7 +181,7 @@ impl Reserve {
         })
     }
 
-    /// Whether somebody made room since. The reserve comes first.
+    /// Whether space has been freed. The reserve is restored first.
     fn has_room(&self) -> bool {
         if !self.restore(self.room_needed()) {
             return false;
@@ -204,7 +206,7 @@ pub(super) struct Usage {
     pub written: u64,
 }
 
-/// The disk, with a reserve in each log directory.
+/// A disk wrapper with a reserve in each log directory.
 #[derive(Debug)]
 pub(crate) struct ReservingDisk {
     disk: Arc<dyn Disk>,
@@ -212,7 +214,7 @@ pub(crate) struct ReservingDisk {
 }
 
 impl ReservingDisk {
-    /// Reserves that earlier lives left are there to be given up; none is made yet: the directories may be another's.
+    /// Existing reserves can be used, but none is created yet, because the directories may belong to another node.
     pub fn new(disk: Arc<dyn Disk>, dirs: &[PathBuf], bytes: u64) -> ReservingDisk {
         let reserves = dirs.iter().map(|dir| {
             Arc::new(Reserve {
@@ -229,7 +231,7 @@ impl ReservingDisk {
         ReservingDisk { disk, reserves }
     }
 
-    /// Makes the reserve of a directory that is this node's.
+    /// Creates the reserve of a directory that belongs to this node.
     pub fn take(&self, dir: &Path) {
         if let Some(reserve) = self.of(dir) {
             reserve.take();
@@ -252,7 +254,7 @@ impl ReservingDisk {
 /// What a file is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Use {
-    /// Records of clients, and snapshots of all metadata: they take much room.
+    /// Client records and metadata snapshots, which can be large.
     Records,
     /// Records of coordinators.
     Coordination,
@@ -426,7 +428,7 @@ mod tests {
         there.is_some_and(|there| there.len == RESERVE)
     }
 
-    /// Writes records until there is no room; how many bytes.
+    /// Writes records until the disk is full, and returns the number of bytes.
     fn fill(records: &dyn File) -> u64 {
         let piece = [7; 4096];
         let mut end = 0;
@@ -437,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_takes_metadata_and_no_records_until_there_is_room() {
+    fn a_full_disk_accepts_metadata_but_no_records_until_space_is_freed() {
         let (sim, disk) = disks();
         assert!(is_kept(&sim));
         let path = Path::new("/data/t-0/00000000000000000000.log");
@@ -460,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_without_a_free_byte_lives_on_what_an_earlier_life_kept() {
+    fn startup_on_a_full_disk_uses_the_existing_reserve() {
         let (sim, disk) = disks();
         let path = Path::new("/data/t-0/00000000000000000000.log");
         fill(&*disk.open(path, OpenMode::Create).unwrap());
@@ -470,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reserve_of_nothing_leaves_nothing() {
+    fn a_zero_reserve_leaves_no_file() {
         let (sim, _) = disks();
         let disk = ReservingDisk::new(Arc::new(sim.clone()), &["/data".into()], 0);
         disk.take(Path::new("/data"));

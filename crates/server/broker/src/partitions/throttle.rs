@@ -1,5 +1,5 @@
-//! Replication throttles (KIP-73): bytes a second that are copied of named replicas, as their leader and as their
-//! follower. Replicas that are in sync are counted, and never held back.
+//! Replication throttles (KIP-73): leader-side and follower-side byte rates for the listed replicas. In-sync replicas
+//! count toward the rate but are never throttled.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -11,13 +11,13 @@ use milena_quota::{Rate, Windows};
 use super::hosted::Hosted;
 use crate::view::settings::Settings;
 
-/// What was copied, and how many bytes a second there may be.
+/// A measured byte rate and its limit.
 #[derive(Debug)]
 pub(crate) struct Throttle {
-    /// Bytes a second; `i64::MAX` for no bound, which costs nothing.
+    /// Bytes per second. `i64::MAX` means unlimited and skips the measurement.
     quota: AtomicI64,
     windows: Windows,
-    /// Touched for throttled replicas alone.
+    /// Updated only for throttled replicas.
     rate: Mutex<Rate>,
 }
 
@@ -66,7 +66,7 @@ impl Throttles {
         }
     }
 
-    /// Takes over the dynamic rates.
+    /// Applies the dynamically configured rates.
     pub(crate) fn set_rates(&self, config: &NodeConfig) {
         for (throttle, key) in [
             (&self.leader, "leader.replication.throttled.rate"),
@@ -80,26 +80,26 @@ impl Throttles {
         }
     }
 
-    /// Whether a replica here may not be copied to just now, unless it is in sync.
+    /// Whether fetching for this replica is currently throttled, unless it is in sync.
     pub(crate) fn holds_follower_back(&self, hosted: &Hosted, now: Now) -> bool {
         hosted.rules().throttled_follower && self.follower.is_spent(now)
     }
 
-    /// Counts what was copied to a replica here.
+    /// Records bytes fetched by a local follower.
     pub(crate) fn note_copied(&self, hosted: &Hosted, bytes: usize, now: Now) {
         if bytes > 0 && hosted.rules().throttled_follower {
             self.follower.record(bytes, now);
         }
     }
 
-    /// Whether a follower of what is led here gets no records just now.
+    /// Whether a follower of a locally led partition is currently throttled.
     pub(crate) fn holds_back_from(&self, hosted: &Hosted, follower: BrokerId, now: Now) -> bool {
         hosted.rules().throttled_leader
             && self.leader.is_spent(now)
             && !hosted.partition.is_in_sync(follower)
     }
 
-    /// Counts what was read here for a follower.
+    /// Records bytes read for a remote follower.
     pub(crate) fn note_read(&self, hosted: &Hosted, bytes: usize, now: Now) {
         if bytes > 0 && hosted.rules().throttled_leader {
             self.leader.record(bytes, now);

@@ -1,7 +1,8 @@
-//! Partitions whose logs are not open yet. After a start a log is opened when its partition is first asked for; housekeeping
-//! opens the rest. So a client waits for the logs that it reads, and not for thousands of others or their recovery.
+//! Lazily opened logs. After startup, a log is opened on first access, and housekeeping opens the rest. A client
+//! therefore waits only for the logs that it uses, not for thousands of others to be opened or recovered.
 //!
-//! This is for partitions with one replica. Others are opened before the node counts as started: somebody copies them.
+//! This applies to single-replica partitions. Replicated ones are opened before startup completes, because other
+//! brokers fetch them.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +18,7 @@ use super::dirs::OpenLog;
 use super::hosted::Hosted;
 use crate::view::topic_rules;
 
-/// What is known of a partition whose log is not open.
+/// The data needed to open a partition's log later.
 pub(crate) struct UnopenedLog {
     pub name: TopicPartition,
     /// Index of the log directory that holds it.
@@ -27,7 +28,7 @@ pub(crate) struct UnopenedLog {
     pub since: Now,
 }
 
-/// `None` once the log is open. Its lock is held while that is done.
+/// `None` once the log is open. The lock is held while it is being opened.
 type Slot = Arc<Mutex<Option<UnopenedLog>>>;
 
 /// All partitions whose logs are not open.
@@ -68,7 +69,7 @@ impl UnopenedLogs {
         slots.get(&id).cloned()
     }
 
-    /// Runs a function over what is known of a partition, if its log is not open.
+    /// Runs a function on a partition's entry, if its log is not open.
     pub(crate) fn with<T>(
         &self,
         id: TopicIdPartition,
@@ -79,7 +80,7 @@ impl UnopenedLogs {
         slot.as_mut().map(body)
     }
 
-    /// The log directory of each whose log is not open.
+    /// The log directory of each unopened log.
     pub(crate) fn dirs(&self) -> Vec<usize> {
         let all = self.all().into_iter();
         all.filter_map(|id| self.with(id, |unopened| unopened.dir))
@@ -88,15 +89,15 @@ impl UnopenedLogs {
 }
 
 impl Partitions {
-    /// Opens a partition's log. `None` where there is no such partition, or its log can't be opened like that: the
-    /// publisher comes to it and knows what to do.
+    /// Opens a partition's log. Returns `None` if there is no such partition or if opening fails, in which case the
+    /// publisher handles it.
     pub(crate) fn open_now(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
         let Some(slot) = self.unopened.slot(id) else {
             return self.hosted_open(id); // another thread may have opened it just now
         };
         match self.dirs.were_clean() {
             true => self.open_slot(id, &slot),
-            false => milena_disk::wait(|| self.open_slot(id, &slot)), // its end is checked first
+            false => milena_disk::wait(|| self.open_slot(id, &slot)), // its tail is recovered first
         }
     }
 
@@ -130,13 +131,13 @@ impl Partitions {
         opened.log.assign_topic_id(id.topic_id).ok()?;
         let hosted = self.take_up(id, name, unopened.dir, opened, &unopened.settings);
         match unopened.assignment.leader == self.view.node() {
-            true => _ = hosted.partition.lead(&unopened.assignment, now), // nobody can wait for it yet
+            true => _ = hosted.partition.lead(&unopened.assignment, now), // no request can be waiting for it yet
             false => hosted.partition.follow(&unopened.assignment),
         }
         Some(hosted)
     }
 
-    /// A partition without a role, over its open log.
+    /// Wraps an open log in a partition that has no role yet.
     pub(crate) fn take_up(
         &self,
         id: TopicIdPartition,

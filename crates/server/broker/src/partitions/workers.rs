@@ -1,10 +1,10 @@
-//! Threads for work on many logs at once: thousands may have to be opened or closed, and each waits for the disk.
+//! Parallel work on logs. Thousands may have to be opened or closed, and each waits for the disk.
 
 use std::sync::{Arc, Mutex};
 
 use super::Partitions;
 
-/// Threads for work on many logs. The edge has them; without them one piece is done after the other.
+/// A thread pool for work on many logs, provided by the I/O layer. Without one, the work runs sequentially.
 pub trait Workers: Send + Sync {
     /// Calls `piece` with each number below `count`, in any order and at most `at_once` at the same time. Returns when all
     /// are done.
@@ -12,14 +12,14 @@ pub trait Workers: Send + Sync {
 }
 
 impl Partitions {
-    /// Lets work on many logs be done side by side. Called once, by the edge.
+    /// Installs the thread pool. Called once by the I/O layer.
     pub fn work_by(&self, workers: Arc<dyn Workers>) {
         let known = self.workers.set(workers).is_err();
         assert!(!known, "a node gets its workers once");
     }
 
-    /// What `work` makes of each item, in their order. `num.recovery.threads.per.data.dir` items are worked on at once for
-    /// each directory.
+    /// Maps `work` over the items, preserving their order. It runs `num.recovery.threads.per.data.dir` items in
+    /// parallel per directory.
     pub(crate) fn side_by_side<T: Send, R: Send>(
         &self,
         items: Vec<T>,
@@ -40,7 +40,7 @@ impl Partitions {
     }
 }
 
-/// An item, and in its place the result once there is one.
+/// Holds an item, and later its result.
 struct Slot<T, R>(Mutex<(Option<T>, Option<R>)>);
 
 impl<T, R> Slot<T, R> {
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_item_is_worked_on_once_and_keeps_its_place() {
+    fn each_item_is_processed_once_and_order_is_preserved() {
         let slots: Vec<Slot<i32, i32>> = (0..4).map(Slot::new).collect();
         for index in [2, 0, 3, 1] {
             slots[index].work(|item| item * 10);

@@ -1,8 +1,8 @@
-//! The followers' mailbox: copies what other brokers lead. Replicas that are not in sync are left to the mailbox of those
-//! that catch up ([`CatchUp`]), which gives each back once it has reached its leader's high watermark. Until it is taken
-//! over here nobody copies it: it is counted in sync only by a fetch of this mailbox, which large answers never hold up.
+//! The followers mailbox, which replicates partitions that other brokers lead. Out-of-sync replicas are delegated to
+//! [`CatchUp`], which returns each one when it reaches the leader's high watermark. It is not fetched again until this
+//! mailbox resumes it, so it rejoins the ISR only through this mailbox's fetches, which large responses never delay.
 //!
-//! All fetchers of a mailbox run on its one thread: appends go to the page cache.
+//! All fetchers of a mailbox share its thread, because appends only write to the page cache.
 
 mod answers;
 mod catch_up;
@@ -20,12 +20,12 @@ use crate::events::reply::Outbox;
 pub use catch_up::CatchUp;
 use copier::{Copier, Role};
 
-/// The replicas that are left to the other mailbox.
+/// The replicas delegated to the catch-up mailbox.
 #[derive(Default)]
 struct Behind(BTreeMap<TopicIdPartition, Leader>);
 
 impl Behind {
-    /// Takes what the metadata says of a replica; returns what the catch-up mailbox is to be told, if anything.
+    /// Applies a replica's metadata, and returns the update for the catch-up mailbox, if any.
     fn told(&mut self, following: Following) -> Option<(TopicIdPartition, Option<Leader>)> {
         let id = following.id;
         let behind = following.leader.filter(|_| !following.in_sync);
@@ -36,14 +36,14 @@ impl Behind {
         (behind.is_some() || before.is_some()).then_some((id, behind))
     }
 
-    /// A replica has caught up with the leader of this epoch. `None`: it follows another by now, or is in sync.
+    /// Handles a replica that caught up in this epoch. Returns `None` if it has a new leader or is already in sync.
     fn take(&mut self, id: TopicIdPartition, epoch: Epoch) -> Option<Leader> {
         self.0.get(&id).filter(|leader| leader.1 == epoch)?;
         self.0.remove(&id)
     }
 }
 
-/// The mailbox that copies the replicas that are in sync.
+/// The mailbox that fetches for in-sync replicas.
 pub struct Followers {
     copier: Copier,
     behind: Behind,
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_behind_is_the_others_until_it_has_caught_up() {
+    fn a_lagging_replica_stays_in_the_catch_up_mailbox_until_it_has_caught_up() {
         let mut behind = Behind::default();
         assert_eq!(behind.told(following(Some(FIRST), true)), None);
         assert_eq!(

@@ -1,7 +1,7 @@
-//! The mailbox that keeps the in-sync replicas of what this broker leads: a follower that has caught up joins, one that lags leaves, each
-//! by an AlterPartition that the active controller commits (KIP-497).
+//! The mailbox that maintains the ISR of locally led partitions. A follower is added when it catches up and removed
+//! when it lags, through an AlterPartition request that the active controller commits (KIP-497).
 //!
-//! One request is under way at a time; what is due meanwhile goes with the next.
+//! One request is in flight at a time, and later changes are batched into the next.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,12 +23,12 @@ use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 use crate::view::View;
 
-/// Pause before what brought no answer, or an error of the whole request, is sent again (Kafka's 50 ms).
+/// The retry backoff after no response or a top-level error (50 ms, as in Kafka).
 const PAUSE: Duration = Duration::from_millis(50);
-/// A request without an answer is given up after this time.
+/// The request timeout.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
 
-/// The answer is for the mailbox that asked.
+/// Routes the response to this mailbox.
 #[derive(Debug)]
 struct ToInSync;
 
@@ -46,9 +46,9 @@ type Proposals = BTreeMap<TopicIdPartition, IsrProposal>;
 pub struct InSync {
     broker: Broker,
     waiting: Proposals,
-    /// Partitions whose high watermark waits for a follower that is close behind, by the time until which it does at most.
+    /// Partitions whose high watermark is waiting for a nearly caught-up follower, ordered by deadline.
     held_back: BTreeSet<(Instant, TopicIdPartition)>,
-    /// The AlterPartition that is under way, with the time until which its answer is awaited.
+    /// The in-flight AlterPartition request and its deadline.
     in_flight: Option<(Proposals, Instant)>,
     not_before: Instant,
     next_sweep: Instant,
@@ -74,7 +74,7 @@ impl InSync {
             return;
         };
         if self.broker.partitions.is_slow(&hosted) {
-            return; // the next sweep, or the next fetch, asks again
+            return; // the next sweep or fetch retries
         }
         let image = self.broker.view.image();
         let eligible = |broker: BrokerId, epoch: i64| {
@@ -99,7 +99,7 @@ impl InSync {
         }
     }
 
-    /// Looks again where the high watermark has waited long enough.
+    /// Rechecks the partitions whose high watermark has waited long enough.
     fn end_waits(&mut self, now: Now, out: &mut Outbox) {
         while let Some(&(until, id)) = self.held_back.first()
             && until <= now.mono
@@ -109,7 +109,7 @@ impl InSync {
         }
     }
 
-    /// Looks for replicas that lag in everything that is led here.
+    /// Checks all locally led partitions for lagging replicas.
     fn sweep(&mut self, now: Now, out: &mut Outbox) {
         self.next_sweep = now.mono + self.broker.view.settings.replica_lag_time_max / 2;
         let may_change = |hosted: &Hosted| hosted.partition.role().isr_may_change;
@@ -142,7 +142,7 @@ impl InSync {
 
     fn answered(&mut self, response: &AlterPartitionResponse, now: Now, out: &mut Outbox) {
         let Some((proposals, _)) = self.in_flight.take() else {
-            return; // the request was given up before
+            return; // the request has already timed out
         };
         if response.error_code != 0 {
             warn!("AlterPartition was refused: {}", name(response.error_code));
@@ -202,7 +202,8 @@ impl InSync {
             }
         };
         let (moved, again) = hosted.partition.on_isr_answer(&proposal, &answer);
-        // Also where the watermark stays: a produce may have been waiting for members that left.
+        // Wake waiters even if the high watermark did not move, because a produce may have been waiting for removed
+        // replicas.
         match moved {
             true => self.broker.waiting.high_watermark_moved(id, hosted, out),
             false => self.broker.waiting.wake(id, out),
@@ -217,7 +218,8 @@ impl InSync {
     fn again(&mut self, proposals: Proposals, now: Now) {
         self.not_before = now.mono + PAUSE;
         for (id, proposal) in proposals {
-            // What waits already builds on newer metadata; without it the leader would wait for an answer for ever.
+            // An already queued proposal is based on newer metadata, so it wins. Without any, the leader would wait
+            // forever.
             self.waiting.entry(id).or_insert(proposal);
         }
     }

@@ -1,4 +1,4 @@
-//! Copies of what other brokers lead, and the in-sync replicas of what is led here.
+//! Follower replication, and ISR management for locally led partitions.
 
 pub(crate) mod followers;
 pub(crate) mod insync;

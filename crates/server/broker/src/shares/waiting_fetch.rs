@@ -46,7 +46,7 @@ pub(crate) struct AcquiredSlice {
     pub slice: FileSlice,
 }
 
-/// What a fetch found.
+/// The result of a fetch.
 #[derive(Default)]
 pub(crate) struct ShareFetchResult {
     pub got: Vec<AcquiredSlice>,

@@ -1,4 +1,4 @@
-//! The directories that a node starts with: locked, of this node and of one cluster, and loaded.
+//! Locks, validates and loads the node's directories at startup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -18,9 +18,9 @@ use milena_node_dirs::format::OLD_META;
 use milena_node_dirs::metadata_log::metadata_partition_dir;
 
 pub(super) struct Owned {
-    /// Those of `log.dirs`, in their order. One that failed has no id of its own.
+    /// The directories of `log.dirs`, in order. A failed one has no real id.
     pub dirs: Vec<(Uuid, LogDir)>,
-    /// The metadata log's, where it is no other's.
+    /// The metadata log directory, if it is not one of `log.dirs`.
     pub metadata_only: Option<LogDir>,
     pub cluster_id: String,
     pub metadata_directory: Uuid,
@@ -28,8 +28,8 @@ pub(super) struct Owned {
     pub clean_epoch: i64,
 }
 
-/// Locks every log directory, checks that they belong to this node and to one cluster, and loads them. Before all is checked
-/// nothing is written.
+/// Locks every log directory, checks that all belong to this node and to one cluster, and loads them. Nothing is
+/// written until all checks pass.
 pub(super) fn own_dirs(
     config: &NodeConfig,
     disk: &Arc<dyn Disk>,
@@ -100,16 +100,16 @@ pub(super) fn own_dirs(
     Ok(owned)
 }
 
-/// The broker's epoch at the clean stop that left this directory; −1 where it was left otherwise.
+/// The broker epoch from the directory's clean shutdown marker, or −1 after an unclean shutdown.
 fn epoch_of_clean_stop(disk: &dyn Disk, path: &Path, dir: &LogDir) -> i64 {
-    // A broker with ZooKeeper left no epoch of this cluster, or −1.
+    // The marker of a ZooKeeper-based broker has either −1 or an epoch that does not belong to this cluster.
     let epoch = dir.clean_broker_epoch().filter(|epoch| *epoch >= 0);
     let old = disk.stat(&path.join(OLD_META));
     let is_old = old.is_ok_and(|stat| stat.is_some());
     epoch.unwrap_or(if is_old && dir.was_clean() { 0 } else { -1 })
 }
 
-/// Whether the disks are this node's, each of them once and in its place. Returns the cluster's id.
+/// Checks that the disks belong to this node and are neither duplicated nor swapped. Returns the cluster id.
 fn check(config: &NodeConfig, disk: &dyn Disk, locked: &[LogDir]) -> Result<String, StartError> {
     let formatted = |dir: &LogDir| dir.meta().and_then(|m| m.cluster_id.clone());
     let Some(cluster_id) = locked.iter().find_map(formatted) else {
@@ -180,7 +180,7 @@ fn holds_metadata(disk: &dyn Disk, path: &Path) -> bool {
     kinds.any(|(kind, _)| kind == FileKind::Log)
 }
 
-/// Disks that have changed places take the metadata log away from where it is looked for: the node would begin a new one.
+/// Detects swapped disks. Otherwise the node would not find its metadata log and would start a new one.
 fn check_metadata_place(
     config: &NodeConfig,
     disk: &dyn Disk,
@@ -200,7 +200,7 @@ fn check_metadata_place(
     }
 }
 
-/// Whether the disk itself failed, and not what is on it or another process that uses it.
+/// Whether the fault is in the disk itself, as opposed to its contents or a lock held by another process.
 fn is_of_disk(fault: &Fault) -> bool {
     !matches!(
         fault.source.kind(),
@@ -208,7 +208,7 @@ fn is_of_disk(fault: &Fault) -> bool {
     )
 }
 
-/// As in Kafka the node starts with the directories that are left.
+/// As in Kafka, the node starts with the remaining directories.
 fn offline(disk: &Arc<dyn Disk>, path: &Path, fault: &Fault) -> LogDir {
     error!("log directory {} is offline: {fault}", path.display());
     LogDir::failed(disk.clone(), path)
@@ -224,8 +224,8 @@ fn lock_refusal(path: &Path, fault: &milena_log::Fault) -> String {
     format!("log directory {fault}")
 }
 
-/// Gives a directory its id: an empty one, which belongs to this node from then on, or one that was formatted before there were
-/// ids (Kafka 3.7).
+/// Assigns an id to a directory that is empty (and now belongs to this node) or was formatted before Kafka 3.7
+/// introduced ids.
 fn name_dir(
     node: BrokerId,
     dir: &mut LogDir,

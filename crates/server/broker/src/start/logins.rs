@@ -1,4 +1,4 @@
-//! Who may connect to this node's listeners.
+//! Sets up authentication for this node's listeners.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use milena_config::NodeConfig;
 use super::{Bound, StartError};
 use crate::view::peer_logins::derived;
 
-/// The logins of each listener, in the order of `listeners`; `None` where nobody logs in.
+/// The SASL logins of each listener, in the order of `listeners`. `None` for a listener without SASL.
 pub(super) fn of_listeners(
     config: &NodeConfig,
     bound: &Bound,

@@ -1,4 +1,4 @@
-//! What a node is made of: its directories locked and checked, its quorum opened, its mailboxes ready to run.
+//! Assembles a node: locks and checks its directories, opens its quorum replica, and creates its mailboxes.
 
 mod dirs;
 mod logins;
@@ -55,16 +55,16 @@ use crate::view::settings::{ListenerSettings, Settings};
 use dirs::{Owned, own_dirs};
 use milena_node_dirs::metadata_log::{self, MetadataLog, MetadataLogOptions};
 
-/// When a marker is sent again that a partition did not take.
+/// The retry backoff for a failed marker write.
 const MARKER_RETRY: Duration = Duration::from_millis(100);
 
-/// In `listeners`: all addresses of the machine.
+/// The wildcard address in `listeners`.
 const ANY_ADDRESS: &str = "0.0.0.0";
-/// Values of `replica.selector.class`; without one all read at the leader.
+/// The supported values of `replica.selector.class`. By default, consumers read from the leader.
 const RACK_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 const LEADER_SELECTOR: &str = "org.apache.kafka.common.replica.LeaderSelector";
 
-/// Why a node does not start: one sentence that names the key or the file.
+/// A startup failure, as one sentence that names the key or the file.
 #[derive(Debug)]
 pub struct StartError(pub String);
 
@@ -80,7 +80,7 @@ fn refuse<T>(why: impl Into<String>) -> Result<T, StartError> {
     Err(StartError(why.into()))
 }
 
-/// A node, ready to run: each mailbox wants a thread.
+/// A node that is ready to run. Each mailbox needs a thread.
 pub struct Parts {
     pub broker: Broker,
     pub quorum: Quorum,
@@ -99,20 +99,20 @@ pub struct Parts {
     pub surveyor: Surveyor,
 }
 
-/// What the edge knows of the machine.
+/// Host facts that the I/O layer provides.
 #[derive(Clone, Debug)]
 pub struct Bound {
-    /// The ports that were bound, in the order of `listeners`: port 0 has become the real one.
+    /// The bound ports, in the order of `listeners`. Port 0 is replaced by the actual port.
     pub ports: Vec<u16>,
     /// The machine's name, for listeners that name no host.
     pub host: String,
-    /// Bytes of the system's randomness that nobody else has: logins can't be guessed.
+    /// Secret random bytes from the operating system, which make authentication unpredictable.
     pub random: [u8; 32],
-    /// The system's, for logins by GSSAPI.
+    /// The system's Kerberos library, for GSSAPI.
     pub kerberos: Arc<dyn Kerberos>,
 }
 
-/// Opens everything that a node needs. Effects of the start (an election, first records) are in `out`.
+/// Opens everything that a node needs. The initial effects (an election, the first records) are put in `out`.
 pub fn start(
     config: NodeConfig,
     bound: &Bound,
@@ -193,7 +193,7 @@ fn open_metadata_log(
     let log_dir = config.metadata_log_dir();
     let (log, opened) = MetadataLog::open(disk.clone(), log_dir, options, now)
         .map_err(|fault| StartError(format!("the metadata log can't be opened: {fault}")))?;
-    // Kafka's format has passwords of dynamic configs in plain text there.
+    // Kafka's format stores the passwords of dynamic configs there in plain text.
     let dir = metadata_log::metadata_partition_dir(log_dir);
     if let Err(error) = disk.keep_private(&dir) {
         tracing::warn!(
@@ -210,7 +210,8 @@ fn open_metadata_log(
     Ok(log)
 }
 
-/// Controllers that log in by SCRAM have to know its users before there is a quorum that tells of them. False where the log has none.
+/// Loads the SCRAM users from the local log, because controllers need them to form a quorum. Returns false if there are
+/// none.
 fn learn_users(broker: &Broker, log: &MetadataLog) -> Result<bool, StartError> {
     let users = metadata_log::scram_users(log);
     let users = users.map_err(|fault| StartError(fault.to_string()))?;
@@ -219,7 +220,7 @@ fn learn_users(broker: &Broker, log: &MetadataLog) -> Result<bool, StartError> {
     Ok(has_users)
 }
 
-/// What the node does on its disks from here on, it does with room kept aside for the day when they are full.
+/// Wraps the disk so that all further I/O uses the full-disk reserves.
 fn own_dirs_with_reserves(
     config: &NodeConfig,
     disk: Arc<dyn Disk>,
@@ -254,7 +255,7 @@ fn metadata_retention(config: &NodeConfig) -> Retention {
     }
 }
 
-/// Kafka's own classes are known here; another class can't be run.
+/// Only Kafka's built-in selectors are supported, because Java classes cannot be loaded.
 fn check_selector(config: &NodeConfig) -> Result<(), StartError> {
     match config.text("replica.selector.class") {
         None | Some(RACK_SELECTOR | LEADER_SELECTOR) => Ok(()),
@@ -335,7 +336,7 @@ fn settings(
     }
 }
 
-/// Of the keys `PREFIX.window.num` and `PREFIX.window.size.seconds`.
+/// Reads `PREFIX.window.num` and `PREFIX.window.size.seconds`.
 fn windows(config: &NodeConfig, prefix: &str) -> Windows {
     let count = config.int(&format!("{prefix}.window.num"));
     let seconds = config.int(&format!("{prefix}.window.size.seconds"));
@@ -362,7 +363,7 @@ fn listeners(config: &NodeConfig, bound: &Bound) -> Vec<ListenerSettings> {
             let endpoint = &listener.endpoint;
             let mut told = advertised.iter().chain(&controllers);
             let told = told.find(|e| e.listener == endpoint.listener);
-            // A listener that nobody is told of may be at all addresses in any cluster.
+            // A listener that is not advertised may use the wildcard address in any cluster.
             let tells_arrival = told.is_some_and(|told| told.host == ANY_ADDRESS);
             let told = told.unwrap_or(endpoint);
             ListenerSettings {
@@ -502,8 +503,8 @@ fn raft_config(config: &NodeConfig, settings: &Settings, owned: &Owned) -> RaftC
     raft
 }
 
-/// Kafka's default linger is not waited for: records that come while a flush runs are gathered without it, and a client that
-/// creates one topic waits for the disk alone.
+/// Kafka's default linger is skipped. Records that arrive during a flush are batched anyway, and a single topic
+/// creation then waits only for the disk.
 fn append_linger(config: &NodeConfig) -> Duration {
     match config.has_default("controller.quorum.append.linger.ms") {
         true => Duration::ZERO,
@@ -513,7 +514,7 @@ fn append_linger(config: &NodeConfig) -> Duration {
     }
 }
 
-/// The addresses that are asked where no leader is known: `controller.quorum.bootstrap.servers`, and the static voters.
+/// The addresses to contact if no leader is known: `controller.quorum.bootstrap.servers` and the static voters.
 fn bootstrap(config: &NodeConfig) -> Vec<(String, u16)> {
     let others = config.voters().iter();
     let others = others.filter(|voter| voter.id != config.node_id());
@@ -653,7 +654,7 @@ fn bootstrap_records(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<VersionedRec
     records.map_err(|error| unread(error.to_string()))
 }
 
-/// By SCRAM: other mechanisms need nothing of the cluster.
+/// Whether controllers authenticate with SCRAM. Other mechanisms do not depend on cluster metadata.
 fn controllers_log_in(config: &NodeConfig) -> bool {
     let names = config.controller_listener_names();
     let mechanism = config.text("sasl.mechanism.controller.protocol");

@@ -1,8 +1,8 @@
-//! An empty log directory may be the mount point of a disk that is not there. To fill it would make the disk's replicas anew
-//! beside it, without their records.
+//! Guards against unmounted disks. An empty log directory may be a bare mount point, and using it would recreate the
+//! disk's replicas without their records.
 //!
-//! Apache Kafka starts with no empty directory at all. Here one that was simply added is taken into use; one that stands where
-//! partitions of this node lay is refused, until somebody formats it and so says that it is new.
+//! Apache Kafka refuses to start with any empty directory. Milena accepts a newly added one, but rejects one that may
+//! have held this node's partitions until an operator formats it.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -20,10 +20,10 @@ use milena_raft::{Fault, ReplicatedLog, walk};
 use super::{StartError, metadata_log_options, refuse};
 use milena_node_dirs::metadata_log::MetadataLog;
 
-/// So much of the metadata is read at once.
+/// The read size for the metadata log.
 const READ_BYTES: usize = 8 << 20;
 
-/// Checks the empty ones among locked directories. Nothing was written to them yet.
+/// Checks the empty directories among the locked ones, before anything is written to them.
 pub(super) fn check_empty(
     config: &NodeConfig,
     disk: &Arc<dyn Disk>,
@@ -56,7 +56,7 @@ pub(super) fn check_empty(
     }
 }
 
-/// Refuses a node that leaves its address to chance, where other brokers have to find it.
+/// Rejects a wildcard listener without an advertised address if the cluster has other brokers.
 pub(super) fn check_alone(
     config: &NodeConfig,
     disk: &Arc<dyn Disk>,
@@ -73,12 +73,12 @@ pub(super) fn check_alone(
     }
 }
 
-/// Partitions of this node that are in no directory that is here.
+/// This node's partitions whose directory is missing.
 #[derive(Default)]
 struct Missing {
     count: usize,
     example: Option<TopicPartition>,
-    /// Of the directories that they lie in.
+    /// The ids of the missing directories.
     ids: BTreeSet<Uuid>,
 }
 
@@ -93,7 +93,7 @@ impl Missing {
                 let Some(id) = partition.directory(node) else {
                     continue;
                 };
-                // Where it was never told, the partition is new, and was perhaps never made.
+                // A partition without an assigned directory is new and may never have been created.
                 if id == Uuid::DIRECTORY_UNASSIGNED || ids.contains(&id) {
                     continue;
                 }
@@ -109,7 +109,7 @@ impl Missing {
         missing
     }
 
-    /// Why an empty directory is not taken. One that failed may hold what is missing.
+    /// The reason to reject an empty directory, if any. A failed directory may hold the missing partitions.
     fn told(self, locked: &[LogDir]) -> Option<String> {
         let failed = locked.iter().filter(|dir| dir.is_failed()).count();
         let example = self.example.filter(|_| self.ids.len() > failed)?;
@@ -141,7 +141,7 @@ fn format_command(config: &NodeConfig, locked: &[LogDir]) -> String {
     )
 }
 
-/// The metadata as this node has it on its disk. What was not committed yet counts too: it is the best there is.
+/// Loads the metadata from the local disk. Uncommitted records are included, as the best information available.
 fn last_image(config: &NodeConfig, disk: &Arc<dyn Disk>, now: Now) -> Result<Image, Fault> {
     let options = metadata_log_options(config);
     let (log, _) = MetadataLog::open(disk.clone(), config.metadata_log_dir(), options, now)?;

@@ -1,11 +1,11 @@
-//! How a partition has grown, by this node's clock: so the time of a record's append is known, whatever its producer wrote into it.
+//! Tracks a partition's end offset by this node's clock, to estimate append times independently of producer timestamps.
 
-/// As many ends are remembered of a partition. Where there are more, the older ones become fewer.
+/// The maximum number of samples per partition. Beyond it, older samples are thinned out.
 const SEEN_MAX: usize = 32;
-/// The time of an append is known well enough when it is known to ten seconds, or to a tenth of the record's age.
+/// An append time is precise enough if it is known to ten seconds, or to a tenth of the record's age.
 const EXACT_MS: i64 = 10_000;
 
-/// The partition ended at `end` at these times, in milliseconds since 1970, and in between.
+/// An interval, in milliseconds since the Unix epoch, during which the end offset was `end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Seen {
     end: i64,
@@ -13,7 +13,7 @@ struct Seen {
     until: i64,
 }
 
-/// The ends of a partition, in the order in which they were seen. Both `end` and the times rise.
+/// A partition's end offset samples. Both the offsets and the times increase.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Growth(Vec<Seen>);
 
@@ -25,12 +25,12 @@ pub(crate) struct Appended {
 }
 
 impl Growth {
-    /// Where the partition ended when it was last looked at.
+    /// The most recently observed end offset.
     pub fn end(&self) -> Option<i64> {
         self.0.last().map(|seen| seen.end)
     }
 
-    /// The partition ends at `end` at this time.
+    /// Records the end offset at this time.
     pub(crate) fn saw(&mut self, end: i64, now: i64) {
         if self.end().is_some_and(|last| last > end) {
             // It was truncated, or is a new topic of the same name.
@@ -47,7 +47,7 @@ impl Growth {
         self.thin_out();
     }
 
-    /// The record at `offset` has this time in it. What was seen of the partition's end bounds it.
+    /// Records the timestamp of the record at `offset`, clamped by the observed end offsets.
     pub(crate) fn learned(&mut self, offset: i64, timestamp: i64) {
         let next = self.0.partition_point(|seen| seen.end <= offset);
         let Some(after) = self.0.get(next).copied() else {
@@ -72,24 +72,24 @@ impl Growth {
         self.thin_out();
     }
 
-    /// Nobody asks for records before `offset` any more.
+    /// Drops the samples that only cover records before `offset`.
     pub(crate) fn forget_before(&mut self, offset: i64) {
         let later = self.0.partition_point(|seen| seen.end <= offset);
         self.0.drain(..later.saturating_sub(1));
     }
 
-    /// When the record at `offset` was appended; `None` where the partition ends before.
+    /// When the record at `offset` was appended, or `None` if it does not exist yet.
     pub(crate) fn appended(&self, offset: i64, now: i64) -> Option<Appended> {
         let next = self.0.partition_point(|seen| seen.end <= offset);
         let after = self.0.get(next)?;
         let Some(before) = next.checked_sub(1).map(|before| self.0[before]) else {
-            // It was there when the partition was first looked at.
+            // The record predates the first sample.
             return Some(Appended {
                 at: after.from,
                 is_exact: false,
             });
         };
-        // The records between two looks came evenly, as far as anybody knows.
+        // Assume that records arrived evenly between two samples.
         let (records, span) = (after.end - before.end, after.from - before.until);
         let share = (offset - before.end) as f64 + 0.5;
         let at = before.until + (span as f64 * share / records as f64) as i64;
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_records_append_lies_between_two_looks() {
+    fn an_append_time_is_interpolated_between_two_samples() {
         let mut growth = Growth::default();
         growth.saw(10, 1_000);
         growth.saw(10, 6_000);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timestamp_counts_as_far_as_it_can_be_true() {
+    fn a_timestamp_is_clamped_by_the_samples() {
         let mut growth = Growth::default();
         growth.saw(10, 100_000);
         growth.learned(4, 50_000);
@@ -146,7 +146,7 @@ mod tests {
         // A producer whose clock is ahead.
         growth.learned(9, 900_000);
         assert_eq!(at(&growth, 9, 100_000), (100_000, true));
-        // One whose clock is behind: an earlier record was there before.
+        // A producer whose clock is behind. The record cannot be older than an earlier one.
         growth.learned(6, 1);
         assert_eq!(at(&growth, 6, 100_000), (50_000, true));
         assert_eq!(growth.end(), Some(10));
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_has_a_bound_and_stays_exact_to_a_tenth() {
+    fn samples_are_bounded_and_stay_accurate_to_a_tenth() {
         let mut growth = Growth::default();
         for second in 0..100_000 {
             growth.saw(second * 7, second * 1_000);

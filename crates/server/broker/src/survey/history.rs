@@ -1,4 +1,5 @@
-//! The lag of each group in each of its topics, once a minute for an hour. It is in memory only: a new coordinator begins anew.
+//! The lag of each group per topic, sampled once a minute for an hour. It is kept only in memory, so a new coordinator
+//! starts with none.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ use milena_protocol::offset_fetch_response::LagSample;
 use super::Place;
 
 const MINUTES: u32 = 60;
-/// Pairs of a group and a topic that have a history: 1 KiB each.
+/// The maximum number of group and topic pairs with a history. Each takes 1 KiB.
 const HISTORIES_MAX: usize = 10_000;
 
 #[derive(Clone, Copy, Debug)]
@@ -30,8 +31,8 @@ fn minute_of(at: Instant) -> u32 {
 }
 
 impl LagHistory {
-    /// This history with one more survey; `None` if it has one of this minute. A topic gets no sample where the end of a partition is
-    /// unknown: its sum would be too low.
+    /// Returns the history extended by a survey, or `None` if it already has one for this minute. A topic with an
+    /// unknown end offset gets no sample, because its sum would be too low.
     pub fn with<'a>(
         &self,
         places: impl Iterator<Item = Place<'a>>,

@@ -1,5 +1,5 @@
-//! What the coordinators on this node have, as it was a few seconds ago, for whoever shows it: groups, how far each is, and how much there
-//! is to come. `coordinators/surveyor/` looks, beside those who read this.
+//! A recent snapshot of the local coordinators' state for metrics and the console: groups, their offsets, and their
+//! lag. `coordinators/surveyor/` builds it in the background.
 
 mod growth;
 mod history;
@@ -16,7 +16,7 @@ use milena_protocol::offset_fetch_response::LagSample;
 pub use growth::Growth;
 use history::LagHistory;
 
-/// A partition by the name of its topic, as committed offsets call it.
+/// A partition identified by topic name, as in committed offsets.
 pub type Named = (Str, i32);
 
 /// The newest survey, and the lags that the surveys of the last hour found.
@@ -27,7 +27,7 @@ pub struct Surveyed {
 }
 
 impl Surveyed {
-    /// `None` where nobody has read the metrics lately.
+    /// `None` if metrics have not been scraped recently.
     pub fn newest(&self) -> Option<Arc<Survey>> {
         self.newest.load_full()
     }
@@ -52,17 +52,17 @@ impl Surveyed {
     }
 }
 
-/// How far a share group is in a partition: its first record that is not dealt with.
+/// A share group's position in a partition: its first unprocessed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SharePlace {
     pub group: Str,
     pub partition: Named,
     pub offset: i64,
-    /// Records that are not dealt with; `None` where that is not known.
+    /// The number of unprocessed records, if known.
     pub lag: Option<i64>,
 }
 
-/// What was found.
+/// The result of a survey.
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
     pub groups: Vec<SeenGroup>,
@@ -71,21 +71,21 @@ pub struct Survey {
     pub shares: Vec<SharePlace>,
     /// The partitions that these groups read.
     pub partitions: BTreeMap<Named, Growth>,
-    /// When the oldest transaction that is open began.
+    /// The start time of the oldest open transaction.
     pub open_since: Option<Timestamp>,
 }
 
-/// How far a group is in a partition.
+/// A group's position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Place<'a> {
     pub group: &'a str,
     pub topic: &'a str,
     pub partition: i32,
-    /// The next record that the group wants.
+    /// The next offset that the group will consume.
     pub offset: i64,
-    /// Records that it has not committed; `None` where the partition's end is not known.
+    /// The lag in records, or `None` if the end offset is unknown.
     pub lag: Option<i64>,
-    /// How long ago the first of them was appended.
+    /// The age of the first unconsumed record.
     pub lag_seconds: Option<f64>,
 }
 
@@ -108,7 +108,7 @@ impl Survey {
         })
     }
 
-    /// Places of all groups; those of one group and topic follow one another.
+    /// The positions of all groups. Those of one group and topic are consecutive.
     pub fn places(&self, now: Now) -> impl Iterator<Item = Place<'_>> {
         let shares = self.shares.iter().map(move |place| Place {
             group: &place.group,

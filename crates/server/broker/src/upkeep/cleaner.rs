@@ -1,8 +1,8 @@
-//! The log cleaner: it looks which compacted log is the dirtiest, cleans it step by step, and keeps the checkpoint of
-//! how far each log is clean. On a thread of its own, so that flushes and retention never wait for it.
+//! The log cleaner. It picks the dirtiest compacted log, cleans it incrementally, and maintains the cleaner checkpoint.
+//! It has a separate thread, so flushes and retention never wait for it.
 //!
-//! `log.cleaner.threads` logs are cleaned side by side, in turns. The memory of a cleaning is taken when it begins and
-//! given back when it ends.
+//! Up to `log.cleaner.threads` logs are cleaned concurrently, round-robin. A cleaning's memory is allocated when it
+//! starts and freed when it ends.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::events::reply::Outbox;
 use crate::events::upkeep::CleanerEvent;
 use crate::partitions::hosted::Hosted;
 
-/// A new rate is heeded within this time.
+/// A changed rate takes effect within this time.
 const THROTTLE_PAUSE_S_MAX: f64 = 0.5;
 
 /// A log that is being cleaned.
@@ -43,14 +43,14 @@ struct Candidate {
 pub struct Cleaner {
     broker: Broker,
     prng: Prng,
-    /// Logs in which something cannot be cleaned; said once.
+    /// Logs that cannot be cleaned. Each is reported once.
     uncleanable: BTreeSet<TopicIdPartition>,
     jobs: VecDeque<Job>,
     next_look: Instant,
-    /// Bytes that were read and written beyond what the throttle allowed, and when they were counted.
+    /// The bytes of I/O in excess of the throttle, and when they were counted.
     owed: f64,
     owed_at: Instant,
-    /// When the throttle is to be looked at again.
+    /// When to check the throttle again.
     next_step: Instant,
     stopped: bool,
 }
@@ -85,7 +85,7 @@ impl Cleaner {
         threads.max(1) as usize
     }
 
-    /// Begins as many cleanings as there is room for, the dirtiest logs first.
+    /// Starts as many cleanings as allowed, dirtiest logs first.
     fn look(&mut self, now: Now, out: &mut Outbox) {
         let jobs_max = self.jobs_max();
         let layers = self.broker.view.layers();
@@ -104,14 +104,14 @@ impl Cleaner {
         }
     }
 
-    /// Lets the metrics know what the last look found.
+    /// Updates the metrics with the results of the last scan.
     fn tell(&self, now: Now) {
         let dir = |id: &TopicIdPartition| self.broker.partitions.lies_in(*id);
         let counts = &self.broker.view.counts.cleaner;
         counts.looked(now.mono, self.uncleanable.iter().filter_map(dir));
     }
 
-    /// The logs that are to be cleaned. Checkpoints that do not fit their logs are put right.
+    /// The logs that need cleaning. Also corrects checkpoints that are inconsistent with their logs.
     fn candidates(&mut self, now: Now, out: &mut Outbox) -> Vec<Candidate> {
         let mut found = Vec::new();
         let mut wrong = BTreeSet::new();
@@ -165,7 +165,7 @@ impl Cleaner {
         found
     }
 
-    /// What a crash left unflushed is not cleaned; mostly there is nothing to do.
+    /// Flushes segments that a crash left unflushed, since those are not cleaned. Usually there are none.
     fn flush_closed(&self, id: TopicIdPartition, hosted: &Hosted, now: Now, out: &mut Outbox) {
         let flushed = match hosted.partition.with_log(Log::start_flush_of_closed) {
             Some(Ok(Some(flush))) => hosted.partition.make_durable(&flush, now),
@@ -219,7 +219,7 @@ impl Cleaner {
         }
     }
 
-    /// One step of the job whose turn it is.
+    /// Runs one step of the next job.
     fn work(&mut self, now: Now, out: &mut Outbox) {
         let Some(mut job) = self.jobs.pop_front() else {
             return;
@@ -244,8 +244,8 @@ impl Cleaner {
         }
     }
 
-    /// Puts the next step off until the bytes of the last ones are within the rate. Looked at again at least once a
-    /// second, since the rate may change.
+    /// Delays the next step until recent I/O is within the rate. It rechecks at least once a second, because the rate
+    /// may change.
     fn throttle(&mut self, bytes: u64, now: Now) {
         let layers = self.broker.view.layers();
         let config = layers.current();
@@ -296,7 +296,7 @@ impl Cleaner {
         counts.cleaned(took, stats.bytes_read, stats.bytes_written);
         job.hosted.set_cleaned_to(cleaned_to);
         self.write_checkpoint(dir, out);
-        // There may be more, here or elsewhere.
+        // There may be more to clean, in this log or another.
         self.next_look = now.mono;
     }
 
@@ -322,7 +322,7 @@ impl Cleaner {
         out: &mut Outbox,
     ) {
         match error {
-            // The log is gone or was truncated: the next look decides again.
+            // The log was deleted or truncated. The next scan reconsiders it.
             CleanError::Gone => {}
             CleanError::Fault(fault) => self.broker.partitions.on_fault(fault, out),
             CleanError::Uncleanable(why) => {
@@ -342,7 +342,7 @@ impl Cleaner {
             .broker
             .partitions
             .open_where(|hosted| hosted.dir() == dir);
-        // One that has left since is left out: another may have its name.
+        // Skip partitions that have since left the directory, because another may have reused the name.
         let here = all.iter().filter(|(_, hosted)| hosted.lies_in(dir));
         let written = directory
             .log_dir
@@ -356,7 +356,7 @@ impl Cleaner {
     }
 }
 
-/// What of a log may be cleaned, and whether it is to be.
+/// The cleanable range of a log, and whether it needs cleaning.
 fn cleanable(
     log: &mut Log,
     cleaned_to: Option<Offset>,

@@ -1,4 +1,4 @@
-//! Housekeeping, which no client waits for: flushes of closed segments, retention, checkpoints, deletes.
+//! Background work that no client waits for: flushing closed segments, retention, checkpoints and deletions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -21,16 +21,16 @@ use crate::events::upkeep::Chore;
 use crate::partitions::checkpoints::{self, Row, rows};
 use crate::partitions::hosted::Hosted;
 
-/// A start's first moment belongs to the partitions that somebody asks for.
+/// The delay before opening the remaining logs, which gives priority to partitions that clients request.
 const REST_AFTER: Duration = Duration::from_millis(500);
-/// New logs are seen to so long after the first of them: others may follow, and their topics must not wait for the disk
-/// behind this. A first record that comes sooner sees to its log itself.
+/// The delay before writing `partition.metadata` for new logs, so that its I/O does not slow further topic creations.
+/// An earlier first append writes the file itself.
 const NEW_LOGS_PAUSE: Duration = Duration::from_secs(1);
-/// Deleted partitions' new names are made durable so long after the first of them: thousands may go at once.
+/// The delay before syncing the renames of deleted partitions, so that thousands can share one sync.
 const RENAMES_PAUSE: Duration = Duration::from_millis(500);
-/// How often the free space of the log directories is noted.
+/// How often the free space of the log directories is sampled.
 const DISKS_EVERY: Duration = Duration::from_secs(60);
-/// Up to so many new logs are synced one by one, more of them together.
+/// Up to this many new logs are synced individually. More are synced together.
 const NEW_LOGS_ALONE_MAX: usize = 32;
 
 /// When each kind of repeated work is next due.
@@ -57,9 +57,9 @@ pub struct Housekeeper {
     /// Log directories in which partitions' directories were renamed.
     renamed: BTreeSet<usize>,
     new_logs: Vec<TopicIdPartition>,
-    /// The offsets of each partition that the checkpoints have, when they were last looked at.
+    /// Each partition's checkpointed offsets as of the last check.
     seen: Vec<(TopicIdPartition, [Offset; 4])>,
-    /// Which of the checkpoints are behind that: an idle node writes nothing.
+    /// Which checkpoints are out of date. An idle node writes none.
     stale: [bool; 4],
     stopped: bool,
 }
@@ -69,7 +69,7 @@ impl Housekeeper {
         let s = &broker.view.settings;
         let schedule = Schedule {
             rest: Instant::NEVER,
-            // From when there are logs to look at.
+            // Scheduled once the logs are loaded.
             retention: Instant::NEVER,
             high_watermarks: now.mono + s.high_watermark_checkpoint_interval,
             recovery_points: now.mono + s.recovery_point_checkpoint_interval,
@@ -98,7 +98,7 @@ impl Housekeeper {
             return; // deleted meanwhile
         };
         if self.broker.partitions.is_silent(&hosted) {
-            return; // the next flush takes in what this one was for
+            return; // the next flush covers this one
         }
         match hosted.partition.make_durable(flush, now) {
             Ok(true) => self.broker.waiting.high_watermark_moved(id, &hosted, out),
@@ -108,7 +108,7 @@ impl Housekeeper {
         }
     }
 
-    /// Opens the logs that are not open yet. What does not open by itself is the publisher's.
+    /// Opens the remaining logs. Those that fail to open are left to the publisher.
     fn open_rest(&mut self, now: Now, out: &mut Outbox) {
         let broker = &self.broker;
         let rest = broker.partitions.unopened.all();
@@ -265,7 +265,7 @@ impl Housekeeper {
         }
     }
 
-    /// Writes a snapshot beside its name, makes it durable, and renames it.
+    /// Writes a snapshot to a temporary file, syncs it, and renames it.
     fn write_snapshot(
         &self,
         mut builder: SnapshotBuilder,
@@ -293,7 +293,7 @@ impl Housekeeper {
         writer.freeze().map(|_| ()).map_err(said)
     }
 
-    /// Looks whether any offset that a checkpoint that is due holds has moved, without a lock on any partition.
+    /// Checks whether any offset of a due checkpoint has changed, without locking any partition.
     fn look_for_moves(&mut self, due: [bool; 4]) {
         let (seen, stale) = (&mut self.seen, &mut self.stale);
         let mut index = 0;
@@ -305,7 +305,7 @@ impl Housekeeper {
                         stale[which] |= std::mem::replace(&mut old[which], new) != new;
                     }
                 }
-                // Partitions came or went.
+                // Partitions were added or removed.
                 _ => {
                     seen.truncate(index);
                     seen.push((*id, [0, 1, 2, 3].map(|which| offset(hosted, which))));
@@ -314,7 +314,7 @@ impl Housekeeper {
             }
             index += 1;
         });
-        // A topic may have come and gone since the last look.
+        // A topic may have been created and deleted since the last check.
         let mut dirs = self.broker.partitions.dirs.all().iter();
         if index < seen.len() || dirs.any(|dir| dir.log_dir.has_stale_lines()) {
             seen.truncate(index);
@@ -322,7 +322,7 @@ impl Housekeeper {
         }
     }
 
-    /// Writes the checkpoints that are due, if anything in them has moved.
+    /// Writes the due checkpoints whose contents have changed.
     fn write_checkpoints(&mut self, due: [bool; 4], out: &mut Outbox) {
         if !due.contains(&true) {
             return;
@@ -342,7 +342,7 @@ impl Housekeeper {
     }
 }
 
-/// What a checkpoint holds of a partition, in the order of [`Housekeeper::stale`].
+/// A partition's value in a checkpoint, indexed like [`Housekeeper::stale`].
 fn offset(hosted: &Hosted, which: usize) -> Offset {
     let partition = &hosted.partition;
     match which {
@@ -397,7 +397,7 @@ impl Mailbox for Housekeeper {
 
     fn step(&mut self, chore: Chore, now: Now, out: &mut Outbox) {
         match chore {
-            // A stop makes all that waits durable at once.
+            // Shutdown syncs all pending data together.
             Chore::Flush { .. } if self.broker.partitions.is_stopping() => {}
             Chore::Flush { partition, flush } => self.flush(partition, &flush, now, out),
             Chore::RemoveDir { dir, path, due } => {
@@ -420,7 +420,7 @@ impl Mailbox for Housekeeper {
                 self.schedule.new_logs = self.schedule.new_logs.min(now.mono + NEW_LOGS_PAUSE);
             }
             Chore::LogsLoaded => {
-                // As Kafka does it, the first look comes soon after the start.
+                // As in Kafka, the first check runs soon after startup.
                 let s = &self.broker.view.settings;
                 let delay = s.retention_check_interval.min(s.initial_task_delay);
                 self.schedule.retention = now.mono + delay;

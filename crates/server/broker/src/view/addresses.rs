@@ -1,4 +1,4 @@
-//! Where other nodes are, as far as it depends on who asks, or on what a ZooKeeper tells.
+//! Node addresses that depend on the requesting client or come from ZooKeeper.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,12 +19,12 @@ pub type Controllers = BTreeMap<i32, (String, u16)>;
 #[derive(Default)]
 pub(super) struct Addresses {
     controllers: ArcSwap<Controllers>,
-    /// The log has said that a node without an address of its own is not alone any more.
+    /// Whether the warning about a second broker and a missing advertised address has been logged.
     is_told: AtomicBool,
 }
 
 impl View {
-    /// What a ZooKeeper tells of the controllers that run. Their addresses in the quorum's own records may be of yesterday, all at once.
+    /// Sets the running controllers' addresses from ZooKeeper. Those in the quorum's own records may all be stale.
     pub fn set_controllers(&self, controllers: Controllers) {
         self.addresses.controllers.store(Arc::new(controllers));
     }
@@ -33,7 +33,7 @@ impl View {
         self.addresses.controllers.load_full()
     }
 
-    /// Whether this broker is the only one. Once it is not, clients of all of them need one address for it.
+    /// Whether this broker is the only one. Otherwise it needs a single address that is valid for all clients.
     fn is_alone(&self) -> bool {
         let is_alone = self.image().cluster.brokers.len() < 2;
         if !is_alone && !self.addresses.is_told.swap(true, Ordering::Relaxed) {
@@ -45,11 +45,11 @@ impl View {
         is_alone
     }
 
-    /// Where a client reaches a broker; `None` where the broker has no listener as the one that the client came in by.
+    /// The address at which a client reaches a broker, or `None` if that broker lacks the client's listener.
     ///
-    /// Containers often advertise an address of the machine outside, all the same one: it can only mean the node that the client
-    /// speaks with. The others are told by the listener between containers. A client within this container reaches neither
-    /// address from outside, so it is told where this node listens.
+    /// Containers often all advertise the same host address, which can only mean the node that the client is connected
+    /// to. For the other brokers, the inter-container listener is returned. A client inside this container can reach
+    /// neither external address, so it gets the address that this node listens on.
     pub(crate) fn endpoint(&self, broker: &Broker, caller: &Caller) -> Option<(Str, u16)> {
         let own = &self.settings.listeners[caller.listener];
         let endpoint = broker.listeners.get(own.name.as_str())?;

@@ -1,4 +1,4 @@
-//! Topics that are created because they are asked for: by a Metadata request, or as a coordinator's log.
+//! Automatic topic creation, for Metadata requests and for coordinators' internal topics.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use crate::view::{View, topics};
 
 const TIMEOUT_MS: i32 = 30_000;
 
-/// The CreateTopics for these names; `None` where they are not to be created, or the controller was asked just now.
-/// Internal topics are created even where `auto.create.topics.enable` is false.
+/// The CreateTopics request for these names, or `None` if creation is disabled or was requested recently. Internal
+/// topics are created even if `auto.create.topics.enable` is false.
 pub(crate) fn creation(view: &View, names: &[Str], now: Now) -> Option<CreateTopicsRequest> {
     let wanted = names
         .iter()
@@ -27,7 +27,7 @@ pub(crate) fn creation(view: &View, names: &[Str], now: Now) -> Option<CreateTop
     creation_of(view, wanted, now)
 }
 
-/// The CreateTopics for those topics that the controller was not asked for just now; `None` where it was asked for all.
+/// The CreateTopics request for the topics that were not requested recently, or `None` if there are none.
 pub(crate) fn creation_of(
     view: &View,
     topics: impl IntoIterator<Item = CreatableTopic>,
@@ -44,7 +44,7 @@ pub(crate) fn creation_of(
     })
 }
 
-/// Asks for an internal topic, and hears whether it could be made: without it no group and no transaction works.
+/// Requests an internal topic and reports a failure, because groups and transactions cannot work without it.
 pub(crate) fn create_internal(view: &Arc<View>, name: &'static str, now: Now, out: &mut Outbox) {
     if let Some(request) = creation(view, &[name.into()], now) {
         let then = Arc::new(InternalTopic(view.clone()));
@@ -139,7 +139,7 @@ fn creatable(s: &Settings, name: &Str) -> CreatableTopic {
         topic.num_partitions = s.share_topic_partitions;
         topic.replication_factor = s.share_topic_replication;
         topic.configs = vec![
-            // Its coordinator deletes what is not needed any more.
+            // The coordinator deletes obsolete records itself.
             config("cleanup.policy", "delete"),
             config("retention.ms", "-1"),
             config("compression.type", "producer"),

@@ -1,5 +1,4 @@
-//! The node's configuration as it is now: the file, and over it what the metadata says for all brokers and for this
-//! one.
+//! The node's current configuration: the file, overridden by the cluster-wide and per-broker dynamic configs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +16,7 @@ use super::{View, topic_rules};
 /// A resource's own configs.
 pub(crate) type Own = BTreeMap<String, String>;
 
-/// What the metadata sets for a resource.
+/// The configs that the metadata sets for a resource.
 pub(crate) fn own(image: &Image, resource: &ConfigResource) -> Own {
     let set = image.configs.get(resource);
     set.iter()
@@ -31,13 +30,13 @@ impl View {
         self.layers.load_full()
     }
 
-    /// Takes over dynamic broker configs. A value that can't be read is passed over, and the log says so.
+    /// Applies the dynamic broker configs. An invalid value is logged and ignored.
     pub(crate) fn relayer(&self, image: &Image) {
         let default = own(image, &ConfigResource::default_broker());
         let mine = own(image, &ConfigResource::broker(self.node().0));
         let (layers, warnings) = self.layers.load().with_dynamic(&default, &mine);
         for warning in warnings {
-            warn!("a stored broker config is passed over: {}", warning.0);
+            warn!("ignoring a stored broker config: {}", warning.0);
         }
         let earlier = self.layers.swap(Arc::new(layers));
         let now = self.layers.load();
@@ -46,7 +45,7 @@ impl View {
         own.renew(earlier.current(), now.current());
     }
 
-    /// How long a share group holds released records back, as it is now.
+    /// A share group's current redelivery delays for released records.
     pub fn release_delays(&self, group: &str) -> ReleaseDelays {
         let image = self.image();
         let all = ConfigResource::default_broker();
@@ -80,7 +79,7 @@ impl View {
         let layers = self.layers.load();
         let (settings, refused) = TopicSettings::resolve_lenient(layers.current(), &own);
         for invalid in refused {
-            warn!(topic, "a stored topic config is passed over: {}", invalid.0);
+            warn!(topic, "ignoring a stored topic config: {}", invalid.0);
         }
         settings
     }

@@ -1,4 +1,4 @@
-//! The way to other nodes, as far as the view knows it: to the active controller, and to a peer's address.
+//! Routing to the active controller, and resolution of peer addresses.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::events::peers::{Lane, PeerAddress};
 use crate::events::reply::Outbox;
 
 impl View {
-    /// Asks the active controller, here or on another node, in this node's own name.
+    /// Sends a request to the local or remote active controller on this node's own behalf.
     pub(crate) fn ask_controller(
         &self,
         request: impl Into<ControllerRequest>,
@@ -27,8 +27,8 @@ impl View {
         out.posts.push(self.route(ask));
     }
 
-    /// To the quorum's mailbox where the active controller seems to be here; otherwise to the channel that finds it. A
-    /// request that may not travel goes no further than to this node's own.
+    /// Routes to the quorum mailbox if the active controller appears to be local, and otherwise to the controller
+    /// channel. A request that may not be forwarded always stays local.
     pub(crate) fn route(&self, ask: Box<Ask>) -> Post {
         let here = self.active_controller() == self.node().0;
         match here || !ask.travels {
@@ -37,7 +37,7 @@ impl View {
         }
     }
 
-    /// How this node logs in to a host in a lane; `None` where nobody has to.
+    /// The SASL login for connecting to a host in a lane, or `None` if none is required.
     pub fn login_to(&self, host: &str, lane: Lane, now: Now) -> Option<Box<dyn Login>> {
         let logins = &self.settings.peer_logins;
         let logins = match lane.leads_to_controllers() {
@@ -47,7 +47,7 @@ impl View {
         Some(logins?.begin(host, now))
     }
 
-    /// What the logins of this node, and those to it, need from outside.
+    /// The background refreshers that incoming and outgoing authentication needs.
     pub fn refreshers(&self) -> Vec<Arc<dyn Refresher>> {
         let Settings {
             listeners,
@@ -68,7 +68,7 @@ impl View {
             .collect()
     }
 
-    /// Host and port of a peer, as far as the published metadata tells.
+    /// A peer's host and port according to the published metadata.
     pub fn resolve_peer(&self, peer: &PeerAddress) -> Option<(String, u16)> {
         match peer {
             PeerAddress::At { host, port } => Some((host.clone(), *port)),

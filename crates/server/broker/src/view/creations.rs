@@ -1,4 +1,4 @@
-//! Topics whose creation was asked for and not yet seen.
+//! Tracks pending automatic topic creations.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -7,20 +7,20 @@ use std::time::Duration;
 use milena_base::{Instant, Now};
 use milena_protocol::Str;
 
-/// A creation that was asked for is not asked for again within this time.
+/// A creation is not requested again within this time.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 const TOPICS_MAX: usize = 10_000;
 
-/// The topics whose creation was asked for and not yet seen.
+/// The topics that were requested but have not appeared in the metadata yet.
 #[derive(Default)]
 pub(crate) struct Creations {
     asked: Mutex<BTreeMap<Str, Instant>>,
-    /// Why a topic that the broker itself or a streams group needs could not be made.
+    /// The creation errors of internal topics and streams topics.
     refused: Mutex<BTreeMap<Str, String>>,
 }
 
 impl Creations {
-    /// Notes that a topic is asked for now; false where it was just before.
+    /// Records a creation request. Returns false if one was made recently.
     pub fn begin(&self, name: &Str, now: Now) -> bool {
         let mut all = self.asked.lock().expect("no panic while held");
         if all.len() >= TOPICS_MAX || all.contains_key(name) {
@@ -30,13 +30,13 @@ impl Creations {
         true
     }
 
-    /// Forgets creations that were asked for long ago: they may be asked for again.
+    /// Expires old requests, so that they can be repeated.
     pub fn forget(&self, now: Now) {
         let mut all = self.asked.lock().expect("no panic while held");
         all.retain(|_, asked_at| now.mono.since(*asked_at) < ASK_AGAIN_AFTER);
     }
 
-    /// Notes why a topic could not be made; whether that is news.
+    /// Records a creation error, and returns whether it is new.
     pub fn refuse(&self, name: &Str, why: &str) -> bool {
         let mut refused = self.refused.lock().expect("no panic while held");
         if refused.len() >= TOPICS_MAX {
@@ -46,7 +46,7 @@ impl Creations {
         before.as_deref() != Some(why)
     }
 
-    /// The topic was made after all.
+    /// Clears a topic's creation error.
     pub fn allow(&self, name: &str) {
         let mut refused = self.refused.lock().expect("no panic while held");
         refused.remove(name);

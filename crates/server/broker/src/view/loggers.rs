@@ -1,8 +1,7 @@
-//! Log levels that clients see and set: DescribeConfigs and IncrementalAlterConfigs of a BROKER_LOGGER. They last as
-//! long as the process, as in Kafka.
+//! The log levels of the BROKER_LOGGER resource, for DescribeConfigs and IncrementalAlterConfigs. As in Kafka, changes
+//! last until the process exits.
 //!
-//! A logger is a crate that logs, the audit log, or `root` for crates without a level of their own. The edge
-//! owns the filter.
+//! A logger is a crate, the audit log, or `root` for crates without their own level. The I/O layer owns the filter.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,12 +11,12 @@ use milena_base::ErrorCode;
 use milena_config::alter::AlterOp;
 use milena_protocol::incremental_alter_configs_request::AlterConfigsResource;
 
-/// Why a resource's configs are not changed.
+/// The error code and message of a rejected config change.
 pub(crate) type Refusal = (ErrorCode, String);
 
 pub const ROOT: &str = "root";
 
-/// Who says something in the log: Kafka's audit log by its name, and crates.
+/// The logger names: Kafka's audit logger and the crates that log.
 const SPEAKERS: &[&str] = &[
     "kafka.authorizer.logger",
     "milena",
@@ -33,15 +32,15 @@ const SPEAKERS: &[&str] = &[
     "milena_web",
 ];
 
-/// Kafka's levels, in the order of the alphabet.
+/// Kafka's levels, in alphabetical order.
 const LEVELS: [&str; 6] = ["DEBUG", "ERROR", "FATAL", "INFO", "TRACE", "WARN"];
 
-/// Takes the levels into effect: directives as `MILENA_LOG` takes them, parted by commas.
+/// Applies comma-separated directives in the format of `MILENA_LOG`.
 pub type Apply = Box<dyn Fn(&str) + Send + Sync>;
 
 /// The levels of the process.
 pub struct Loggers {
-    /// What the process was started with.
+    /// The directives that the process started with.
     begun: String,
     levels: Mutex<BTreeMap<String, String>>,
     apply: Apply,
@@ -65,7 +64,7 @@ impl Loggers {
         }
     }
 
-    /// Every logger with the level that it has.
+    /// Every logger and its effective level.
     pub(crate) fn all(&self) -> BTreeMap<String, String> {
         let set = self
             .levels
@@ -87,7 +86,7 @@ impl Loggers {
         all
     }
 
-    /// Checks all changes, then makes them; `dry` makes none.
+    /// Validates all changes and then applies them, unless `dry` is set.
     pub(crate) fn alter(&self, resource: &AlterConfigsResource, dry: bool) -> Result<(), Refusal> {
         let known = self.all();
         let mut changes = Vec::new();
@@ -102,11 +101,11 @@ impl Loggers {
         for (level, name) in changes {
             match level {
                 Some(level) => {
-                    tracing::warn!("the log level of {name} is {level} from now on");
+                    tracing::warn!("set the log level of {name} to {level}");
                     levels.insert(name, level);
                 }
                 None => {
-                    tracing::warn!("the log level of {name} is what it was at the start");
+                    tracing::warn!("reset the log level of {name} to its startup value");
                     levels.remove(&name);
                 }
             }
@@ -116,7 +115,7 @@ impl Loggers {
     }
 }
 
-/// Modules of this crate that log and once stood at its top, by the folder in which they are now.
+/// Formerly top-level modules of this crate that log, by their current folder.
 const MOVED: [(&str, &[&str]); 6] = [
     (
         "coordinators",
@@ -138,7 +137,7 @@ const MOVED: [(&str, &[&str]); 6] = [
     ("view", &["configs", "loggers"]),
 ];
 
-/// Directives for the modules as they lie now: `milena_broker::publisher=debug` goes on switching what it always did.
+/// Maps old module paths to current ones, so that a directive such as `milena_broker::publisher=debug` keeps working.
 pub fn present_targets(directives: &str) -> String {
     let directives = directives.replace("::dormant", "::unopened");
     let directives = directives.replace("::consumer::migrate", "::shard::migrate");
@@ -161,7 +160,7 @@ fn directive(text: &str) -> (&str, &str) {
     text.trim().split_once('=').unwrap_or((ROOT, text.trim()))
 }
 
-/// The new level; none where it is what it was.
+/// Validates a change and returns the new level, or `None` for a reset.
 fn check(
     known: &BTreeMap<String, String>,
     name: &str,
@@ -197,7 +196,7 @@ fn check(
     }
 }
 
-/// What is in effect: later directives win. There is nothing above an error here, so FATAL lets no line pass.
+/// The effective directives, of which later ones win. There is no level above ERROR, so FATAL disables all output.
 fn directives(begun: &str, levels: &BTreeMap<String, String>) -> String {
     let mut all = begun.to_string();
     for (name, level) in levels {
@@ -233,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_level_is_set_and_taken_back() {
+    fn a_level_is_set_and_reset() {
         let applied = Arc::new(Mutex::new(String::new()));
         let sink = applied.clone();
         let apply = move |text: &str| text.clone_into(&mut sink.lock().unwrap());
@@ -270,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_module_is_switched_by_the_name_that_it_had() {
+    fn a_moved_module_is_still_configured_by_its_old_name() {
         let old =
             "info,milena_broker::publisher::logs=debug,milena_broker::moves,milena_broker=warn";
         let now = "info,milena_broker::metadata::publisher::logs=debug,milena_broker::upkeep::moves,milena_broker=warn";
@@ -283,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_allowed_says_so() {
+    fn invalid_changes_are_rejected_with_a_reason() {
         let loggers = Loggers::new("info".into(), Box::new(|_| panic!("nothing changes")));
         let refused = |name: &str, operation: i8, level: Option<&str>| {
             let altered = loggers.alter(&resource(name, operation, level), false);

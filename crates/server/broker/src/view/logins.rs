@@ -1,5 +1,5 @@
-//! Who may log in at each listener, as the configuration says it now. Apache Kafka stores such changes as well, but its listeners
-//! follow them with a restart alone.
+//! The current authentication settings of each listener. Apache Kafka also stores dynamic changes to them, but applies
+//! them only after a restart.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use tracing::{info, warn};
 use super::View;
 use super::settings::Settings;
 
-/// In the order of the listeners; `None` where nobody logs in.
+/// In listener order. `None` for a listener without SASL.
 pub struct CurrentLogins(Vec<Option<ArcSwap<ServerLogins>>>);
 
 impl CurrentLogins {
@@ -25,7 +25,7 @@ impl CurrentLogins {
         Some(self.0[listener].as_ref()?.load_full())
     }
 
-    /// What would follow from a changed configuration, for each listener that it changes.
+    /// The new logins of each listener that a config change affects.
     fn changed<'a>(
         &'a self,
         before: &'a NodeConfig,
@@ -45,7 +45,7 @@ impl CurrentLogins {
         })
     }
 
-    /// Takes a change over. One that would leave nobody in is passed over.
+    /// Applies a config change. A change that would lock everyone out is ignored.
     pub fn renew(&self, before: &NodeConfig, now: &NodeConfig) {
         for (logins, renewed) in self.changed(before, now) {
             match renewed {
@@ -53,18 +53,18 @@ impl CurrentLogins {
                     let listener = renewed.listener();
                     info!(
                         listener,
-                        "logins follow the changed configuration from now on"
+                        "applied the changed login configuration"
                     );
                     logins.store(Arc::new(renewed));
                 }
-                Err(why) => warn!("the earlier logins stay: {why}"),
+                Err(why) => warn!("keeping the previous login configuration: {why}"),
             }
         }
     }
 }
 
 impl View {
-    /// Whether logins could go on with another configuration.
+    /// Checks that authentication would still work with another configuration.
     pub(crate) fn check_logins(&self, config: &NodeConfig) -> Result<(), String> {
         let layers = self.layers();
         let now = layers.current();

@@ -1,4 +1,4 @@
-//! What this node knows: the published metadata, its configuration, and the active controller.
+//! This node's view of the cluster: the published metadata, its configuration, and the active controller.
 
 pub(crate) mod addresses;
 pub(crate) mod auto_create;
@@ -37,13 +37,13 @@ use settings::{ListenerKind, Settings};
 use crate::counts::Counts;
 use crate::events::verification::Support;
 
-/// Says whether a node could go on with a configuration's certificates.
+/// Validates the certificates of a configuration.
 pub type CheckCertificates = Box<dyn Fn(&NodeConfig) -> Result<(), String> + Send + Sync>;
 
-/// What this node knows of the cluster and of itself. Shared by all threads of the edge.
+/// This node's view of the cluster and of itself. Shared by all threads.
 pub struct View {
     pub settings: Settings,
-    /// Who is let in at each listener.
+    /// The authentication settings of each listener.
     logins: CurrentLogins,
     image: ArcSwap<Image>,
     layers: ArcSwap<Layers>,
@@ -52,16 +52,16 @@ pub struct View {
     broker_epoch: AtomicI64,
     active_controller: AtomicI32,
     kraft_version: AtomicI16,
-    /// Where the edge has a log filter that can be changed.
+    /// Set if the I/O layer has a reloadable log filter.
     loggers: OnceLock<Loggers>,
-    /// Decides by the ACLs of the published metadata.
+    /// Authorizes requests against the ACLs of the published metadata.
     authorizer: Option<Arc<StandardAuthorizer>>,
-    /// Where the edge has certificates.
+    /// Set if the I/O layer uses certificates.
     certificates: OnceLock<CheckCertificates>,
     early_users: OnceLock<Security>,
     pub(crate) creations: Creations,
     pub quotas: Quotas,
-    /// What this node counts of itself.
+    /// This node's metrics.
     pub counts: Counts,
     addresses: Addresses,
 }
@@ -88,25 +88,26 @@ impl View {
         }
     }
 
-    /// Lets clients see and set log levels. Called once, by the edge.
+    /// Lets clients read and set log levels. Called once by the I/O layer.
     pub fn log_by(&self, loggers: Loggers) {
         let known = self.loggers.set(loggers);
         known.expect("a node gets its loggers once");
     }
 
-    /// Lets changes of certificates be checked before they are stored. Called once, by the edge.
+    /// Installs the check that validates certificate changes before they are stored. Called once by the I/O layer.
     pub fn certify_by(&self, check: CheckCertificates) {
         let known = self.certificates.set(check);
         assert!(known.is_ok(), "a node gets its certificates once");
     }
 
-    /// Users by whom controllers log in to one another before there is metadata. Called once, by the start.
+    /// Sets the users with which controllers authenticate each other before metadata is available. Called once at
+    /// startup.
     pub(crate) fn know_early(&self, users: Security) {
         let known = self.early_users.set(users);
         assert!(known.is_ok(), "a node reads its users once");
     }
 
-    /// Whom a listener lets in, while nothing is published.
+    /// The users that a listener accepts before any metadata is published.
     pub(crate) fn early_users(&self, listener: usize) -> Option<&Security> {
         let is_early = self.published() < Offset::ZERO;
         let is_for_it = is_early && self.listener_kind(listener) == ListenerKind::Controller;
@@ -135,8 +136,8 @@ impl View {
         &self.settings.listeners[listener].name
     }
 
-    /// A client has connected from this address. `certified` is the name in its certificate, where it has shown one: where it has
-    /// to log in as well, that is only a condition.
+    /// Starts the session of a client that connected from this address. `certified` is the name in its certificate, if
+    /// it presented one. If SASL is also required, the certificate is only a precondition.
     pub fn begin_session(
         &self,
         listener: usize,
@@ -149,18 +150,18 @@ impl View {
         })
     }
 
-    /// Decides what clients may do; without one they may do everything.
+    /// The authorizer. Without one, clients may do everything.
     pub(crate) fn authorizer(&self) -> Option<Arc<dyn Authorizer>> {
         let authorizer = self.authorizer.clone()?;
         Some(authorizer)
     }
 
-    /// The published metadata. The guard is for the length of one request.
+    /// The published metadata. Hold it only for the duration of one request.
     pub fn image(&self) -> Arc<Image> {
         self.image.load_full()
     }
 
-    /// Publishes new metadata. Called by the metadata mailbox alone.
+    /// Publishes new metadata. Only the metadata mailbox calls this.
     pub(crate) fn set_image(&self, image: Image) {
         let upto = image.provenance.offset;
         if !image.quotas.is_same(&self.image.load().quotas) {
@@ -171,8 +172,8 @@ impl View {
         self.set_published(upto);
     }
 
-    /// The last committed metadata record that the image accounts for. It may be ahead of the image's own offset, by records
-    /// that say nothing.
+    /// The offset of the last committed record that the image reflects. No-op records can put it ahead of the image's
+    /// own offset.
     pub fn published(&self) -> Offset {
         Offset(self.published.load(Ordering::Acquire))
     }
@@ -195,7 +196,7 @@ impl View {
         image.topics.get(id).map(|topic| topic.name.clone())
     }
 
-    /// What a client is told of a partition that is not hosted here.
+    /// The error for a partition that is not hosted here.
     pub(crate) fn why_not_hosted(&self, id: TopicIdPartition) -> ErrorCode {
         let image = self.image.load();
         match image.topics.partition(id.topic_id, id.partition) {
@@ -231,13 +232,13 @@ impl View {
         self.active_controller.store(id, Ordering::Release);
     }
 
-    /// The version in which this broker fetches as a follower, as the finalised features allow.
+    /// The highest Fetch version that the finalized features allow this broker to use as a follower.
     pub(crate) fn fetch_version_max(&self) -> i16 {
         let image = self.image.load();
         image.metadata_version().fetch_request_version()
     }
 
-    /// The finalised level of `kraft.version`, which stands in the quorum's control records.
+    /// The finalized level of `kraft.version`, which is stored in the quorum's control records.
     pub(crate) fn kraft_version(&self) -> i16 {
         self.kraft_version.load(Ordering::Acquire)
     }
@@ -256,7 +257,7 @@ impl View {
         milena_coordinator::partition_for(group, count)
     }
 
-    /// Whether the coordinator is asked before a client of this kind writes to a transaction.
+    /// Whether transactional writes of this kind of client are verified with the coordinator.
     pub(crate) fn verifies(&self, support: Support) -> bool {
         support == Support::AddsImplicitly
             || self

@@ -1,4 +1,5 @@
-//! How this node logs in to others, as the configuration says it now. As in Apache Kafka a change holds for new connections.
+//! The current settings with which this node authenticates to other nodes. As in Apache Kafka, a change applies to new
+//! connections.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use tracing::{info, warn};
 const TO_BROKERS: &str = "sasl.mechanism.inter.broker.protocol";
 const TO_CONTROLLERS: &str = "sasl.mechanism.controller.protocol";
 
-/// See the module's words. `None` where nobody has to log in.
+/// The logins for brokers and controllers. Each is `None` if its listener has no SASL.
 pub struct PeerLogins {
     random: [u8; 32],
     kerberos: Arc<dyn Kerberos>,
@@ -20,7 +21,7 @@ pub struct PeerLogins {
     brokers: ArcSwap<Option<Arc<Logins>>>,
     /// On the first of `controller.listener.names`.
     controllers: ArcSwap<Option<Arc<Logins>>>,
-    /// Whether it knows how to log in to brokers, where that is needed.
+    /// Whether this node has the credentials to reach brokers, or needs none.
     pub reaches_brokers: bool,
 }
 
@@ -32,11 +33,12 @@ impl fmt::Debug for PeerLogins {
 
 /// The logins that are in use now.
 type Kept = ArcSwap<Option<Arc<Logins>>>;
-/// New logins, or why there are none.
+/// New logins, or the error that prevented them.
 type Made = Result<Option<Arc<Logins>>, String>;
 
 impl PeerLogins {
-    /// Apache Kafka's controllers never ask a broker, so their files need not say how: then this one does without.
+    /// Apache Kafka's controllers never contact brokers, so their configuration may lack broker credentials. This
+    /// controller then runs without them.
     pub fn of(
         config: &NodeConfig,
         random: [u8; 32],
@@ -68,7 +70,7 @@ impl PeerLogins {
         (**self.controllers.load()).clone()
     }
 
-    /// What would follow from a changed configuration, where it says something else of these logins.
+    /// The new logins, if a config change affects them.
     fn changed(
         &self,
         before: &NodeConfig,
@@ -104,15 +106,15 @@ impl PeerLogins {
         changed.try_for_each(|(_, made)| made.map(drop))
     }
 
-    /// Takes a change over. One by which nobody could log in is passed over.
+    /// Applies a config change. A change that would make authentication impossible is ignored.
     pub fn renew(&self, before: &NodeConfig, now: &NodeConfig) {
         for (kept, made) in self.changed(before, now) {
             match made {
                 Ok(made) => {
-                    info!("new connections to other nodes log in by the changed configuration");
+                    info!("new connections to other nodes use the changed login configuration");
                     kept.store(Arc::new(made));
                 }
-                Err(why) => warn!("the earlier login to other nodes stays: {why}"),
+                Err(why) => warn!("keeping the previous login to other nodes: {why}"),
             }
         }
     }
@@ -148,7 +150,8 @@ fn logins(
     })
 }
 
-/// Whether a key of OAuth or Kerberos may also stand for a whole listener, or for all of them. Brokers have no key for a header's form.
+/// Whether an OAuth or Kerberos key may also be set per listener or globally. Brokers have no key for the header
+/// format.
 fn is_shared(key: &str) -> bool {
     let is_class = key.starts_with("sasl.login.") && key.ends_with(".class");
     let is_known = ["sasl.oauthbearer.", "sasl.login.", "sasl.kerberos."]

@@ -1,4 +1,4 @@
-//! What follows from the metadata for many names, each worked out once for a version of it.
+//! A per-name cache of values derived from the metadata, computed once per metadata offset.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -8,10 +8,10 @@ use milena_protocol::Str;
 
 use super::View;
 
-/// So many names are remembered.
+/// The maximum number of cached names.
 const NAMES_MAX: usize = 10_000;
 
-/// What is known by name, and the metadata that it follows from.
+/// The cached values by name, each with the metadata offset that it was derived from.
 pub(crate) struct Remembered<T>(Mutex<BTreeMap<Str, (Offset, T)>>);
 
 impl<T> Default for Remembered<T> {
@@ -21,7 +21,7 @@ impl<T> Default for Remembered<T> {
 }
 
 impl<T: Clone> Remembered<T> {
-    /// As it is now. `work_out` is called where the metadata has changed.
+    /// Returns the current value, calling `work_out` if the metadata has changed.
     pub fn of(&self, view: &View, name: &str, work_out: impl FnOnce() -> T) -> T {
         let upto = view.published();
         let mut known = self.0.lock().expect("no panic while held");

@@ -1,4 +1,4 @@
-//! Who decides what clients may do.
+//! Sets up the authorizer.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use tracing::{info, warn};
 
 use super::View;
 
-/// By `authorizer.class.name`; without one there is nobody, and everybody may do everything.
+/// Builds the authorizer from `authorizer.class.name`. Without one, every operation is allowed.
 pub(super) fn authorizer(config: &NodeConfig) -> Option<Arc<StandardAuthorizer>> {
     if !config.has_authorizer() {
         return None;
@@ -22,8 +22,8 @@ pub(super) fn authorizer(config: &NodeConfig) -> Option<Arc<StandardAuthorizer>>
     Some(Arc::new(authorizer))
 }
 
-/// Says which of the names by which this node asks others is no super user: without rights of its own it can't join them, and
-/// all that the others log is that somebody was refused.
+/// Warns if a principal that this node uses toward other nodes is not a super user. Without ACLs it cannot join them,
+/// and their logs show only a generic denial.
 fn warn_of_own(config: &NodeConfig, authorizer: &StandardAuthorizer) {
     let between_brokers = config.is_broker().then_some(config.inter_broker_listener());
     let to_controllers = config.controller_listener_names().first();
@@ -40,14 +40,14 @@ fn warn_of_own(config: &NodeConfig, authorizer: &StandardAuthorizer) {
             && !authorizer.is_super_user(&own)
         {
             warn!(
-                "this node is {own} to those whom it asks by listener {listener}, which is not among super.users: \
-                 it needs an ACL for CLUSTER_ACTION on the cluster to work with them"
+                "this node authenticates as {own} on listener {listener}, which is not among super.users: it needs \
+                 an ACL for CLUSTER_ACTION on the cluster to work with other nodes"
             );
         }
     }
 }
 
-/// Who this node is to those whom it asks; `None` where a certificate, a ticket or a token says it.
+/// This node's principal toward other nodes, or `None` if it comes from a certificate, ticket or token.
 fn own_name(config: &NodeConfig, listener: &str, mechanism_key: &str) -> Option<Principal> {
     match config.security_protocols().get(listener) {
         None | Some(SecurityProtocol::Plaintext) => return Some(Principal::ANONYMOUS),
@@ -70,12 +70,13 @@ impl View {
                 if is_first {
                     info!(
                         acls = image.security.acls.len(),
-                        "clients need rights from now on"
+                        "ACLs are now enforced"
                     );
                 }
             }
             None if is_first && !image.security.acls.is_empty() => warn!(
-                "the metadata has {} ACLs, and without authorizer.class.name nothing enforces them: everybody may do everything",
+                "the metadata has {} ACLs, and without authorizer.class.name nothing enforces them: every client \
+                 may do everything",
                 image.security.acls.len()
             ),
             None => {}

@@ -27,11 +27,12 @@ pub struct ListenerSettings {
     pub bind_port: u16,
     pub advertised_host: String,
     pub advertised_port: u16,
-    /// `advertised.listeners` is left out, and `listeners` has 0.0.0.0: the client of a node that is alone is told the address at which it arrived.
+    /// True if `advertised.listeners` is unset and `listeners` has 0.0.0.0. A single node then advertises the address
+    /// that each client connected to.
     pub tells_arrival: bool,
-    /// Kafka's number: 0 is PLAINTEXT.
+    /// Kafka's security protocol id, where 0 is PLAINTEXT.
     pub security_protocol: i16,
-    /// Who is let in; `None` where nobody logs in.
+    /// The SASL logins, or `None` if the listener has no SASL.
     pub logins: Option<Arc<ServerLogins>>,
 }
 
@@ -41,7 +42,7 @@ pub struct Settings {
     pub node: BrokerId,
     pub cluster_id: String,
     pub listeners: Vec<ListenerSettings>,
-    /// `inter.broker.listener.name`, or the one of the protocol.
+    /// `inter.broker.listener.name`, or the listener of the inter-broker security protocol.
     pub inter_broker_listener: String,
     pub peer_logins: Arc<PeerLogins>,
     /// Signs the browser addresses that this node's console forwards.
@@ -72,9 +73,9 @@ pub struct Settings {
     pub replication_windows: Windows,
     /// `alter.log.dirs.replication.quota.window.num` and `alter.log.dirs.replication.quota.window.size.seconds`.
     pub moves_windows: Windows,
-    /// `num.replica.alter.log.dirs.threads`; without it one for each log directory.
+    /// `num.replica.alter.log.dirs.threads`. The default is one per log directory.
     pub moves_at_once: usize,
-    /// `replica.selector.class` is Kafka's selector by rack.
+    /// Whether `replica.selector.class` is Kafka's rack-aware selector.
     pub reads_by_rack: bool,
     /// `fetch.max.bytes`.
     pub fetch_bytes_max: usize,

@@ -1,4 +1,4 @@
-//! A topic's configuration as its log and the requests for it need it.
+//! Derives log options and request-time rules from a topic's configuration.
 
 use std::time::Duration;
 
@@ -23,8 +23,8 @@ pub struct TopicRules {
     pub throttled_follower: bool,
 }
 
-/// The options of one partition's log. Its segments are closed up to `segment.jitter.ms` sooner, by another time for each partition, so
-/// that not all logs roll at once.
+/// The options of one partition's log. Each partition rolls its segments up to `segment.jitter.ms` early, by a
+/// different amount, so that logs do not all roll together.
 pub(crate) fn log_options(
     settings: &TopicSettings,
     id: TopicIdPartition,
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_roll_at_times_of_their_own() {
+    fn partitions_roll_at_different_times() {
         assert!(jitters(&[], &[]).iter().all(|ms| *ms == 0));
         for (node, most) in [
             (("log.roll.jitter.ms", "60000"), 60_000),
@@ -174,7 +174,7 @@ mod tests {
         assert!(drawn.iter().all(|ms| (0..1_000).contains(ms)), "{drawn:?}");
         assert_eq!(drawn, jitters(&[], &own), "the same after a restart");
     }
-    /// Whether the second of two records has to go to the disk: by number, and a second later.
+    /// Whether a flush is due after two records: immediately by count, and one second later by age.
     fn is_flush_due(node: &[(&str, &str)], topic: &[(&str, &str)]) -> [bool; 2] {
         let id = TopicIdPartition::new(Uuid([9; 16]), 0);
         let options = log_options(&settings(node, topic), id, 0);
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn logs_are_flushed_by_number_and_by_age() {
+    fn logs_are_flushed_by_count_and_by_age() {
         assert_eq!(is_flush_due(&[], &[]), [false, false]);
         let number = [("log.flush.interval.messages", "2")];
         assert_eq!(is_flush_due(&number, &[]), [true, false]);

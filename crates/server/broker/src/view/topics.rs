@@ -1,4 +1,4 @@
-//! Facts about topic names.
+//! Topic name validation and internal topics.
 
 use crate::events::coordinators::{CoordinatorEvent, LogEvent};
 use crate::events::mailbox::Post;
@@ -17,7 +17,7 @@ pub const SHARE_GROUP_STATE: &str = INTERNAL[2];
 /// Longest legal name.
 const NAME_CHARS_MAX: usize = 249;
 
-/// What happened to a partition, for the coordinator that keeps its records there. `None`: it is no coordinator's.
+/// Routes a partition event to the coordinator that owns the topic. Returns `None` for other topics.
 pub(crate) fn tell_coordinator(topic: &str, event: LogEvent) -> Option<Post> {
     match topic {
         CONSUMER_OFFSETS => Some(Post::Groups(CoordinatorEvent::Log(event))),
@@ -31,12 +31,12 @@ pub fn is_internal(name: &str) -> bool {
     INTERNAL.contains(&name)
 }
 
-/// What is said of a name that is not legal.
+/// The error message for an illegal name.
 pub(crate) fn illegal(name: &str) -> String {
     format!("Topic name {name:?} is illegal")
 }
 
-/// Whether Kafka takes this as a topic's name.
+/// Whether Kafka accepts this topic name.
 pub fn is_legal(name: &str) -> bool {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     !name.is_empty()

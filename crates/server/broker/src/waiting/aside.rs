@@ -1,5 +1,6 @@
-//! Which requests are handled by the thread `aside`, where no other client waits behind them: those that would wait for a slow log
-//! directory, those whose answer grows with the cluster, and logins by Kerberos. Only their first bytes are looked at.
+//! Selects the requests that run on the `aside` thread so that they do not block other clients: those for a slow log
+//! directory, those whose response grows with the cluster, and Kerberos logins. Only the first bytes of a request are
+//! inspected.
 
 use milena_base::TopicIdPartition;
 use milena_connection::Incoming;
@@ -8,24 +9,24 @@ use milena_protocol::{ApiKey, Message, ProduceRequest};
 use super::Waiting;
 use crate::events::caller::Caller;
 
-/// A request that names so many things, by its bytes, takes a millisecond or more.
+/// A request with this many bytes of names takes a millisecond or more.
 const NAMES_BYTES_MAX: usize = 4 * 1024;
-/// So many topics may be described where others wait.
+/// The maximum number of topics described on a shared thread.
 const TOPICS_MAX: usize = 100;
 
-/// Where a request waits for its turn.
+/// The queue in which a request waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Aside {
-    /// Behind others that wait for this log directory, by its place in `log.dirs`.
+    /// The queue of a log directory, by its index in `log.dirs`.
     Directory(usize),
-    /// Behind others whose answers are as large as the cluster.
+    /// The queue of requests whose responses grow with the cluster.
     Large,
-    /// Behind other logins by Kerberos, whose library reads files.
+    /// The queue of Kerberos logins, whose library reads files.
     Logins,
 }
 
 impl Waiting {
-    /// Where a request is to be handled, if not at once. Costs next to nothing for those that are.
+    /// The queue for a request, or `None` to handle it inline. The inline case is nearly free.
     pub fn aside(&self, caller: &Caller, incoming: &Incoming) -> Option<Aside> {
         match incoming.api {
             ApiKey::SaslAuthenticate => {

@@ -1,5 +1,5 @@
-//! Parked requests and fetch sessions. A request that waits leaves a value that knows what happens next, so nothing here
-//! depends on an API.
+//! Parked requests and fetch sessions. A parked request supplies its own continuation, so nothing here depends on a
+//! particular API.
 
 pub(crate) mod aside;
 pub(crate) mod parked;
@@ -23,7 +23,7 @@ use producer_ids::ProducerIds;
 use sessions::FetchSessions;
 use waiters::Waiters;
 
-/// Parked requests, fetch sessions, and producers that wait for an id. Shared by all threads of the edge.
+/// Parked requests, fetch sessions, and producers that wait for an id. Shared by all threads.
 pub struct Waiting {
     pub(crate) partitions: Arc<Partitions>,
     waiters: Waiters<Cause, dyn Parked>,
@@ -43,8 +43,8 @@ impl Waiting {
         }
     }
 
-    /// What follows an append as leader: it is counted, the flush of a segment that it closed, and answers of fetches that waited for it. Where
-    /// it was refused: what the client is told, and why.
+    /// Completes a leader append: updates metrics, schedules the flush of a closed segment, and wakes waiting fetches.
+    /// For a rejected append, returns the error code and message.
     pub(crate) fn appended(
         &self,
         hosted: &Hosted,
@@ -71,7 +71,8 @@ impl Waiting {
         }
     }
 
-    /// The high watermark of a partition moved: clients that wait for it go on, and so does the coordinator whose log it is.
+    /// Wakes the requests that wait for a partition's high watermark, and notifies the coordinator that owns the
+    /// partition.
     pub(crate) fn high_watermark_moved(
         &self,
         id: TopicIdPartition,

@@ -1,5 +1,5 @@
-//! Requests that wait: a fetch for data, a produce for its replicas. Each is looked at again when something happens to what
-//! it waits for, and at its deadline.
+//! Parked requests, such as a fetch that waits for data or a produce that waits for replication. Each is rechecked when
+//! an event that it watches occurs, and at its deadline.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,22 +11,22 @@ pub(crate) use super::waiters::WaiterId;
 use crate::events::mailbox::Post;
 use crate::events::reply::{ConnectionId, Outbox, Reply, ReplyTo};
 
-/// What a parked request hears of.
+/// An event that a parked request can watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
     Partition(TopicIdPartition),
-    /// Something happened that this fetch session is to look at.
+    /// A partition of this fetch session changed.
     Session(i32),
     /// Topics were created, perhaps an internal one.
     InternalTopic,
 }
 
-/// A request that waits, and what happens next.
+/// A parked request and its continuation.
 pub(crate) trait Parked: Send + Sync {
-    /// Answers, if it can or its time is up. It asks [`Place::leave`] before.
+    /// Responds if the request is complete or has expired. It must call [`Place::leave`] first.
     fn look_again(&self, place: &Place<'_>, out: &mut Outbox);
 
-    /// Kafka's name for what waits, where it counts it.
+    /// The kind of delayed operation, if Kafka has metrics for it.
     fn operation(&self) -> Option<DelayedOperation> {
         None
     }
@@ -48,23 +48,23 @@ impl DelayedOperation {
     ];
 }
 
-/// How many operations of a kind wait, and for how many things together.
+/// The number of parked operations of a kind, and their total number of watches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Delayed {
     pub operations: usize,
     pub causes: usize,
 }
 
-/// Where a parked request waits.
+/// A parked request's handle to its entry in the table.
 pub(crate) struct Place<'a> {
     pub waiting: &'a Waiting,
-    /// Its deadline has come.
+    /// Whether its deadline has passed.
     pub expired: bool,
     id: WaiterId,
 }
 
 impl Place<'_> {
-    /// Ends the waiting. False where another thread was first, which then answers.
+    /// Unparks the request. Returns false if another thread did so first and will respond.
     pub fn leave(&self) -> bool {
         self.waiting.waiters.take(self.id)
     }
@@ -84,8 +84,8 @@ impl Parked for HeldBack {
 }
 
 impl Waiting {
-    /// Parks a request, and looks once more: what it waits for may have come between the look and the parking. `of`: whose
-    /// answer it is, if a client's.
+    /// Parks a request and rechecks it, because the event may have occurred since the last check. `of` is the client's
+    /// connection, if any.
     pub(crate) fn park(
         &self,
         parked: impl Parked + 'static,
@@ -99,13 +99,13 @@ impl Waiting {
         self.look_again(id, &*parked, false, out);
     }
 
-    /// Gives an answer only at this time: who asks again at once is not to be a burden.
+    /// Delays a response until this time, so that a client that retries immediately causes little load.
     pub(crate) fn hold_back(&self, to: ReplyTo, reply: Reply, until: Instant, out: &mut Outbox) {
         let held = HeldBack { to, reply };
         self.park(held, Some(to.connection), Vec::new(), until, out);
     }
 
-    /// Parks a request without a look: whoever leaves it here has looked. It is named so that [`Waiting::take`] can end its waiting.
+    /// Parks a request without rechecking it, which is up to the caller. The returned id is for [`Waiting::take`].
     pub(crate) fn leave(
         &self,
         parked: Arc<dyn Parked>,
@@ -121,7 +121,7 @@ impl Waiting {
         id
     }
 
-    /// As [`Place::leave`], for one that was parked by [`Waiting::leave`].
+    /// Like [`Place::leave`], for a request parked by [`Waiting::leave`].
     pub(crate) fn take(&self, id: WaiterId) -> bool {
         self.waiters.take(id)
     }
@@ -131,7 +131,7 @@ impl Waiting {
         self.waiters.has(id)
     }
 
-    /// Completes what an append, a new watermark or a new role of this partition completes.
+    /// Rechecks the requests that wait on this partition, after an append, a high watermark change or a role change.
     pub(crate) fn wake(&self, partition: TopicIdPartition, out: &mut Outbox) {
         let sessions = self.sessions.mark_changed(partition).into_iter();
         for cause in sessions
@@ -142,21 +142,21 @@ impl Waiting {
         }
     }
 
-    /// Lets every request that waits for this look again.
+    /// Rechecks every request that watches this event.
     pub(crate) fn happened(&self, cause: Cause, out: &mut Outbox) {
         for (id, parked) in self.waiters.on(cause) {
             self.look_again(id, &*parked, false, out);
         }
     }
 
-    /// Answers everything whose time has come.
+    /// Completes all expired requests.
     pub fn expire(&self, now: Now, out: &mut Outbox) {
         for (id, parked) in self.waiters.expired(now.mono) {
             self.look_again(id, &*parked, true, out);
         }
     }
 
-    /// What waits now, by operation.
+    /// The currently parked operations, by kind.
     pub(crate) fn delayed(&self) -> BTreeMap<DelayedOperation, Delayed> {
         let none = DelayedOperation::ALL.map(|operation| (operation, Delayed::default()));
         let mut all = BTreeMap::from(none);
@@ -169,22 +169,22 @@ impl Waiting {
         all
     }
 
-    /// When to call [`Waiting::expire`]; asked again after each call and each [`Post::WaiterDeadline`].
+    /// When to call [`Waiting::expire`]. Query it again after each such call and each [`Post::WaiterDeadline`].
     pub fn deadline(&self) -> Option<Instant> {
         self.waiters.watch()
     }
 
-    /// A client's connection has ended.
+    /// Handles a closed client connection.
     pub fn hung_up(&self, connection: ConnectionId) {
         self.waiters.hung_up(connection);
     }
 
-    /// A request of this connection waits elsewhere until [`Waiting::go_on`].
+    /// Marks a request of this connection as held elsewhere until [`Waiting::go_on`].
     pub(crate) fn hold(&self, connection: ConnectionId) {
         self.waiters.hold(connection);
     }
 
-    /// The held request was carried out, and is parked if it has to wait.
+    /// Called once the held request has been executed, and parked if necessary.
     pub(crate) fn go_on(&self, connection: ConnectionId) {
         self.waiters.go_on(connection);
     }

@@ -1,5 +1,5 @@
-//! Producer ids: blocks of them come from the controller, single ones go to idempotent producers, which wait for the next block
-//! where there is none left.
+//! Allocates producer ids from blocks that the controller grants. If a block is exhausted, idempotent producers wait
+//! for the next one.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -14,7 +14,7 @@ use crate::events::coordinators::TxnEvent;
 use crate::events::reply::{Outbox, ReplyTo};
 use crate::view::View;
 
-/// Producers that may wait for the next block.
+/// The maximum number of producers waiting for the next block.
 const WAITING_MAX: usize = 10_000;
 
 /// The block in use, and the producers that wait for the next.
@@ -62,7 +62,7 @@ impl ProducerIds {
         self.block.lock().expect("no panic while held")
     }
 
-    /// Asks the controller for the next block, once.
+    /// Requests the next block from the controller, unless a request is in flight.
     fn ask(self: &Arc<Self>, block: &mut Block, out: &mut Outbox) {
         if !std::mem::replace(&mut block.asked, true) {
             let request = AllocateProducerIdsRequest {
@@ -73,8 +73,8 @@ impl ProducerIds {
         }
     }
 
-    /// Whether the transaction coordinator finds an id. Where it does not, [`TxnEvent::ProducerIds`] follows when there
-    /// are, or when there are to be none.
+    /// Whether an id is available for the transaction coordinator. If not, [`TxnEvent::ProducerIds`] is posted when a
+    /// block is granted or refused.
     pub(crate) fn are_at_hand(self: &Arc<Self>, out: &mut Outbox) -> bool {
         let mut block = self.block();
         let are_there = block.next < block.end;
@@ -85,7 +85,7 @@ impl ProducerIds {
         are_there
     }
 
-    /// Answers with a fresh id, now or when the controller has granted a block.
+    /// Responds with a new id, either now or once the controller grants a block.
     pub(crate) fn answer_with_fresh(self: &Arc<Self>, to: ReplyTo, out: &mut Outbox) {
         let mut block = self.block();
         if let Some(id) = block.take() {
@@ -107,7 +107,7 @@ impl milena_txn::ProducerIds for ProducerIds {
 }
 
 impl Then for ProducerIds {
-    /// A block came, or was refused.
+    /// Handles a granted or refused block.
     fn answered(self: Arc<Self>, answer: ControllerAnswer, out: &mut Outbox) {
         let ControllerAnswer::AllocateProducerIds(answer) = answer else {
             return;
@@ -119,7 +119,7 @@ impl Then for ProducerIds {
         }
         if answer.error_code != 0 {
             for to in std::mem::take(&mut block.waiting) {
-                // Retriable: the client comes back, by when the broker may be registered.
+                // The error is retriable, and the broker may be registered by the time the client retries.
                 out.reply(to, &refused(ErrorCode::CoordinatorLoadInProgress));
             }
             return;

@@ -1,7 +1,7 @@
-//! The one table of parked requests: what each waits for, and until when.
+//! The table of parked requests, with their watched events and deadlines.
 //!
-//! A waiter leaves the table exactly once: taken by a wake-up that found it complete, by its deadline, or with its
-//! connection. The table knows nothing of what is waited for.
+//! A waiter is removed exactly once: by a wake-up that completes it, by its deadline, or when its connection closes.
+//! The table is generic over the events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,7 +11,7 @@ use milena_base::{Instant, reached};
 
 use crate::events::reply::ConnectionId;
 
-/// A waiter's place in the table: that of its connection, where it has one, and a number.
+/// A waiter's key: its connection, if any, and a sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WaiterId(Option<ConnectionId>, u64);
 
@@ -26,16 +26,16 @@ struct Table<C, W: ?Sized> {
     parked: BTreeMap<WaiterId, Parked<C, W>>,
     by_cause: BTreeMap<C, BTreeSet<WaiterId>>,
     by_deadline: BTreeSet<(Instant, WaiterId)>,
-    /// Connections whose request waits elsewhere, and may be parked after that.
+    /// Connections whose request is held elsewhere and may be parked later.
     held: BTreeSet<ConnectionId>,
-    /// When the thread that expires waiters looks next, unless it is woken.
+    /// When the expiry thread next runs, unless it is woken.
     watched_until: Instant,
 }
 
 /// The table of parked requests. `C` names what may complete a waiter.
 pub struct Waiters<C, W: ?Sized> {
     table: Mutex<Table<C, W>>,
-    /// Number of parked waiters, read without the lock: an append with nobody waiting pays one load.
+    /// The number of parked waiters. It is read without the lock, so an append with no waiters costs one load.
     count: AtomicUsize,
 }
 
@@ -79,9 +79,8 @@ impl<C: Copy + Ord, W: ?Sized> Waiters<C, W> {
         self.table.lock().expect("no panic while the table is held")
     }
 
-    /// Parks a waiter. The caller looks at what it waits for once more afterwards, since a wake-up may have passed
-    /// between its look and this call. Returns whether the thread that expires waiters has to be woken, because it would look
-    /// after this deadline. Where it looks too early, since the waiter it looks for is gone, it need not be.
+    /// Parks a waiter. The caller must recheck its condition afterwards, since it may have missed a wake-up. Returns
+    /// whether the expiry thread must be woken because it would otherwise sleep past this deadline.
     pub fn park(
         &self,
         of: Option<ConnectionId>,
@@ -110,7 +109,7 @@ impl<C: Copy + Ord, W: ?Sized> Waiters<C, W> {
         (id, too_late)
     }
 
-    /// Every waiter that hears of this, to be looked at without the lock.
+    /// The waiters that watch this event, to be rechecked outside the lock.
     pub fn on(&self, cause: C) -> Vec<(WaiterId, Arc<W>)> {
         if self.count.load(Ordering::SeqCst) == 0 {
             return Vec::new();
@@ -123,7 +122,7 @@ impl<C: Copy + Ord, W: ?Sized> Waiters<C, W> {
         found.collect()
     }
 
-    /// Takes a waiter out. False where another thread was first, which then answers.
+    /// Removes a waiter. Returns false if another thread did so first and will respond.
     pub fn take(&self, id: WaiterId) -> bool {
         let mut table = self.table();
         let is_there = table.take(id);
@@ -135,12 +134,13 @@ impl<C: Copy + Ord, W: ?Sized> Waiters<C, W> {
         self.table().parked.contains_key(&id)
     }
 
-    /// A request of this connection waits elsewhere until [`Waiters::go_on`].
+    /// Marks a request of this connection as held elsewhere until [`Waiters::go_on`].
     pub fn hold(&self, connection: ConnectionId) {
         self.table().held.insert(connection);
     }
 
-    /// The held request was carried out, and is parked if it has to wait. Where its connection ended meanwhile, nobody waits.
+    /// Called once the held request has been executed, and parked if necessary. If its connection closed meanwhile, its
+    /// waiters are removed.
     pub fn go_on(&self, connection: ConnectionId) {
         let is_there = self.table().held.remove(&connection);
         if !is_there {
@@ -149,7 +149,7 @@ impl<C: Copy + Ord, W: ?Sized> Waiters<C, W> {
         }
     }
 
-    /// A connection has ended: nobody waits for its answers any more, however late their deadline is.
+    /// Removes the waiters of a closed connection, regardless of their deadlines.
     pub fn hung_up(&self, connection: ConnectionId) {
         let mut table = self.table();
         table.held.remove(&connection);
@@ -161,7 +161,7 @@ impl<C: Copy + Ord, W: ?Sized> Waiters<C, W> {
         self.count.store(table.parked.len(), Ordering::SeqCst);
     }
 
-    /// Every waiter whose deadline has come; they are still in the table.
+    /// The expired waiters. They remain in the table.
     pub fn expired(&self, now: Instant) -> Vec<(WaiterId, Arc<W>)> {
         let table = self.table();
         let due = table.by_deadline.iter().take_while(|(at, _)| *at <= now);
@@ -169,14 +169,14 @@ impl<C: Copy + Ord, W: ?Sized> Waiters<C, W> {
             .collect()
     }
 
-    /// Shows all that are parked, with the number of causes of each. The look must be short: nobody is parked meanwhile.
+    /// Visits all waiters with their number of causes. The callback must be fast, because it blocks parking.
     pub fn look_at_all(&self, mut look: impl FnMut(&W, usize)) {
         for parked in self.table().parked.values() {
             look(&parked.waiter, parked.causes.len());
         }
     }
 
-    /// The earliest deadline, at which the caller looks next; it is woken before by those with an earlier one only.
+    /// Returns the earliest deadline, until which the caller sleeps. Only a waiter with an earlier deadline wakes it.
     pub fn watch(&self) -> Option<Instant> {
         let mut table = self.table();
         let next = table.by_deadline.first().map(|(at, _)| *at);
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_connection_waits_no_longer() {
+    fn a_closed_connection_removes_its_waiters() {
         let waiters = Waiters::default();
         let [ends, stays] = [1, 2].map(ConnectionId);
         let park = |of, at| waiters.park(of, Arc::new(()), vec!['a'], Instant(at)).0;
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_held_request_is_not_parked_for_a_connection_that_has_ended() {
+    fn a_held_request_is_not_parked_for_a_closed_connection() {
         let waiters = Waiters::default();
         let [ends, stays] = [1, 2].map(ConnectionId);
         let park = |of| {
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_deadline_before_the_next_look_wakes() {
+    fn only_an_earlier_deadline_wakes_the_expiry_thread() {
         let waiters = Waiters::default();
         let park = |at| waiters.park(None, Arc::new(()), vec!['a'], Instant(at));
         let (first, wakes) = park(20);

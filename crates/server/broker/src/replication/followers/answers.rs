@@ -1,4 +1,4 @@
-//! A follower carries out its leader's answers: it appends, truncates, or begins its log anew.
+//! Applies a leader's responses on a follower: appends, truncates, or restarts the log.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::recovery_points::Lowered;
 
-/// Appends and truncates as a leader's answer says. `reached` hears of what has reached the leader's high watermark, with the
+/// Applies a fetch response. `reached` receives the partitions that reached the leader's high watermark, with the
 /// leader epoch.
 pub(super) fn on_fetched(
     broker: &Broker,
@@ -110,7 +110,7 @@ fn on_partition(
             let done = lowered.by(&hosted, || {
                 partition.truncate_to_divergence(position, divergence, now)
             });
-            let why = "truncated to where the leader's log parts";
+            let why = "truncated to the offset where the leader's log diverges";
             truncated(broker, &hosted, position, done, why, out)
         }
         FollowerAction::TruncateToHighWatermark { position } => {
@@ -118,7 +118,7 @@ fn on_partition(
             let done = lowered.by(&hosted, || {
                 partition.truncate_to_high_watermark(position, now)
             });
-            let why = "records of an old format behind the high watermark are fetched anew";
+            let why = "fetching old-format records above the high watermark again";
             truncated(broker, &hosted, position, done, why, out)
         }
     };
@@ -126,7 +126,7 @@ fn on_partition(
     Some((leader_epoch, settled))
 }
 
-/// Says what a truncation removed.
+/// Logs what a truncation removed.
 fn truncated(
     broker: &Broker,
     hosted: &Hosted,
@@ -145,7 +145,7 @@ fn truncated(
     (leader_epoch, settled)
 }
 
-/// What one answer brought for one partition.
+/// One partition's data from a fetch response.
 struct Copied<'a> {
     broker: &'a Broker,
     hosted: &'a Hosted,
@@ -169,7 +169,7 @@ impl Copied<'_> {
             Ok(batches) => batches,
             Err(why) => {
                 let name = &self.hosted.partition.name;
-                warn!(partition = %name, "the leader's answer is not taken: {why}");
+                warn!(partition = %name, "rejected the leader's response: {why}");
                 return ActionOutcome::Again;
             }
         };
@@ -211,7 +211,7 @@ impl Copied<'_> {
     }
 }
 
-/// Tells the fetcher what to do after a refused append or a failed disk.
+/// Updates the fetcher after a rejected append or a disk failure.
 fn settle(
     partitions: &Partitions,
     hosted: &Hosted,
@@ -220,14 +220,15 @@ fn settle(
 ) -> ActionOutcome {
     match done {
         Ok(lag) => ActionOutcome::Done { lag },
-        // The role changed meanwhile, and the publisher is about to say so; or the log has changed since the leader was asked.
+        // Either the role changed and the publisher will report it shortly, or the log changed after the request was
+        // sent.
         Err(AppendRefused::Refused(
             ErrorCode::FencedLeaderEpoch | ErrorCode::OffsetOutOfRange,
             _,
         )) => ActionOutcome::Again,
         Err(AppendRefused::Refused(code, why)) => {
             let name = &hosted.partition.name;
-            warn!(partition = %name, "what the leader sent is not appended: {} {why}", code.name());
+            warn!(partition = %name, "failed to append the leader's records: {} {why}", code.name());
             ActionOutcome::Again
         }
         Err(AppendRefused::Fault(fault)) => {
@@ -241,7 +242,7 @@ fn settle(
     }
 }
 
-/// Takes the answer to a ListOffsets about partitions whose records the leader no longer has.
+/// Handles a ListOffsets response for partitions whose fetch offset is out of range.
 pub(super) fn on_offsets(
     broker: &Broker,
     fetcher: &mut Fetcher,
@@ -305,7 +306,7 @@ fn restart(
         OutOfRangeAction::RestartAt { position, offset } => {
             let done = partition.restart_at(position, offset, now);
             if done.is_ok() {
-                info!(partition = %name, start = offset.0, "the leader's log starts after this one ends: begun anew there");
+                info!(partition = %name, start = offset.0, "the leader's log starts after this one ends: restarted at its start offset");
             }
             done
         }

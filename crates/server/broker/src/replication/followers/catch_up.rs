@@ -1,5 +1,5 @@
-//! The catch-up mailbox: copies the replicas that are not in sync, over connections and on a thread of their own, until each
-//! has reached its leader's high watermark. What all in-sync replicas have to acknowledge waits for none of this.
+//! The catch-up mailbox, which fetches for out-of-sync replicas until they reach the leader's high watermark. It has
+//! separate connections and a separate thread, so it never delays acks=all writes.
 
 use milena_base::{Instant, Now};
 
@@ -9,7 +9,7 @@ use crate::events::mailbox::Mailbox;
 use crate::events::replication::{CatchUpEvent, FollowersEvent};
 use crate::events::reply::Outbox;
 
-/// The mailbox that copies the replicas that are not in sync yet.
+/// The mailbox that fetches for out-of-sync replicas.
 pub struct CatchUp {
     copier: Copier,
     stopped: bool,

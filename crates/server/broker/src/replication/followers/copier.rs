@@ -1,5 +1,5 @@
-//! Copies partitions from their leaders: carries out what the fetchers plan ([`milena_replica::fetcher`]), sends their
-//! requests through the channel to other nodes, and appends as the answers say.
+//! Replicates partitions from their leaders. It sends the requests that the fetchers plan ([`milena_replica::fetcher`])
+//! and applies the responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,10 +16,9 @@ use crate::events::reply::Outbox;
 use crate::partitions::Partitions;
 use crate::view::View;
 
-/// While replicas of this broker are not in sync, no leader keeps a fetch waiting longer (ms): the one that has caught up is
-/// to be taken over soon.
+/// The maximum fetch wait while any local replica is out of sync, so that one that catches up is resumed promptly.
 const WAIT_MS_MAX: i32 = 100;
-/// An answer for replicas that are not in sync is no larger, except for one batch: so each has its turn soon.
+/// The maximum response size for out-of-sync replicas (plus one batch), so that they take turns quickly.
 const CATCH_UP_BYTES_MAX: i32 = 1 << 18;
 
 /// One fetcher among those of its leader (`num.replica.fetchers`).
@@ -32,7 +31,7 @@ pub(super) enum Role {
     CatchUp,
 }
 
-/// What is under way.
+/// The kind of request in flight.
 enum RequestInFlight {
     Fetch,
     Offsets(Vec<(TopicIdPartition, Epoch, LeaderOffset)>),
@@ -40,16 +39,16 @@ enum RequestInFlight {
 
 struct Seat {
     fetcher: Fetcher,
-    /// With the call's tag.
+    /// The in-flight request and its tag.
     asked: Option<(u64, RequestInFlight)>,
 }
 
-/// Copies partitions from their leaders. A partition belongs to one fetcher, chosen by its leader and its number, so that its answers
-/// come in order.
+/// Replicates partitions from their leaders. Each partition belongs to one fetcher, chosen by leader and partition
+/// number, so its responses arrive in order.
 pub(super) struct Copier {
     broker: Broker,
     role: Role,
-    /// No leader keeps a fetch waiting for long.
+    /// Whether the fetch wait time is shortened.
     pub hurries: bool,
     fetchers: u16,
     seats: BTreeMap<Place, Seat>,
@@ -70,7 +69,7 @@ impl Copier {
         }
     }
 
-    /// Copies each from this leader from now on, or (`None`) no more.
+    /// Sets the leader to fetch each partition from. `None` stops fetching it.
     pub fn follow_all(
         &mut self,
         all: impl IntoIterator<Item = (TopicIdPartition, Option<Leader>)>,
@@ -118,7 +117,7 @@ impl Copier {
         (leader.0, number as u16)
     }
 
-    /// The node's configuration changed: deals the partitions out anew where there are other fetchers now.
+    /// Redistributes the partitions if the configured number of fetchers has changed.
     pub fn reconfigured(&mut self, now: Now, out: &mut Outbox) {
         let fetchers = fetchers_of(&self.broker.view);
         if fetchers != self.fetchers {
@@ -132,7 +131,7 @@ impl Copier {
         self.pump(now, out);
     }
 
-    /// Sends what every fetcher has to ask.
+    /// Sends every fetcher's next request.
     pub fn pump(&mut self, now: Now, out: &mut Outbox) {
         let places: Vec<Place> = self.seats.keys().copied().collect();
         for place in places {
@@ -187,8 +186,8 @@ impl Copier {
         out.call(call);
     }
 
-    /// Does as a leader's answer says. Of replicas that are not in sync, those that have reached the leader's high watermark
-    /// come back, and are copied here no more.
+    /// Applies a leader's response. Returns and removes the out-of-sync replicas that have reached the leader's high
+    /// watermark.
     pub fn answered(
         &mut self,
         answer: PeerAnswer,

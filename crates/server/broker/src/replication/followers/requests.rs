@@ -10,7 +10,7 @@ use milena_replica::fetcher::{FetchPosition, LeaderOffset, NextFetch};
 
 use crate::view::View;
 
-/// ListOffsets' names for a log's two ends.
+/// The ListOffsets timestamps for the end and the start of a log.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
@@ -75,7 +75,7 @@ pub(super) fn offsets_request(
     let mut topics: BTreeMap<Str, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for (id, epoch, which) in asked {
         let Some(name) = view.topic_name(id.topic_id) else {
-            continue; // deleted meanwhile: it gets no answer, and is unfollowed soon
+            continue; // deleted meanwhile, and about to be removed from the fetcher
         };
         topics.entry(name).or_default().push(ListOffsetsPartition {
             partition_index: id.partition,

@@ -1,4 +1,4 @@
-//! Copies that were on their way when the node stopped, by itself or not.
+//! Handles future replicas left over from before a shutdown or crash.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use crate::partitions::hosted::Hosted;
 use crate::partitions::recovery_points::Lowered;
 
 impl Moves {
-    /// Goes on with a copy whose replica is here, in another directory. A redundant copy is deleted, and the copy of
-    /// an unknown topic is set aside.
+    /// Resumes a move whose replica is in another local directory. A redundant copy is deleted, and the copy of an
+    /// unknown topic is set aside.
     pub(super) fn found(
         &mut self,
         name: &TopicPartition,
@@ -35,7 +35,7 @@ impl Moves {
         let hints = partitions.dirs.get(dir).log_dir.hints(name);
         let hints = match hints.clean {
             true => hints,
-            // What the checkpoint says may be of a replica that was here before.
+            // The checkpoint may refer to an earlier replica in this directory.
             false => OpenHints {
                 clean: false,
                 recovery_point: Offset::ZERO,
@@ -45,27 +45,27 @@ impl Moves {
         let mut log = match self.open(id, &hosted, &path, hints, now) {
             Ok(log) => log,
             Err(CopyError::Fault(fault)) => return partitions.on_fault(fault, out),
-            Err(_) => return, // the partition went meanwhile: the next start looks again
+            Err(_) => return, // the partition was removed meanwhile; the next startup checks again
         };
         let is_of_topic = log.topic_id() == Some(id.topic_id);
         if !is_of_topic {
             return self.set_aside(name, dir, log, out);
         }
         if hosted.dir() != dir && hosted.future().is_none() {
-            // The log may have been compacted while its copy was offline: a record of the copy would be back whose
+            // The log may have been compacted while its copy was offline. The copy could then resurrect a record whose
             // tombstone is gone.
             let is_cleaned = hosted.is_compacted() || hosted.cleaned_to().is_some();
             if is_cleaned && let Err(fault) = log.truncate_fully_and_start_at(Offset::ZERO, now) {
                 return partitions.on_fault(fault, out);
             }
-            info!(partition = %name, from = log.log_end().0, "its move to another directory goes on");
+            info!(partition = %name, from = log.log_end().0, "resuming the move to another directory");
             reached("a copy to another directory goes on after a start");
             partitions.dirs.get(dir).log_dir.log_opened(name);
             self.begin(id, hosted, dir, log);
             return partitions.write_lowered(&Lowered::in_dir(dir), out);
         }
         reached("a copy to another directory is found that nobody waits for");
-        warn!(partition = %name, "a copy that nobody waits for is deleted: {}", path.display());
+        warn!(partition = %name, "deleting an orphaned future replica: {}", path.display());
         let aside = self.name_aside(dir, name);
         match log.rename_dir(&aside) {
             Ok(()) => self.remove_later(dir, aside, &log, now, out),
@@ -95,7 +95,7 @@ impl Moves {
         }
     }
 
-    /// Opens a copy's log, or makes it.
+    /// Opens or creates a future replica's log.
     pub(super) fn open(
         &self,
         id: TopicIdPartition,
@@ -110,7 +110,7 @@ impl Moves {
         let disk = self.partitions.dirs.disk.clone();
         let (mut log, _) = Log::open(disk, path, name, options, hints, now)?;
         match log.assign_topic_id(id.topic_id) {
-            // Another topic had this name: the caller looks.
+            // The log belongs to another topic with this name. The caller checks for that.
             Ok(()) | Err(AppendError::Refused(ErrorCode::InconsistentTopicId, _)) => Ok(log),
             Err(error) => Err(error.into()),
         }

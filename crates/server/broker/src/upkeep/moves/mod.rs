@@ -1,9 +1,8 @@
-//! The mailbox that takes replicas from one log directory of this broker to another (KIP-113): it copies the log beside the
-//! one in service, asks the controller to note the new directory (KIP-858), and swaps the two. Kafka class
-//! `ReplicaAlterLogDirsThread`.
+//! The mailbox that moves replicas between this broker's log directories (KIP-113). It builds a future replica, reports
+//! the new directory to the controller (KIP-858), and swaps the two logs. See Kafka's `ReplicaAlterLogDirsThread`.
 //!
-//! What a crash leaves at any step can be gone on from, here and by Apache Kafka: the copy's directory is named `-future`
-//! until the old one is named `-delete`.
+//! Both Milena and Apache Kafka can resume after a crash at any step, because the new directory keeps its `-future`
+//! suffix until the old one is renamed to `-delete`.
 
 mod found;
 mod request;
@@ -33,22 +32,22 @@ use unconfirmed::Unconfirmed;
 
 /// How much is copied in one step.
 const STEP_BYTES: u32 = 1024 * 1024;
-/// A step that found no more has nearly caught up: of a log that is always written to nothing is ever all there.
+/// A step that copies no more than this has nearly caught up. A continuously written log is never fully copied.
 const NEAR_BYTES: u64 = 64 * 1024;
-/// Pause of a copy that was overtaken while it was to take over.
+/// The backoff of a future replica that fell behind just before the swap.
 const BEHIND_PAUSE: Duration = Duration::from_millis(5);
-/// Pause of a copy that has used up its rate.
+/// The backoff of a throttled move.
 const THROTTLED_PAUSE: Duration = Duration::from_millis(100);
-/// When the controller is told again where a copy is to take over.
+/// How often the new directory is reported to the controller again.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 struct Move {
     hosted: Arc<Hosted>,
     future: Arc<FutureReplica>,
-    /// Counts the moves: the one that began first is carried out first.
+    /// A sequence number. Earlier moves run first.
     nth: u64,
     next: Instant,
-    /// When the controller was last told of the new directory.
+    /// When the new directory was last reported to the controller.
     told: Option<Instant>,
 }
 
@@ -56,11 +55,11 @@ struct Move {
 enum Stepped {
     /// The next step is due at this time.
     Next(Instant),
-    /// The copy is in service.
+    /// The future replica has replaced the original.
     Done,
     /// The move is cancelled: the copy is deleted.
     Cancelled,
-    /// A directory is offline. What is there stays until the next start.
+    /// A directory is offline. Its contents stay until the next restart.
     Interrupted,
 }
 
@@ -70,7 +69,7 @@ pub struct Moves {
     prng: Prng,
     moves: BTreeMap<TopicIdPartition, Move>,
     begun: u64,
-    /// Until when nothing is copied, since the rate is used up.
+    /// The time until which copying is throttled.
     throttled_until: Instant,
     unconfirmed: Unconfirmed,
     stopped: bool,
@@ -89,8 +88,8 @@ impl Moves {
         }
     }
 
-    /// From here on the log is not compacted: a copy that has a record and misses the tombstone that came after it
-    /// would bring the record back.
+    /// Starts a move and pauses compaction. A copy that has a record but misses its later tombstone would resurrect the
+    /// record.
     fn begin(&mut self, id: TopicIdPartition, hosted: Arc<Hosted>, dir: usize, log: Log) {
         let future = Arc::new(FutureReplica::new(dir, log));
         hosted.set_future(Some(future.clone()));
@@ -119,7 +118,7 @@ impl Moves {
             Stepped::Done => {}
             Stepped::Cancelled => self.cancel(id, moving, now, out),
             Stepped::Interrupted => {
-                // A clean stop closes a copy that is left alone: the next start goes on with it.
+                // A clean shutdown closes an abandoned copy, and the next startup resumes it.
                 if !self.partitions.dirs.get(moving.hosted.dir()).is_offline() {
                     moving.hosted.set_future(None);
                 }
@@ -128,7 +127,7 @@ impl Moves {
         }
     }
 
-    /// Tells the controller where replicas lie that it may not know.
+    /// Reports unconfirmed directory assignments to the controller.
     fn tell(&mut self, now: Now, out: &mut Outbox) {
         let partitions = self.partitions.clone();
         let image = partitions.view.image();
@@ -221,8 +220,8 @@ impl Moves {
         }
     }
 
-    /// The copy holds all, or nearly. It takes over once the metadata says so: a controller that believed the replica in
-    /// the old directory would not notice the failure of the new one.
+    /// Handles a copy that has (nearly) caught up. It takes over only once the metadata names its directory, because
+    /// otherwise the controller would not react to that directory's failure.
     fn when_near(
         &mut self,
         id: TopicIdPartition,
@@ -249,8 +248,8 @@ impl Moves {
         Stepped::Next(now.mono + partitions.view.settings.replica_fetch_backoff)
     }
 
-    /// First the old directory gets the name of a deleted one: so no crash leaves two that claim to be in service, and
-    /// with none the copy is taken, since the metadata names its directory.
+    /// Swaps the logs. The old directory is renamed for deletion first, so a crash never leaves two current logs. If it
+    /// leaves none, the copy is used, because the metadata names its directory.
     fn replace(&mut self, moving: &Move, now: Now, out: &mut Outbox) -> Stepped {
         let partitions = self.partitions.clone();
         let dirs = &partitions.dirs;
@@ -270,7 +269,7 @@ impl Moves {
             Ok(())
         };
         let mut log = future.lock();
-        // Most of it without the partition's lock, under which nobody can append.
+        // Flush most of the data before taking the partition lock, which blocks appends.
         let flushed = log.as_mut().map_or(Ok(()), |log| log.flush(now.mono));
         let replaced = match flushed {
             Ok(()) => hosted.partition.replace_log(&mut log, place, now),
@@ -294,7 +293,7 @@ impl Moves {
         self.partitions.dirs.get(dir).log_dir.path().join(name)
     }
 
-    /// Ends a move for good: the copy is deleted.
+    /// Cancels a move and deletes the future replica.
     fn cancel(&mut self, id: TopicIdPartition, moving: Move, now: Now, out: &mut Outbox) {
         moving.hosted.set_future(None);
         self.take_back(id, &moving);
@@ -309,7 +308,7 @@ impl Moves {
         }
     }
 
-    /// The checkpoints no longer speak of the log, and its files go after their delay.
+    /// Removes the log from the checkpoints and schedules its files for deletion.
     fn remove_later(&self, dir: usize, path: PathBuf, log: &Log, now: Now, out: &mut Outbox) {
         self.partitions
             .dirs
@@ -324,7 +323,7 @@ impl Moves {
         });
     }
 
-    /// What the controller was told of the new directory is no longer so.
+    /// Reverts the directory assignment that was reported to the controller.
     fn take_back(&mut self, id: TopicIdPartition, moving: &Move) {
         if moving.told.is_some() {
             self.unconfirmed.add(id);
@@ -348,7 +347,7 @@ impl Mailbox for Moves {
         }
     }
 
-    /// One step of those moves that go on side by side: of the one that has waited longest.
+    /// Runs one step of the active move that has waited longest.
     fn tick(&mut self, now: Now, out: &mut Outbox) {
         if self.unconfirmed.deadline() <= now.mono {
             self.tell(now, out);

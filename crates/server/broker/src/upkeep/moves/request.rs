@@ -1,4 +1,4 @@
-//! AlterReplicaLogDirs: where each replica is to lie on this broker. One that is not here yet will be made there.
+//! Handles AlterReplicaLogDirs. A replica that does not exist yet is later created in the requested directory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,12 +21,12 @@ use crate::partitions::hosted::Hosted;
 /// The longest name that a directory may have.
 const NAME_BYTES_MAX: usize = 255;
 
-/// An answer that has a code for each replica.
+/// Builds a response with an error code for each replica.
 pub(crate) fn for_each(
     request: AlterReplicaLogDirsRequest,
     mut code: impl FnMut(&TopicPartition, &str) -> ErrorCode,
 ) -> AlterReplicaLogDirsResponse {
-    // Of a partition that is named twice the last directory counts, and the answer has it once.
+    // If a partition is listed twice, the last directory applies and the response lists it once.
     let mut paths: BTreeMap<(Str, i32), Str> = BTreeMap::new();
     for dir in request.dirs {
         for topic in dir.topics {

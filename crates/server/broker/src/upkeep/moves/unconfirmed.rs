@@ -1,25 +1,25 @@
-//! Where replicas lie, until the metadata says so: a controller that does not know would not move their leaders when the
-//! directory fails. Kafka class `AssignmentsManager`.
+//! Tracks directory assignments until the metadata confirms them. Without them, the controller would not move
+//! leadership when a directory fails. See Kafka's `AssignmentsManager`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::{Instant, TopicIdPartition};
 
-/// When the controller is told again: the request, or its answer, may be lost, or may have come before the registration.
+/// The resend interval. The request or its response may be lost, or the request may precede the registration.
 const TELL_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-/// Replicas whose directory is told, each with when that is due again.
+/// The unconfirmed replicas, each with its next resend time.
 #[derive(Debug, Default)]
 pub(super) struct Unconfirmed(BTreeMap<TopicIdPartition, Instant>);
 
 impl Unconfirmed {
-    /// The controller is to be told now in which directory this replica lies.
+    /// Schedules this replica's directory to be reported immediately.
     pub fn add(&mut self, id: TopicIdPartition) {
         self.0.insert(id, Instant::ZERO);
     }
 
-    /// What is due; `knows` says of which the metadata knows by now, or nothing is to be known.
+    /// Returns the assignments that are due. `knows` returns true for those that are confirmed or obsolete.
     pub fn due(
         &mut self,
         now: Instant,
@@ -51,13 +51,13 @@ mod tests {
     use milena_base::Uuid;
 
     #[test]
-    fn a_directory_is_told_until_it_is_known() {
+    fn a_directory_is_reported_until_it_is_confirmed() {
         let id = TopicIdPartition::new(Uuid::from_parts(1, 1), 0);
         let (mut unconfirmed, begin) = (Unconfirmed::default(), Instant::ZERO + TELL_AGAIN_AFTER);
         let later = |times| begin + TELL_AGAIN_AFTER * times;
         assert_eq!(unconfirmed.deadline(), Instant::NEVER);
         unconfirmed.add(id);
-        // At first in any case: the metadata may be about to change.
+        // The first report is always sent, because the metadata may be about to change.
         assert_eq!(unconfirmed.due(begin, |_| true), [id]);
         assert_eq!(unconfirmed.due(begin, |_| false), []);
         assert_eq!(unconfirmed.deadline(), later(1));

@@ -1,4 +1,4 @@
-//! Which quota holds for a client: the most specific one that names it, in Kafka's order.
+//! Resolves a client's quota: the most specific match, in Kafka's order of precedence.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -6,14 +6,14 @@ use std::net::IpAddr;
 use milena_metadata::{QuotaEntity, Quotas};
 use milena_protocol::Str;
 
-/// What is counted of a client.
+/// The quantity that a quota limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Produced,
     Fetched,
-    /// Time that its requests take.
+    /// Request processing time.
     Time,
-    /// Partitions that it creates and deletes.
+    /// Partitions created and deleted.
     Mutations,
 }
 
@@ -30,19 +30,19 @@ impl Kind {
     }
 }
 
-/// Users or client ids, as a quota names them.
+/// The user or client id part of a quota entity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Named {
     One(Str),
-    /// All that have no quota of their own.
+    /// The default entity.
     Others,
-    /// The quota says nothing about them.
+    /// The entity does not have this part.
     Unsaid,
 }
 
 type Name = fn(&Str) -> Named;
 
-/// How a quota can name a user and a client id, the most specific first.
+/// The precedence of user and client id combinations, most specific first.
 const LEVELS: [[Name; 2]; 8] = {
     const ONE: Name = |name| Named::One(name.clone());
     const OTHERS: Name = |_| Named::Others;
@@ -59,18 +59,18 @@ const LEVELS: [[Name; 2]; 8] = {
     ]
 };
 
-/// Who uses a quota together: all clients of this user, all with this client id, or all that have both.
+/// The clients that share a quota: those with this user, this client id, or both.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Sharers {
     pub user: Option<Str>,
     pub client_id: Option<Str>,
 }
 
-/// The quota that holds for a client.
+/// The quota that applies to a client.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Share {
     pub of: Sharers,
-    /// A second.
+    /// Per second.
     pub quota: f64,
 }
 
@@ -105,7 +105,7 @@ impl Limits {
             };
             match named(entity, "ip") {
                 Named::One(ip) => {
-                    // Whoever took over a log of Apache Kafka may have names of hosts in it: they count for nobody.
+                    // A metadata log from Apache Kafka may contain host names here. They match no client.
                     if let Ok(address) = ip.parse::<IpAddr>() {
                         limits.addresses.insert(address.to_canonical(), *rate);
                     }
@@ -117,7 +117,7 @@ impl Limits {
         limits
     }
 
-    /// A bit for each kind of which there are any.
+    /// A bit for each kind that has any quota.
     pub fn kinds(&self) -> u8 {
         let set = KINDS
             .iter()
@@ -140,7 +140,7 @@ impl Limits {
         })
     }
 
-    /// Connections a second that an address may open.
+    /// The connections per second that an address may open.
     pub fn of_address(&self, address: IpAddr) -> Option<f64> {
         self.addresses
             .get(&address)
@@ -178,9 +178,9 @@ mod tests {
         Limits::of(&image.quotas)
     }
 
-    /// `""` stands for all others of a type.
+    /// `""` denotes the default entity of a type.
     #[test]
-    fn the_most_specific_quota_holds() {
+    fn the_most_specific_quota_applies() {
         const KEY: &str = "producer_byte_rate";
         let all = limits(&[
             (&[("user", "u"), ("client-id", "c")], KEY, 1.0),
@@ -197,7 +197,7 @@ mod tests {
         assert_eq!([quota("u", "c"), quota("u", "d")], [1.0, 2.0]);
         assert_eq!([quota("v", "c"), quota("w", "c")], [3.0, 4.0]);
         assert_eq!([quota("w", "d"), quota("w", "e")], [5.0, 6.0]);
-        // A user's clients share its quota; each client id has one for itself.
+        // A user's clients share its quota, but each client id has a separate one.
         assert_eq!(of("v", "c").of, of("v", "d").of);
         assert_ne!(of("u", "d").of, of("u", "e").of);
         assert_eq!(all.find(Kind::Fetched, "u", "c"), None);
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_its_own_rate_or_that_of_all_others() {
+    fn an_address_has_its_own_rate_or_the_default() {
         const KEY: &str = "connection_creation_rate";
         let all = limits(&[(&[("ip", "10.0.0.1")], KEY, 5.0), (&[("ip", "")], KEY, 9.0)]);
         let of = |last| all.of_address([10, 0, 0, last].into());

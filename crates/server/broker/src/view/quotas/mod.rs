@@ -1,4 +1,4 @@
-//! Client quotas: what each client has used, and how long it is held back for it (KIP-13, KIP-124, KIP-219, KIP-599).
+//! Client quotas: usage tracking and throttle times (KIP-13, KIP-124, KIP-219, KIP-599).
 
 mod limits;
 
@@ -21,13 +21,12 @@ pub(crate) use limits::Kind;
 pub use limits::Share;
 use limits::{Limits, Sharers};
 
-/// So many clients are counted, each by itself, for each kind of quota. The longest unused are forgotten before their time where
-/// there are more.
+/// The maximum number of clients tracked per kind of quota. Beyond it, the least recently used are evicted early.
 const CLIENTS_MAX: usize = 50_000;
-/// How long a bucket is kept that nobody takes from, as Kafka keeps its sensors.
+/// How long an unused bucket is kept, like Kafka's sensors.
 const BUCKET_KEPT: Duration = Duration::from_secs(3600);
 
-/// What only other nodes ask, and logins: nobody is held back for the time that these take.
+/// Inter-node and authentication APIs, which are exempt from the request time quota.
 const EXEMPT: &[ApiKey] = &[
     ApiKey::SaslHandshake,
     ApiKey::SaslAuthenticate,
@@ -52,15 +51,15 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no panic while held")
 }
 
-/// In whole milliseconds, as an answer has it.
+/// Rounds to whole milliseconds, as in responses.
 fn millis(wait: Duration) -> i32 {
     let rounded = wait.saturating_add(Duration::from_micros(500)).as_millis();
     i32::try_from(rounded).unwrap_or(i32::MAX)
 }
 
-/// See the module's words. Shared by all threads of the edge.
+/// The quota state of a node. Shared by all threads.
 pub struct Quotas {
-    /// A bit for each [`Kind`] of which there is any quota. Without one a request costs this one load.
+    /// A bit for each [`Kind`] that has any quota. Without quotas, a request costs only this one load.
     kinds: AtomicU8,
     limits: ArcSwap<Limits>,
     windows: Windows,
@@ -87,7 +86,7 @@ impl Quotas {
         }
     }
 
-    /// Takes over what the metadata says now. What was used already counts on.
+    /// Applies the quotas from the metadata. Recorded usage is kept.
     pub(super) fn set(&self, quotas: &milena_metadata::Quotas) {
         let limits = Limits::of(quotas);
         let kinds = limits.kinds();
@@ -95,7 +94,7 @@ impl Quotas {
         self.kinds.store(kinds, Ordering::Release);
     }
 
-    /// The quota of a kind that holds for a client, if any does.
+    /// The quota of this kind that applies to a client, if any.
     pub(crate) fn share(&self, kind: Kind, caller: &Caller) -> Option<Share> {
         if self.kinds.load(Ordering::Relaxed) & kind.bit() == 0 {
             return None;
@@ -105,7 +104,7 @@ impl Quotas {
         limits.find(kind, caller.principal.name(), client_id)
     }
 
-    /// How many milliseconds a client is held back behind the answer to this request. The bytes of a produce are counted.
+    /// The throttle time of this request in milliseconds. Also records the bytes of a produce request.
     pub(crate) fn hold_back(&self, caller: &Caller, incoming: &Incoming) -> i32 {
         if self.kinds.load(Ordering::Relaxed) == 0 {
             return 0;
@@ -127,13 +126,13 @@ impl Quotas {
         millis(for_bytes.max(for_time).unwrap_or_default())
     }
 
-    /// The quota for whose sake the edge is to time this request; see [`Quotas::took`].
+    /// The request time quota, if the I/O layer must time this request. See [`Quotas::took`].
     pub fn timed(&self, caller: &Caller, incoming: &Incoming) -> Option<Share> {
         let share = self.share(Kind::Time, caller)?;
         (!is_of_node(caller, incoming)).then_some(share)
     }
 
-    /// A request that was to be timed took so long.
+    /// Records the duration of a timed request.
     pub fn took(&self, share: &Share, time: Duration, now: Instant) {
         let percent = time.as_secs_f64() * 100.0;
         let mut clients = lock(&self.time);
@@ -142,13 +141,13 @@ impl Quotas {
             .record(percent, self.windows, now);
     }
 
-    /// As much as a consumer may get at once: more would never be within its quota.
+    /// The maximum size of one fetch response. A larger one could never fit the quota.
     pub(crate) fn fetch_bytes_max(&self, share: &Share) -> usize {
         (share.quota * self.windows.shortest().as_secs_f64()) as usize
     }
 
-    /// Counts what a consumer gets, and says how many milliseconds it is held back behind it. Fails where it gets nothing, and is
-    /// held back for so long.
+    /// Records a consumer's fetched bytes and returns the throttle time in milliseconds. Returns it as `Err` if the
+    /// response must be empty.
     pub(crate) fn fetch(&self, share: &Share, bytes: usize, now: Instant) -> Result<i32, i32> {
         let mut clients = lock(&self.fetched);
         let rate = clients.get(&share.of, now);
@@ -157,10 +156,10 @@ impl Quotas {
         wait.map(millis).map_err(|wait| millis(wait).max(1))
     }
 
-    /// How many partitions a request to the controller may create and delete, where its client has a quota for that.
+    /// The number of partitions that a controller request may create or delete, if its client has a mutation quota.
     pub(crate) fn allowance(&self, ask: &Ask, now: Instant) -> Option<Allowance> {
         let caller = &ask.client.as_ref()?.caller;
-        // From then on a client knows the code of a refusal.
+        // The first version that supports THROTTLING_QUOTA_EXCEEDED.
         let strict_from = match ask.wanted.api() {
             ApiKey::CreateTopics => 6,
             ApiKey::DeleteTopics => 5,
@@ -174,7 +173,7 @@ impl Quotas {
         Some(Allowance::of(bucket, share.quota, windows, is_strict, now))
     }
 
-    /// The request was decided, and this is left of its allowance.
+    /// Records the allowance that remains after a request was processed.
     pub(crate) fn settle(&self, ask: &mut Ask, left: Allowance, now: Instant) {
         let client = ask.client.as_ref();
         let share = client.and_then(|client| self.share(Kind::Mutations, &client.caller));
@@ -184,7 +183,7 @@ impl Quotas {
         ask.hold_back(millis(left.wait()));
     }
 
-    /// What clients with a quota use now, on average: bytes, or percent of a thread, in a second.
+    /// The current average usage of clients with a quota, in bytes per second or percent of a thread.
     pub(crate) fn used(&self, now: Instant) -> Vec<(Kind, Sharers, f64)> {
         let kinds = [
             (Kind::Produced, &self.produced),
@@ -200,7 +199,7 @@ impl Quotas {
         all
     }
 
-    /// Forgets clients that have gone.
+    /// Expires inactive clients.
     pub(crate) fn forget(&self, now: Instant) {
         for rates in [&self.produced, &self.fetched, &self.time] {
             lock(rates).forget(now);

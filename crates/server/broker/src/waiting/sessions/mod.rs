@@ -1,23 +1,25 @@
-//! Incremental fetch sessions (KIP-227): what a fetcher asked for and was told, so that it sends and receives
-//! only what changed, and so that a fetch costs what changed, however many partitions there are.
+//! Incremental fetch sessions (KIP-227). A session remembers what a fetcher requested and received, so that only
+//! changes are sent and the cost of a fetch does not depend on the number of partitions.
 //!
-//! # An example
-//! A follower copies partitions 0 to 999, and a producer writes to partition 7 alone.
-//! 1. The first fetch (epoch 0) names all 1,000 and opens the session. All are *ready*: the fetch reads each, and answers for each.
-//! 2. The second fetch (epoch 1) names none. It reads the ready ones again, and finds nothing that the follower lacks. So they are
-//!    *at rest* now, and the fetch is parked.
-//! 3. A produce appends to partition 7. [`FetchSessions::mark_changed`] makes it ready, and wakes the fetch. The fetch reads this one
-//!    partition, and its answer names no other.
-//! 4. The third fetch (epoch 2) names partition 7 with its new offset, and reads only that.
+//! # Example
+//!
+//! A follower replicates partitions 0 to 999, and a producer writes only to partition 7.
+//! 1. The first fetch (epoch 0) lists all 1,000 and opens the session. All are *ready*, so the fetch reads and returns
+//!    each.
+//! 2. The second fetch (epoch 1) lists none. It reads the ready ones again and finds nothing new. They are now *at
+//!    rest*, and the fetch is parked.
+//! 3. A produce appends to partition 7. [`FetchSessions::mark_changed`] makes it ready and wakes the fetch, which reads
+//!    and returns only that partition.
+//! 4. The third fetch (epoch 2) lists partition 7 with its new offset, and reads only that.
 //!
 //! # Rules
-//! - A partition is watched before it is read. Otherwise an append between the read and the watch would wake nobody.
-//! - The epoch moves when a request arrives; the offsets that were sent move when the answer is built.
+//! - A partition is watched before it is read. Otherwise an append between the read and the watch would be missed.
+//! - The epoch advances when a request arrives. The sent offsets are updated when the response is built.
 //! - A session belongs to the principal that opened it. For other principals it does not exist, so they can neither
 //!   learn its topics nor close it.
 //! - A session grants no access: each read of a partition is authorized.
-//! - All partitions become ready again when the ACLs or the client change, and every quarter of `replica.lag.time.max.ms`: the leader
-//!   has to note that a follower is caught up with a partition at rest, too.
+//! - All partitions become ready again when the ACLs or the client change, and every quarter of
+//!   `replica.lag.time.max.ms`, because the leader must also record that a follower is caught up on partitions at rest.
 
 mod session;
 
@@ -35,27 +37,28 @@ pub use session::{AskedPartition, FetchKey, FetchParameters, FetchRights, Looked
 
 /// Session epoch of a request outside of any session, or one that closes its session.
 const EPOCH_FINAL: i32 = -1;
-/// A session that was not used for this long may make room for another.
+/// A session that has been idle for this long may be evicted.
 const EVICTABLE_AFTER: Duration = Duration::from_secs(120);
-/// A session that was not used for this long is closed: its connection has ended by then, too (`connections.max.idle.ms`).
+/// A session that has been idle for this long is closed. Its connection has also timed out by then
+/// (`connections.max.idle.ms`).
 const EXPIRED_AFTER: Duration = Duration::from_secs(600);
-/// Partitions that all sessions know together. What is beyond them is fetched outside of a session.
+/// The maximum total number of partitions in all sessions. Further fetches get no session.
 const PARTITIONS_MAX: usize = 1_000_000;
-/// Up to so many watches are kept without a look for those that no session wants any more.
+/// Stale watches are not swept until there are more than this many watches.
 const WATCHES_FEW: usize = 1000;
 
 type Shared = Arc<Mutex<Session>>;
 
-/// What one fetch is to do.
+/// The partitions and session of one fetch.
 #[derive(Clone)]
 pub struct FetchContext {
     session: Option<(i32, Shared)>,
-    /// All that is wanted; `None` where the session knows what is to be looked at.
+    /// All requested partitions for a full fetch, or `None` for an incremental one.
     whole: Option<Vec<AskedPartition>>,
 }
 
 impl FetchContext {
-    /// The session id that the answer carries; 0 outside of a session.
+    /// The session id for the response, or 0 without a session.
     pub fn session_id(&self) -> i32 {
         self.session.as_ref().map_or(0, |(id, _)| *id)
     }
@@ -68,7 +71,7 @@ impl FetchContext {
         }
     }
 
-    /// Where the rights differ from those of the session's last fetch, all of its partitions have to be authorized again.
+    /// Marks all partitions for reauthorization if the authorization inputs changed since the session's last fetch.
     pub fn authorize_by(&self, rights: FetchRights) {
         let Some((_, session)) = &self.session else {
             return;
@@ -80,7 +83,7 @@ impl FetchContext {
         }
     }
 
-    /// What is to be looked at now.
+    /// The partitions to read now.
     pub fn asked(&self) -> Vec<AskedPartition> {
         match (&self.whole, &self.session) {
             (Some(whole), _) => whole.clone(),
@@ -89,7 +92,7 @@ impl FetchContext {
         }
     }
 
-    /// Notes what a look found: what is at rest is not looked at again before it changes.
+    /// Records the results of a read. Partitions at rest are not read again until they change.
     pub fn looked(&self, all: &[Looked]) {
         if let Some((_, session)) = &self.session {
             let mut session = lock(session);
@@ -97,7 +100,7 @@ impl FetchContext {
         }
     }
 
-    /// Drops what an incremental answer need not say, and remembers what it says.
+    /// Drops unchanged partitions from an incremental response, and remembers what is sent.
     pub fn tell(&self, all: &mut Vec<Looked>) {
         let Some((_, session)) = &self.session else {
             return;
@@ -112,8 +115,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no panic while a session is held")
 }
 
-/// A session that is to hear of a partition, once. It says nothing any more when the session is closed, or has forgotten the
-/// partition.
+/// A one-shot subscription of a session to a partition. It is stale once the session is closed or drops the partition.
 struct Watch {
     session_id: i32,
     session: Weak<Mutex<Session>>,
@@ -126,12 +128,12 @@ impl Watch {
     }
 }
 
-/// Which sessions are to hear of which partitions.
+/// The watches of each partition.
 #[derive(Default)]
 struct Watched {
     by_partition: BTreeMap<TopicIdPartition, Vec<Watch>>,
     count: usize,
-    /// With so many of them it is time to look for those that nobody wants any more.
+    /// The number of watches that triggers the next sweep of stale ones.
     sweep_at: usize,
 }
 
@@ -165,7 +167,7 @@ impl Watched {
 struct Open {
     owner: Arc<Principal>,
     session: Shared,
-    /// How many partitions it knew after its last request.
+    /// The number of its partitions after its last request.
     partitions: usize,
 }
 
@@ -174,16 +176,16 @@ struct Table {
     by_use: BTreeSet<(Instant, i32)>,
     /// Partitions of all sessions together.
     partitions: usize,
-    /// Sessions that were closed to make room for others.
+    /// The number of evicted sessions.
     evicted: u64,
     prng: Prng,
 }
 
-/// What the sessions come to.
+/// Session statistics.
 pub struct SessionsSeen {
     pub sessions: usize,
     pub partitions: usize,
-    /// Closed to make room for others, since the start.
+    /// Sessions evicted since startup.
     pub evicted: u64,
 }
 
@@ -196,8 +198,9 @@ pub struct FetchSessions {
 }
 
 impl FetchSessions {
-    /// `sessions_max`: `max.incremental.fetch.session.cache.slots`. `whole_every`: how often a session's fetch looks at all of its
-    /// partitions, so that a follower is known to have caught up also with what rests; a part of `replica.lag.time.max.ms`.
+    /// `sessions_max` is `max.incremental.fetch.session.cache.slots`. `whole_every` is a fraction of
+    /// `replica.lag.time.max.ms`. It is how often a session reads all its partitions, so that a follower is also
+    /// recorded as caught up on idle ones.
     pub fn new(sessions_max: usize, whole_every: Duration, prng: Prng) -> FetchSessions {
         let table = Table {
             sessions: BTreeMap::new(),
@@ -214,8 +217,8 @@ impl FetchSessions {
         }
     }
 
-    /// Tells the fetch's session of the next change of these partitions. It is called before they are read. A partition that is not
-    /// hosted here is not watched: each fetch reads it again.
+    /// Subscribes the fetch's session to the next change of these partitions. Call it before reading them. A partition
+    /// that is not hosted here is not watched, so every fetch reads it again.
     pub fn watch<'a>(
         &self,
         context: &FetchContext,
@@ -247,7 +250,7 @@ impl FetchSessions {
         }
     }
 
-    /// Something happened to a partition: the sessions whose next look will be at it.
+    /// Marks a partition as ready in the sessions that watch it, and returns their ids.
     pub fn mark_changed(&self, id: TopicIdPartition) -> Vec<i32> {
         let watches = lock(&self.watched).take(id);
         let alive = watches.iter().filter_map(|watch| {
@@ -258,7 +261,7 @@ impl FetchSessions {
         alive.collect()
     }
 
-    /// The session id of an answer without any partition. A session that would begin with it is closed again.
+    /// The session id for an empty response. A session that this fetch would have opened is closed.
     pub fn say_nothing(&self, context: &FetchContext) -> i32 {
         let begins = context.whole.is_some();
         if begins && let Some((id, _)) = &context.session {
@@ -267,7 +270,7 @@ impl FetchSessions {
         if begins { 0 } else { context.session_id() }
     }
 
-    /// Closes the sessions that nobody has used for long: their fetchers have gone, or begin anew.
+    /// Closes idle sessions. A fetcher that returns will open a new one.
     pub fn expire(&self, now: Instant) {
         let mut table = lock(&self.table);
         while let Some(&(used_at, id)) = table.by_use.first()
@@ -279,7 +282,7 @@ impl FetchSessions {
         lock(&self.watched).sweep();
     }
 
-    /// Finds out what a fetch request wants.
+    /// Resolves a fetch request against its session.
     pub fn open(
         &self,
         request: &FetchRequest,
@@ -394,8 +397,8 @@ impl Table {
         }
     }
 
-    /// Notes a request of a session, and how many partitions that knows now. Where all of them know too many, this one is
-    /// closed: its fetcher begins anew.
+    /// Records a session's use and its partition count. If the total exceeds the limit, this session is closed and its
+    /// fetcher starts over.
     fn used(
         &mut self,
         id: i32,
@@ -404,7 +407,7 @@ impl Table {
         now: Instant,
     ) -> Result<(), ErrorCode> {
         let Some(open) = self.sessions.get_mut(&id) else {
-            return Ok(()); // closed meanwhile; this request is answered still
+            return Ok(()); // closed meanwhile, but this request still gets a response
         };
         let grows = partitions > open.partitions;
         self.partitions = self.partitions - open.partitions + partitions;
@@ -495,7 +498,7 @@ mod tests {
         FetchSessions::new(1, Duration::from_secs(5), Prng::new(1))
     }
 
-    /// Looks at what the fetch is to look at, and finds this high watermark and nothing more.
+    /// Simulates reading the fetch's partitions, finding this high watermark and no records.
     fn look(sessions: &FetchSessions, context: &FetchContext, high_watermark: i64) -> Vec<Looked> {
         let asked = context.asked();
         let ids = asked.iter().map(|s| (s, id(s.key.partition)));
@@ -514,14 +517,14 @@ mod tests {
         looked
     }
 
-    /// The partitions that the answer tells of.
+    /// The partitions in the response.
     fn told(context: &FetchContext, mut looked: Vec<Looked>) -> Vec<i32> {
         context.tell(&mut looked);
         looked.iter().map(|l| l.asked.key.partition).collect()
     }
 
     #[test]
-    fn a_session_says_only_what_changed() {
+    fn a_session_returns_only_what_changed() {
         let sessions = sessions();
         let first = sessions.open(&request(0, 0, &[0, 1]), 13, &owner(), Instant(0));
         let first = first.unwrap();
@@ -551,7 +554,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fetch_looks_at_what_stirred_and_now_and_then_at_all() {
+    fn a_fetch_reads_changed_partitions_and_periodically_all() {
         let sessions = sessions();
         let first = sessions.open(&request(0, 0, &[0, 1, 2]), 13, &owner(), Instant(0));
         let first = first.unwrap();
@@ -566,7 +569,7 @@ mod tests {
             let partitions = looked.iter().map(|l| l.asked.key.partition);
             partitions.collect::<Vec<_>>()
         };
-        // The answer had all there is, and the next look finds the partitions at rest.
+        // The response was complete, so the next read finds the partitions at rest.
         assert_eq!(looked_at(&next(1, &[], Instant(1))), [0, 1, 2]);
         let resting = next(2, &[], Instant(2));
         assert!(looked_at(&resting).is_empty());
@@ -576,7 +579,7 @@ mod tests {
             "it is ready already"
         );
         assert_eq!(looked_at(&resting), [1]);
-        // What changes while it is looked at is looked at again.
+        // A partition that changes during a read is read again.
         sessions.mark_changed(id(1));
         let before = resting.asked();
         sessions.watch(&resting, before.iter().map(|s| (s, id(1))));
@@ -594,7 +597,7 @@ mod tests {
         });
         resting.looked(&looked.collect::<Vec<_>>());
         assert_eq!(looked_at(&resting), [1]);
-        // What the fetcher names anew, and all of it when that is due.
+        // Partitions that the fetcher lists again are read, and so are all of them periodically.
         assert_eq!(looked_at(&next(3, &[2], Instant(3))), [2]);
         let later = Instant::from_millis(5001);
         assert_eq!(looked_at(&next(4, &[], later)), [0, 1, 2]);
@@ -602,7 +605,7 @@ mod tests {
     }
 
     #[test]
-    fn room_is_made_only_of_sessions_long_unused() {
+    fn only_long_idle_sessions_are_evicted() {
         let sessions = sessions();
         let open = |at| {
             sessions

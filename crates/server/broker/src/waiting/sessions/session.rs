@@ -1,4 +1,4 @@
-//! One session: what is wanted of each partition, what was told of it, and which are to be looked at.
+//! One fetch session: each partition's fetch parameters and last sent state, and the set of ready partitions.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -47,7 +47,7 @@ impl FetchKey {
     }
 }
 
-/// What is wanted of one partition.
+/// The fetch parameters of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchParameters {
     pub offset: i64,
@@ -57,13 +57,13 @@ pub struct FetchParameters {
     pub log_start: i64,
 }
 
-/// A partition that a fetch is to look at.
+/// A partition that a fetch must read.
 #[derive(Clone, Debug)]
 pub struct AskedPartition {
-    /// Shared with the session, whose interest in the partition ends when nobody holds it.
+    /// Shared with the session. Its watch becomes stale when the last reference is dropped.
     pub key: Arc<FetchKey>,
     pub wanted: FetchParameters,
-    /// How often it had changed before the look.
+    /// Its change count before the read.
     changes: u64,
 }
 
@@ -77,11 +77,11 @@ pub struct FetchRights {
     pub revision: u64,
 }
 
-/// What a look found.
+/// The result of reading one partition.
 pub struct Looked {
     pub asked: AskedPartition,
     pub data: PartitionData,
-    /// There is nothing more until something happens to the partition.
+    /// Whether there is nothing more to return until the partition changes.
     pub at_rest: bool,
 }
 
@@ -97,7 +97,7 @@ const NOTHING_TOLD: SentOffsets = SentOffsets {
 };
 
 impl SentOffsets {
-    /// Whether this answer holds anything that the fetcher does not know.
+    /// Whether this response holds anything new for the fetcher.
     fn lacks(&self, data: &PartitionData) -> bool {
         data.records.as_ref().is_some_and(|r| !r.is_empty())
             || data.error_code != 0
@@ -109,9 +109,9 @@ impl SentOffsets {
 }
 
 struct Entry {
-    /// The key that is watched: a later request may name the partition by an equal one.
+    /// The watched key. A later request may refer to the partition by an equal key.
     key: Arc<FetchKey>,
-    /// In the order in which partitions are read: those that gave data go to the end.
+    /// The position in the read order. Partitions that returned data move to the end.
     place: u64,
     wanted: FetchParameters,
     told: SentOffsets,
@@ -121,13 +121,13 @@ struct Entry {
 pub(super) struct Session {
     pub epoch: i32,
     pub used_at: Instant,
-    /// When the next fetch looks at all of it again.
+    /// When a fetch next reads all partitions.
     pub whole_at: Instant,
     pub by_id: bool,
-    /// Those of the last fetch; `None` without an authorizer.
+    /// The authorization inputs of the last fetch, or `None` without an authorizer.
     pub rights: Option<FetchRights>,
     partitions: BTreeMap<Arc<FetchKey>, Entry>,
-    /// What is to be looked at, by place.
+    /// The partitions to read, by position.
     ready: BTreeMap<u64, Arc<FetchKey>>,
     next_place: u64,
 }
@@ -209,7 +209,7 @@ impl Session {
         }
     }
 
-    /// Notes that this is told now. Whether it is news.
+    /// Records the data as sent, and returns whether it changed.
     pub fn tell(&mut self, key: &FetchKey, data: &PartitionData) -> bool {
         let Some(entry) = self.partitions.get_mut(key) else {
             return true;
@@ -218,7 +218,7 @@ impl Session {
         entry.told = SentOffsets {
             high_watermark: match data.error_code {
                 0 => data.high_watermark,
-                _ => -1, // so that the end of the error is news
+                _ => -1, // so that recovery from the error counts as a change
             },
             log_start: data.log_start_offset,
         };
