@@ -307,6 +307,7 @@ fn a_new_cluster_begins_with_the_scram_users_of_its_file() {
     let users = Wire::connect(&node.address).call(&all, 0).results;
     assert!(matches!(&users[..], [alice] if alice.user == *"alice"));
     assert!(!home.log().contains("sesame") && !home.log().contains("passed over"));
+    assert!(!home.log().contains("ignoring a stored"));
 }
 
 #[test]

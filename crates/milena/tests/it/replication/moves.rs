@@ -207,7 +207,7 @@ fn a_group_goes_on_when_its_coordinator_moves() {
     let noticed = cluster
         .homes
         .iter()
-        .any(|home| home.log().contains("nobody listens"));
+        .any(|home| home.log().contains("listener refuses connections"));
     assert!(noticed, "the dead broker's session ran out");
     reader.goes_on("records without the first broker");
     cluster.restart(first);
