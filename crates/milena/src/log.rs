@@ -1,4 +1,4 @@
-//! The log of a server: lines on standard error, as text for people or as JSON for what collects them.
+//! The server log, written to standard error as text or as JSON.
 
 use std::fmt::Display;
 use std::io::{IsTerminal, Write, stderr, stdout};
@@ -10,10 +10,10 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt, reload};
 
-/// How a line looks: `text`, unless it says `json`.
+/// Selects the log format: `text` (the default) or `json`.
 const FORMAT: &str = "MILENA_LOG_FORMAT";
 
-/// The log of this process. Made once, before anything is logged.
+/// The process's logging setup. It is created once, before anything is logged.
 pub struct Log {
     pub loggers: Loggers,
     is_json: bool,
@@ -24,7 +24,7 @@ impl Log {
         let begun = std::env::var("MILENA_LOG").unwrap_or_else(|_| "info".into());
         let format = std::env::var(FORMAT).unwrap_or_default();
         let is_json = format == "json";
-        // It would panic where nobody reads the log any more.
+        // Reporting internal errors would panic if standard error is closed.
         let lines = fmt::layer().with_writer(stderr).log_internal_errors(false);
         let lines = match is_json {
             true => lines.json().flatten_event(true).boxed(),
@@ -37,15 +37,15 @@ impl Log {
         let log = tracing_subscriber::registry().with(filter).with(lines);
         log.init();
         if is_json {
-            // A panic, too, is one object and not a few lines of text.
+            // Log a panic as one JSON object instead of several lines of text.
             std::panic::set_hook(Box::new(|panic| tracing::error!("{panic}")));
         }
         if !["", "text", "json"].contains(&format.as_str()) {
-            warn!("{FORMAT}={format}: there are text and json, and text is taken");
+            warn!("{FORMAT}={format}: the supported formats are text and json; using text");
         }
         let apply = move |directives: &str| {
             if let Err(error) = handle.reload(EnvFilter::new(present_targets(directives))) {
-                warn!("log levels stay as they are: {error}");
+                warn!("failed to change the log levels: {error}");
             }
         };
         Log {
@@ -54,7 +54,8 @@ impl Log {
         }
     }
 
-    /// Says a line on standard output. Where lines are JSON it is an object, too: a container's log has both outputs.
+    /// Returns a function that prints a line to standard output. In JSON mode it prints an object, because a
+    /// container's log merges both streams.
     pub fn announcer(&self) -> fn(&str) {
         match self.is_json {
             true => |text| say(&json!({"level": "INFO", "message": text})),
@@ -64,6 +65,6 @@ impl Log {
 }
 
 fn say(line: &dyn Display) {
-    // The server serves also where nobody reads this.
+    // The server keeps running even if standard output is closed.
     let _ = writeln!(stdout(), "{line}");
 }

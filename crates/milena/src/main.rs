@@ -1,6 +1,6 @@
-//! The one binary: the server, and every tool under Kafka's name.
+//! The single binary, which contains the server and every tool under its Kafka name.
 //!
-//! `milena` alone runs a broker with defaults; `milena kafka-topics …` is the tool of that name.
+//! `milena` without arguments runs a broker with defaults, and `milena kafka-topics …` runs that tool.
 #![forbid(unsafe_code)]
 
 mod container;
@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use milena_tools::{err, out};
 
 const SERVER_START: &str = "kafka-server-start";
-/// Confluent's name for what waits until brokers are there.
+/// Confluent's utility that waits for brokers to be ready.
 const CUB: &str = "cub";
 
 fn main() -> ExitCode {
@@ -74,7 +74,7 @@ fn run_tool(name: &str, args: Vec<OsString>) -> i32 {
     milena_tools::run(name, args, milena_node::zookeeper::find_old_cluster)
 }
 
-/// A command that Kafka does not have.
+/// Runs a Milena-specific command.
 fn own(command: fn(&[String]) -> i32, args: &[OsString]) -> ExitCode {
     let args = args.iter().map(|arg| arg.to_string_lossy().into_owned());
     ExitCode::from(command(&args.collect::<Vec<_>>()) as u8)
@@ -92,7 +92,7 @@ fn completion(args: &[OsString]) -> ExitCode {
             ExitCode::SUCCESS
         }
         None => {
-            err("milena completion: say for which shell: bash, zsh or fish\n");
+            err("milena completion: specify a shell: bash, zsh or fish\n");
             ExitCode::from(2)
         }
     }

@@ -21,14 +21,15 @@ use crate::log::Log;
 
 /// Where a broker without a properties file keeps its data, under the current directory.
 pub const DEFAULT_DATA_DIR: &str = "milena-data";
-/// What such a broker is configured with, its data directory apart.
+/// The configuration of such a broker, apart from its data directory.
 pub const DEFAULTS: &str = include_str!("default.properties");
-/// What a script gives whose variable is not set. It must not start a new cluster in the current directory.
+/// The error for an empty argument, as from an unset script variable. That must not start a new cluster in the current
+/// directory.
 const EMPTY_NAME: &str = "the name of the properties file is empty; without an argument a broker with defaults is started";
 const USAGE: &str =
     "USAGE: kafka-server-start [-daemon] [server.properties] [--override key=value]*";
 
-/// Starts a server and stays until it is told to stop.
+/// Runs a server until it is stopped.
 pub fn start(args: Vec<OsString>) -> ExitCode {
     let wanted = match parse(args) {
         Ok(Some(wanted)) => wanted,
@@ -49,7 +50,7 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
     match run(wanted, log) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
-            // The server names Kafka's script.
+            // The error refers to Kafka's script name, so substitute the command that is installed here.
             let storage = milena_tools::command("kafka-storage");
             tracing::error!("{}", why.replace("kafka-storage.sh", &storage));
             ExitCode::FAILURE
@@ -57,7 +58,7 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
     }
 }
 
-/// Variables by which Kafka's scripts, and Confluent's image, open a port for JMX.
+/// The variables with which Kafka's scripts and Confluent's image open a JMX port.
 const JMX_PORTS: [&str; 2] = ["JMX_PORT", "KAFKA_JMX_PORT"];
 
 fn warn_of_jmx() {
@@ -68,7 +69,8 @@ fn warn_of_jmx() {
     if let Some((name, port)) = set {
         let tool = milena_tools::command("kafka-jmx");
         warn!(
-            "{name}={port} opens no port: there is no JMX. metrics.listener has the same numbers, for Prometheus and for {tool}"
+            "{name}={port} opens no port: there is no JMX. metrics.listener serves the same metrics, for Prometheus \
+             and for {tool}"
         );
     }
 }
@@ -89,7 +91,7 @@ fn parse(args: Vec<OsString>) -> Result<Option<ServerArguments>, String> {
         match text.as_str() {
             "--help" | "-h" => return Ok(None),
             "--override" => {
-                let value = args.next().ok_or("--override wants key=value")?;
+                let value = args.next().ok_or("--override requires key=value")?;
                 wanted.overrides.push(value.to_string_lossy().into_owned());
             }
             flag if flag.starts_with("--override=") => {
@@ -167,7 +169,7 @@ fn serve(
     served.map_err(|error| error.to_string())
 }
 
-/// The node serves without it, too.
+/// Starts the console. A failure does not stop the node.
 fn start_console(config: &NodeConfig, ready: &Ready) -> Option<Console> {
     let listeners = ready.addresses.iter().zip(&ready.bound);
     let own = listeners.map(|(told, (name, host, port))| Own::new(name, told, (host, *port)));
@@ -180,7 +182,7 @@ fn start_console(config: &NodeConfig, ready: &Ready) -> Option<Console> {
     }
 }
 
-/// The JAAS file, where users and the node's own login may stand.
+/// Reads the JAAS file, which may define users and the node's own login.
 fn read_logins(path: &Path) -> Result<JaasFile, String> {
     let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
     let file = text.and_then(|text| JaasFile::parse(&text).map_err(|error| error.to_string()));
@@ -196,7 +198,7 @@ fn defaults() -> Result<Properties, String> {
     Ok(properties)
 }
 
-/// Formats the default data directory on its first use: a cluster of this node alone.
+/// Formats the default data directory on first use, as a single-node cluster.
 fn format_if_new(config: &NodeConfig) -> Result<(), String> {
     let dir = &config.log_dirs()[0];
     if dir.join("meta.properties").exists() {

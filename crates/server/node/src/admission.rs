@@ -10,19 +10,20 @@ use milena_config::NodeConfig;
 use crate::host_names::HostNames;
 use crate::limits::OpenFiles;
 
-/// Limits as they are configured now; all of them may change while the node runs.
+/// The currently configured limits. All of them are dynamic.
 #[derive(Debug)]
 pub struct Limits {
-    /// `max.connections`; `None` for the listener between brokers where there are other listeners: clients must not keep brokers out.
+    /// `max.connections`. It is `None` for the inter-broker listener if other listeners exist, so that clients cannot
+    /// lock out brokers.
     pub total: Option<usize>,
-    /// The limit of this listener: `listener.name.NAME.max.connections`, or else that of all.
+    /// `listener.name.NAME.max.connections`, which defaults to the broker-wide limit.
     pub of_listener: usize,
-    /// `max.connections.per.ip` or the number that `max.connections.per.ip.overrides` has for the address.
+    /// `max.connections.per.ip`, or the address's entry in `max.connections.per.ip.overrides`.
     pub of_address: usize,
 }
 
 impl Limits {
-    /// For a connection from `address` to a listener.
+    /// The limits for a connection from `address` to a listener.
     pub fn of(
         config: &NodeConfig,
         names: &HostNames,
@@ -49,7 +50,7 @@ impl Limits {
     }
 }
 
-/// Each host of `max.connections.per.ip.overrides`, with how many connections it may have.
+/// The hosts and limits in `max.connections.per.ip.overrides`.
 fn overrides(config: &NodeConfig) -> impl Iterator<Item = (&str, &str)> {
     let text = config.text("max.connections.per.ip.overrides");
     let entries = text.unwrap_or("").split(',');
@@ -66,7 +67,7 @@ pub fn named_hosts(config: &NodeConfig) -> Vec<String> {
     named.map(str::to_owned).collect()
 }
 
-/// Refused connections stay open for a moment. Beyond this many, they are closed at once.
+/// Refused connections stay open briefly. Beyond this many, they are closed immediately.
 const REFUSED_MAX: usize = 1000;
 
 /// Why a connection is not accepted.
@@ -74,21 +75,21 @@ const REFUSED_MAX: usize = 1000;
 pub enum NotAdmitted {
     /// `max.connections.per.ip` is reached: the connection is closed.
     Address,
-    /// `max.connections` is reached: the connection waits until another one ends.
+    /// `max.connections` is reached: the connection waits until another one closes.
     Total,
-    /// The process has no open files left for it: the connection is closed.
+    /// The process has no file descriptors left: the connection is closed.
     Files,
-    /// The address opens too many connections in a second: this one is closed after that time.
+    /// The address exceeds its connection rate: the connection is closed after this delay.
     Rate(Duration),
 }
 
 #[derive(Default)]
 struct Counts {
-    /// Connections of brokers' listeners.
+    /// Connections on broker listeners.
     total: usize,
     of_listener: HashMap<usize, usize>,
     of_address: HashMap<IpAddr, usize>,
-    /// Connections of controllers' listeners.
+    /// Connections on controller listeners.
     of_quorum: usize,
     /// Refused connections that are not closed yet.
     refused: usize,
@@ -113,12 +114,12 @@ impl Admission {
         self.counts.lock().expect("no panic while held")
     }
 
-    /// How many connections there are beyond so many.
+    /// The number of connections in excess of `most`.
     pub fn beyond(&self, most: usize) -> usize {
         self.counts().total.saturating_sub(most)
     }
 
-    /// Whether no open file is left for another connection. Some are reserved for connections between nodes.
+    /// Whether no file descriptor is left for another connection. Some are reserved for connections between nodes.
     fn lacks_files(&self, counts: &Counts, is_between_nodes: bool) -> bool {
         let more = if is_between_nodes {
             self.files.nodes
@@ -129,7 +130,8 @@ impl Admission {
             >= self.files.connections.saturating_add(more)
     }
 
-    /// Counts a connection to a controller. Only open files and the listener's own limit count: clients can't keep other nodes out.
+    /// Admits a connection on a controller listener. Only the file limit and the listener's own limit apply, so clients
+    /// cannot lock out other nodes.
     pub fn admit_to_quorum(&self, listener: usize, most: usize) -> Result<Ticket, NotAdmitted> {
         let mut counts = self.counts();
         if self.lacks_files(&counts, true) {
@@ -144,7 +146,7 @@ impl Admission {
         Ok(self.ticket(Of::Quorum(listener)))
     }
 
-    /// Counts a refused connection that stays open for a moment; `None` where it has to be closed now.
+    /// Counts a refused connection that stays open briefly. Returns `None` if it must be closed now.
     pub fn refuse(&self) -> Option<Ticket> {
         let mut counts = self.counts();
         let has_room = counts.refused < REFUSED_MAX && !self.lacks_files(&counts, false);
@@ -227,7 +229,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_counted_and_given_back() {
+    fn slots_are_counted_and_released() {
         let admission = Admission::new(OpenFiles::of(None));
         let [one, other] = [[127, 0, 0, 1], [127, 0, 0, 2]].map(IpAddr::from);
         let limits = |total| Limits {
@@ -254,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_controllers_listener_has_a_limit_of_its_own() {
+    fn a_controller_listener_has_a_separate_limit() {
         let admission = Admission::new(OpenFiles::of(None));
         let first = admission.admit_to_quorum(1, 1);
         assert!(first.is_ok());

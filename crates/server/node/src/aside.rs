@@ -1,6 +1,5 @@
-//! Threads for slow requests, so that they don't block network threads: one for each log directory whose device does not answer, one
-//! for answers about a whole cluster, and one for logins by Kerberos. Such a thread starts with its first request, and ends when no
-//! further one comes.
+//! Threads for slow requests, which must not block network threads: one per unresponsive log directory, one for
+//! cluster-sized responses, and one for Kerberos logins. Each starts on its first request and exits when idle.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Condvar, Mutex, MutexGuard};
@@ -12,7 +11,7 @@ use milena_connection::Incoming;
 use crate::edge::Edge;
 use crate::threads;
 
-/// A thread without requests ends after this time.
+/// An idle thread exits after this time.
 const LINGER: Duration = Duration::from_secs(5);
 
 pub enum Work {
@@ -27,11 +26,11 @@ struct Queue {
     has_thread: bool,
 }
 
-/// What waits for each of these threads.
+/// The work queues of these threads.
 #[derive(Default)]
 pub struct AsideThreads {
     queues: Mutex<BTreeMap<Aside, Queue>>,
-    /// Wakes the threads when work has come.
+    /// Wakes the threads when work arrives.
     has_work: Condvar,
 }
 
@@ -40,12 +39,12 @@ impl AsideThreads {
         self.queues.lock().expect("no panic while held")
     }
 
-    /// How many requests wait for a thread.
+    /// The number of queued requests.
     pub fn waiting(&self) -> usize {
         self.queues().values().map(|queue| queue.work.len()).sum()
     }
 
-    /// The next piece of work; `None` ends the thread.
+    /// The next work item, or `None` if the thread should exit.
     fn next(&self, aside: Aside) -> Option<Work> {
         let is_empty = |queues: &mut BTreeMap<Aside, Queue>| {
             queues.get(&aside).is_none_or(|queue| queue.work.is_empty())
@@ -62,19 +61,19 @@ impl AsideThreads {
 }
 
 impl Edge {
-    /// Gives work to the thread for this directory, or for large answers.
+    /// Queues work on the given thread, starting it if necessary.
     pub fn run_aside(&self, aside: Aside, work: Work) {
         let mut queues = self.aside.queues();
         let queue = queues.entry(aside).or_default();
         queue.work.push_back(work);
         if !queue.has_thread {
-            // Where no thread can be started now, `watch` tries again.
+            // If the thread cannot be started now, `watch` retries.
             queue.has_thread = self.start_thread(aside);
         }
         self.aside.has_work.notify_all();
     }
 
-    /// Starts a new thread for requests to a directory that went offline: the old one may wait for its device for ever.
+    /// Replaces the thread of a directory that went offline, because the old one may be blocked forever.
     pub fn replace_lost_threads(&self) {
         for (aside, queue) in self.aside.queues().iter_mut() {
             let is_lost = match aside {
@@ -110,7 +109,7 @@ impl Edge {
                 let reply = self.handle(&caller, incoming, out);
                 self.answer(caller.to, reply);
                 if !self.connections.has(caller.to.connection) {
-                    // The connection ended before the request was parked.
+                    // The connection closed before the request was parked.
                     self.broker.hung_up(caller.to.connection);
                 }
             }

@@ -378,7 +378,7 @@ fn of_metrics(config: &NodeConfig, references: &Arc<References>) -> Option<Curre
     let listener = config.text("metrics.listener")?.trim();
     let has_tls = listener.to_ascii_lowercase().starts_with("https://");
     let made = has_tls.then(|| Current::new(config, references, METRICS))?;
-    // The node starts without metrics, too.
+    // A failure here does not prevent startup.
     made.inspect_err(|why| warn!("{}", why.escape_debug())).ok()
 }
 

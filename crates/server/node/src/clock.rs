@@ -1,10 +1,10 @@
-//! The clock of a node. The crates below `node` are told the time.
+//! The node's clock. Crates below `node` receive the time as an argument.
 
 use std::time::{Duration, Instant as OsInstant, SystemTime, UNIX_EPOCH};
 
 use milena_base::{Instant, Now, Timestamp};
 
-/// Reads the operating system's clocks; time zero is its creation.
+/// Reads the operating system's clocks. Monotonic time starts at the clock's creation.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     start: OsInstant,

@@ -1,5 +1,5 @@
-//! The task of one connection: it reads requests, executes them, and sends the answers in order. Record batches are stored out of
-//! the buffer that the socket was read into, without a copy.
+//! The task of one connection. It reads requests, executes them, and sends the responses in order. Record batches are
+//! written directly from the socket's read buffer, without copying.
 
 use std::future::Future;
 use std::future::poll_fn;
@@ -31,25 +31,25 @@ use crate::transmit::{Sent, Transmit};
 /// A TLS handshake begins with these bytes, which would be the length of a very large request.
 const TLS_HANDSHAKE: [u8; 2] = [0x16, 0x03];
 
-/// Longer than any node runs.
+/// A duration longer than any node runs.
 const NEVER: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
 
-/// A client that was refused may take this long to close its end.
+/// How long a rejected client may take to close its end.
 const CLOSE_MAX: Duration = Duration::from_secs(1);
 
-/// What a connection's task needs to know of its peer.
+/// The peer of a connection.
 pub struct Peer {
     pub address: std::net::SocketAddr,
     pub end: ClientEnd,
-    /// The login has to be finished by then. `None` on a listener without logins, and once this was checked.
+    /// The authentication deadline. `None` on a listener without SASL, and after it has been checked.
     pub login_ends: Option<Instant>,
     pub traffic: Arc<Traffic>,
 }
 
-/// The reply to the request with this sequence, on its way to the connection's task.
+/// A reply and the sequence number of its request, sent to the connection's task.
 pub type Answer = (u64, Reply);
 
-/// Serves one connection until it ends.
+/// Serves one connection until it closes.
 pub async fn serve(
     mut stream: TcpStream,
     tls: Option<Box<Tls>>,
@@ -90,8 +90,8 @@ pub async fn serve(
     }
 }
 
-/// Closes a connection so that the client still gets the last answer. A socket that is closed while it has unread bytes resets the
-/// connection, and answers on their way are lost. So this reads until the client closes its end, but no longer than [`CLOSE_MAX`].
+/// Closes a connection without losing the last response. Closing a socket with unread bytes resets the connection and
+/// discards responses in transit. This therefore reads until the client closes its end, for at most [`CLOSE_MAX`].
 pub async fn close_gracefully(mut stream: TcpStream) {
     let closing = async {
         stream.shutdown().await?;
@@ -102,9 +102,9 @@ pub async fn close_gracefully(mut stream: TcpStream) {
     let _ = timeout(CLOSE_MAX, closing).await;
 }
 
-/// Why the next answer can't be sent yet.
+/// Why the next response cannot be sent yet.
 enum Wait {
-    /// There is no answer to send.
+    /// There is no response to send.
     Nothing,
     Socket,
     /// Another thread reads bytes into the page cache.
@@ -112,7 +112,7 @@ enum Wait {
 }
 
 impl Wait {
-    /// Completes when sending can go on; never where there is nothing to send. Cancel-safe.
+    /// Completes when sending can continue, or never if there is nothing to send. Cancel-safe.
     async fn over(&mut self, writing: &WriteHalf<'_>) -> io::Result<()> {
         match self {
             Wait::Nothing => std::future::pending().await,
@@ -132,14 +132,14 @@ struct Task {
     peer: Peer,
     edge: Arc<Edge>,
     times: RequestTimes,
-    /// The client has to log in, and has not done so.
+    /// Whether the client still has to authenticate.
     logs_in: bool,
     /// Bytes were received or sent since the connection was last checked for being idle.
     was_used: bool,
 }
 
-/// This also runs after a panic. Whatever the last request had already caused for others, such as answers to parked requests, is
-/// still delivered.
+/// This also runs after a panic, so that the last request's effects on others, such as responses to parked requests,
+/// are still delivered.
 impl Drop for Task {
     fn drop(&mut self) {
         self.edge.deliver(&mut self.outbox);
@@ -192,7 +192,7 @@ impl Task {
                     self.times.has_read();
                     if count == 0 {
                         if self.is_of_quorum() {
-                            return Ok(()); // the quorum has to know at once that a node is gone
+                            return Ok(()); // the quorum must learn immediately that a node is gone
                         }
                         self.connection.end_input();
                     }
@@ -207,7 +207,7 @@ impl Task {
         }
     }
 
-    /// Logs why the connection is closed. Such a client connects again and again: it is logged once a minute.
+    /// Logs why the connection is closed, at most once a minute because such clients keep reconnecting.
     fn say_refused(&self, why: &Refused) {
         let (peer, listener) = (self.peer.address, self.peer.end.listener);
         if self.peer.end.session.is_refused() {
@@ -226,16 +226,16 @@ impl Task {
         }
     }
 
-    /// `connections.max.idle.ms`; none where it is negative.
+    /// `connections.max.idle.ms`, or `None` if it is negative.
     fn idle_after(&self) -> Option<Duration> {
         let layers = self.edge.broker.view.layers();
         let millis = layers.current().long("connections.max.idle.ms");
         u64::try_from(millis).ok().map(Duration::from_millis)
     }
 
-    /// How long until the connection is to be checked again; zero where it has to be closed now.
+    /// The time until the next check of the connection, or zero if it must be closed now.
     fn served_for(&mut self, idle_after: Option<Duration>) -> Duration {
-        // Only the first login counts: a client may be in the middle of a later one just now.
+        // The deadline applies only to the first login, not to a re-authentication in progress.
         if self.peer.login_ends.take().is_none() || !self.logs_in {
             return idle_after.map_or(NEVER, |idle_after| self.until_idle(idle_after));
         }
@@ -250,8 +250,8 @@ impl Task {
         Duration::ZERO
     }
 
-    /// How long this connection may still be idle; zero where it was idle for `idle_after`. Only requests are noted with their
-    /// time: other bytes count as if they came now.
+    /// The remaining idle time, or zero if the connection has been idle for `idle_after`. Only requests are
+    /// timestamped, so other bytes count as having just arrived.
     fn until_idle(&mut self, idle_after: Duration) -> Duration {
         if std::mem::take(&mut self.was_used) {
             return idle_after;
@@ -265,7 +265,7 @@ impl Task {
         idle_after.saturating_sub(idle)
     }
 
-    /// How long the client is throttled by its quotas; zero where that has just ended.
+    /// The remaining throttle time, or zero if it has just expired.
     fn muted_for(&mut self) -> Option<Duration> {
         let now = || self.edge.clock.now().mono;
         let is_muted = self.connection.is_muted();
@@ -286,7 +286,7 @@ impl Task {
         self.count_login();
     }
 
-    /// Counts once how the login has ended.
+    /// Records the outcome of authentication once.
     fn count_login(&mut self) {
         let (session, traffic) = (&self.peer.end.session, &self.peer.traffic);
         if !self.logs_in {
@@ -357,7 +357,7 @@ impl Task {
         self.count_login();
     }
 
-    /// Counts the next answer that is to be sent.
+    /// Takes and counts the next response to send.
     fn next_answer(&mut self) -> Option<Frame> {
         let frame = self.connection.poll_transmit()?;
         let (traffic, counts) = (&self.peer.traffic, &self.edge.broker.view.counts);
@@ -372,7 +372,7 @@ impl Task {
         Some(frame)
     }
 
-    /// Everything that was taken is out.
+    /// Completes the timings of all responses that have been sent.
     fn end_times(&mut self) {
         let before = self.connection.first_unsent();
         let ended = self.times.sent(before, &self.edge.clock);
@@ -385,13 +385,13 @@ impl Task {
         }
     }
 
-    /// Sends what can be sent without waiting.
+    /// Sends as much as possible without blocking.
     fn send(&mut self, writing: &WriteHalf<'_>) -> io::Result<Wait> {
         loop {
             if self.transmit.is_empty() {
                 self.end_times();
                 let Some(frame) = self.next_answer() else {
-                    // TLS may still have the end of the last answer, or messages of its own.
+                    // TLS may still have buffered the end of the last response, or its own messages.
                     let tls = self.tls.as_mut();
                     let is_out = tls.map_or(Ok(true), |tls| tls.flush(writing.as_ref()))?;
                     return Ok(if is_out { Wait::Nothing } else { Wait::Socket });
@@ -420,12 +420,13 @@ impl Task {
     }
 }
 
-/// Sleeps while a client is throttled. As a function of its own it makes no timer for others.
+/// Sleeps while a client is throttled. As a separate async function, it creates no timer unless it is polled.
 async fn pause(time: Option<Duration>) {
     sleep(time.unwrap_or_default()).await;
 }
 
-/// Reads once. An idle connection has no buffer: it is allocated when the socket is readable, and freed when nothing came.
+/// Reads once. An idle connection has no buffer: one is allocated when the socket is readable, and freed if nothing
+/// arrived.
 async fn read_some(
     reading: &mut ReadHalf<'_>,
     tls: &mut Option<Box<Tls>>,

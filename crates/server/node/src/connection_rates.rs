@@ -1,5 +1,4 @@
-//! `max.connection.creation.rate`: how many connections are accepted in a second, by all listeners, by each listener, and from each
-//! address.
+//! `max.connection.creation.rate`: limits on new connections per second, broker-wide, per listener and per address.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -10,15 +9,15 @@ use milena_base::Instant;
 use milena_config::NodeConfig;
 use milena_quota::{Rate, Recent, Windows};
 
-/// Connections are counted for as many addresses.
+/// The maximum number of addresses tracked.
 const ADDRESSES_MAX: usize = 50_000;
 
-/// Connections a second, as they are configured now; `None` is no limit.
+/// The currently configured connections per second. `None` means unlimited.
 #[derive(Debug, Default)]
 pub struct Rates {
-    /// `max.connection.creation.rate`. It does not count for the listener between brokers where there are other listeners.
+    /// `max.connection.creation.rate`. It does not apply to the inter-broker listener if other listeners exist.
     pub of_all: Option<f64>,
-    /// The limit of this listener: `listener.name.NAME.max.connection.creation.rate`, or else that of all.
+    /// `listener.name.NAME.max.connection.creation.rate`, which defaults to the broker-wide limit.
     pub of_listener: Option<f64>,
     /// The quota `connection_creation_rate`.
     pub of_address: Option<f64>,
@@ -51,7 +50,7 @@ struct Counts {
     of_address: Recent<IpAddr, Rate>,
 }
 
-/// Counts connections as they come.
+/// Measures the rates of new connections.
 #[derive(Debug)]
 pub struct ConnectionRates {
     windows: Windows,
@@ -74,8 +73,8 @@ impl ConnectionRates {
         self.counts.lock().expect("no panic while held")
     }
 
-    /// Counts a connection, and says how long it has to wait: one window at most. An error where its address has opened too many:
-    /// then it is not counted, and has to be closed after that time.
+    /// Records a connection and returns its delay, which is at most one window. If its address exceeds its rate, the
+    /// delay is returned as `Err`: the connection is not recorded and must be closed after the delay.
     pub fn count(
         &self,
         address: IpAddr,
@@ -117,7 +116,7 @@ mod tests {
     const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
     #[test]
-    fn a_listener_can_have_a_rate_of_its_own() {
+    fn a_listener_can_have_a_separate_rate() {
         let text = "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@h:3\n\
             listeners=EXT://h:1,PLAINTEXT://h:2,CONTROLLER://h:3\ncontroller.listener.names=CONTROLLER\n\
             listener.security.protocol.map=EXT:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
@@ -133,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_comes_too_often_takes_nobodys_turn() {
+    fn an_address_over_its_rate_does_not_delay_others() {
         let arrivals = ConnectionRates::new(WINDOWS);
         let rates = Rates {
             of_all: Some(2.0),

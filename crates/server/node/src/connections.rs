@@ -1,4 +1,4 @@
-//! The open connections: where answers from other threads go, and what each has sent and received.
+//! The table of open connections, which routes responses from other threads and tracks traffic.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::connection::Answer;
 
-/// What one connection has sent and received. Its own task alone counts.
+/// One connection's traffic counters. Only its own task updates them.
 #[derive(Debug, Default)]
 pub struct Traffic {
     pub bytes_in: Tally,
@@ -43,11 +43,11 @@ struct Open {
     traffic: Arc<Traffic>,
 }
 
-/// A `HashMap` will do: nothing depends on its order, and this process makes the ids itself.
+/// A `HashMap` is fine: nothing depends on its order, and this process generates the ids.
 #[derive(Default)]
 struct Table {
     open: HashMap<ConnectionId, Open>,
-    /// By listener, what connections had that have ended.
+    /// The traffic of closed connections, by listener.
     ended: HashMap<usize, ListenerTraffic>,
 }
 
@@ -60,17 +60,17 @@ impl Table {
     }
 }
 
-/// See the module's words.
+/// All open connections of the node.
 #[derive(Default)]
 pub struct Connections {
     table: RwLock<Table>,
     last: AtomicU64,
 }
 
-/// What a connection's task gets.
+/// The handles for a new connection's task.
 pub struct Opened {
     pub id: ConnectionId,
-    /// Answers from other threads arrive here.
+    /// Responses from other threads arrive here.
     pub answers: UnboundedReceiver<Answer>,
     pub traffic: Arc<Traffic>,
 }
@@ -94,13 +94,13 @@ impl Connections {
         }
     }
 
-    /// A TLS handshake has failed.
+    /// Records a failed TLS handshake.
     pub fn refused(&self, listener: usize) {
         let mut table = self.table.write().expect("no panic while held");
         table.ended.entry(listener).or_default().refused_logins += 1;
     }
 
-    /// Connections that nobody has ended yet.
+    /// The number of connections that have not been asked to close.
     pub fn count(&self) -> usize {
         self.table.read().expect("no panic while held").open.len()
     }
@@ -114,7 +114,7 @@ impl Connections {
         self.table.write().expect("no panic while held").end(id);
     }
 
-    /// Ends so many connections of these listeners, or all where there are fewer: those that were idle for the longest.
+    /// Closes up to `count` connections of these listeners, longest idle first.
     pub fn close_idlest(&self, count: usize, listeners: impl Fn(usize) -> bool) -> usize {
         let mut table = self.table.write().expect("no panic while held");
         let open = table.open.iter();
@@ -128,7 +128,7 @@ impl Connections {
         open.len()
     }
 
-    /// Drops every connection's sender: their tasks end.
+    /// Drops every connection's sender, which ends its task.
     pub fn close_all(&self) {
         let mut table = self.table.write().expect("no panic while held");
         table.open.clear();
@@ -138,13 +138,13 @@ impl Connections {
         let table = self.table.read().expect("no panic while held");
         for (to, reply) in replies {
             if let Some(open) = table.open.get(&to.connection) {
-                // A closed receiver is a connection that ended meanwhile.
+                // The receiver is gone if the connection has closed meanwhile.
                 let _ = open.answers.send((to.sequence, reply));
             }
         }
     }
 
-    /// What each listener's connections have sent and received, with those that have ended.
+    /// The traffic of each listener, including closed connections.
     pub fn traffic(&self, listeners: usize) -> Vec<ListenerTraffic> {
         let table = self.table.read().expect("no panic while held");
         let ended = |listener| table.ended.get(&listener).copied().unwrap_or_default();
@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_listener_keeps_what_ended_connections_had() {
+    fn listener_traffic_includes_closed_connections() {
         let connections = Connections::default();
         let (first, second) = (connections.open(1), connections.open(1));
         first.traffic.bytes_in.add(10);

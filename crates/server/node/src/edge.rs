@@ -1,4 +1,5 @@
-//! The edge carries out what `broker` decides: it sends answers to their connections and posts to their mailboxes.
+//! The edge, or I/O layer, executes the effects of `broker`: it delivers responses to connections and events to
+//! mailboxes.
 
 use std::net::IpAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -31,7 +32,7 @@ use crate::memory::RequestMemory;
 use crate::peers::{Calls, Home, LinkEvent};
 use crate::shared_mailbox::SharedMailbox;
 
-/// Where events for each mailbox are sent.
+/// The channels to the mailboxes.
 pub struct Senders {
     pub quorum: Sender<QuorumEvent>,
     pub metadata: Sender<MetadataEvent>,
@@ -52,14 +53,14 @@ pub struct Senders {
     pub fetches: Calls,
     /// The calls of replicas that catch up.
     pub late_fetches: Calls,
-    /// True: a new deadline; false: stop.
+    /// `true` signals a new deadline, and `false` stops the thread.
     pub waiters: Sender<bool>,
-    /// Tells `server` that the node is ready, or has to end.
+    /// Notifies `server` that the node is ready or must stop.
     pub life: UnboundedSender<Life>,
 }
 
 impl Senders {
-    /// The calls of a lane go here.
+    /// The channel for a lane's calls.
     pub fn calls_in(&self, lane: Lane) -> &Calls {
         match lane {
             Lane::Fetch(_) => &self.fetches,
@@ -69,25 +70,25 @@ impl Senders {
     }
 }
 
-/// What `server` is told of this broker.
+/// Lifecycle events for `server`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Life {
     /// The controller has unfenced this broker: clients are served.
     Ready,
     /// The controller has moved this broker's leaderships: it may stop.
     Left,
-    /// A broken storage or quorum invariant: the process must end.
+    /// A storage or quorum invariant is broken, so the process must exit.
     Halt,
 }
 
-/// How many appends of coordinators one connection carries out. Further ones are left to another thread: each append may be
-/// followed by one that another client caused.
+/// The maximum number of coordinator appends that one connection executes in a row. The rest move to another thread,
+/// because each append can trigger one for another client.
 const APPENDS_MAX: usize = 100;
 
-/// As many clients are named in the log within a minute.
+/// The maximum number of client addresses logged per minute.
 const LOGGED_ADDRESSES_MAX: usize = 64;
 
-/// What a process has before its node starts.
+/// Process-wide resources created before the node starts.
 pub struct Process {
     pub clock: Clock,
     pub files: OpenFiles,
@@ -103,9 +104,9 @@ pub struct Edge {
     pub admission: Admission,
     pub connection_rates: ConnectionRates,
     pub host_names: HostNames,
-    /// Log lines about connections that could not be accepted.
+    /// Rate-limits log lines about failed accepts.
     pub accept_errors: LogLimit<()>,
-    /// Log lines about clients that were refused, one a minute for each address.
+    /// Rate-limits log lines about rejected clients to one per minute per address.
     pub client_errors: LogLimit<IpAddr>,
     pub certificates: Certificates,
     pub request_memory: RequestMemory,
@@ -114,7 +115,7 @@ pub struct Edge {
     pub connections: Connections,
     /// For the metrics.
     pub last_minute: LastMinute,
-    /// Whether the controller has unfenced this broker once.
+    /// Whether the controller has ever unfenced this broker.
     served: watch::Sender<bool>,
 }
 
@@ -145,15 +146,16 @@ impl Edge {
         })
     }
 
-    /// A reference for a thread of its own; `None` while the edge is dropped.
+    /// An owned reference for another thread, or `None` if the edge is being dropped.
     pub fn itself(&self) -> Option<Arc<Edge>> {
         self.itself.upgrade()
     }
 
-    /// Waits until the controller has unfenced this broker. After an unclean stop a broker still believes that it leads its old
-    /// partitions, until its new registration takes them away. A follower that connected before could copy from a former leader.
+    /// Waits until the controller has unfenced this broker. After an unclean shutdown, a broker may still consider
+    /// itself the leader of its old partitions until its new registration removes them. A follower that connected
+    /// earlier could then replicate from a stale leader.
     pub async fn until_served(&self) {
-        // The sender is here, so it can't be gone.
+        // This cannot fail, because `self` owns the sender.
         let _ = self.served.subscribe().wait_for(|served| *served).await;
     }
 
@@ -173,7 +175,7 @@ impl Edge {
         }
     }
 
-    /// No other node is asked any more.
+    /// Stops all requests to other nodes.
     pub fn stop_peers(&self) {
         send(self.senders.calls.send(None));
     }
@@ -182,7 +184,7 @@ impl Edge {
         send(self.senders.waiters.send(false));
     }
 
-    /// Empties an outbox.
+    /// Drains an outbox.
     pub fn deliver(&self, out: &mut Outbox) {
         self.answer_all(out);
         for post in out.posts.drain(..) {
@@ -190,9 +192,9 @@ impl Edge {
         }
     }
 
-    /// As [`Edge::deliver`], for a connection's own task, which may wait for an append. Quick events of coordinators, and what
-    /// follows from them, are carried out here. Answers to `caller`, the connection of this task, go straight into `own`: a
-    /// channel would wake another thread.
+    /// Like [`Edge::deliver`], for a connection's own task, which may block on an append. Quick coordinator events and
+    /// their effects are executed inline. Responses to `caller`, this task's connection, go directly into `own`,
+    /// because a channel would wake another thread.
     pub fn deliver_here(&self, out: &mut Outbox, caller: ConnectionId, own: &mut Connection) {
         let (groups, transactions) = (&self.senders.groups, &self.senders.transactions);
         let mut answer = |out: &mut Outbox| {
@@ -230,7 +232,7 @@ impl Edge {
         }
     }
 
-    /// Executes one request, and times it where its client has a quota for that.
+    /// Executes one request, and times it if its client has a request quota.
     pub fn handle(&self, caller: &Caller, incoming: Incoming, out: &mut Outbox) -> Reply {
         let quotas = &self.broker.view.quotas;
         let Some(share) = quotas.timed(caller, &incoming) else {
@@ -243,7 +245,7 @@ impl Edge {
         reply
     }
 
-    /// Executes one request. Where that panics, its connection is closed behind the answers to earlier requests.
+    /// Executes one request. If that panics, the connection is closed after the responses to earlier requests.
     fn execute(&self, caller: &Caller, incoming: Incoming, out: &mut Outbox) -> Reply {
         let (api, version) = (caller.to.api, caller.version());
         let handle = || milena_broker::handle(&self.broker, caller, incoming, out);
@@ -262,17 +264,18 @@ impl Edge {
         self.connections.answer(out.replies.drain(..));
     }
 
-    /// Where a refused client is to be logged now: how often it was refused since the last line about its address.
+    /// If a rejected client should be logged now, returns the number of rejections since the last line about its
+    /// address.
     pub fn client_error_is_due(&self, address: IpAddr) -> Option<u64> {
         self.client_errors.count(address, self.clock.now().mono)
     }
 
-    /// Gives a connection the reply to its request.
+    /// Delivers a reply to its connection.
     pub fn answer(&self, to: ReplyTo, reply: Reply) {
         self.connections.answer([(to, reply)].into_iter());
     }
 
-    /// Sends to a mailbox. One that has ended takes nothing more: the node is stopping.
+    /// Sends an event to a mailbox. It is dropped if the mailbox has exited during shutdown.
     pub fn post(&self, post: Post) {
         let senders = &self.senders;
         match post {
@@ -291,7 +294,7 @@ impl Edge {
             Post::InSync(event) => send(senders.insync.send(event)),
             Post::Survey(event) => send(senders.survey.send(event)),
             Post::Append(append) => {
-                // An append to a partition that is not here is refused at once.
+                // An append to a partition that is not hosted here fails immediately.
                 let aside = Aside::Directory(append.dir().unwrap_or_default());
                 self.run_aside(aside, Work::Append(append));
             }
@@ -300,7 +303,7 @@ impl Edge {
             Post::WaiterDeadline => send(senders.waiters.send(true)),
             Post::BrokerEpoch(epoch) => self.broker.view.set_broker_epoch(epoch),
             Post::Unfenced => {
-                // The first client meets the stores that the metadata names, not those of the properties file.
+                // The first client must see the stores from the dynamic configs, not those from the properties file.
                 crate::certificates::refresh(self);
                 self.served.send_replace(true);
                 send(senders.life.send(Life::Ready));
@@ -365,7 +368,7 @@ impl Home for Edge {
     }
 }
 
-/// A mailbox that has ended takes nothing more: the node is stopping, and nobody waits for the event.
+/// Ignores a send error. It means that the mailbox has exited because the node is stopping.
 fn send<E>(result: Result<(), E>) {
     let _ = result;
 }

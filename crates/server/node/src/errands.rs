@@ -1,4 +1,4 @@
-//! Looks after what logins need from outside, as long as the node runs.
+//! Runs the background refreshers that authentication needs, for the lifetime of the node.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::edge::Edge;
 
 pub async fn watch(edge: Arc<Edge>) {
     loop {
-        // A changed configuration may bring others.
+        // A config change may add refreshers.
         for refresher in &edge.broker.view.refreshers() {
             let clock = edge.clock;
             milena_http_client::refresh::poll(refresher, move || clock.now());

@@ -1,5 +1,5 @@
-//! Closes connections where there are more than `max.connections` allows: it was lowered, or the listener between brokers, which is
-//! never kept waiting, has taken one more. As in Kafka those go that were idle for the longest.
+//! Closes connections in excess of `max.connections`. That happens if the limit was lowered, or if the inter-broker
+//! listener, which never waits, accepted another one. As in Kafka, the longest idle connections are closed first.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub async fn watch(edge: Arc<Edge>) {
         sleep(PAUSE).await;
         let most = edge.broker.view.layers().current().int("max.connections");
         let allowed = most.max(0) as usize;
-        // Admission still counts the connections that were ended last time, until their tasks are over.
+        // Admission still counts the connections closed last time, until their tasks exit.
         let open = edge.connections.count().saturating_sub(allowed);
         let excess = edge.admission.beyond(allowed).min(open);
         let closed = match excess {
@@ -36,7 +36,7 @@ pub async fn watch(edge: Arc<Edge>) {
     }
 }
 
-/// Whether a listener is that between brokers and there are others for clients, who must not keep brokers out.
+/// Whether this is the inter-broker listener and other listeners exist, whose clients must not lock out brokers.
 pub fn is_protected(edge: &Edge, listener: usize) -> bool {
     let settings = &edge.broker.view.settings;
     let brokers = settings.listeners.iter();

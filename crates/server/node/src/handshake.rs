@@ -1,4 +1,4 @@
-//! The TLS handshake with a client. It runs in the task of its connection, so that a slow client keeps no other one waiting.
+//! The TLS handshake with a client. It runs in the connection's task, so a slow client delays no other.
 
 use std::io;
 use std::time::Duration;
@@ -17,14 +17,14 @@ use tokio_rustls::rustls::{
 use crate::connection::close_gracefully;
 use crate::tls::Tls;
 
-/// A client may take this long to log in: for the TLS handshake and SASL together.
+/// The timeout for the TLS handshake and SASL authentication together.
 pub const LOGIN_MAX: Duration = Duration::from_secs(30);
 
 /// A connection after its handshake.
 pub struct Accepted {
     pub stream: TcpStream,
     pub tls: Option<Box<Tls>>,
-    /// The name in the client's certificate, where it has sent one.
+    /// The name in the client's certificate, if it sent one.
     pub certificate_name: Option<Principal>,
 }
 
@@ -35,8 +35,8 @@ pub enum Refused {
     Because(String),
 }
 
-/// Makes the handshake. A client that is refused has been told so when this ends. With `has_sasl` the login names the client, not its
-/// certificate.
+/// Performs the handshake. A rejected client has been notified when this returns. If `has_sasl` is set, the principal
+/// comes from SASL instead of the certificate.
 pub async fn accept(
     stream: TcpStream,
     tls: &ServerTls,
@@ -104,7 +104,7 @@ fn certificate_name(
     has_sasl: bool,
 ) -> Result<Option<String>, String> {
     let shown = session.peer_certificates().unwrap_or_default();
-    // Each resumed session gives a new ticket: without this check a certificate would never expire.
+    // Each resumed session issues a new ticket, so without this check a certificate would never expire.
     if session.handshake_kind() == Some(HandshakeKind::Resumed) && !shown.is_empty() {
         let checked = tls.check_client(shown, UnixTime::now());
         checked.map_err(|error| reason(&io::Error::other(error)))?;
@@ -116,7 +116,7 @@ fn certificate_name(
     }
 }
 
-/// Why a handshake has failed, for the log of this node.
+/// Describes a handshake failure for the log.
 pub fn reason(error: &io::Error) -> String {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
     let Some(inner) = inner else {

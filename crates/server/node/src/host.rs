@@ -8,7 +8,7 @@ use dns_lookup::{AddrInfoHints, getaddrinfo};
 use milena_config::NodeConfig;
 use tracing::warn;
 
-/// A start waits so long for a silent name server.
+/// How long startup waits for an unresponsive name server.
 const LOOKUP_MAX: Duration = Duration::from_secs(2);
 
 /// What `hostname` prints.
@@ -31,7 +31,7 @@ pub fn advertised(config: &NodeConfig) -> String {
     }
 }
 
-/// The name with its domain: machines of other domains don't find the short one.
+/// The fully qualified name, since machines in other domains cannot resolve the short one.
 pub fn full_name() -> String {
     static FULL: OnceLock<String> = OnceLock::new();
     let look_up = || {
@@ -42,7 +42,7 @@ pub fn full_name() -> String {
             );
             return short;
         };
-        // `/etc/hosts` often has the machine's name behind `localhost`.
+        // `/etc/hosts` often lists the machine's name as an alias of `localhost`.
         match canonical.starts_with(&format!("{short}.")) {
             true => canonical,
             false => short,

@@ -1,5 +1,5 @@
-//! The addresses of host names in the configuration. A name server may take seconds, or never answer. So names are looked up on a
-//! thread of their own, and the last result is used until there is a new one.
+//! Resolves the host names in the configuration. A name server may be slow or unresponsive, so lookups run on a
+//! separate thread and the last result is used until a new one arrives.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, ToSocketAddrs};
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::threads;
 
-/// Names are looked up again after this time, with the next connection.
+/// After this time, the next connection triggers a new lookup.
 const KEPT_FOR: Duration = Duration::from_secs(60);
 
 type Resolve = fn(&str) -> Vec<IpAddr>;
@@ -21,7 +21,7 @@ struct Known {
     is_looking: bool,
 }
 
-/// The addresses that were found last for each host name.
+/// The most recently resolved addresses of each host name.
 #[derive(Clone)]
 pub struct HostNames {
     resolve: Resolve,
@@ -56,7 +56,7 @@ impl HostNames {
         found.is_some_and(|found| found.contains(&address))
     }
 
-    /// Looks names up in the background, unless this was done lately or is being done.
+    /// Resolves names in the background, unless a lookup is recent or in progress.
     pub fn look_up(&self, hosts: Vec<String>) {
         let mut known = self.known();
         let is_new = |host: &String| !known.addresses.contains_key(host);
@@ -80,7 +80,7 @@ impl HostNames {
             known.is_looking = false;
             known.looked_up = Some(Instant::now());
         };
-        // Where no thread can be started, the next connection tries again.
+        // If the thread cannot be started, the next connection retries.
         self.known().is_looking = threads::try_spawn("names", look).is_ok();
     }
 }
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_server_that_does_not_answer_blocks_no_connection() {
+    fn an_unresponsive_name_server_blocks_no_connection() {
         let names = HostNames::by(|_| {
             loop {
                 std::thread::park();

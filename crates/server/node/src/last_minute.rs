@@ -1,4 +1,4 @@
-//! What was used in the last minute. Only looks at the metrics leave marks, so it costs nothing else.
+//! Computes usage over the last minute. Samples are taken only when metrics are read, so it is otherwise free.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -9,13 +9,13 @@ use milena_broker::ListenerTraffic;
 
 const OVER: Duration = Duration::from_secs(60);
 
-/// What there was until some time, since the start.
+/// A sample of the totals since startup.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Mark {
     pub at: Instant,
-    /// Time on a core of all threads for clients.
+    /// The CPU time of all network threads.
     pub computed: Duration,
-    /// Time in which they executed requests, with what these waited for the disk.
+    /// The time that they spent executing requests, including disk waits.
     pub executed: Duration,
     pub listeners: Vec<ListenerTraffic>,
 }
@@ -24,7 +24,8 @@ pub struct Mark {
 pub struct LastMinute(Mutex<VecDeque<Mark>>);
 
 impl LastMinute {
-    /// The mark that the last minute begins with: the last one that is as old, or else the first. Before any there is the start.
+    /// The baseline for the last minute: the newest sample that is at least a minute old, or else the oldest. Without
+    /// any sample, it is the node's startup.
     pub fn begin(&self, now: &Mark) -> Mark {
         let mut marks = self.0.lock().expect("no panic while held");
         while marks
@@ -39,7 +40,7 @@ impl LastMinute {
     }
 }
 
-/// Which part of the time `threads` were idle, if together they were busy for so long: 0 to 1.
+/// The idle fraction of `threads` threads, from 0 to 1, given their total busy time.
 pub fn idle(busy: Duration, time: Duration, threads: usize) -> f64 {
     let whole = time.as_secs_f64() * threads as f64;
     match whole > 0.0 {

@@ -1,7 +1,7 @@
-//! `node` connects a Milena server with the operating system: sockets, threads, timers, signals. It decides nothing about Kafka:
-//! `broker` answers every request and says what is to be done.
+//! The `node` crate connects a Milena server to the operating system: sockets, threads, timers and signals. It contains
+//! no Kafka logic. `broker` handles every request and returns the effects to execute.
 //!
-//! Start at [`run`]; a connection's life is in `connection`, the mailboxes' threads in `threads`.
+//! Start at [`run`]. See `connection` for the life of a connection, and `threads` for the mailbox threads.
 
 mod admission;
 mod aside;

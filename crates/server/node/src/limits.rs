@@ -1,4 +1,4 @@
-//! What the process asks of the operating system.
+//! Operating system limits and resources.
 
 use std::fs::File;
 use std::io::Read;
@@ -6,7 +6,7 @@ use std::io::Read;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;
 
-/// Raises the limit of open files to what the system allows, as a JVM does. `None` where there is none.
+/// Raises the open file limit to the hard limit, as the JVM does. Returns `None` if it is unlimited.
 pub fn raise_open_files() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {
@@ -22,14 +22,14 @@ pub fn raise_open_files() -> Option<u64> {
     }
 }
 
-/// Shares of the limit of open files: connections must not take the files that logs need.
+/// The division of the open file limit, which keeps connections from using the descriptors that logs need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenFiles {
-    /// What logs may keep open; one that is opened again costs microseconds.
+    /// The files that logs may keep open. Reopening one costs microseconds.
     pub logs: usize,
-    /// Clients' connections.
+    /// Client connections.
     pub connections: usize,
-    /// Connections of other nodes, beyond those of clients. As many files again are left for everything else.
+    /// Additional connections for other nodes. The same number again is left for everything else.
     pub nodes: usize,
 }
 
@@ -49,17 +49,17 @@ impl OpenFiles {
     }
 }
 
-/// How many threads can compute at once.
+/// The available parallelism.
 pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// A seed from the system's randomness.
+/// A random seed from the operating system.
 pub fn seed() -> std::io::Result<u64> {
     random().map(u64::from_le_bytes)
 }
 
-/// Bytes of the system's randomness.
+/// Random bytes from the operating system.
 pub fn random<const N: usize>() -> std::io::Result<[u8; N]> {
     let mut bytes = [0; N];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_are_dealt_out_within_their_limit() {
+    fn file_budgets_stay_within_the_limit() {
         for limit in [64, 100, 300, 1024, 20_000, 1 << 20, u64::MAX] {
             let files = OpenFiles::of(Some(limit));
             let dealt = files.logs.checked_add(files.connections + 2 * files.nodes);

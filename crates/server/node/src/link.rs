@@ -1,4 +1,4 @@
-//! One connection to a peer in one lane: a socket around a [`Link`], which decides what goes over it.
+//! One connection to a peer in one lane. It drives a socket for a [`Link`], which holds the protocol logic.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
@@ -23,8 +23,8 @@ use crate::peers::{Calls, Home, LinkEvent, Target, sleep_until};
 use crate::threads::try_spawn;
 use crate::tls::Tls;
 
-/// Serves the calls to a peer until none has come for long. Calls that come while the connection is being closed go back to the
-/// dispatcher, by `returned`.
+/// Serves the calls to a peer until the connection is idle. Calls that arrive while it is closing go back to the
+/// dispatcher through `returned`.
 pub async fn serve(
     home: Arc<dyn Home>,
     returned: Calls,
@@ -45,7 +45,7 @@ pub async fn serve(
     task.run(&mut calls).await;
     calls.close();
     while let Ok(call) = calls.try_recv() {
-        // The dispatcher is gone where the node stops.
+        // The dispatcher is gone if the node is stopping.
         returned.send(Some(call)).ok();
     }
 }
@@ -56,9 +56,9 @@ struct Task {
     target: Target,
     link: Link<AskedBy>,
     socket: Socket,
-    /// What the login waits for, on a thread of its own.
+    /// The result of a blocking login step that runs on a separate thread.
     login: Option<oneshot::Receiver<Result<LoginStep, String>>>,
-    /// Whether it is logged already that this peer can or can't be reached.
+    /// Whether this peer's current reachability has been logged.
     is_logged: bool,
     /// Whether it is counted as open.
     is_open: bool,
@@ -94,7 +94,7 @@ impl Task {
         }
     }
 
-    /// Carries out what the link asks for. False where the connection was unused for long.
+    /// Executes the link's effects. Returns false if the connection has been idle for too long.
     fn carry_out(&mut self) -> bool {
         while let Some(next) = self.link.poll(self.clock.now().mono) {
             match next {
@@ -142,7 +142,7 @@ impl Task {
     fn log_in(&mut self, work: LoginWork) {
         let (done, told) = oneshot::channel();
         self.login = Some(told);
-        // Where no thread can be started the receiver hears of it.
+        // If the thread cannot be started, the receiver gets an error.
         let _ = try_spawn("login", move || drop(done.send(work.carry_out())));
     }
 
@@ -183,7 +183,7 @@ impl Task {
     }
 }
 
-/// Comes with what a login has waited for. May be dropped and asked again.
+/// Waits for the result of a blocking login step. Cancel-safe.
 async fn told(
     login: &mut Option<oneshot::Receiver<Result<LoginStep, String>>>,
 ) -> Result<LoginStep, String> {
@@ -203,7 +203,7 @@ enum Socket {
     Open(Open),
 }
 
-/// A socket, and the bytes of the last frame that it has not taken yet.
+/// A socket and the unsent rest of the last frame.
 struct Open {
     stream: TcpStream,
     /// `None` for a listener without TLS.
@@ -273,7 +273,7 @@ async fn read_some(
     }
 }
 
-/// Writes as much as the socket takes. True where something is left.
+/// Writes as much as the socket accepts. Returns true if bytes remain.
 fn write_some(
     socket: &TcpStream,
     unsent: &mut Bytes,
@@ -296,7 +296,7 @@ fn write_some(
     }
 }
 
-/// As [`write_some`], through TLS.
+/// Like [`write_some`], through TLS.
 fn encrypt_some(
     tls: &mut Tls,
     socket: &TcpStream,

@@ -23,21 +23,22 @@ use crate::excess::is_protected;
 use crate::handshake::{self, Accepted, LOGIN_MAX, Refused};
 use crate::network_threads;
 
-/// After a failed accept (no descriptors left), and between two looks for a place, so that neither is tried in a tight loop.
+/// The backoff after a failed accept (no descriptors left) and between checks for a free slot, which avoids a busy
+/// loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// The length of a listener's queue: the system shortens it to its own.
+/// The listen backlog. The operating system caps it at its own maximum.
 const BACKLOG: i32 = i32::MAX;
 
-/// What is asked of the system for sockets, where the configuration differs from Kafka's defaults. Those are not asked for: the
-/// system's own buffers grow with the need, 100 KiB would keep them from it, and its own queue is longer.
+/// Socket options, applied only if they differ from Kafka's defaults. The system's own defaults are better: its buffers
+/// grow on demand, which a fixed 100 KiB would prevent, and its backlog is longer.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SocketOptions {
     /// `socket.listen.backlog.size`.
     backlog: Option<i32>,
-    /// `socket.send.buffer.bytes`; −1 is the system's.
+    /// `socket.send.buffer.bytes`, where −1 selects the system default.
     send_bytes: Option<usize>,
-    /// `socket.receive.buffer.bytes`; −1 is the system's.
+    /// `socket.receive.buffer.bytes`, where −1 selects the system default.
     receive_bytes: Option<usize>,
 }
 
@@ -52,7 +53,7 @@ impl SocketOptions {
         }
     }
 
-    /// The options of a connection that this node opens: fetchers have `replica.socket.receive.buffer.bytes`.
+    /// The options of an outgoing connection. Fetchers use `replica.socket.receive.buffer.bytes`.
     pub fn to_peer(config: &NodeConfig, lane: Lane) -> SocketOptions {
         let key = "replica.socket.receive.buffer.bytes";
         let is_set = matches!(lane, Lane::Fetch(_) | Lane::CatchUp(_)) && !config.has_default(key);
@@ -63,14 +64,14 @@ impl SocketOptions {
         }
     }
 
-    /// It has no time limit of its own: the link gives the attempt up.
+    /// Connects without a timeout, because the link enforces one.
     pub async fn connect(&self, host: &str, port: u16) -> io::Result<TcpStream> {
         let stream = milena_http_client::connect_tcp(host, port, Duration::MAX).await?;
         self.apply(&stream)?;
         Ok(stream)
     }
 
-    /// A listener's connections have what it has.
+    /// Accepted connections inherit a listener's options.
     fn apply(&self, socket: impl AsFd) -> io::Result<()> {
         let socket = socket.as_fd();
         sockopt::set_tcp_nodelay(socket, true)?;
@@ -84,7 +85,7 @@ impl SocketOptions {
     }
 }
 
-/// Binds a listener. This comes first at a start, so that a port in use is reported at once.
+/// Binds a listener. This is the first step of startup, so that a port in use is reported immediately.
 pub fn bind(host: &str, port: u16, options: SocketOptions) -> io::Result<std::net::TcpListener> {
     let listener = match host {
         "" | "0.0.0.0" | "::" => bind_all(port)?,
@@ -93,7 +94,7 @@ pub fn bind(host: &str, port: u16, options: SocketOptions) -> io::Result<std::ne
     listener.set_nonblocking(true)?;
     options.apply(&listener)?;
     if let Some(backlog) = options.backlog {
-        // A second call changes the length of the queue.
+        // A second `listen` call changes the backlog.
         rustix::net::listen(&listener, backlog)?;
     }
     Ok(listener)
@@ -117,7 +118,7 @@ fn bind_all(port: u16) -> io::Result<std::net::TcpListener> {
     }
 }
 
-/// Accepts connections until the task is ended. As in Kafka, a broker's listener begins once the broker is unfenced.
+/// Accepts connections until the task is aborted. As in Kafka, a broker listener starts once the broker is unfenced.
 pub async fn accept(listener: std::net::TcpListener, index: usize, edge: Arc<Edge>) {
     let listener = match TcpListener::from_std(listener) {
         Ok(listener) => listener,
@@ -132,7 +133,7 @@ pub async fn accept(listener: std::net::TcpListener, index: usize, edge: Arc<Edg
     loop {
         match listener.accept().await {
             Ok((stream, address)) => {
-                // An IPv4 address may come in the form of IPv6.
+                // An IPv4 address may arrive as an IPv4-mapped IPv6 address.
                 let address = SocketAddr::new(address.ip().to_canonical(), address.port());
                 start(stream, address, index, &edge).await;
             }
@@ -172,7 +173,7 @@ async fn start(stream: TcpStream, address: SocketAddr, listener: usize, edge: &A
     });
 }
 
-/// Makes the TLS handshake, where the listener has TLS. `None` where the client is refused.
+/// Performs the TLS handshake if the listener uses TLS. Returns `None` if the client is rejected.
 async fn accept_tls(
     stream: TcpStream,
     address: SocketAddr,
@@ -225,7 +226,7 @@ async fn serve_accepted(
     if accepted.tls.is_some() && login_ends.is_none() {
         traffic.logins.add(1); // by the handshake
     }
-    // A connection that has ended already needs no answer.
+    // This fails only for a closed connection, for which the address does not matter.
     let own = accepted.stream.local_addr().unwrap_or(address);
     let end = ClientEnd {
         connection: id,
@@ -244,8 +245,8 @@ async fn serve_accepted(
     serve(accepted.stream, accepted.tls, peer, edge, answers).await;
 }
 
-/// Refuses a connection of an address that opens too many in a second. It is closed after a pause, so that the client does not
-/// connect again at once.
+/// Rejects a connection whose address exceeds its rate. It is closed after a delay, so that the client does not
+/// reconnect immediately.
 fn refuse_after(pause: Duration, stream: TcpStream, peer: SocketAddr, edge: &Edge) {
     debug!(%peer, ?pause, "connection refused: its address opens too many connections in a second");
     if let Some(ticket) = edge.admission.refuse() {
@@ -262,7 +263,7 @@ fn log_accept_error(edge: &Edge, why: &str) {
     }
 }
 
-/// A controller's listener has only the limits that name it, so that those for clients keep no node out.
+/// A controller listener has only its listener-specific limits, so that client limits cannot lock out nodes.
 async fn admit_to_quorum(
     address: SocketAddr,
     listener: usize,
@@ -368,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn buffers_are_the_systems_unless_they_are_set() {
+    fn buffer_sizes_are_the_system_defaults_unless_set() {
         let set = options(&[
             ("socket.send.buffer.bytes", "40000"),
             ("socket.receive.buffer.bytes", "30000"),
@@ -384,7 +385,7 @@ mod tests {
         let _client = std::net::TcpStream::connect(address).expect("connected");
         listener.set_nonblocking(false).expect("a socket");
         let (stream, _) = listener.accept().expect("accepted");
-        // Linux doubles what is asked for.
+        // Linux doubles the requested size.
         let send = sockopt::socket_send_buffer_size(&stream);
         assert_eq!(send.expect("told"), 80_000);
         let receive = sockopt::socket_recv_buffer_size(&stream);
@@ -393,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn fetchers_have_a_receive_buffer_of_their_own() {
+    fn fetchers_have_a_separate_receive_buffer_size() {
         let config = config(&[("replica.socket.receive.buffer.bytes", "20000")]);
         let received = |lane| {
             run(async {
@@ -404,13 +405,13 @@ mod tests {
                 sockopt::socket_recv_buffer_size(&stream).expect("told")
             })
         };
-        // Linux doubles what is asked for.
+        // Linux doubles the requested size.
         assert_eq!(received(Lane::Fetch(1)), 40_000);
         assert!(received(Lane::Quorum) > 40_000);
     }
 
     #[test]
-    fn a_listener_without_host_takes_both_kinds_of_addresses() {
+    fn a_listener_without_a_host_accepts_ipv4_and_ipv6() {
         for host in ["", "0.0.0.0"] {
             let listener = bind(host, 0, SocketOptions::default()).expect("a listener");
             let port = listener.local_addr().expect("bound").port();
@@ -425,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_queue_leaves_connections_outside() {
+    fn a_short_backlog_limits_pending_connections() {
         let set = options(&[("socket.listen.backlog.size", "1")]);
         let listener = bind("127.0.0.1", 0, set).expect("a listener");
         let address = listener.local_addr().expect("bound");

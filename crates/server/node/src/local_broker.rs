@@ -1,4 +1,4 @@
-//! This node as its console sees it.
+//! The interface of this node for its console.
 
 use std::fmt;
 use std::sync::Arc;

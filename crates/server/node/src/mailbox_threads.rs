@@ -20,7 +20,7 @@ type Start = Box<dyn FnOnce(Arc<Edge>) -> io::Result<JoinHandle<()>>>;
 pub struct MailboxThreads(Vec<Start>);
 
 impl MailboxThreads {
-    /// A mailbox that its own thread alone steps.
+    /// Adds a mailbox that only its own thread steps.
     pub fn mailbox<M>(&mut self, name: &'static str, mailbox: M) -> Sender<M::Event>
     where
         M: Mailbox + Send + 'static,
@@ -32,7 +32,7 @@ impl MailboxThreads {
         sender
     }
 
-    /// A mailbox that network threads may step, too.
+    /// Adds a mailbox that network threads may also step.
     pub fn shared<M>(
         &mut self,
         name: &'static str,
@@ -49,7 +49,7 @@ impl MailboxThreads {
         SharedMailbox::new(mailbox, thread)
     }
 
-    /// A mailbox that copies from other nodes, on one thread with the connections of its lane.
+    /// Adds a replication mailbox, which shares a thread with the connections of its lane.
     pub fn copier<M>(&mut self, lane: Lane, mailbox: M) -> (UnboundedSender<M::Event>, Calls)
     where
         M: Mailbox + Send + 'static,

@@ -1,5 +1,5 @@
-//! `queued.max.request.bytes`: how much memory all requests may take together while they are received and executed. Small requests,
-//! which fit into what a connection reads ahead, are not counted: so heartbeats and fetches never wait for large requests.
+//! `queued.max.request.bytes`: the total memory for requests that are being received or executed. Small requests that
+//! fit in a connection's read-ahead buffer are exempt, so heartbeats and fetches never wait for large requests.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ impl RequestMemory {
         RequestMemory((bytes > 0).then(|| Arc::new(Semaphore::new(bytes))), bytes)
     }
 
-    /// How much there is, and how much of it is free; `None` without a limit.
+    /// The total and free bytes, or `None` without a limit.
     pub fn seen(&self) -> Option<(usize, usize)> {
         let free = self.0.as_ref()?.available_permits();
         Some((self.1, free))

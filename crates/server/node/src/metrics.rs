@@ -1,6 +1,7 @@
-//! `metrics.listener`: `/metrics` for Prometheus, `/live` and `/ready` for whoever starts and watches the process.
+//! `metrics.listener`: `/metrics` for Prometheus, and `/live` and `/ready` for health checks.
 //!
-//! It has a thread of its own, and a page is written by another, which yields to everybody else: no request waits for it.
+//! The listener has a dedicated thread, and pages are rendered on another, low-priority thread, so no Kafka request
+//! waits for them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,14 +20,14 @@ use crate::limits::cores;
 use crate::server::{NETWORK_THREADS, NETWORK_THREADS_MIN};
 use crate::{process, threads};
 
-/// Whoever comes while another page is written waits for so long.
+/// How long a scrape waits while another page is being rendered.
 const TURN_MAX: Duration = Duration::from_secs(10);
-/// How long the first page waits for what others know of groups.
+/// How long the first scrape waits for the group survey.
 const SURVEY_MAX: Duration = Duration::from_secs(1);
 const SURVEY_PAUSE: Duration = Duration::from_millis(5);
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Starts the listener, if one is configured. The node goes on without one, too.
+/// Starts the listener, if one is configured. A failure does not stop the node.
 pub fn start(edge: &Arc<Edge>) -> Option<Server> {
     let layers = edge.broker.view.layers();
     let config = layers.current();
@@ -88,7 +89,7 @@ fn start_at(listener: &str, config: &NodeConfig, edge: &Arc<Edge>) -> Result<Ser
     Server::start(socket, options, Arc::new(answer)).map_err(|error| error.to_string())
 }
 
-/// Names under which others know this machine, beside its addresses.
+/// This machine's host names, in addition to its addresses.
 fn hosts(address: &Address, edge: &Edge) -> Vec<String> {
     let listeners = edge.broker.view.settings.listeners.iter();
     let advertised = listeners.map(|listener| listener.advertised_host.clone());
@@ -102,15 +103,14 @@ struct Site {
     login: Option<Login>,
     /// `metrics.hide.names` is set, and there is no password.
     hides_names: bool,
-    /// One page is written at a time.
+    /// Only one page is rendered at a time.
     turn: Arc<Semaphore>,
 }
 
 impl Site {
     async fn answer(self: Arc<Self>, request: Request) -> Response {
         if !matches!(request.method(), "GET" | "HEAD") {
-            return Response::text(405, "Here is only something to read.")
-                .with("allow", "GET, HEAD");
+            return Response::text(405, "These pages are read-only.").with("allow", "GET, HEAD");
         }
         match request.path() {
             "/live" => Response::text(200, "live"),
@@ -138,7 +138,7 @@ impl Site {
         };
         let only = request.query().all("name[]").map(str::to_owned).collect();
         let Ok(turn) = timeout(TURN_MAX, self.turn.clone().acquire_owned()).await else {
-            return Response::text(503, "Somebody else is reading them.");
+            return Response::text(503, "Another scrape is in progress.");
         };
         let content_type = match beans.is_empty() {
             true => CONTENT_TYPE,
@@ -169,7 +169,7 @@ impl Site {
 }
 
 impl Edge {
-    /// Shows every number of this node but those that `metrics.exclude` names; with names in `only` no others.
+    /// Exports all metrics except those in `metrics.exclude`. If `only` is not empty, it exports just those.
     pub fn show_metrics(&self, only: Vec<String>, sink: &mut dyn Sink) {
         self.broker.view.counts.machine.set(self.machine());
         let layers = self.broker.view.layers();
@@ -187,7 +187,7 @@ impl Edge {
         metrics::collect(&self.broker, self.clock.now(), &mut chosen);
     }
 
-    /// Has the groups surveyed now and for the next minutes. Only the first who asks waits for it, and not long.
+    /// Starts group surveys for the next few minutes. Only the first caller waits for the result, and only briefly.
     fn survey_groups(&self) {
         let end = self.clock.now().mono + SURVEY_MAX;
         self.post(SurveyEvent::Wanted.into());

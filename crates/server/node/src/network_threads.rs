@@ -23,8 +23,8 @@ use crate::respawn::Tasks;
 const STACK_BYTES: usize = 1024 * 1024;
 /// Even with few cores, this many blocked threads are replaced, and this many responses may read from a device at once.
 const SPARE_THREADS_MIN: usize = 8;
-/// Tasks are spawned again when a thread is blocked for this many looks, which is half a second. It costs a poll of
-/// each connection, so requests that are only slow should not cause it.
+/// Tasks are respawned when a thread is blocked for this many checks, which is half a second. That polls every
+/// connection, so merely slow requests should not trigger it.
 const RESPAWN_AFTER_LOOKS: u32 = 25;
 
 thread_local! {
@@ -137,7 +137,7 @@ pub async fn read_cold(read: impl FnOnce() + Send + 'static) -> io::Result<()> {
     reading.await.map_err(io::Error::other)
 }
 
-/// Waits for a device. The permit and the worker go to other connections at once.
+/// Blocks on a device, after handing the permit and the worker to other connections.
 fn wait_for_device(wait: &mut dyn FnMut()) {
     THIS_THREAD.with(|own| {
         let Some(activity) = own.get().filter(|activity| activity.is_busy()) else {
@@ -223,7 +223,7 @@ impl Activity {
 struct Watched {
     activity: Weak<Activity>,
     last_count: u64,
-    /// Number of consecutive looks that found the thread in the same execution.
+    /// The number of consecutive checks that found the thread in the same execution.
     blocked_looks: u32,
 }
 
@@ -256,9 +256,9 @@ pub struct NetworkThreads {
 /// The state of the network threads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Look {
-    /// A request was executed since the last look, or is being executed.
+    /// Whether a request is executing or was executed since the last check.
     pub is_busy: bool,
-    /// Threads that are in the same execution as at the last look.
+    /// The number of threads that are in the same execution as at the last check.
     pub blocked: usize,
 }
 
@@ -320,8 +320,8 @@ impl NetworkThreads {
         look
     }
 
-    /// Sleeps between two looks. With `until_request`, the sleep also ends when a thread begins a request. Returns
-    /// `false` if the node stops.
+    /// Sleeps between two checks. With `until_request`, it also wakes when a thread starts a request. Returns `false`
+    /// if the node is stopping.
     pub fn pause(&self, pause: Duration, until_request: bool) -> bool {
         let state = self.state();
         self.watch_sleeps.store(until_request, Ordering::Relaxed);

@@ -1,5 +1,5 @@
-//! Requests to other nodes: one task and one connection for each address and lane. `milena_broker` decides what is asked, and in
-//! which lane.
+//! Requests to other nodes, with one task and one connection per address and lane. `milena_broker` chooses the requests
+//! and their lanes.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -15,7 +15,7 @@ use crate::clock::Clock;
 use crate::link;
 use crate::listener::SocketOptions;
 
-/// What connections to other nodes need to know of this one.
+/// The interface of this node for its outgoing connections.
 pub trait Home: Send + Sync + 'static {
     fn answer(&self, answer: PeerAnswer);
 
@@ -26,19 +26,19 @@ pub trait Home: Send + Sync + 'static {
 
     fn socket_options(&self, lane: Lane) -> SocketOptions;
 
-    /// TLS for connections in this lane; `None` where they have none.
+    /// The TLS configuration for this lane, or `None` without TLS.
     fn tls(&self, lane: Lane) -> Option<Arc<ClientTls>>;
 
-    /// How this node logs in at that host; `None` where no login is needed.
+    /// The SASL login for that host, or `None` if none is needed.
     fn login(&self, host: &str, lane: Lane) -> Option<Box<dyn Login>>;
 
     fn clock(&self) -> Clock;
 
-    /// Notes what happens on a connection in this lane.
+    /// Records a connection event in this lane's metrics.
     fn count(&self, _lane: Lane, _event: LinkEvent) {}
 }
 
-/// What is counted of connections to other nodes.
+/// The connection events that metrics count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkEvent {
     Opened,
@@ -52,10 +52,10 @@ pub enum LinkEvent {
 /// Host, port and lane of a connection.
 pub type Target = (String, u16, Lane);
 
-/// Takes calls to other nodes; `None` ends all connections.
+/// The channel for calls to other nodes. Sending `None` closes all connections.
 pub type Calls = UnboundedSender<Option<PeerCall>>;
 
-/// Gives each call to the task of its connection, and starts this task where there is none.
+/// Routes each call to its connection's task, starting the task if necessary.
 pub async fn dispatch(
     home: Arc<dyn Home>,
     mut calls: UnboundedReceiver<Option<PeerCall>>,
@@ -86,7 +86,7 @@ pub async fn dispatch(
     }
 }
 
-/// Beyond this many connections, ended ones are removed from the list.
+/// Beyond this many connections, closed ones are removed from the list.
 const LINKS_BEFORE_SWEEP: usize = 256;
 
 fn open(
@@ -96,7 +96,7 @@ fn open(
     first: PeerCall,
 ) -> UnboundedSender<PeerCall> {
     let (sender, calls) = unbounded_channel();
-    // The receiver is alive: it goes into the task.
+    // This cannot fail, because the receiver moves into the task.
     sender.send(first).ok();
     tokio::spawn(link::serve(home.clone(), returned.clone(), target, calls));
     sender
@@ -220,7 +220,7 @@ mod tests {
         (listener, PeerAddress::At { host, port })
     }
 
-    /// A request's API, version and correlation id; `None` where the connection ended.
+    /// Reads a request's API, version and correlation id. Returns `None` if the connection closed.
     fn request(stream: &mut TcpStream) -> Option<(ApiKey, i16, i32)> {
         let mut length = [0; 4];
         stream.read_exact(&mut length).ok()?;
@@ -241,7 +241,7 @@ mod tests {
         }
     }
 
-    /// Says that Vote is served up to version 1 (and nothing else).
+    /// Accepts a connection and advertises only Vote, up to version 1.
     fn shake_hands(listener: &TcpListener) -> TcpStream {
         let (mut stream, _) = listener.accept().unwrap();
         let asked = request(&mut stream).unwrap();
@@ -260,14 +260,14 @@ mod tests {
     }
 
     #[test]
-    fn calls_share_a_connection_and_are_answered_in_their_order() {
+    fn calls_share_a_connection_and_complete_in_order() {
         let channel = Channel::start();
         let (listener, to) = listen();
         for tag in [11, 12] {
             channel.vote(to.clone(), tag, BOUND);
         }
         let mut stream = shake_hands(&listener);
-        // Both are under way before the first answer.
+        // Both are in flight before the first response.
         let asked = [(); 2].map(|()| request(&mut stream).unwrap());
         assert_eq!(asked.map(|r| r.1), [1, 1], "the highest common version");
         for (at, asked) in asked.into_iter().enumerate() {
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_not_be_asked_is_said() {
+    fn a_call_that_cannot_be_sent_returns_the_reason() {
         let channel = Channel::start();
         channel.vote(PeerAddress::Broker(milena_base::BrokerId(9)), 1, BOUND);
         assert_eq!(channel.answer(), (1, Err(Unanswered::Unknown)));
@@ -315,7 +315,7 @@ mod tests {
         let asked = self::request(&mut stream).unwrap();
         send(&mut stream, asked, &VoteResponse::default());
         assert!(channel.answer().1.is_ok());
-        // The peer closes: the call under way ends, the next one has a new connection.
+        // When the peer closes the connection, the in-flight call fails and the next one reconnects.
         channel.vote(to.clone(), 3, BOUND);
         assert!(self::request(&mut stream).is_some());
         drop(stream);
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_ends_the_call_at_its_deadline_and_the_connection_with_it() {
+    fn a_timeout_fails_the_call_and_closes_the_connection() {
         let channel = Channel::start();
         let (listener, to) = listen();
         channel.vote(to.clone(), 1, Duration::from_millis(300));

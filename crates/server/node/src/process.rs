@@ -1,4 +1,4 @@
-//! What Linux says of this process. What it does not tell is left out of the metrics.
+//! Process statistics from Linux. Unavailable values are omitted from the metrics.
 
 use std::fs;
 use std::path::Path;
@@ -8,7 +8,7 @@ use milena_base::Timestamp;
 use milena_broker::Process;
 use rustix::process::{Resource, getrlimit};
 
-/// Linux tells the time on a core in hundredths of a second.
+/// Linux reports CPU time in hundredths of a second.
 const TICKS_EACH_SECOND: f64 = 100.0;
 
 pub fn look(started: Timestamp) -> Process {
@@ -20,7 +20,7 @@ pub fn look(started: Timestamp) -> Process {
         started,
         cpu_seconds: on_core(Path::new("/proc/self")).map(|time| time.as_secs_f64()),
         threads: field(&status, "Threads:"),
-        // The directory itself was open, too.
+        // Exclude the descriptor of the directory itself.
         open_files: files.map(|files| files.count().saturating_sub(1) as u64),
         open_files_max: getrlimit(Resource::Nofile).current,
         virtual_bytes: kilobytes("VmSize:"),
@@ -31,16 +31,16 @@ pub fn look(started: Timestamp) -> Process {
     }
 }
 
-/// The first number in the line that begins so.
+/// The first number in the line that starts with `key`.
 fn field(text: &str, key: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(key))?;
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// The time on a core of a process or thread.
+/// The CPU time of a process or thread.
 fn on_core(dir: &Path) -> Option<Duration> {
     let stat = fs::read_to_string(dir.join("stat")).ok()?;
-    // The name stands in brackets, and may have any character.
+    // The name is in parentheses and may contain any character.
     let (_, numbers) = stat.rsplit_once(')')?;
     let mut numbers = numbers.split_whitespace().skip(11);
     let mut next = || numbers.next()?.parse::<u64>().ok();
@@ -48,7 +48,7 @@ fn on_core(dir: &Path) -> Option<Duration> {
     Some(Duration::from_secs_f64(ticks as f64 / TICKS_EACH_SECOND))
 }
 
-/// The time on a core of all threads with this name.
+/// The CPU time of all threads with this name.
 pub fn threads_on_core(name: &str) -> Duration {
     let Ok(threads) = fs::read_dir("/proc/self/task") else {
         return Duration::ZERO;
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_is_seen() {
+    fn statistics_of_this_process_are_read() {
         let seen = look(Timestamp(5));
         assert!(
             seen.threads >= Some(1) && seen.open_files >= Some(3),

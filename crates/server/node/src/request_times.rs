@@ -1,5 +1,5 @@
-//! Follows some of a connection's requests on their way, so that the metrics can say how long each part of it takes. Which ones, the
-//! counts decide; for the others no clock is read.
+//! Times the stages of a sample of a connection's requests for the metrics. The request counters choose the sample, and
+//! no clock is read for other requests.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,21 +10,21 @@ use milena_connection::Incoming;
 
 use crate::clock::Clock;
 
-/// The requests of one connection that are timed, in their order.
+/// One connection's timed requests, in order.
 #[derive(Default)]
 pub struct RequestTimes {
     timed: VecDeque<(u64, Timing)>,
-    /// When the first request was begun since bytes came: those behind it had to wait.
+    /// When the first request of the last read started. Later ones count as queued since then.
     arrived: Option<Instant>,
 }
 
 impl RequestTimes {
-    /// Bytes have come, and maybe requests.
+    /// Records that bytes were read.
     pub fn has_read(&mut self) {
         self.arrived = None;
     }
 
-    /// A request is begun. Returns whether it is timed.
+    /// Records the start of a request, and returns whether it is timed.
     pub fn begin(
         &mut self,
         counts: &RequestCounts,
@@ -59,7 +59,7 @@ impl RequestTimes {
             .map(|(_, timing)| timing)
     }
 
-    /// The last request was executed; where it is not answered it waits for something.
+    /// Records that a request was executed. If it has no response yet, it is parked.
     pub fn decided(&mut self, sequence: u64, kind: RequestKind, is_answered: bool, now: Instant) {
         if let Some(timing) = self.find(sequence) {
             timing.kind = kind;
@@ -68,14 +68,15 @@ impl RequestTimes {
         }
     }
 
-    /// A request's answer came from another thread.
+    /// Records that a response arrived from another thread.
     pub fn answered(&mut self, sequence: u64, clock: &Clock) {
         if let Some(timing) = self.find(sequence) {
             timing.answered = Some(clock.now().mono);
         }
     }
 
-    /// The answers of all requests before this one are being sent. The last of them holds the client back for so long.
+    /// Records that the responses before sequence `before` are being sent. `throttled` is the throttle time of the last
+    /// one.
     pub fn taken(&mut self, before: u64, throttled: Duration, clock: &Clock) {
         let mut now = None;
         for (sequence, timing) in &mut self.timed {
@@ -88,7 +89,7 @@ impl RequestTimes {
         }
     }
 
-    /// The answers of all requests before this one are out.
+    /// Records that the responses before sequence `before` have been sent.
     pub fn sent(&mut self, before: u64, clock: &Clock) -> Vec<(Timing, Took)> {
         let is_out = |(sequence, _): &(u64, Timing)| *sequence < before;
         if !self.timed.front().is_some_and(is_out) {

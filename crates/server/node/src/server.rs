@@ -1,4 +1,4 @@
-//! A node from its first bind to its last checkpoint.
+//! Runs a node from binding its listeners to writing its final checkpoints.
 
 use std::fmt;
 use std::net::TcpListener as StdListener;
@@ -35,12 +35,12 @@ use crate::{errands, excess, limits, listener, metrics, otlp, threads, zookeeper
 
 /// The controller may take this long to move the leaderships of a stopping broker.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// On a single core, too, one long request must not keep all connections waiting.
+/// Even on a single core, one long request must not block all connections.
 pub const NETWORK_THREADS_MIN: usize = 2;
-/// Their name.
+/// The name of the network threads.
 pub const NETWORK_THREADS: &str = "network";
 
-/// Why a node did not start, or ended badly.
+/// Why a node failed to start or stopped abnormally.
 #[derive(Debug)]
 pub struct ServerError(pub String);
 
@@ -57,16 +57,16 @@ impl std::error::Error for ServerError {}
 pub struct Ready {
     /// Host and port of each listener, in the order of `listeners`.
     pub addresses: Vec<(String, u16)>,
-    /// Name, host and port of each as it is bound, in the same order.
+    /// The name and bound host and port of each listener, in the same order.
     pub bound: Vec<(String, String, u16)>,
-    /// Since the node's start.
+    /// The startup duration.
     pub after: Duration,
     /// For the console.
     pub broker: Arc<dyn LocalBroker>,
 }
 
-/// Runs a node until it is told to stop: by SIGTERM or SIGINT, or by `stop` being dropped or sent to. `ready` is
-/// called once, when clients are served. `loggers` are the process's log levels.
+/// Runs a node until it receives SIGTERM or SIGINT, or until `stop` fires or is dropped. `ready` is called once, when
+/// clients are served. `loggers` controls the process's log levels.
 pub fn run(
     config: NodeConfig,
     ready: impl FnOnce(&Ready) + Send + 'static,
@@ -165,9 +165,9 @@ struct Node {
     threads: Vec<JoinHandle<()>>,
     waiters: JoinHandle<()>,
     quorum: JoinHandle<()>,
-    /// The calls to other nodes, until their thread is started.
+    /// The receiver of calls to other nodes, until their thread is started.
     calls: Option<UnboundedReceiver<Option<PeerCall>>>,
-    /// Takes calls back whose connection was closed meanwhile.
+    /// Receives calls that were returned because their connection was closing.
     returned_calls: Calls,
     /// `controlled.shutdown.enable`.
     asks_to_leave: bool,
@@ -260,7 +260,7 @@ impl Node {
         network.stop(Duration::from_secs(1));
         if halted {
             self.edge.stop_peers();
-            // Memory may be wrong: nothing more is written to the disk.
+            // In-memory state may be corrupt, so nothing more is written to disk.
             return Err(ServerError(
                 "the node stopped because it could not go on".into(),
             ));
@@ -269,9 +269,8 @@ impl Node {
         Ok(())
     }
 
-    /// Starts the listeners, and the requests to other nodes. Clients are accepted once this broker is unfenced, as in Kafka, and
-    /// until then they wait in the listener's queue. The listeners of controllers and the requests to other nodes have a thread
-    /// that never waits for a disk.
+    /// Starts the listeners and the requests to other nodes. As in Kafka, clients wait in the listen backlog until this
+    /// broker is unfenced. Controller listeners and outgoing requests run on a thread that never blocks on a disk.
     fn start_peers(
         &mut self,
         network: &Network,
@@ -290,7 +289,7 @@ impl Node {
         threads::tasks("peers", controllers, dispatch).map_err(no_thread)
     }
 
-    /// Serves until the node is told to stop and has left the cluster; true where it had to halt.
+    /// Serves until the node is stopped and has left the cluster. Returns true if it had to halt.
     async fn until_left(
         &mut self,
         ready: impl FnOnce(&Ready) + Send + 'static,
@@ -336,7 +335,7 @@ impl Node {
         }
     }
 
-    /// Asks the controller to move this broker's leaderships; true where the node had to halt meanwhile.
+    /// Requests a controlled shutdown. Returns true if the node had to halt meanwhile.
     async fn leave(&mut self) -> bool {
         if !self.asks_to_leave {
             return false;
@@ -353,12 +352,12 @@ impl Node {
             }
         });
         left.await.unwrap_or_else(|_| {
-            warn!("the controller did not answer in time: the node stops while it may still lead partitions");
+            warn!("the controller did not respond in time: the node stops while it may still lead partitions");
             false
         })
     }
 
-    /// Stops the mailboxes in order, and writes what marks a clean stop.
+    /// Stops the mailboxes in order and writes the clean shutdown markers.
     fn close(self, peers: JoinHandle<()>, stopping: &Stopping) {
         stopping.wait_for("requests and copies that are under way");
         for post in [
@@ -405,7 +404,7 @@ fn stop_told(stop: Option<tokio::sync::oneshot::Receiver<()>>) -> Result<StopSig
             "told so"
         }));
     }
-    let unheard = |error| ServerError(format!("signals can't be heard: {error}"));
+    let unheard = |error| ServerError(format!("failed to install signal handlers: {error}"));
     let mut term = signal(SignalKind::terminate()).map_err(unheard)?;
     let mut int = signal(SignalKind::interrupt()).map_err(unheard)?;
     Ok(Box::pin(async move {

@@ -1,6 +1,6 @@
-//! The mailbox of a coordinator, which several threads may step. It has a thread of its own. A network thread that brings a quick
-//! event, such as a heartbeat, steps the mailbox itself, so that the answer need not cross threads. Only one thread steps the
-//! mailbox at a time: a second one leaves its event in the queue, and the first one takes it from there.
+//! A coordinator mailbox that several threads may step. It has a dedicated thread, but a network thread with a quick
+//! event, such as a heartbeat, steps it directly to avoid a thread handoff. Only one thread steps it at a time. Any
+//! other thread queues its event for that one to process.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -12,22 +12,22 @@ use milena_broker::{Mailbox, Outbox};
 
 use crate::clock::Clock;
 
-/// A network thread steps this many events at most, and leaves the others to the mailbox's own thread.
+/// A network thread steps at most this many events and leaves the rest to the dedicated thread.
 const STEPS_MAX: usize = 100;
 
-/// A mailbox with its queue of events. A thread that has stepped the mailbox looks at the queue once more before it leaves:
-/// another thread may have added an event meanwhile.
+/// A mailbox and its event queue. A thread rechecks the queue after releasing the mailbox, because another may have
+/// added an event meanwhile.
 pub struct SharedMailbox<M: Mailbox> {
     owned: Mutex<Owned<M>>,
-    /// Events in the order in which they came: a transaction must not end before the offsets that were committed in it.
+    /// Events in arrival order. A transaction's marker must not overtake the offsets committed in it.
     events: Mutex<VecDeque<M::Event>>,
-    /// Wakes the mailbox's own thread, which then looks at the events and the deadline.
+    /// Wakes the dedicated thread, which then checks the queue and the deadline.
     thread: Sender<()>,
 }
 
 struct Owned<M> {
     mailbox: M,
-    /// The mailbox's own thread wakes at this time at the latest.
+    /// The latest time at which the dedicated thread wakes.
     sleeps_until: Instant,
 }
 
@@ -44,14 +44,14 @@ impl<M: Mailbox> SharedMailbox<M> {
         }
     }
 
-    /// Leaves an event to the mailbox's thread.
+    /// Queues an event for the dedicated thread.
     pub fn send(&self, event: M::Event) {
         self.events().push_back(event);
         self.wake_thread();
     }
 
-    /// Steps the mailbox on this thread where the event is quick and no other thread steps it; otherwise leaves the event in the
-    /// queue. Events that other threads add meanwhile are stepped too. `answer` is called after each step.
+    /// Steps the mailbox on this thread if the event is quick and the mailbox is free. Otherwise it queues the event.
+    /// Events that other threads add meanwhile are also stepped. `answer` is called after each step.
     pub fn step_or_send(
         &self,
         event: M::Event,
@@ -85,7 +85,7 @@ impl<M: Mailbox> SharedMailbox<M> {
         }
         let step = AssertUnwindSafe(|| owned.mailbox.step(event, clock.now(), out));
         if let Err(panic) = catch_unwind(step) {
-            // The mailbox's own thread finds the lock poisoned, and halts the node.
+            // The dedicated thread will find the lock poisoned and halt the node.
             self.wake_thread();
             resume_unwind(panic);
         }
@@ -97,7 +97,7 @@ impl<M: Mailbox> SharedMailbox<M> {
     }
 
     fn wake_thread(&self) {
-        // The thread is gone where the node is stopping.
+        // The thread is gone if the node is stopping.
         let _ = self.thread.send(());
     }
 
@@ -106,15 +106,15 @@ impl<M: Mailbox> SharedMailbox<M> {
         self.events().is_empty()
     }
 
-    /// For the mailbox's own thread: it may sleep until this time, where the queue is empty after this call.
+    /// The time until which the dedicated thread may sleep, if the queue is empty after this call.
     pub fn deadline(&self) -> Instant {
         let mut owned = self.lock();
         owned.sleeps_until = owned.mailbox.deadline();
         owned.sleeps_until
     }
 
-    /// For the mailbox's own thread: steps the next event, or tells the mailbox the time where there is none. True where the
-    /// mailbox is finished.
+    /// Steps the next event on the dedicated thread, or ticks the mailbox if there is none. Returns true if the mailbox
+    /// is finished.
     pub fn step(&self, clock: &Clock, out: &mut Outbox) -> bool {
         let mut owned = self.lock();
         let event = self.events().pop_front();
@@ -142,7 +142,7 @@ mod tests {
 
     use super::*;
 
-    /// Notes what it is told; an odd number is quick, and each sets the deadline to itself.
+    /// Records its events. Odd numbers are quick, and each number becomes the deadline.
     #[derive(Default)]
     struct Notes(Vec<u64>);
 
@@ -205,7 +205,7 @@ mod tests {
                 scope.spawn(move || bring(first));
             }
         });
-        // Where one stopped in the middle it has told the thread.
+        // A thread that stopped early has woken the dedicated thread.
         assert!(shared.is_idle() || woken.try_recv().is_ok());
         while !shared.is_idle() {
             shared.step(&clock, &mut Outbox::default());
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_on_a_network_thread_reaches_the_mailboxs_own_thread() {
+    fn a_panic_on_a_network_thread_reaches_the_dedicated_thread() {
         let (shared, woken, clock, mut out) = shared();
         let step = AssertUnwindSafe(|| shared.step_or_send(13, &clock, &mut out, |_| ()));
         assert!(catch_unwind(step).is_err());

@@ -1,4 +1,4 @@
-//! While a clean stop takes long, the log says what the node waits for.
+//! Logs what a slow shutdown is waiting for.
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
@@ -13,7 +13,7 @@ const LOG_EVERY: Duration = Duration::from_secs(2);
 pub struct Stopping(Option<Sender<&'static str>>);
 
 impl Stopping {
-    /// `first`: what is waited for now.
+    /// `first` describes the first stage.
     pub fn begin(first: &'static str) -> Stopping {
         let (sender, stages) = channel();
         let tell = move || {
@@ -26,7 +26,7 @@ impl Stopping {
                 }
             }
         };
-        // Where no thread can be started, nothing is logged.
+        // If the thread cannot be started, nothing is logged.
         let told = threads::try_spawn("stopping", tell);
         Stopping(told.is_ok().then_some(sender))
     }

@@ -1,5 +1,5 @@
-//! One thread for each mailbox, and one for the deadlines of parked requests. A mailbox that only sends requests and takes their
-//! answers runs as a task on the thread of its connections instead, so that no answer has to wake another thread.
+//! One thread per mailbox, and one for the deadlines of parked requests. A mailbox that only sends requests and handles
+//! their responses instead runs as a task on its connections' thread, which avoids a wake-up per response.
 
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -20,19 +20,19 @@ use crate::peers::sleep_until;
 use crate::shared_mailbox::SharedMailbox;
 
 const STACK_BYTES: usize = 1024 * 1024;
-/// A request takes microseconds: one that is still executed at the next look blocks its thread.
+/// A request takes microseconds, so one that is still executing at the next check is blocking its thread.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// After this many looks without any request, the thread `watch` sleeps until one begins, or for [`REST_MAX`].
+/// After this many idle checks, the `watch` thread sleeps until a request starts, or for [`REST_MAX`].
 const LOOKS_IDLE_MAX: u32 = 5;
 const REST_MAX: Duration = Duration::from_secs(1);
-/// A thread with this niceness gets about a tenth of a core that another thread wants, too.
+/// A thread with this niceness gets about a tenth of a contended core.
 const NICENESS: i32 = 10;
 
 fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> JoinHandle<()> {
     try_spawn(name, body).expect("a thread can be started")
 }
 
-/// Starts a thread that the node can do without.
+/// Starts a non-essential thread.
 pub fn try_spawn(
     name: &str,
     body: impl FnOnce() + Send + 'static,
@@ -41,7 +41,7 @@ pub fn try_spawn(
     builder.spawn(body)
 }
 
-/// Runs tasks on a thread of their own until `main` ends.
+/// Runs tasks on a dedicated thread until `main` completes.
 pub fn tasks<F>(
     name: &str,
     beside: Vec<F>,
@@ -58,7 +58,7 @@ where
             for task in beside {
                 tokio::spawn(task);
             }
-            // As a task of its own: to wake a task costs nothing, and to wake the future that a thread blocks on costs a system call.
+            // Spawn it as a task: waking a task is free, while waking the future in `block_on` costs a system call.
             let _ = tokio::spawn(main).await;
         });
         runtime.shutdown_background();
@@ -67,7 +67,7 @@ where
 
 /// Lowers this thread's priority (`nice`).
 pub fn yield_cores() {
-    // The thread also works with the usual priority.
+    // A failure is harmless, because the thread also works at normal priority.
     let _ = rustix::process::setpriority_process(None, NICENESS);
 }
 
@@ -92,7 +92,7 @@ where
     })
 }
 
-/// Runs the own thread of a mailbox that network threads may step too.
+/// Runs the dedicated thread of a mailbox that network threads may also step.
 pub fn shared_mailbox<M>(
     name: &'static str,
     edge: Arc<Edge>,
@@ -149,7 +149,7 @@ pub async fn mailbox_task<M: Mailbox>(
     }
 }
 
-/// Steps a mailbox with an event, or tells it the time (`None`). False where the mailbox is finished or has panicked.
+/// Steps a mailbox with an event, or ticks it on `None`. Returns false if the mailbox is finished or has panicked.
 fn goes_on<M: Mailbox>(
     name: &str,
     edge: &Edge,
@@ -176,7 +176,7 @@ fn goes_on<M: Mailbox>(
     })
 }
 
-/// The next event; `Some(None)` when the deadline passed; `None` when there will be no more.
+/// Returns the next event, `Some(None)` if the deadline passed, or `None` if the channel is closed.
 fn next<E>(edge: &Edge, events: &Receiver<E>, deadline: Instant) -> Option<Option<E>> {
     if deadline == Instant::NEVER {
         return events.recv().ok().map(Some);
@@ -188,7 +188,7 @@ fn next<E>(edge: &Edge, events: &Receiver<E>, deadline: Instant) -> Option<Optio
     }
 }
 
-/// Opens and closes many logs side by side, on threads that end with the work.
+/// Opens and closes logs in parallel on short-lived threads.
 pub struct LogThreads;
 
 impl Workers for LogThreads {
@@ -202,7 +202,7 @@ impl Workers for LogThreads {
         };
         std::thread::scope(|scope| {
             for _ in 1..at_once.min(count) {
-                // Where no thread can be started, the others do all the work.
+                // If a thread cannot be started, the others do its share.
                 let _ = Builder::new()
                     .name("logs".into())
                     .stack_size(STACK_BYTES)
@@ -213,7 +213,7 @@ impl Workers for LogThreads {
     }
 }
 
-/// Watches the network threads and the devices of the log directories. It looks often while requests are executed.
+/// Monitors the network threads and the log directories, checking frequently while requests are executing.
 pub fn watch(edge: Arc<Edge>, network: Arc<NetworkThreads>, runtime: Handle) -> JoinHandle<()> {
     spawn("watch", move || {
         let mut paces = PaceWatch::new(edge.broker.partitions.clone());
@@ -224,7 +224,7 @@ pub fn watch(edge: Arc<Edge>, network: Arc<NetworkThreads>, runtime: Handle) -> 
             if !network.pause(if rests { REST_MAX } else { LOOK_EVERY }, rests) {
                 return;
             }
-            // A slow directory is marked first, so that the requests that may run next keep away from it.
+            // Mark slow directories first, so that the requests that are unblocked next avoid them.
             let is_awaited = paces.look(edge.clock.now(), &mut out);
             let is_busy = network.look(&runtime).is_busy;
             idle_looks = match is_busy || is_awaited {
@@ -237,7 +237,7 @@ pub fn watch(edge: Arc<Edge>, network: Arc<NetworkThreads>, runtime: Handle) -> 
     })
 }
 
-/// Answers parked requests whose deadline has passed. Others wake it only for a deadline that is earlier than the next one.
+/// Completes expired parked requests. The thread is woken only for a deadline earlier than its next one.
 pub fn waiters(edge: Arc<Edge>, woken: Receiver<bool>) -> JoinHandle<()> {
     spawn("waiters", move || {
         let mut out = Outbox::default();

@@ -1,4 +1,4 @@
-//! TLS after its handshake: it encrypts what is sent and decrypts what is received.
+//! Encrypts and decrypts a TLS connection after its handshake.
 
 use std::io::{self, BufRead, IoSlice, Write};
 use std::pin::Pin;
@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::ReadHalf;
 use tokio_rustls::rustls::Connection;
 
-/// Bytes that are read from the socket at once: the largest TLS record.
+/// The socket read size, which fits the largest TLS record.
 const READ_BYTES: usize = 17 * 1024;
 /// One read returns about this many decrypted bytes at most.
 const READ_AT_ONCE: usize = 64 * 1024;
@@ -25,7 +25,7 @@ impl Tls {
         Tls { session }
     }
 
-    /// Reads and decrypts. Zero where the other side has ended the connection.
+    /// Reads and decrypts. Returns zero if the peer has closed the connection.
     pub fn poll_read(
         &mut self,
         socket: &mut ReadHalf<'_>,
@@ -50,13 +50,13 @@ impl Tls {
         }
     }
 
-    /// Decrypts bytes of the socket; none where the socket has ended.
+    /// Decrypts bytes from the socket. Empty input means that the socket has closed.
     fn decrypt(&mut self, mut bytes: &[u8], into: &mut BytesMut) -> io::Result<()> {
         loop {
             let taken = self.session.read_tls(&mut bytes)?;
             let processed = self.session.process_new_packets();
             processed.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-            // After its close_notify, nothing of the other side counts.
+            // Everything after the peer's close_notify is ignored.
             if bytes.is_empty() || taken == 0 {
                 return Ok(());
             }
@@ -64,8 +64,8 @@ impl Tls {
         }
     }
 
-    /// Appends the decrypted bytes. False where the other side has ended. An end without close_notify is accepted, too: every Kafka
-    /// frame begins with its length, so that a truncated one is recognized.
+    /// Appends the decrypted bytes. Returns false if the peer has closed the connection. A missing close_notify is
+    /// tolerated, because Kafka frames are length-prefixed, so truncation is detected anyway.
     fn take_plain(&mut self, into: &mut BytesMut) -> io::Result<bool> {
         loop {
             let mut reader = self.session.reader();
@@ -83,12 +83,12 @@ impl Tls {
         }
     }
 
-    /// Encrypts the first of these bytes, and returns how many. Zero while too much is unsent.
+    /// Encrypts a prefix of these bytes and returns its length, which is zero while the send buffer is full.
     pub fn encrypt(&mut self, bytes: &[IoSlice<'_>]) -> io::Result<usize> {
         self.session.writer().write_vectored(bytes)
     }
 
-    /// Sends the encrypted bytes. False where the socket takes no more now.
+    /// Sends the encrypted bytes. Returns false if the socket would block.
     pub fn flush(&mut self, socket: &TcpStream) -> io::Result<bool> {
         while self.session.wants_write() {
             match self.session.write_tls(&mut Socket(socket)) {
@@ -102,15 +102,15 @@ impl Tls {
         Ok(true)
     }
 
-    /// Sends close_notify, if the socket takes it.
+    /// Sends close_notify on a best-effort basis.
     pub fn close(&mut self, socket: &TcpStream) {
         self.session.send_close_notify();
-        // The other side may be gone already.
+        // The peer may already be gone.
         let _ = self.flush(socket);
     }
 }
 
-/// Writes without waiting.
+/// A non-blocking writer.
 struct Socket<'a>(&'a TcpStream);
 
 impl Write for Socket<'_> {

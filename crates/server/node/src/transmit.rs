@@ -15,7 +15,7 @@ use tokio::net::tcp::WriteHalf;
 
 use crate::tls::Tls;
 
-/// One write takes frames up to this size together.
+/// One write gathers frames up to this total size.
 const GATHER_BYTES_MAX: usize = 64 * 1024;
 const GATHER_PARTS_MAX: usize = 16;
 /// One `sendfile` call moves at most this much, so that one connection does not hold a worker for long.
@@ -31,7 +31,7 @@ const PIECE_BYTES_MAX: usize = 64 * 1024;
 /// Why a write has ended.
 pub enum Sent {
     All,
-    /// The socket takes no more now.
+    /// The socket would block.
     Full,
     /// The next bytes are not in the page cache: another thread has to read them before the next write.
     NotCached(FileSlice),
@@ -62,10 +62,9 @@ impl Transmit {
             .extend(frame.parts.into_iter().filter(|part| !part.is_empty()));
     }
 
-    /// Writes until everything is out, the socket is full, or the disk would have to be waited for.
+    /// Writes until everything is sent, the socket is full, or a disk read would block.
     ///
-    /// Fails with `ConnectionAborted` where a file slice was truncated away since it was read: nothing of it
-    /// goes out.
+    /// Fails with `ConnectionAborted`, without sending any of it, if a file slice was truncated after it was selected.
     pub fn write(&mut self, socket: &WriteHalf<'_>) -> io::Result<Sent> {
         loop {
             self.read_small()?;
@@ -95,7 +94,7 @@ impl Transmit {
         }
     }
 
-    /// As [`Transmit::write`], through TLS.
+    /// Like [`Transmit::write`], through TLS.
     pub fn write_encrypted(&mut self, tls: &mut Tls, socket: &TcpStream) -> io::Result<Sent> {
         loop {
             if !tls.flush(socket)? {
@@ -115,7 +114,7 @@ impl Transmit {
         }
     }
 
-    /// Reads the file slices of the next piece. Returns a slice that is not in the page cache, where one comes first.
+    /// Reads the file slices of the next chunk. If the first one is not in the page cache, it is returned instead.
     fn read_piece(&mut self) -> io::Result<Option<FileSlice>> {
         let (mut gathered, mut place) = (0, 0);
         while gathered < PIECE_BYTES_MAX && place < GATHER_PARTS_MAX {
@@ -140,7 +139,7 @@ impl Transmit {
                     {
                         Ok(bytes) => self.put_bytes(place, bytes.into()),
                         Err(error) if place == 0 => return Err(error),
-                        // The bytes before the slice go out first: they may end an earlier answer.
+                        // Send the bytes before the slice first, because they may complete an earlier response.
                         Err(_) => break,
                     }
                 }
@@ -151,7 +150,7 @@ impl Transmit {
         Ok(None)
     }
 
-    /// Puts the first bytes of the slice at this place before it.
+    /// Replaces the start of the slice at this position with the given bytes.
     fn put_bytes(&mut self, place: usize, bytes: Bytes) {
         if let Part::Slice(slice) = &mut self.parts[place] {
             slice.position += bytes.len() as u64;
@@ -177,7 +176,7 @@ impl Transmit {
                 {
                     Ok(bytes) => *part = Part::Bytes(bytes.into()),
                     Err(error) if place == 0 => return Err(error),
-                    // The bytes before the slice go out first: they may end an earlier answer.
+                    // Send the bytes before the slice first, because they may complete an earlier response.
                     Err(_) => break,
                 }
             }

@@ -145,7 +145,11 @@ fn what_one_leader_alone_had_is_truncated() {
     until("in sync again", || client.all_in_sync(both));
     assert_eq!(write(&client, both, 10, 10, -1), 0);
     cluster.kill_all();
-    assert!(cluster.homes[0].log().contains("truncated to the offset where"));
+    assert!(
+        cluster.homes[0]
+            .log()
+            .contains("truncated to the offset where")
+    );
     for topic in [parted, both] {
         assert!(
             cluster.log(1, topic, 0) == cluster.log(2, topic, 0),

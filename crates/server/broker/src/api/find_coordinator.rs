@@ -164,7 +164,7 @@ fn message(view: &View, kind: i8, code: ErrorCode) -> Str {
         _ if refusal.is_some() => refusal.unwrap_or_default().into(),
         ErrorCode::CoordinatorNotAvailable => "The coordinator is not available.".into(),
         ErrorCode::InvalidRequest => {
-            "There is no coordinator of this type, or its key has another form.".into()
+            "There is no coordinator of this type, or the key is malformed.".into()
         }
         ErrorCode::GroupAuthorizationFailed | ErrorCode::TransactionalIdAuthorizationFailed => {
             Str::EMPTY

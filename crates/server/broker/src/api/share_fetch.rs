@@ -40,7 +40,7 @@ pub(super) fn handle(
         Err((code, why)) => return refuse(caller, code, why),
     };
     if request.is_renew_ack && wants_records(&request) {
-        let why = "A request that renews locks asks for no records.";
+        let why = "A request that renews locks must not fetch records.";
         return refuse(caller, ErrorCode::InvalidRequest, Some(why));
     }
     let says_something = |topic: &FetchTopic| {
@@ -49,7 +49,7 @@ pub(super) fn handle(
     };
     let acknowledges = request.topics.iter().any(says_something);
     if acknowledges && request.share_session_epoch == FIRST_EPOCH {
-        let why = "A request that begins a session has nothing to acknowledge.";
+        let why = "A request that opens a session must not contain acknowledgements.";
         return refuse(caller, ErrorCode::InvalidRequest, Some(why));
     }
     let change = Change {

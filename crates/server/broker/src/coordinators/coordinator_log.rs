@@ -165,7 +165,9 @@ impl CoordinatorLog {
         epoch: Epoch,
         mut take: impl FnMut(Event),
     ) -> Result<(LogEnd, usize), String> {
-        let (_, hosted) = self.hosted(shard).ok_or("the partition is not hosted on this broker")?;
+        let (_, hosted) = self
+            .hosted(shard)
+            .ok_or("the partition is not hosted on this broker")?;
         let reader = hosted.partition.reader();
         let mut next = reader.log_start();
         let mut count = 0;

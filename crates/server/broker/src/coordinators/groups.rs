@@ -296,7 +296,9 @@ impl Duties for GroupDuties {
                 }
                 coordinators::answer(to, amends, answer, out);
             }
-            GroupsAsker::Marker(_) => unreachable!("a marker's only response is that it was written"),
+            GroupsAsker::Marker(_) => {
+                unreachable!("a marker's only response is that it was written")
+            }
             GroupsAsker::Survey => {
                 let answer: Box<dyn Any> = answer;
                 out.posts.extend(

@@ -85,7 +85,9 @@ impl<Q: OwnRequest> OwnRequests<Q> {
         out: &mut Outbox,
     ) {
         let answer: Box<dyn Any> = answer;
-        let answer = answer.downcast().expect("the response type matches the request");
+        let answer = answer
+            .downcast()
+            .expect("the response type matches the request");
         self.answered(asked, Ok(*answer), now, out);
     }
 

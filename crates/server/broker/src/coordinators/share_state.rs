@@ -159,7 +159,11 @@ impl ShareStateDuties {
         };
         if let Err(refused) = hosted.partition.delete_records(prune.before) {
             let (code, _) = self.broker.partitions.refusal(refused, out);
-            debug!(partition = prune.shard, "failed to prune old share group state: {}", code.name());
+            debug!(
+                partition = prune.shard,
+                "failed to prune old share group state: {}",
+                code.name()
+            );
         }
         self.broker.waiting.wake(id, out);
     }

@@ -97,7 +97,9 @@ impl ReplyTo {
     fn unwritable(&self, why: &EncodeError) -> Reply {
         let (api, version) = (self.api, self.version);
         tracing::error!(?api, version, %why, "failed to encode a response; closing the connection");
-        Reply::Close(format!("failed to encode the {api:?} v{version} response: {why}"))
+        Reply::Close(format!(
+            "failed to encode the {api:?} v{version} response: {why}"
+        ))
     }
 }
 

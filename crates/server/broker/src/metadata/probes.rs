@@ -230,6 +230,9 @@ mod tests {
         beat(&mut probes, 9, at(8), &mut out);
         let refused = probe.end(Err(Unanswered::Refused));
         let probed = probes.answered(&refused, at(9), &mut out).unwrap();
-        assert_eq!(probed.lost_at, None, "it sends heartbeats over another connection");
+        assert_eq!(
+            probed.lost_at, None,
+            "it sends heartbeats over another connection"
+        );
     }
 }

@@ -142,7 +142,7 @@ impl ToController {
             Err(Unanswered::UnsupportedVersion) => Err(ErrorCode::UnsupportedVersion),
             Err(Unanswered::Overloaded) => Err(ErrorCode::RequestTimedOut),
             Err(why) => {
-                debug!(api = %ask.wanted.api(), ?why, "the controller did not answer");
+                debug!(api = %ask.wanted.api(), ?why, "the controller did not respond");
                 return self.again(ask, now, out);
             }
             Ok(answered) if enveloped => open_envelope(answered, &ask),

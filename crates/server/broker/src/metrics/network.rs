@@ -87,12 +87,18 @@ static COUNTED: [Counted; 8] = [
         "Bytes that were sent to clients",
         |traffic| traffic.bytes_out
     ),
-    counted!("request", "request", "Responses that were sent", |traffic| {
-        traffic.answers
-    }),
-    counted!("response", "response", "Requests that were received", |traffic| {
-        traffic.requests
-    }),
+    counted!(
+        "request",
+        "request",
+        "Responses that were sent",
+        |traffic| { traffic.answers }
+    ),
+    counted!(
+        "response",
+        "response",
+        "Requests that were received",
+        |traffic| { traffic.requests }
+    ),
     counted!(
         "successful_authentication",
         "successful-authentication",

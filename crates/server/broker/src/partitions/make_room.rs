@@ -193,7 +193,7 @@ impl Partitions {
         let sizes = deleted.iter().filter_map(|path| disk.stat(path).ok()?);
         let bytes = sizes.map(|stat| stat.len).sum();
         if let Err(error) = remove_files(disk, &deleted) {
-            warn!("a deleted segment's file stays: {error}");
+            warn!("failed to remove a deleted segment's file: {error}");
         }
         Some(bytes)
     }

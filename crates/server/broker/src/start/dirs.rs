@@ -134,8 +134,8 @@ fn check(config: &NodeConfig, disk: &dyn Disk, locked: &[LogDir]) -> Result<Stri
         let is_old = meta.version == 0 && meta.directory_id.is_none();
         if is_old && !holds_metadata(disk, config.metadata_log_dir()) {
             return refuse(format!(
-                "{} is of a broker with ZooKeeper. Start it by that broker's own properties file, or take its cluster over with \
-                 kafka-storage.sh format --from-zookeeper",
+                "{} belongs to a broker with ZooKeeper. Start it with that broker's properties file, or take its \
+                 cluster over with kafka-storage.sh format --from-zookeeper",
                 dir.path().display()
             ));
         }
@@ -193,7 +193,8 @@ fn check_metadata_place(
     match locked.iter().find(|dir| holds_metadata(disk, dir.path())) {
         None => Ok(()),
         Some(dir) => refuse(format!(
-            "the metadata log lies in {}, but is expected in {}: have two disks changed places? If not, set metadata.log.dir={0}",
+            "the metadata log is in {}, but is expected in {}: have two disks changed places? If not, set \
+             metadata.log.dir={0}",
             dir.path().display(),
             expected.display()
         )),

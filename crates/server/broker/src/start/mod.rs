@@ -260,7 +260,7 @@ fn check_selector(config: &NodeConfig) -> Result<(), StartError> {
     match config.text("replica.selector.class") {
         None | Some(RACK_SELECTOR | LEADER_SELECTOR) => Ok(()),
         Some(other) => refuse(format!(
-            "replica.selector.class={other}: the selectors here are {RACK_SELECTOR} and {LEADER_SELECTOR}"
+            "replica.selector.class={other}: the supported selectors are {RACK_SELECTOR} and {LEADER_SELECTOR}"
         )),
     }
 }

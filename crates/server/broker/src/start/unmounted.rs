@@ -42,7 +42,7 @@ pub(super) fn check_empty(
         Some(_) => Missing::of(&image, config, &**disk, &formatted).told(locked),
         None if formatted.iter().any(|dir| holds_partitions(dir)) => {
             reached("an empty log directory, and no metadata that tells of this node");
-            Some("the metadata log of this node does not say what lay in it".to_owned())
+            Some("this node's metadata log does not show which partitions it held".to_owned())
         }
         None => None,
     };
@@ -68,7 +68,8 @@ pub(super) fn check_alone(
     match image.cluster.brokers.keys().find(|id| **id != me) {
         None => Ok(()),
         Some(other) => refuse(format!(
-            "listeners has 0.0.0.0, and broker {other} is in the cluster, too: name in advertised.listeners an address at which others reach this node"
+            "listeners has 0.0.0.0, and broker {other} is in the cluster, too: set advertised.listeners to an \
+             address at which others can reach this node"
         )),
     }
 }

@@ -327,7 +327,7 @@ impl Cleaner {
             CleanError::Fault(fault) => self.broker.partitions.on_fault(fault, out),
             CleanError::Uncleanable(why) => {
                 let name = &hosted.partition.name;
-                warn!(partition = %name, "it is not cleaned any more until the next start: {why}");
+                warn!(partition = %name, "the log will not be cleaned until the next restart: {why}");
                 self.uncleanable.insert(id);
             }
         }

@@ -174,7 +174,7 @@ impl Housekeeper {
             for path in due {
                 // A directory that is missing had the name of one that was deleted later, and was removed with it.
                 if let Err(error) = remove_files(&*self.broker.partitions.dirs.disk, &[path]) {
-                    warn!("a deleted segment's file stays: {error}");
+                    warn!("failed to remove a deleted segment's file: {error}");
                 }
             }
             drop(begun);
@@ -379,7 +379,7 @@ fn tell_retained(hosted: &Hosted, done: &Retained) {
         info!(partition = %name, segments = done.segments, bytes = done.bytes, log_start = done.log_start.0, "retention dropped segments: {why}");
     }
     if let Some(time) = done.from_future {
-        warn!(partition = %name, "records have timestamps of the future (up to {}): retention.ms goes by the time of their file", time.0);
+        warn!(partition = %name, "records have future timestamps (up to {}): retention.ms uses the modification time of their file", time.0);
     }
 }
 

@@ -38,7 +38,8 @@ impl View {
         let is_alone = self.image().cluster.brokers.len() < 2;
         if !is_alone && !self.addresses.is_told.swap(true, Ordering::Relaxed) {
             warn!(
-                "another broker has joined, and advertised.listeners is not set: clients are told this machine's name, {}. Set it: the next start is refused without it",
+                "another broker has joined, and advertised.listeners is not set: this machine's name, {}, is \
+                 advertised to clients. Set it, or the next start will fail",
                 self.settings.listeners[0].advertised_host
             );
         }

@@ -51,10 +51,7 @@ impl CurrentLogins {
             match renewed {
                 Ok(renewed) => {
                     let listener = renewed.listener();
-                    info!(
-                        listener,
-                        "applied the changed login configuration"
-                    );
+                    info!(listener, "applied the changed login configuration");
                     logins.store(Arc::new(renewed));
                 }
                 Err(why) => warn!("keeping the previous login configuration: {why}"),

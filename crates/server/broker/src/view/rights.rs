@@ -68,10 +68,7 @@ impl View {
             Some(authorizer) => {
                 authorizer.publish(&image.security.acls);
                 if is_first {
-                    info!(
-                        acls = image.security.acls.len(),
-                        "ACLs are now enforced"
-                    );
+                    info!(acls = image.security.acls.len(), "ACLs are now enforced");
                 }
             }
             None if is_first && !image.security.acls.is_empty() => warn!(

@@ -132,7 +132,7 @@ fn an_empty_directory_beside_partitions_is_refused_where_the_metadata_is_lost() 
     let metadata = Path::new(ONE).join("__cluster_metadata-0");
     disk.remove_dir_all(&metadata).unwrap();
     let said = start_on(&disk, &[ONE, TWO, "/data/three"]).unwrap_err();
-    assert!(said.contains("does not say what lay in it"), "{said}");
+    assert!(said.contains("does not show which partitions"), "{said}");
     disk.remove_dir_all(&Path::new(TWO).join("t-0")).unwrap();
     let new = start_on(&disk, &[ONE, TWO, "/data/three"]);
     assert_eq!(new, Ok(()), "a new node has nothing to miss");

@@ -1,5 +1,5 @@
-//! Sends this node's numbers to a collector, by OpenTelemetry's protocol over HTTP. Its own variables say where to; without an
-//! endpoint nothing is sent.
+//! Pushes this node's metrics to an OpenTelemetry collector over OTLP/HTTP. It is configured by the standard `OTEL_*`
+//! variables, and is disabled without an endpoint.
 
 mod settings;
 
@@ -18,11 +18,11 @@ use tracing::{info, warn};
 use crate::edge::Edge;
 use settings::Settings;
 
-/// Where the collector is away, it is tried again after this time, until the next push is due.
+/// The retry interval for an unreachable collector, until the next push is due.
 const AGAIN_AFTER: Duration = Duration::from_secs(5);
 const CONTENT_TYPE: &str = "application/x-protobuf";
 
-/// Sends from time to time until the node stops.
+/// Pushes periodically until the node stops.
 pub async fn watch(edge: Arc<Edge>) {
     let node = edge.broker.view.node().0.to_string();
     let settings = match Settings::read(&|name| std::env::var(name).ok(), &node) {
@@ -43,7 +43,7 @@ pub async fn watch(edge: Arc<Edge>) {
         sleep_until(due).await;
         let (from, to) = (edge.clone(), settings.clone());
         let push = spawn_blocking(move || collect(&from, &to, started)).await;
-        // One that panics is logged already, and the next one may do better.
+        // A panic has already been logged, and the next collection may succeed.
         let mut push = push.unwrap_or_default();
         let next = due + settings.interval;
         while let Err(why) = send(&client, &mut push, &settings).await {
@@ -51,7 +51,7 @@ pub async fn watch(edge: Arc<Edge>) {
                 let to = settings.url.authority();
                 warn!(count, "metrics can't be sent to {to}: {why}");
             }
-            // The next push has all that this one has.
+            // The next push supersedes this one.
             if push.is_empty() || Instant::now() + AGAIN_AFTER >= next {
                 break;
             }
@@ -60,7 +60,7 @@ pub async fn watch(edge: Arc<Edge>) {
     }
 }
 
-/// What is to be sent: a request after the other.
+/// The request bodies of one push, in order.
 type Requests = VecDeque<Bytes>;
 
 fn collect(edge: &Edge, settings: &Settings, started: Timestamp) -> Requests {
@@ -70,13 +70,13 @@ fn collect(edge: &Edge, settings: &Settings, started: Timestamp) -> Requests {
     let (requests, left_out) = export.end();
     if left_out > 0 {
         warn!(
-            "{left_out} series are not sent to the collector: metrics.exclude can leave out others"
+            "{left_out} series are not sent to the collector: use metrics.exclude to drop others instead"
         );
     }
     requests.into_iter().map(Bytes::from).collect()
 }
 
-/// Sends what is left of a push. What the collector has, or will not take at any time, is left no more.
+/// Sends the remaining requests of a push, dropping those that the collector accepts or permanently rejects.
 async fn send(client: &Client, push: &mut Requests, settings: &Settings) -> Result<(), String> {
     while let Some(body) = push.front() {
         let mut request = Request::new(Method::POST, settings.url.clone())
@@ -95,10 +95,10 @@ async fn send(client: &Client, push: &mut Requests, settings: &Settings) -> Resu
         let _ = response.bytes().await;
         match status {
             200..300 => drop(push.pop_front()),
-            429 | 502..=504 => return Err(format!("it answers with status {status}")),
+            429 | 502..=504 => return Err(format!("it responded with status {status}")),
             _ => {
                 push.clear();
-                return Err(format!("it refuses them with status {status}"));
+                return Err(format!("it rejected them with status {status}"));
             }
         }
     }

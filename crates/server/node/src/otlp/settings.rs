@@ -1,4 +1,4 @@
-//! OpenTelemetry's variables. They are read once, at the start, and nobody can change them over the wire.
+//! The OpenTelemetry environment variables. They are read once at startup and cannot be changed remotely.
 
 use std::time::Duration;
 
@@ -9,16 +9,16 @@ use milena_telemetry::Resource;
 const INTERVAL_MS: u64 = 60_000;
 const INTERVAL_MS_MIN: u64 = 100;
 const PATIENCE_MS: u64 = 10_000;
-/// Follows an endpoint that is for all kinds of telemetry.
+/// Appended to a general endpoint that is not specific to metrics.
 const PATH: &str = "v1/metrics";
 
-/// Where metrics go, and how.
+/// The exporter's settings.
 pub struct Settings {
     pub url: Url,
     pub tls: Tls,
     pub headers: Vec<(String, Secret)>,
     pub interval: Duration,
-    /// For a request and its answer.
+    /// The request timeout.
     pub patience: Duration,
     pub resource: Resource,
 }
@@ -26,10 +26,10 @@ pub struct Settings {
 type Variable<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 impl Settings {
-    /// `None` where there is no endpoint, or it is said that nothing is to be sent. `node` names this node among others.
+    /// Returns `None` if there is no endpoint or exporting is disabled. `node` identifies this node.
     pub fn read(variable: Variable<'_>, node: &str) -> Result<Option<Settings>, String> {
         let variable = |name: &str| variable(name).filter(|value| !value.trim().is_empty());
-        // What is said of metrics counts before what is said of all telemetry.
+        // A metrics-specific variable takes precedence over the general one.
         let of_metrics = |name: &str| {
             let own = variable(&format!("OTEL_EXPORTER_OTLP_METRICS_{name}"));
             own.or_else(|| variable(&format!("OTEL_EXPORTER_OTLP_{name}")))
@@ -49,14 +49,14 @@ impl Settings {
             .map_err(|why| format!("the endpoint of OTEL_EXPORTER_OTLP_… {why}"))?;
         if let Some(protocol) = of_metrics("PROTOCOL").filter(|name| name != "http/protobuf") {
             return Err(format!(
-                "OTEL_EXPORTER_OTLP_PROTOCOL={protocol}: only http/protobuf is spoken"
+                "OTEL_EXPORTER_OTLP_PROTOCOL={protocol}: only http/protobuf is supported"
             ));
         }
         let headers = of_metrics("HEADERS").unwrap_or_default();
         let millis = |name: &str, value: Option<String>, default: u64| match value {
             None => Ok(default),
             Some(text) => { text.trim().parse() }
-                .map_err(|_| format!("{name}={text} is no number of milliseconds")),
+                .map_err(|_| format!("{name}={text} is not a number of milliseconds")),
         };
         let interval = "OTEL_METRIC_EXPORT_INTERVAL";
         let interval = millis(interval, variable(interval), INTERVAL_MS)?;
@@ -92,7 +92,8 @@ fn tls(certificate: Option<String>) -> Tls {
     })
 }
 
-/// `name=value` with commas between, each value percent-encoded. What is wrong is not repeated: it may be a secret.
+/// Parses comma-separated `name=value` pairs with percent-encoded values. Errors do not quote the input, which may be a
+/// secret.
 fn pairs(name: &str, text: &str) -> Result<Vec<(String, String)>, String> {
     let pairs = text.split(',').filter(|pair| !pair.trim().is_empty());
     let pairs = pairs.map(|pair| {
@@ -129,9 +130,7 @@ fn parse_headers(headers: &str) -> Result<Vec<(String, Secret)>, String> {
                 .bytes()
                 .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         if !is_name || value.contains(|c: char| c.is_control()) {
-            return Err(format!(
-                "{NAME} has a name or value that no header can have"
-            ));
+            return Err(format!("{NAME} has an invalid header name or value"));
         }
         parsed.push((name, value.into()));
     }

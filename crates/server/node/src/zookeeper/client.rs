@@ -1,4 +1,4 @@
-//! A session with a ZooKeeper over a socket, for a thread that may wait: it asks, and has the answer.
+//! A blocking ZooKeeper client over a socket.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
@@ -13,32 +13,32 @@ use milena_zookeeper::{Address, Answer, Code, Do, Request, Session, Tree};
 use super::guard::{Guard, Socket};
 use crate::clock::Clock;
 
-/// Sockets take no time-out of zero.
+/// Sockets do not accept a timeout of zero.
 const WAIT_MIN: Duration = Duration::from_millis(1);
-/// How long it goes on listening for what has come already.
+/// How long to poll for data that has already arrived.
 const MOMENT: Duration = Duration::from_millis(1);
 const READ_BYTES: usize = 16 * 1024;
 
-/// So many questions are under way at once. More would not fit into the connection while nobody reads the answers.
+/// The maximum number of pipelined requests. More could fill the connection while no responses are being read.
 const ASKED_MAX: usize = 500;
 
-/// See the module's words.
+/// A ZooKeeper session and its connection.
 pub struct Client {
     session: Session,
     socket: Option<Socket>,
-    /// Or why the file's keys for it are of no use.
+    /// The TLS and SASL settings, or the reason why they are invalid.
     guard: Result<Guard, String>,
     clock: Clock,
-    /// How long an answer is waited for.
+    /// The request timeout.
     pub patience: Duration,
-    /// The tags of the questions under way, and their answers so far.
+    /// The tags of the in-flight requests, and the responses so far.
     asked: Range<u64>,
     answers: BTreeMap<u64, Result<Answer, Code>>,
     has_changed: bool,
-    /// Why the last connection failed, and how many did since one was there.
+    /// The last connection error, and the number of failures since the last success.
     trouble: String,
     failed: usize,
-    /// Our end of the last connection.
+    /// The local address of the last connection.
     own_address: Option<IpAddr>,
 }
 
@@ -64,7 +64,7 @@ impl Client {
             asked: 0..0,
             answers: BTreeMap::new(),
             has_changed: false,
-            trouble: "there was no answer in time".to_owned(),
+            trouble: "the server did not respond in time".to_owned(),
             failed: 0,
             own_address: None,
         }
@@ -74,10 +74,11 @@ impl Client {
         self.clock.now().mono
     }
 
-    /// Waits for a connection, for so long, or until each server was tried so often.
+    /// Waits for a connection until `within` has passed or each server has been tried `tries` times.
     ///
     /// # Errors
-    /// Why there is none.
+    ///
+    /// Returns the reason why no connection was made.
     pub fn connect(&mut self, within: Duration, tries: usize) -> Result<(), String> {
         if let Err(why) = &self.guard {
             return Err(why.clone());
@@ -93,7 +94,7 @@ impl Client {
         Ok(())
     }
 
-    /// Makes the path that everything is under, as brokers do.
+    /// Creates the chroot path, as Kafka's brokers do.
     pub fn make_chroot(&mut self) -> Result<(), Code> {
         let chroot = self.session.set_chroot(String::new());
         let made = match chroot.is_empty() {
@@ -113,7 +114,7 @@ impl Client {
         self.own_address
     }
 
-    /// Keeps the session alive, and takes what has come.
+    /// Keeps the session alive and processes received data.
     pub fn look(&mut self) {
         let until = self.now() + MOMENT;
         self.step(until);
@@ -125,14 +126,14 @@ impl Client {
         self.look();
     }
 
-    /// Does what the session says, then waits for bytes once.
+    /// Executes the session's effects, then waits for data once.
     fn step(&mut self, until: Instant) {
         let was_open = self.session.is_open();
         while let Some(next) = self.session.poll(self.now()) {
             self.carry_out(next);
         }
         if self.session.is_open() && !was_open {
-            return; // a login has ended, which somebody may wait for
+            return; // a login has completed, which the caller may be waiting for
         }
         if !self.asked.is_empty() && self.is_answered() {
             return;
@@ -186,7 +187,7 @@ impl Client {
                 Err(Code::TimedOut)
             }));
         }
-        // What comes of them now is nobody's.
+        // Late responses to these requests are discarded.
         self.asked.start = self.asked.end;
     }
 
@@ -223,7 +224,7 @@ impl Client {
                 self.socket = None;
             }
             Do::Prove(host, challenge) => self.prove(&host, challenge.as_deref()),
-            // An answer that came too late is nobody's.
+            // A late response is discarded.
             Do::Answer(tag, answer) if self.asked.contains(&tag) => {
                 self.answers.insert(tag, answer);
             }
@@ -255,7 +256,7 @@ impl Client {
         let mut addresses = (host, port).to_socket_addrs()?;
         while let Some(address) = addresses.next() {
             let left = self.clock.until(self.session.deadline()).max(WAIT_MIN);
-            // A silent address leaves time for the others.
+            // Split the timeout, so that an unresponsive address leaves time for the others.
             let share = left / (addresses.len() as u32 + 1);
             match TcpStream::connect_timeout(&address, share.max(WAIT_MIN)) {
                 Ok(socket) => {
@@ -274,7 +275,7 @@ impl Client {
 impl Tree for Client {
     fn ask(&mut self, request: Request) -> Result<Answer, Code> {
         let mut answers = self.ask_all(vec![request]);
-        answers.pop().expect("each question has an answer")
+        answers.pop().expect("each request has a response")
     }
 
     fn ask_all(&mut self, requests: Vec<Request>) -> Vec<Result<Answer, Code>> {

@@ -1,4 +1,4 @@
-//! The way of a node into its cluster, before anything of it runs.
+//! Joins or founds a cluster through ZooKeeper before the node starts.
 
 use std::future::Ready;
 use std::net::{IpAddr, TcpListener, ToSocketAddrs};
@@ -20,14 +20,14 @@ use super::client::Client;
 use crate::clock::Clock;
 use crate::{host, limits, threads};
 
-/// How long a node that needs no ZooKeeper waits for one: it may have news of the others' addresses.
+/// How long a node that does not need ZooKeeper waits for it, since it may have newer addresses of other nodes.
 const NEWS_MAX: Duration = Duration::from_secs(1);
 /// How long a new node waits for a cluster that it may join.
 const CLUSTER_MAX: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Ends the process at SIGTERM and SIGINT until the sender is dropped. The system does not do it where this is a container's first
-/// process, and it may wait here for long.
+/// Exits on SIGTERM and SIGINT until the sender is dropped. A container's first process has no default signal handlers,
+/// and this phase can take a long time.
 fn end_on_signals() -> std::io::Result<Sender<()>> {
     let (sender, dropped) = channel();
     let listen = async move {
@@ -55,10 +55,11 @@ pub(super) fn address(start: &ZooKeeperStart) -> Result<Address, String> {
     Address::parse(connect).map_err(|why| format!("zookeeper.connect={connect}: {}", why.0))
 }
 
-/// Makes a node that names a ZooKeeper a member of a cluster: its configuration, and its place there.
+/// Makes a node with `zookeeper.connect` a member of a cluster, and returns its configuration and ZooKeeper session.
 ///
 /// # Errors
-/// One sentence that says what is wrong, and what to do.
+///
+/// Returns a message with the problem and its fix.
 pub fn enter(start: ZooKeeperStart) -> Result<(NodeConfig, Standing), String> {
     let address = address(&start)?;
     let seed = limits::seed().map_err(|error| format!("no randomness: {error}"))?;
@@ -101,7 +102,7 @@ struct Entrance {
 }
 
 impl Entrance {
-    /// The disk says all that has to be known.
+    /// Rejoins a cluster whose identity is already on disk.
     fn come_back(&mut self) -> Result<(Member, Addresses), String> {
         let connected = self.client.connect(NEWS_MAX, 1);
         self.home.host = self.own_host();
@@ -161,12 +162,12 @@ impl Entrance {
     }
 
     fn try_to_come_in(&mut self, begun: Instant) -> Result<(Member, Addresses), Trouble> {
-        // Where there is an old cluster's data, a path that is missing is a wrong one.
+        // If an old cluster's data is present, a missing path is a configuration error.
         if !self.home.has_old_data().map_err(Trouble::Refused)? {
             self.client.make_chroot()?;
         }
         let now = self.clock.now();
-        // A node that was only started anew is back before its session would have ended.
+        // A node that was merely restarted returns before its session would have expired.
         let replaces_left = now.mono.since(begun) > self.start.session_timeout;
         let entered = self
             .home
@@ -185,8 +186,8 @@ impl Entrance {
         Ok(entered)
     }
 
-    /// The address that the node's listeners name, or the one by which ZooKeeper sees it. One that is good on this machine alone is
-    /// the last choice.
+    /// The host from the node's listeners, or the address by which ZooKeeper sees it. A loopback address is the last
+    /// resort.
     fn own_host(&self) -> String {
         let seen = self.client.own_address();
         let seen = seen.filter(|address| !address.is_loopback()).or_else(named);
@@ -201,13 +202,14 @@ impl Entrance {
     }
 }
 
-/// The address that belongs to the machine's name.
+/// The address that the machine's name resolves to.
 fn named() -> Option<IpAddr> {
     let mut found = (host::name(), 0).to_socket_addrs().ok()?;
     found.find_map(|found| Some(found.ip()).filter(|address| !address.is_loopback()))
 }
 
-/// The one that the file names or that was `kept`, or else the first free one of those that it may take. The others find it there.
+/// The controller port: the configured one, the `kept` one, or the first free candidate. Other nodes find it in
+/// ZooKeeper.
 pub(super) fn controller_port(start: &ZooKeeperStart, kept: Option<u16>) -> u16 {
     if let Some(port) = start.controller_port {
         return port;

@@ -1,5 +1,5 @@
-//! How a ZooKeeper is spoken to: TLS, and the login by which nodes there belong to this one. The file's keys say so, and the options
-//! in `KAFKA_OPTS`.
+//! TLS and SASL for ZooKeeper connections. The login determines who owns this node's znodes. Both are configured by the
+//! properties file and `KAFKA_OPTS`.
 
 use std::io::{Read, Result, Write};
 use std::net::TcpStream;
@@ -28,7 +28,7 @@ pub struct Guard {
     tls: Option<ClientTls>,
     logins: Option<ZooKeeperLogins>,
     pub sets_rights: bool,
-    /// Of the connection that is there.
+    /// The login of the current connection.
     login: Option<Box<dyn Login>>,
 }
 
@@ -57,7 +57,7 @@ impl Guard {
         self.logins.is_some()
     }
 
-    /// Shakes hands where there is TLS. The socket has its time limits.
+    /// Performs the TLS handshake if TLS is enabled. The socket's timeouts must already be set.
     pub fn secure(&self, host: &str, socket: TcpStream) -> Result<Socket> {
         let Some(tls) = &self.tls else {
             return Ok(Socket::Plain(socket));
@@ -73,7 +73,7 @@ impl Guard {
         Ok(Socket::Tls(Box::new(stream)))
     }
 
-    /// What is said next of the login; `None` where the server has let us in. This thread may wait for a ticket.
+    /// Returns the next SASL message, or `None` once authentication has succeeded. It may block to obtain a ticket.
     pub fn prove(
         &mut self,
         host: &str,
@@ -85,7 +85,7 @@ impl Guard {
         let Some(login) = &mut self.login else {
             return Ok(None);
         };
-        // No mechanism of ZooKeeper's asks for the time.
+        // None of ZooKeeper's mechanisms uses the time.
         let mut step = login.step(challenge, Instant::ZERO)?;
         loop {
             step = match step {
@@ -141,7 +141,7 @@ pub enum Socket {
 }
 
 impl Socket {
-    /// For time limits and addresses.
+    /// The underlying stream, for timeouts and addresses.
     pub fn tcp(&self) -> &TcpStream {
         match self {
             Socket::Plain(socket) => socket,

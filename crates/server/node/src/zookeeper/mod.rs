@@ -1,5 +1,5 @@
-//! A node whose properties file names a ZooKeeper: its way into a cluster before it starts, and a thread that keeps it there.
-//! What is asked and told is `milena_broker::zookeeper`'s.
+//! I/O for a node that is configured with ZooKeeper: joining a cluster before startup, and a thread that maintains its
+//! registration. The logic is in `milena_broker::zookeeper`.
 
 mod client;
 mod entrance;
@@ -21,24 +21,24 @@ use client::Client;
 pub use entrance::enter;
 pub use old_cluster::find_old_cluster;
 
-/// Between two looks at what there is to tell.
+/// The interval between updates.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The same while something is expected.
+/// The interval while a change is expected.
 const SOON: Duration = Duration::from_millis(50);
-/// How long a running node waits for an answer, and how long a stop waits for all of it.
+/// The request timeout of a running node, and the total timeout at shutdown.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// A member of a cluster, and its session.
 pub struct Standing {
     client: Client,
-    /// Until the node itself listens to signals.
+    /// Handles signals until the node itself does.
     _ends_on_signals: tokio::sync::oneshot::Sender<()>,
     member: Member,
     pub(crate) controllers: Addresses,
 }
 
 impl Standing {
-    /// What to do about a port that somebody else has.
+    /// Advice for a port that is already in use.
     pub(crate) fn remedy(&self, port: u16) -> String {
         let own = &self.member.running;
         let mut controllers = self.controllers.iter();
@@ -59,14 +59,14 @@ impl Standing {
     }
 }
 
-/// The thread, told to end by the sender.
+/// The registration thread and the sender that stops it.
 pub(crate) struct Keeper {
     stop: Sender<()>,
     ended: std::sync::mpsc::Receiver<()>,
 }
 
 impl Keeper {
-    /// The node has left its cluster. A ZooKeeper that does not answer is not waited for.
+    /// Stops the thread after the node has left its cluster, without waiting long for an unresponsive ZooKeeper.
     pub fn stop(self) {
         if self.stop.send(()).is_ok() {
             let _ = self.ended.recv_timeout(PATIENCE);
@@ -74,7 +74,7 @@ impl Keeper {
     }
 }
 
-/// Keeps the node in ZooKeeper while it runs.
+/// Maintains the node's registration in ZooKeeper while it runs.
 pub(crate) fn keep(edge: Arc<Edge>, standing: Standing) -> std::io::Result<Keeper> {
     let (stop, stopped) = channel();
     let (end, ended) = channel();
@@ -104,7 +104,7 @@ pub(crate) fn keep(edge: Arc<Edge>, standing: Standing) -> std::io::Result<Keepe
             }
         }
         if is_heard {
-            // Whoever comes later finds out by itself.
+            // A failure is harmless, because a later node detects the state itself.
             let _ = register.leave(&mut client);
         }
         client.close();
@@ -114,7 +114,7 @@ pub(crate) fn keep(edge: Arc<Edge>, standing: Standing) -> std::io::Result<Keepe
     Ok(Keeper { stop, ended })
 }
 
-/// Once when it is gone, and once when it is back.
+/// Logs once when ZooKeeper becomes unreachable, and once when it recovers.
 fn say(client: &Client, visit: &Result<Visit, Trouble>, is_heard: &mut bool) {
     let address = client.address();
     match (visit, *is_heard) {

@@ -1,4 +1,4 @@
-//! Old clusters as `kafka-storage` looks at them and takes them over, without a node that runs.
+//! Offline inspection and takeover of ZooKeeper-based clusters for `kafka-storage`.
 
 use std::sync::Arc;
 
@@ -29,8 +29,11 @@ struct InZooKeeper {
     disk: Arc<dyn Disk>,
 }
 
+/// Connects to the old cluster's ZooKeeper.
+///
 /// # Errors
-/// Why ZooKeeper does not answer.
+///
+/// Fails if ZooKeeper is unreachable.
 pub fn find_old_cluster(start: ZooKeeperStart) -> Result<Box<dyn OldCluster>, String> {
     let seed = limits::seed().map_err(|error| format!("no randomness: {error}"))?;
     let (clock, mut prng) = (Clock::start(), Prng::new(seed));

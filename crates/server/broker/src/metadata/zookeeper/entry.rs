@@ -106,9 +106,9 @@ pub fn enter(
             }
         } else if let Some(id) = old_cluster(tree)? {
             return Err(Trouble::Waits(format!(
-                "it belongs to a cluster of Apache Kafka{id}, and there is no data of that cluster here. Start Milena on the \
-                 directories of its brokers first. For a new cluster beside it name a path of its own, as in \
-                 zookeeper.connect=HOST:2181/milena"
+                "it belongs to a cluster of Apache Kafka{id}, and there is no data of that cluster here. Start \
+                 Milena on the directories of its brokers first. To create a new cluster alongside it, use a \
+                 separate path, as in zookeeper.connect=HOST:2181/milena"
             )));
         }
         let node = match newcomer.node {
@@ -210,7 +210,7 @@ pub(super) fn join(
     if cluster.state == State::Founding {
         let founder = cluster.founder_id;
         return Err(Trouble::Waits(format!(
-            "broker {founder} founds cluster {id} there and is not ready"
+            "broker {founder} is creating cluster {id} there and is not ready"
         )));
     }
     if cluster.state == State::Formatted {
@@ -365,8 +365,9 @@ impl Member {
 
     fn is_elsewhere(&self, other: &str) -> Trouble {
         Trouble::Refused(format!(
-            "it belongs to {other}, and this node's disk to cluster {}. Name that cluster's own ZooKeeper and path in \
-             zookeeper.connect. A path that nobody uses does as well, as in HOST:2181/again: the disk has all that counts",
+            "it belongs to {other}, and this node's disk to cluster {}. Set zookeeper.connect to that cluster's \
+             ZooKeeper and path. An unused path also works, as in HOST:2181/again, because the disk has all \
+             required metadata",
             self.cluster_id
         ))
     }
@@ -440,7 +441,7 @@ impl Member {
         if let Some(other) = earlier.filter(|other| other.identity != self.running.identity) {
             let (node, host, port) = (self.node, other.host, other.port);
             return Err(Trouble::Waits(format!(
-                "another node, at {host}:{port}, runs as broker {node}: each needs a broker.id of its own"
+                "another node, at {host}:{port}, runs as broker {node}: each node needs a unique broker.id"
             )));
         }
         let version = stat.version;

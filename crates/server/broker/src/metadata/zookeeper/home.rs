@@ -140,7 +140,8 @@ impl Home {
     pub(super) fn check_id(&self, node: i32) -> Result<(), String> {
         match self.start.node.filter(|wanted| *wanted != node) {
             Some(wanted) => Err(format!(
-                "broker.id={wanted}, but the data is of broker {node}: leave broker.id out, or name the right directories"
+                "broker.id={wanted}, but the data belongs to broker {node}: remove broker.id, or configure the \
+                 correct directories"
             )),
             None => Ok(()),
         }
@@ -242,7 +243,7 @@ impl Home {
             if !is_right && meta.version == 0 {
                 let (dir, id, node) = (dir.display(), &member.cluster_id, member.node);
                 return Err(refused(format!(
-                    "{dir} has data that is not of broker {node} of cluster {id}"
+                    "{dir} has data that does not belong to broker {node} of cluster {id}"
                 )));
             }
             if !is_right {

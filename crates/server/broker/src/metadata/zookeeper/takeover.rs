@@ -83,8 +83,8 @@ pub(super) fn check_cluster(tree: &mut dyn Tree, cluster_id: &str) -> Result<(),
         None => "it knows of no cluster".to_owned(),
     };
     Err(Trouble::Refused(format!(
-        "{why}, and the data here is of cluster {cluster_id}. Nothing was changed. Name that cluster's own ZooKeeper and path in \
-         zookeeper.connect, as its brokers did; if ZooKeeper has lost its data, bring that back first"
+        "{why}, and the data here belongs to cluster {cluster_id}. Nothing was changed. Set zookeeper.connect to \
+         the ZooKeeper and path that its brokers used; if ZooKeeper has lost its data, restore that first"
     )))
 }
 
@@ -125,7 +125,7 @@ pub(super) fn check_stopped(tree: &mut dyn Tree) -> Result<(), Trouble> {
         _ => ("run", "them"),
     };
     Err(Trouble::Waits(format!(
-        "{} still {verb} Apache Kafka: stop {them}. One that was killed is forgotten when its session ends",
+        "{} still {verb} Apache Kafka: stop {them}. A killed broker is unregistered when its session expires",
         named.join(", ")
     )))
 }

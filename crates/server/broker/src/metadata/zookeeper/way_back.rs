@@ -79,7 +79,8 @@ pub fn tell_last(
     let running = tree.children(nodes::RUNNING, false)?;
     if !running.is_empty() {
         return Err(Trouble::Waits(format!(
-            "nodes of Milena still run: {}. Stop them all first. One that was killed is forgotten when its session ends",
+            "nodes of Milena still run: {}. Stop them all first. A killed node is unregistered when its session \
+             expires",
             running.join(", ")
         )));
     }

@@ -110,7 +110,7 @@ impl Moves {
             Some(future) if future.dir == to => return Ok(()),
             Some(_) => {
                 if let Some(moving) = self.moves.remove(&id) {
-                    info!(partition = %name, "its move to another directory is cancelled");
+                    info!(partition = %name, "cancelled the move to another directory");
                     self.cancel(id, moving, now, out);
                 }
             }
