@@ -1,4 +1,4 @@
-//! A node with an authorizer: who may do what follows from the ACLs of its metadata.
+//! Tests that a node with an authorizer enforces the ACLs of its metadata.
 
 use milena_auth::Principal;
 use milena_base::ErrorCode::{self, ClusterAuthorizationFailed, TopicAuthorizationFailed};
@@ -33,7 +33,7 @@ fn start_with(more: &str) -> Lone {
     lone
 }
 
-/// Whoever asks from now on.
+/// Sets the principal of the following requests.
 fn be(lone: &mut Lone, name: &str) {
     lone.principal = Some(Principal::user(name));
 }
@@ -55,7 +55,7 @@ fn allow_reading(principal: &str) -> create_acls_request::AclCreation {
     }
 }
 
-/// What bob is told about the topic.
+/// The error code that bob receives for the topic.
 fn topic_code(lone: &mut Lone) -> i16 {
     be(lone, "bob");
     let topic = metadata_request::MetadataRequestTopic {
@@ -70,7 +70,7 @@ fn topic_code(lone: &mut Lone) -> i16 {
 }
 
 #[test]
-fn a_topic_without_acls_may_be_open_to_everybody() {
+fn a_topic_without_acls_may_be_open_to_everyone() {
     let mut lone = start_with("allow.everyone.if.no.acl.found=true");
     assert_eq!(topic_code(&mut lone), 0);
     be(&mut lone, "root");
@@ -80,7 +80,7 @@ fn a_topic_without_acls_may_be_open_to_everybody() {
 }
 
 #[test]
-fn an_acl_that_is_created_gives_a_right_until_it_is_deleted() {
+fn an_acl_grants_access_until_it_is_deleted() {
     let mut lone = start();
     let refused = TopicAuthorizationFailed.code();
     assert_eq!(topic_code(&mut lone), refused);
@@ -126,10 +126,10 @@ fn an_acl_that_is_created_gives_a_right_until_it_is_deleted() {
     assert_eq!(topic_code(&mut lone), refused);
 }
 
-/// CVE-2026-112375: whoever may not change a broker learns nothing from the way in which a value is refused, and a value from
-/// the wire names no file.
+/// CVE-2026-112375: a client that may not alter a broker learns nothing from how a value is rejected, and a value from
+/// the wire is never resolved as a file.
 #[test]
-fn a_config_is_refused_before_its_value_is_looked_at_and_nothing_in_it_is_resolved() {
+fn a_config_is_authorized_before_it_is_validated_and_is_never_resolved() {
     let mut lone = start();
     let secret = tempfile::NamedTempFile::new().expect("a temporary file");
     std::fs::write(secret.path(), "key=471100\n").expect("it is written");
@@ -167,7 +167,7 @@ fn a_config_is_refused_before_its_value_is_looked_at_and_nothing_in_it_is_resolv
     assert!(why.contains("${file:") && !why.contains("471100"), "{why}");
 }
 
-/// As a broker passes on what a client has asked it for.
+/// Sends a request as a broker forwards it for a client.
 fn forwarded<R: Request>(lone: &mut Lone, who: &Principal, request: &R) -> R::Response {
     let version = R::API_KEY.max_version();
     let header = RequestHeader {
@@ -192,7 +192,7 @@ fn forwarded<R: Request>(lone: &mut Lone, who: &Principal, request: &R) -> R::Re
 }
 
 #[test]
-fn tokens_are_for_oneself_or_for_those_who_allow_it() {
+fn tokens_for_other_users_require_an_acl() {
     let mut lone = start();
     let alice = Principal::user("alice");
     let own = CreateDelegationTokenRequest {
@@ -217,7 +217,7 @@ fn tokens_are_for_oneself_or_for_those_who_allow_it() {
     let root = Principal::user("root");
     assert_eq!(forwarded(&mut lone, &root, &for_bob).error_code, 0);
 
-    // A token gives no further tokens, and no longer life.
+    // A client that authenticated with a token can neither create nor renew tokens.
     let mut by_token = alice.clone();
     by_token.by_token = true;
     let code = ErrorCode::DelegationTokenRequestNotAllowed.code();

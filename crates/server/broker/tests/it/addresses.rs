@@ -1,4 +1,4 @@
-//! Which address of a broker its clients are told.
+//! Tests the broker addresses that are advertised to clients.
 
 use std::net::IpAddr;
 
@@ -10,7 +10,7 @@ use crate::lone::Lone;
 const EVERYWHERE: &str =
     "listeners=PLAINTEXT://0.0.0.0:9092,CONTROLLER://n1:9093\noffsets.topic.replication.factor=1\n";
 
-/// What a client hears that has arrived at this address.
+/// The addresses returned to a client that connected to this address.
 fn told(lone: &mut Lone, arrived_at: &str) -> Vec<String> {
     lone.arrived_at = arrived_at.parse::<IpAddr>().unwrap();
     let on = lone.connect();
@@ -27,7 +27,7 @@ fn told(lone: &mut Lone, arrived_at: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_clients_of_a_node_that_is_alone_are_told_where_they_arrived() {
+fn a_single_node_advertises_the_address_that_the_client_connected_to() {
     let mut lone = Lone::start(EVERYWHERE);
     assert_eq!(told(&mut lone, "10.1.2.3"), ["10.1.2.3:9092"; 2]);
     assert_eq!(told(&mut lone, "::1"), ["::1:9092"; 2]);
@@ -41,7 +41,7 @@ fn the_clients_of_a_node_that_is_alone_are_told_where_they_arrived() {
     let found = lone.ask(on, 4, &request);
     assert_eq!(found.coordinators[0].host, "::1", "{found:?}");
 
-    // From here on all brokers have to tell the same.
+    // From now on, all brokers must advertise the same address for this one.
     register_other(&mut lone, true);
     assert_eq!(told(&mut lone, "10.1.2.3"), ["n1:9092"; 2]);
 }

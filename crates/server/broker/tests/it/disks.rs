@@ -1,5 +1,5 @@
-//! Log directories that are not what was there when the node last ran: missing, in each other's place, copied, or formatted
-//! long ago.
+//! Tests log directories that changed since the node last ran: missing, swapped, copied, or formatted by an old
+//! version.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -66,7 +66,7 @@ fn used() -> Arc<dyn Disk> {
     disk
 }
 
-/// Starts the node and ends it; what it said where it refused.
+/// Starts and stops the node. Returns the error if it refused to start.
 fn start_on(disk: &Arc<dyn Disk>, log_dirs: &[&str]) -> Result<(), String> {
     let bound = Bound {
         ports: vec![9092, 9093],
@@ -95,7 +95,7 @@ fn set_meta(disk: &Arc<dyn Disk>, dir: &str, text: &str) {
 }
 
 #[test]
-fn an_empty_directory_is_refused_where_partitions_lay() {
+fn an_empty_directory_is_refused_if_it_held_partitions() {
     let disk = used();
     rename(&disk, TWO, ASIDE);
     disk.create_dir_all(Path::new(TWO)).unwrap();
@@ -103,14 +103,14 @@ fn an_empty_directory_is_refused_where_partitions_lay() {
     assert!(said.contains("is its disk mounted?"), "{said}");
     assert!(said.contains("format --ignore-formatted -t"), "{said}");
     assert_eq!(meta(&disk, TWO), None, "the mount point is left empty");
-    // The disk is lost for good, and the new one is formatted, as the refusal says.
+    // The disk is permanently lost, and its replacement is formatted as the error advises.
     format_them(&disk, 2);
     assert_eq!(start_on(&disk, &[ONE, TWO]), Ok(()));
 }
 
-/// A start that formatted it without a look would lose what a controller has promised.
+/// Formatting it automatically would lose the controller's votes and committed records.
 #[test]
-fn an_empty_directory_of_the_metadata_log_is_refused_with_the_same_question() {
+fn an_empty_metadata_log_directory_is_refused_with_the_same_hint() {
     let disk = used();
     rename(&disk, ONE, ASIDE);
     disk.create_dir_all(Path::new(ONE)).unwrap();
@@ -119,15 +119,15 @@ fn an_empty_directory_of_the_metadata_log_is_refused_with_the_same_question() {
 }
 
 #[test]
-fn an_empty_directory_is_taken_where_it_was_added() {
+fn a_newly_added_empty_directory_is_accepted() {
     let disk = used();
     assert_eq!(start_on(&disk, &[ONE, TWO, "/data/three"]), Ok(()));
     assert!(meta(&disk, "/data/three").is_some());
 }
 
-/// Without a metadata log that tells of the node, nobody knows what lay there.
+/// Without a metadata log that describes the node, the directory's former contents are unknown.
 #[test]
-fn an_empty_directory_beside_partitions_is_refused_where_the_metadata_is_lost() {
+fn an_empty_directory_next_to_partitions_is_refused_if_the_metadata_is_lost() {
     let disk = used();
     let metadata = Path::new(ONE).join("__cluster_metadata-0");
     disk.remove_dir_all(&metadata).unwrap();
@@ -139,7 +139,7 @@ fn an_empty_directory_beside_partitions_is_refused_where_the_metadata_is_lost() 
 }
 
 #[test]
-fn disks_that_changed_places_are_refused() {
+fn swapped_disks_are_refused() {
     let disk = used();
     let swap = || {
         rename(&disk, ONE, ASIDE);
@@ -161,7 +161,7 @@ fn a_copy_of_another_directory_is_refused() {
     assert!(said.contains("one is a copy of the other"), "{said}");
 }
 
-/// A directory that is refused may be another's; those beside it still count as cleanly stopped.
+/// A refused directory may belong to another node. The other directories keep their clean shutdown markers.
 #[test]
 fn a_refused_start_changes_no_directory() {
     let disk = used();
@@ -174,9 +174,9 @@ fn a_refused_start_changes_no_directory() {
     assert!(disk.stat(&marker).unwrap().is_some());
 }
 
-/// Kafka before 3.7 formatted without ids; 4.4 writes them at its next start.
+/// Kafka before 3.7 formatted directories without ids. Kafka 4.4 adds them at its next startup.
 #[test]
-fn a_directory_without_an_id_gets_one_for_good() {
+fn a_directory_without_an_id_gets_a_permanent_one() {
     let disk = used();
     let old = meta(&disk, TWO).unwrap();
     let old = old.lines().filter(|line| !line.starts_with("directory.id"));
@@ -187,7 +187,7 @@ fn a_directory_without_an_id_gets_one_for_good() {
     assert_eq!(start_on(&disk, &[ONE, TWO]), Ok(()));
     assert_eq!(directory_id(&*disk, Path::new(TWO)), id);
 
-    // The first version of the file is of clusters with ZooKeeper, and stays when they are migrated.
+    // Version 0 of the file comes from ZooKeeper-based clusters, and survives their migration.
     let first = format!("version=0\nbroker.id=1\ncluster.id={CLUSTER}\n");
     set_meta(&disk, TWO, &first);
     assert_eq!(start_on(&disk, &[ONE, TWO]), Ok(()));

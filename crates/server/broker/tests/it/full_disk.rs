@@ -1,4 +1,4 @@
-//! A disk that is full: which topics lose their oldest records, and which refuse new ones.
+//! Tests which topics lose their oldest records on a full disk, and which reject new ones.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -42,7 +42,7 @@ fn create(lone: &mut Lone, name: &'static str, configs: &[(&str, &str)]) -> i16 
     answer.topics[0].error_code
 }
 
-/// Writes records of 10,000 bytes; whether all were taken.
+/// Writes records of 10,000 bytes, and returns whether all were accepted.
 fn write(lone: &mut Lone, topic: &'static str, records: usize) -> bool {
     let on = lone.connect();
     let mut batch = BatchBuilder::new(Codec::NONE);
@@ -72,7 +72,7 @@ fn write(lone: &mut Lone, topic: &'static str, records: usize) -> bool {
     })
 }
 
-/// The first offset that is left.
+/// The log start offset.
 fn begin(lone: &mut Lone, topic: &'static str) -> i64 {
     let request = ListOffsetsRequest {
         replica_id: -1,
@@ -89,7 +89,7 @@ fn begin(lone: &mut Lone, topic: &'static str) -> i64 {
     lone.ask(on, 7, &request).topics[0].partitions[0].offset
 }
 
-/// Sets our key, or takes it away; the error code.
+/// Sets or deletes `retention.on.full`, and returns the error code.
 fn set(lone: &mut Lone, topic: &'static str, value: Option<&str>) -> i16 {
     let config = incremental_alter_configs_request::AlterableConfig {
         name: KEY.into(),
@@ -111,7 +111,7 @@ fn set(lone: &mut Lone, topic: &'static str, value: Option<&str>) -> i16 {
     answer.responses[0].error_code
 }
 
-/// What DescribeConfigs says of our key at a topic.
+/// The topic's `retention.on.full` according to DescribeConfigs.
 fn shown(lone: &mut Lone, topic: &'static str) -> Option<String> {
     let request = DescribeConfigsRequest {
         resources: vec![describe_configs_request::DescribeConfigsResource {
@@ -127,7 +127,7 @@ fn shown(lone: &mut Lone, topic: &'static str) -> Option<String> {
     config.value.as_ref().map(Str::to_string)
 }
 
-/// A node whose disk has so little room left.
+/// A node whose disk is nearly full.
 fn crowded() -> (SimDisk, Lone) {
     let sim = SimDisk::new(1);
     let disk: Arc<dyn Disk> = Arc::new(sim.clone());
@@ -148,7 +148,7 @@ fn crowded() -> (SimDisk, Lone) {
 }
 
 #[test]
-fn a_topic_that_is_told_so_drops_its_oldest_segments_and_no_other_does() {
+fn only_a_topic_with_retention_on_full_drops_its_oldest_segments() {
     let (_sim, mut lone) = crowded();
     assert!(write(&mut lone, "kept", 20));
     assert!(
@@ -275,7 +275,7 @@ fn a_sync_that_fails_during_recovery_is_not_repeated() {
 }
 
 #[test]
-fn the_key_is_shown_at_its_topic_and_ends_with_it() {
+fn the_key_is_shown_on_its_topic_and_deleted_with_it() {
     let (_sim, mut lone) = crowded();
     assert_eq!(shown(&mut lone, "ring").as_deref(), Some("true"));
     assert_eq!(shown(&mut lone, "kept"), None);

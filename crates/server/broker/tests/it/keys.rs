@@ -1,4 +1,5 @@
-//! What single keys of a node's properties change, as its clients and other nodes see it. Each test sets keys and moves time.
+//! Tests the effect of individual configuration keys, as seen by clients and other nodes. Each test sets keys and
+//! advances time.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -22,12 +23,12 @@ const CONTROLLERS: usize = 1;
 const OFFSETS: &str = "__consumer_offsets";
 const TRANSACTIONS: &str = "__transaction_state";
 const DATA: &str = "/data";
-/// The other broker: it is registered, and answers nobody.
+/// The other broker, which is registered but never responds.
 pub const OTHER: i32 = 2;
-/// With one heartbeat it stays for the whole test.
+/// One heartbeat keeps it alive for the whole test.
 pub const PATIENCE: &str = "broker.session.timeout.ms=3600000\n";
 
-/// Registers the other broker. One that does not `serve` is in sync with nothing.
+/// Registers the other broker. If it does not `serve`, it is in no ISR.
 pub fn register_other(lone: &mut Lone, serves: bool) {
     let features = milena_metadata::supported_features().into_iter();
     let features = features.map(|(name, range)| broker_registration_request::Feature {
@@ -65,7 +66,7 @@ pub fn register_other(lone: &mut Lone, serves: bool) {
     lone.listener = BROKERS;
 }
 
-/// Creates a topic of so many partitions, all with these replicas; the first one leads.
+/// Creates a topic whose partitions all have these replicas. The first one is the leader.
 pub fn create_at(lone: &mut Lone, name: &'static str, partitions: i32, replicas: &[i32]) {
     let assigned = |partition_index| create_topics_request::CreatableReplicaAssignment {
         partition_index,
@@ -114,14 +115,14 @@ fn set(
     assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
 }
 
-/// Asks, and says how many milliseconds the answer took.
+/// Sends a request, and returns the response and its latency in milliseconds.
 pub fn timed<R: Request>(lone: &mut Lone, version: i16, request: &R) -> (R::Response, u128) {
     let (on, asked) = (lone.connect(), lone.now);
     let answer = lone.ask(on, version, request);
     (answer, lone.now.mono.since(asked.mono).as_millis())
 }
 
-/// A request to another node, as that node reads it.
+/// Decodes a request to another node.
 fn read<R: Request>(call: &PeerCall) -> R {
     let version = R::API_KEY.max_version();
     let frame = call.request.frame(version, 0, None).unwrap();
@@ -129,7 +130,7 @@ fn read<R: Request>(call: &PeerCall) -> R {
     R::decode(&mut Reader::new(body), version).unwrap()
 }
 
-/// The requests of one kind to other nodes: when each was sent, how long it may take (both in ms), and the call.
+/// The requests of one API to other nodes, each with its send time and timeout in milliseconds.
 fn sent(lone: &Lone, api: ApiKey) -> Vec<(u64, u128, &PeerCall)> {
     let calls = lone
         .calls
@@ -166,7 +167,7 @@ num.replica.fetchers=3
     }
 }
 
-/// The leader's log begins after everything that this node has.
+/// Responds that the leader's log starts after this node's log ends.
 fn names_a_snapshot(call: &PeerCall) -> Result<Answered, Unanswered> {
     if call.request.api() != ApiKey::Fetch {
         return Err(Unanswered::Unknown);
@@ -235,7 +236,7 @@ controller.quorum.election.backoff.max.ms=800
     assert_eq!(read::<FetchSnapshotRequest>(tries[0].2).max_bytes, 2222);
     assert_eq!(tries[1].0 - tries[0].0, 77);
 
-    // The second in the line of successors leaves the first one half of the time.
+    // The second preferred successor leaves half of the time to the first.
     let resigned = end_quorum_epoch_request::PartitionData {
         leader_id: OTHER,
         leader_epoch: 5,
@@ -339,7 +340,7 @@ request.timeout.ms=2500
     assert_eq!((answer.error_code, took), (given_up, 2500));
 }
 
-/// The markers of the transaction before do not reach the other broker.
+/// The previous transaction's markers do not reach the other broker.
 #[test]
 fn a_producer_waits_for_the_end_of_its_last_transaction_as_long_as_is_set() {
     let keys = "
@@ -379,7 +380,7 @@ add.partitions.to.txn.retry.backoff.max.ms=700
     assert_eq!(took, 900, "the third try is the first one after 700 ms");
 }
 
-/// Where a partition's log ends.
+/// A partition's log end offset.
 fn end_of(lone: &mut Lone, topic: &'static str) -> i64 {
     let request = ListOffsetsRequest {
         replica_id: -1,
@@ -395,7 +396,7 @@ fn end_of(lone: &mut Lone, topic: &'static str) -> i64 {
     timed(lone, 5, &request).0.topics[0].partitions[0].offset
 }
 
-/// Each look at the topics for a regular expression leaves a record.
+/// Each resolution of a regular expression writes a record.
 #[test]
 fn topics_are_looked_at_for_a_regular_expression_as_often_as_is_set() {
     let mut lone = Lone::start("group.consumer.regex.refresh.interval.ms=20000\n");
@@ -427,7 +428,7 @@ fn topics_are_looked_at_for_a_regular_expression_as_often_as_is_set() {
     assert_eq!(beat(&mut lone), settled + 1, "after 22 s");
 }
 
-/// The rate is a mean over the windows that are kept. A copy that was too large counts until its window is forgotten.
+/// The rate is averaged over the retained windows, so an oversized fetch counts until its window expires.
 #[test]
 fn throttled_copies_are_counted_in_windows_as_they_are_set() {
     let keys = "
@@ -555,7 +556,7 @@ fn a_metadata_snapshot_is_taken_after_as_many_bytes_as_is_set() {
     assert_eq!(end_of(&mut lone, TOPIC), 0, "the topic is in the snapshot");
 }
 
-/// Does one piece after the other, and knows how many it was to do at once.
+/// Runs the work sequentially, and records the requested parallelism.
 #[derive(Default)]
 struct Team(AtomicUsize);
 

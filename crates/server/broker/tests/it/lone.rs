@@ -1,4 +1,4 @@
-//! A whole node without an edge: its mailboxes take turns on this thread, and its time passes when a test says so.
+//! A complete node without an I/O layer. Its mailboxes run on the test's thread, and the test controls its clock.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
@@ -23,11 +23,11 @@ use milena_testkit::temp_dir;
 
 use crate::replica::{CLUSTER, at};
 
-/// How long an answer may take, and how many posts may follow from one thing.
+/// The limits on a response's latency and on the number of posts that one event may cause.
 const ANSWER_MS_MAX: u64 = 10_000;
 const POSTS_MAX: usize = 1_000_000;
 
-/// A whole node without an edge.
+/// A complete node without an I/O layer.
 pub struct Lone {
     pub parts: Parts,
     pub now: Now,
@@ -36,18 +36,18 @@ pub struct Lone {
     connections: u64,
     requests: u64,
     serves: bool,
-    /// What other nodes were asked, and when.
+    /// The requests sent to other nodes, with their times.
     pub calls: Vec<(Now, PeerCall)>,
-    /// What they answer: nobody is there, unless a test says otherwise.
+    /// Produces the responses of other nodes. By default, they are unreachable.
     pub peers: fn(&PeerCall) -> Result<Answered, Unanswered>,
-    /// By which its clients come: a broker's is the first, a controller's the second.
+    /// The listener of its clients: the first is the broker's, and the second the controller's.
     pub listener: usize,
     pub client_id: Str,
-    /// At which address of the node they arrive.
+    /// The local address that clients connect to.
     pub arrived_at: IpAddr,
-    /// What they may do.
+    /// The authorizer for clients.
     pub authorizer: Option<Arc<dyn Authorizer>>,
-    /// Who they are; without one nobody vouches for them.
+    /// The clients' principal, or `None` if they are unauthenticated.
     pub principal: Option<Principal>,
     _dir: Option<tempfile::TempDir>,
 }
@@ -73,7 +73,7 @@ macro_rules! each_mailbox {
 }
 
 impl Lone {
-    /// Formats a directory and starts a broker that is its own controller. `more`: lines of its properties.
+    /// Formats a directory and starts a combined broker and controller. `more` holds additional property lines.
     pub fn start(more: &str) -> Lone {
         let dir = temp_dir();
         let mut lone = Lone::on(Arc::new(OsDisk), dir.path(), more);
@@ -81,7 +81,7 @@ impl Lone {
         lone
     }
 
-    /// The same on this disk, where an earlier life of the node may have left something.
+    /// Like `start`, on a disk that may hold data from an earlier run.
     pub fn on(disk: Arc<dyn Disk>, dir: &Path, more: &str) -> Lone {
         let mut lone = Lone::begin(disk, dir, more);
         lone.pass(ANSWER_MS_MAX);
@@ -89,7 +89,7 @@ impl Lone {
         lone
     }
 
-    /// The same, whether it gets to serve or not.
+    /// Like `on`, without waiting until the node serves.
     pub fn begin(disk: Arc<dyn Disk>, dir: &Path, more: &str) -> Lone {
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://n1:9092,CONTROLLER://n1:9093\n\
@@ -130,7 +130,7 @@ impl Lone {
         lone
     }
 
-    /// Carries out what something caused, and what follows from that.
+    /// Executes the effects in an outbox, and any that they cause.
     fn take(&mut self, out: Outbox) {
         self.keep(out);
         for _ in 0..POSTS_MAX {
@@ -185,14 +185,14 @@ impl Lone {
         }
     }
 
-    /// Tells a mailbox something.
+    /// Posts an event to a mailbox.
     pub fn post(&mut self, post: impl Into<Post>) {
         let mut out = Outbox::default();
         out.post(post);
         self.take(out);
     }
 
-    /// Lets time pass. Everything happens when it is due.
+    /// Advances the clock, running everything that becomes due.
     pub fn pass(&mut self, millis: u64) {
         let end = self.now.mono.as_millis() + millis;
         loop {
@@ -235,7 +235,7 @@ impl Lone {
         each_mailbox!(tick);
     }
 
-    /// A client's new connection.
+    /// Opens a client connection.
     pub fn connect(&mut self) -> ConnectionId {
         self.connections += 1;
         ConnectionId(self.connections)
@@ -249,14 +249,14 @@ impl Lone {
         self.take(out);
     }
 
-    /// Sends a request and does not wait for its answer.
+    /// Sends a request without waiting for its response.
     pub fn send<R: Request>(&mut self, on: ConnectionId, version: i16, request: &R) -> u64 {
         let out = self.hand_in(on, version, request);
         self.take(out);
         self.requests
     }
 
-    /// Sends a request and hangs up, before anything follows from it.
+    /// Sends a request and disconnects before any of its effects run.
     pub fn send_and_go<R: Request>(&mut self, on: ConnectionId, version: i16, request: &R) {
         let out = self.hand_in(on, version, request);
         self.hang_up(on);
@@ -275,7 +275,7 @@ impl Lone {
         out
     }
 
-    /// A request as the edge hands it in.
+    /// Builds a request as the I/O layer delivers it.
     fn request(
         &self,
         on: ConnectionId,
@@ -312,7 +312,7 @@ impl Lone {
         (caller, incoming)
     }
 
-    /// A request of the client has taken so long, as the edge measures it.
+    /// Records the processing time of a client request, as the I/O layer would.
     pub fn busy(&mut self, time: Duration) {
         let on = self.connect();
         let (caller, incoming) = self.request(on, ApiKey::Metadata, 0, Bytes::new());
@@ -321,13 +321,13 @@ impl Lone {
         quotas.took(&share, time, self.now.mono);
     }
 
-    /// Drops what nobody waited for.
+    /// Drops uncollected results.
     pub fn forget(&mut self) {
         self.answers.clear();
         self.calls.clear();
     }
 
-    /// The answer to a request that was sent, if it is there.
+    /// The response to a request, if it is ready.
     pub fn answered<R: Request>(
         &mut self,
         on: ConnectionId,
@@ -343,7 +343,7 @@ impl Lone {
         self.answers.remove(&(on, sequence)).as_ref().map(bytes_of)
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     pub fn ask<R: Request>(&mut self, on: ConnectionId, version: i16, request: &R) -> R::Response {
         let sequence = self.send(on, version, request);
         for _ in 0..ANSWER_MS_MAX {
@@ -356,7 +356,7 @@ impl Lone {
     }
 }
 
-/// An answer without its length prefix.
+/// A response without its length prefix.
 fn bytes_of(frame: &Frame) -> Bytes {
     let mut bytes = BytesMut::new();
     for part in &frame.parts {

@@ -1,5 +1,5 @@
-//! What clients leave behind goes, in every map, set and list: a node's memory is the same after a round of requests
-//! with new names as it was before, once everything has expired that does.
+//! Tests that clients leak no memory. After a round of requests with new names, and once all state has expired, a node
+//! uses as much memory as before.
 
 use bytes::Bytes;
 use milena_base::Timestamp;
@@ -48,14 +48,14 @@ producer.id.expiration.check.interval.ms=10000
 pub const TOPIC: &str = "t";
 /// Requests of each kind in a round.
 const EACH: u64 = 200;
-/// What a request may leave behind: less than any entry of a map takes.
+/// The memory that a request may retain, which is less than any map entry.
 const KEPT_BYTES_MAX: i64 = 10;
 /// Long enough for everything to expire.
 const EXPIRY_MS: u64 = 30 * 60_000;
-/// A wait without end.
+/// An unlimited wait.
 const FOR_EVER: i32 = i32::MAX;
 
-/// A client that comes once, and is `number` of them all.
+/// A one-time client, identified by its number.
 type Visit = fn(&mut Lone, ConnectionId, u64);
 
 const VISITS: &[(&str, Visit)] = &[
@@ -83,7 +83,7 @@ const VISITS: &[(&str, Visit)] = &[
 ];
 
 #[test]
-fn what_clients_leave_behind_goes_when_it_has_expired() {
+fn client_state_is_freed_when_it_expires() {
     let mut lone = Lone::start(SOON);
     let on = lone.connect();
     create(&mut lone, on, TOPIC);
@@ -91,7 +91,7 @@ fn what_clients_leave_behind_goes_when_it_has_expired() {
     for key in ["producer_byte_rate", "consumer_byte_rate"] {
         set_quota(&mut lone, &[("client-id", None)], key, Some(1e9));
     }
-    // The first visits make what stays: topics, maps that have grown.
+    // The first visits create permanent state, such as topics and map capacity.
     let mut number = 0;
     let mut round = |lone: &mut Lone, visit: Visit| {
         for _ in 0..EACH {
@@ -107,7 +107,7 @@ fn what_clients_leave_behind_goes_when_it_has_expired() {
     for (what, visit) in VISITS {
         round(&mut lone, *visit);
         let mut kept = || kept_memory(|| round(&mut lone, *visit)) / EACH as i64;
-        // A buffer of all requests may grow once; what a client leaves stays of each round.
+        // A shared buffer may grow once, but a leak shows in every round.
         let kept = match kept() {
             few @ ..=KEPT_BYTES_MAX => few,
             _ => kept(),
@@ -120,7 +120,7 @@ fn what_clients_leave_behind_goes_when_it_has_expired() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// Their topics are made when somebody asks for a coordinator.
+/// Creates the coordinators' internal topics by sending FindCoordinator requests.
 pub fn make_coordinators(lone: &mut Lone, on: ConnectionId) {
     for key_type in [0, 1] {
         let request = FindCoordinatorRequest {

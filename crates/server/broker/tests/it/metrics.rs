@@ -1,4 +1,4 @@
-//! What a node shows of itself.
+//! Tests a node's metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use milena_metrics::{Family, Label, Sink};
 use crate::lone::Lone;
 use crate::memory::{TOPIC, create, produce_idempotent};
 
-/// Takes everything, and refuses what Prometheus would.
+/// A sink that collects all metrics and rejects what Prometheus would.
 #[derive(Default)]
 struct Page {
     family: String,
@@ -42,7 +42,7 @@ fn page(lone: &Lone) -> Page {
 }
 
 #[test]
-fn each_name_is_shown_once_and_sums_never_fall() {
+fn each_name_is_exported_once_and_totals_never_decrease() {
     let mut lone = Lone::start("offsets.topic.replication.factor=1\n");
     let counts = &lone.parts.broker.view.counts;
     counts.machine.set(Machine::default());

@@ -1,4 +1,4 @@
-//! Log directories whose device does not answer.
+//! Tests log directories with an unresponsive device.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ fn node() -> Parts {
 }
 
 #[test]
-fn a_directory_that_does_not_answer_is_left_alone_until_it_does() {
+fn an_unresponsive_directory_is_avoided_until_it_responds() {
     let broker = node().broker;
     let (one, other) = (broker.partitions.dirs.get(0), broker.partitions.dirs.get(1));
     let mut watch = PaceWatch::new(broker.partitions.clone());
@@ -60,7 +60,7 @@ fn a_directory_that_does_not_answer_is_left_alone_until_it_does() {
 }
 
 #[test]
-fn a_process_that_stood_still_blames_no_device() {
+fn a_process_pause_is_not_attributed_to_a_device() {
     let broker = node().broker;
     let one = broker.partitions.dirs.get(0);
     let mut watch = PaceWatch::new(broker.partitions.clone());

@@ -1,4 +1,4 @@
-//! What committed metadata does to a broker's directories.
+//! Tests how committed metadata affects a broker's directories.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -78,9 +78,9 @@ fn a_log_is_deleted_by_a_record_but_only_set_aside_by_a_snapshot() {
     }
 }
 
-/// One delta may tell of both: of a batch that gathered them, or of a snapshot.
+/// One delta can contain both the deletion and the creation, from a batch or a snapshot.
 #[test]
-fn a_topic_that_is_made_anew_in_one_delta_keeps_its_directory() {
+fn a_topic_that_is_recreated_in_one_delta_keeps_its_directory() {
     let (low, high) = (Uuid::from_parts(1, 1), Uuid::from_parts(2, 2));
     for (old, new) in [(low, high), (high, low)] {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));

@@ -1,4 +1,4 @@
-//! The quorum's mailbox of a whole node on a simulated disk, with a clock that stands until it is moved.
+//! Tests the quorum mailbox of a complete node, with a simulated disk and a manual clock.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -64,11 +64,11 @@ fn records_are_gathered_for_as_long_as_is_set() {
     assert!(!has_committed_all(&quorum));
     quorum.tick(at(40), &mut Outbox::default());
     assert!(has_committed_all(&quorum));
-    // Kafka's default makes nobody wait.
+    // Kafka's default adds no delay.
     assert!(has_committed_all(&elected(&[])));
 }
 
-/// Only later versions say where the leader listens; a node of an older release asks in these.
+/// Only later versions include the leader's endpoints, but older releases use the early versions.
 #[test]
 fn a_leader_answers_the_first_versions() {
     let mut lone = Lone::start("");

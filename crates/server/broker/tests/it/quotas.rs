@@ -1,4 +1,4 @@
-//! Clients that use more than their quotas allow, under a clock of the test.
+//! Tests clients that exceed their quotas, with a manual clock.
 
 use milena_broker::ConnectionId;
 use milena_protocol::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -14,7 +14,7 @@ const CLIENT: &[(&str, Option<&str>)] = &[("client-id", Some("lone"))];
 const NONE: i16 = 0;
 const QUOTA_EXCEEDED: i16 = 89;
 
-/// Sets a quota, or takes it away.
+/// Sets or removes a quota.
 pub fn set_quota(
     lone: &mut Lone,
     entity: &[(&'static str, Option<&'static str>)],
@@ -66,7 +66,7 @@ fn produce(lone: &mut Lone, on: ConnectionId, bytes: usize) -> i32 {
     answer.throttle_time_ms
 }
 
-/// A fetch from the front, in this session.
+/// Fetches from the start of the log in this session.
 fn fetch(lone: &mut Lone, on: ConnectionId, session_id: i32, session_epoch: i32) -> FetchResponse {
     let partition = FetchPartition {
         partition_max_bytes: 1,
@@ -90,7 +90,7 @@ fn fetch(lone: &mut Lone, on: ConnectionId, session_id: i32, session_epoch: i32)
 }
 
 #[test]
-fn a_producer_is_served_and_waits_behind_it() {
+fn a_producer_is_served_and_then_throttled() {
     let mut lone = Lone::start("");
     let on = lone.connect();
     create(&mut lone, TOPIC, 1, 7);
@@ -155,7 +155,7 @@ fn a_consumer_beyond_its_quota_gets_nothing_and_then_all() {
         "{throttled:?}"
     );
     assert_eq!(throttled.session_id, 0, "no session begins by it");
-    // Within a session it is told what it has missed.
+    // Within a session, it receives what it missed.
     let throttled = fetch(&mut lone, on, first.session_id, 1);
     assert_eq!(throttled.session_id, first.session_id);
     assert!(throttled.responses.is_empty() && throttled.throttle_time_ms > 0);
@@ -164,7 +164,7 @@ fn a_consumer_beyond_its_quota_gets_nothing_and_then_all() {
     assert!(bytes(&later) > 50_000, "{later:?}");
 }
 
-/// Such a batch never fits the windows: Kafka's brokers keep it from the consumer for ever.
+/// Such a batch never fits the windows. Kafka's brokers withhold it from the consumer forever.
 #[test]
 fn a_batch_beyond_all_windows_is_read_and_paid_for() {
     let mut lone = Lone::start("");
@@ -181,7 +181,7 @@ fn a_batch_beyond_all_windows_is_read_and_paid_for() {
 }
 
 #[test]
-fn changes_of_the_metadata_are_paid_out_of_a_bucket() {
+fn metadata_mutations_are_limited_by_a_token_bucket() {
     let mut lone = Lone::start("");
     let key = "controller_mutation_rate";
     set_quota(&mut lone, CLIENT, key, Some(1.0));
@@ -218,7 +218,7 @@ fn changes_of_the_metadata_are_paid_out_of_a_bucket() {
 }
 
 #[test]
-fn the_time_of_requests_holds_a_client_back_for_a_second_at_most() {
+fn the_request_quota_throttles_a_client_for_at_most_a_second() {
     let mut lone = Lone::start("");
     set_quota(
         &mut lone,
@@ -229,7 +229,7 @@ fn the_time_of_requests_holds_a_client_back_for_a_second_at_most() {
     let on = lone.connect();
     let ask = |lone: &mut Lone| lone.ask(on, 9, &MetadataRequest::default());
     assert_eq!(ask(&mut lone).throttle_time_ms, 0);
-    // Ten seconds' worth are 100 ms of a thread; the edge measures them.
+    // The quota for ten seconds is 100 ms of thread time, as measured by the I/O layer.
     lone.busy(std::time::Duration::from_millis(105));
     let told = ask(&mut lone).throttle_time_ms;
     assert!((490..=500).contains(&told), "{told} ms");

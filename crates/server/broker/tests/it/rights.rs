@@ -1,5 +1,5 @@
-//! What each API answers a client that may do nothing: which codes there are in the answer, wherever they stand.
-#![allow(clippy::needless_update)] // some requests are set whole
+//! Tests the error codes, at any level of the response, that each API returns to a client without permissions.
+#![allow(clippy::needless_update)] // some requests set all fields
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -28,7 +28,7 @@ impl Authorizer for NobodyMay {
     }
 }
 
-/// Asks, and compares.
+/// Sends requests and checks their error codes.
 struct Check {
     lone: Lone,
     tried: BTreeSet<ApiKey>,
@@ -37,7 +37,7 @@ struct Check {
 impl Check {
     fn refuses<Q: Request>(&mut self, listener: usize, request: Q, codes: &[ErrorCode]) {
         let (lowest, highest) = (Q::MIN_VERSION, Q::API_KEY.max_version());
-        // Earlier versions have an answer, too, if not always a place for the code.
+        // Earlier versions also get a response, although it may have no field for the code.
         for version in lowest..highest {
             if request.encode(&mut Writer::new(), version).is_ok() {
                 self.lone.listener = listener;
@@ -66,7 +66,7 @@ impl Check {
     }
 }
 
-/// Every error code in an answer but that of success.
+/// Collects the nonzero error codes of a response.
 fn gather(json: &Json, codes: &mut BTreeSet<i64>) {
     match json {
         Json::Array(items) => items.iter().for_each(|item| gather(item, codes)),
@@ -113,7 +113,7 @@ macro_rules! ask {
 }
 
 #[test]
-fn a_client_that_may_nothing_is_refused_by_every_api() {
+fn a_client_without_permissions_is_rejected_by_every_api() {
     let mut check = strict();
     records(&mut check);
     topics(&mut check);
@@ -554,7 +554,7 @@ fn cluster(check: &mut Check) {
     unasked(check);
 }
 
-/// These ask for no right.
+/// These APIs require no permission.
 fn unasked(check: &mut Check) {
     let request = ask!(ApiVersionsRequest {
         client_software_name: "lone".into(),
@@ -583,7 +583,7 @@ fn unasked(check: &mut Check) {
     check.refuses(BROKERS, DescribeDelegationTokenRequest::default(), &refused);
 }
 
-/// What other nodes ask of a controller.
+/// The requests that other nodes send to a controller.
 fn nodes(check: &mut Check) {
     macro_rules! refuses {
         ($($request:ident),* $(,)?) => {

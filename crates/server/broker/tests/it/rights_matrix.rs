@@ -1,4 +1,4 @@
-//! Every API looks at the same rights as Apache Kafka's, whose answers are in `dev/interop/rights.txt`.
+//! Tests that every API checks the same ACLs as Apache Kafka, whose responses are in `dev/interop/rights.txt`.
 
 use milena_auth::Principal;
 use milena_protocol::Request;
@@ -24,7 +24,7 @@ impl Node for Lone {
 }
 
 #[test]
-fn each_api_looks_at_the_rights_that_kafka_looks_at() {
+fn each_api_checks_the_same_acls_as_kafka() {
     let mut lone = Lone::start(
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
          super.users=User:root\noffsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\n\

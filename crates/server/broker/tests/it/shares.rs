@@ -1,4 +1,4 @@
-//! Share groups on a whole node: fetch, acknowledge, time-outs, sessions, dead letters.
+//! Tests share groups on a complete node: fetches, acknowledgements, timeouts, sessions and dead letters.
 
 mod keys;
 mod limits;
@@ -33,7 +33,7 @@ struct Member {
     wait_ms: i32,
 }
 
-/// What a member got: first and last offset, and delivery count.
+/// The acquired ranges: first offset, last offset and delivery count.
 type Got = Vec<(i64, i64, i16)>;
 
 impl Member {
@@ -85,7 +85,7 @@ impl Member {
         { partitions }.next().cloned().unwrap_or_default()
     }
 
-    /// Says something of records, and gets others.
+    /// Acknowledges records and fetches more.
     fn fetch(&mut self, lone: &mut Lone, says: &[(i64, i64, i8)], records_max: i32) -> Got {
         let request = self.request(says, records_max);
         let answer = Member::answer(&lone.ask(self.on, 1, &request));
@@ -150,10 +150,10 @@ fn create(lone: &mut Lone, name: &'static str, configs: &[(&'static str, &'stati
     answer.topics[0].topic_id
 }
 
-/// When all records were made.
+/// The timestamp of all records.
 const MADE: Timestamp = Timestamp(1_795_440_000_000);
 
-/// One batch with so many records.
+/// Produces one batch with this many records.
 fn produce(lone: &mut Lone, topic: &'static str, records: usize) {
     produce_with(lone, topic, records, ("own", "header"));
 }
@@ -218,7 +218,7 @@ fn configure(lone: &mut Lone, configs: &[(&'static str, &'static str)]) -> i16 {
     lone.ask(on, 1, &request).responses[0].error_code
 }
 
-/// Gives the group the partition from its beginning.
+/// Initializes the group's state at the start of the partition.
 fn initialization(topic: Uuid) -> InitializeShareGroupStateRequest {
     let partition = initialize::PartitionData {
         partition: 0,
@@ -234,7 +234,7 @@ fn initialization(topic: Uuid) -> InitializeShareGroupStateRequest {
     }
 }
 
-/// Sets configs of the group, and gives it the partition from its beginning.
+/// Sets the group's configs and initializes its state at the start of the partition.
 fn begin(lone: &mut Lone, topic: Uuid, configs: &[(&'static str, &'static str)]) {
     assert_eq!(configure(lone, configs), 0);
     let (on, request) = (lone.connect(), initialization(topic));
@@ -243,7 +243,7 @@ fn begin(lone: &mut Lone, topic: Uuid, configs: &[(&'static str, &'static str)])
         if answer.results[0].partitions[0].error_code == 0 {
             return;
         }
-        // Its topic does not exist before it is asked for.
+        // The state topic is created on first lookup.
         let key = format!("{GROUP}:{topic}:0");
         let find = FindCoordinatorRequest {
             key_type: 2,
@@ -324,7 +324,7 @@ fn a_member_beyond_the_session_limit_waits_for_its_refusal() {
 }
 
 #[test]
-fn a_record_is_with_one_member_until_it_is_accepted() {
+fn a_record_is_held_by_one_member_until_it_is_accepted() {
     let mut lone = start();
     let topic = create(&mut lone, "t", &[]);
     let configs = [
@@ -354,7 +354,7 @@ fn a_record_is_with_one_member_until_it_is_accepted() {
         "their time was up"
     );
 
-    // A fetch that waits gets what is produced, and what others give back.
+    // A waiting fetch receives newly produced and released records.
     a.wait_ms = 5000;
     let request = a.request(&[], 5);
     let waits = lone.send(a.on, 1, &request);
@@ -371,7 +371,7 @@ fn a_record_is_with_one_member_until_it_is_accepted() {
         [(4, 5, 4), (6, 9, 3)]
     );
 
-    // Nobody is left: what was accepted is known to who comes next.
+    // After all members leave, the next member still sees the records as accepted.
     lone.hang_up(a.on);
     let mut c = Member::of(&mut lone, "c", topic);
     assert_eq!(c.fetch(&mut lone, &[], 100), [(4, 5, 5), (6, 9, 4)]);
@@ -432,7 +432,7 @@ fn the_backlog_is_reported_with_and_without_members() {
     let at_work = [(4, 6), (2, 4), (1, 2), (2, 1)];
     assert_eq!(backlog(&mut lone, "t"), at_work);
     lone.hang_up(member.on);
-    // The records of a member that is gone are ready at once. The released one keeps its delay.
+    // A departed member's records are available immediately. The released one keeps its delay.
     assert_eq!(backlog(&mut lone, "t"), [(6, 4), none, (1, 2), (2, 1)]);
 }
 
@@ -495,7 +495,7 @@ fn released_records_come_later_and_hold_up_no_others() {
     produce(&mut lone, "t", 2);
     let mut member = Member::of(&mut lone, "a", topic);
     assert_eq!(member.fetch(&mut lone, &[], 5), [(0, 1, 1)]);
-    // One that is to wait by its own header, which asks for more than it may.
+    // A record whose header requests a longer delay than is allowed.
     produce_with(&mut lone, "t", 1, ("not-before", &i64::MAX.to_string()));
     produce_with(&mut lone, "t", 1, ("not-before", "soon"));
     let says = [(0, 0, ACCEPT), (1, 1, RELEASE)];

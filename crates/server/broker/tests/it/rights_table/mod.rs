@@ -1,6 +1,6 @@
-//! Which rights each API looks at: every question is asked by clients that have one right alone, and by clients that have all
-//! but one. `interop` asks Apache Kafka and keeps its answers in `dev/interop/rights.txt`; a test here asks Milena. Of each kind of
-//! refusal one is kept whole, with its message and all that stands beside its code.
+//! Determines the permissions that each API checks. Every request is sent by clients with exactly one permission, and
+//! by clients with all but one. `interop` records Apache Kafka's responses in `dev/interop/rights.txt`, and a test here
+//! compares Milena's. One rejection of each kind is recorded in full, with its message and other fields.
 
 mod people;
 mod questions;
@@ -14,7 +14,7 @@ use milena_protocol::{CreateAclsRequest, Json, Request, denial};
 pub use people::user_names;
 use people::{Right, Who};
 
-/// The kind of listener on which something is asked.
+/// The kind of listener that receives a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum On {
     Brokers,
@@ -23,14 +23,14 @@ pub enum On {
 
 /// A node with an authorizer whose super user is `root`.
 pub trait Node {
-    /// The answer to a user of this name.
+    /// Sends a request as this user and returns the response.
     fn ask<R: Request>(&mut self, user: &str, on: On, version: i16, request: &R) -> R::Response;
 
     /// Lets some time pass.
     fn wait(&mut self);
 }
 
-/// Codes that say that somebody lacks a right. All others come from behind the rights.
+/// The authorization error codes. All others arise after authorization.
 const REFUSALS: &[ErrorCode] = &[
     ErrorCode::TopicAuthorizationFailed,
     ErrorCode::GroupAuthorizationFailed,
@@ -42,7 +42,7 @@ const REFUSALS: &[ErrorCode] = &[
     ErrorCode::OperationNotAttempted,
 ];
 
-/// The table of a node: each question with what nobody in particular is told, and each right that changes this.
+/// Builds a node's table: each request's baseline result, and each permission that changes it.
 pub fn of(node: &mut impl Node) -> String {
     let mut table = Table {
         node,
@@ -74,7 +74,7 @@ impl<N: Node> Table<'_, N> {
         self.node.wait();
     }
 
-    /// Tries until there is something.
+    /// Retries until `find` returns a value.
     pub fn until<T>(&mut self, mut find: impl FnMut(&mut Self) -> Option<T>) -> T {
         for _ in 0..600 {
             match find(self) {
@@ -85,7 +85,7 @@ impl<N: Node> Table<'_, N> {
         panic!("it did not come in time, after:\n{}", self.text);
     }
 
-    /// Asks everybody.
+    /// Sends a request as every user.
     pub fn ask<R: Request>(&mut self, what: &str, version: i16, request: &R) {
         self.ask_on(On::Brokers, what, version, request, |_| ());
     }
@@ -94,7 +94,7 @@ impl<N: Node> Table<'_, N> {
         self.ask_on(On::Controllers, what, version, request, |_| ());
     }
 
-    /// The same, and `before` is done before each.
+    /// Like `ask`, running `before` ahead of each request.
     pub fn ask_after<R: Request>(
         &mut self,
         what: &str,
@@ -119,19 +119,19 @@ impl<N: Node> Table<'_, N> {
         });
     }
 
-    /// Asks each something of its own, by its number.
+    /// Sends a different request as each user, built from the user's number.
     pub fn ask_anew<R: Request>(&mut self, what: &str, version: i16, request: impl Fn(usize) -> R) {
         self.ask_each::<R>(what, version, |table, name, number| {
             table.as_user(name, version, &request(number))
         });
     }
 
-    /// One question in the name of a user, which is not kept.
+    /// Sends one request as a user, without recording it.
     pub fn as_user<R: Request>(&mut self, user: &str, version: i16, request: &R) -> R::Response {
         self.node.ask(user, On::Brokers, version, request)
     }
 
-    /// Keeps what `ask` finds out for each user, who has a name and a number.
+    /// Records the result of `ask` for each user, identified by name and number.
     pub fn ask_each<R: Request>(
         &mut self,
         what: &str,
@@ -159,7 +159,7 @@ impl<N: Node> Table<'_, N> {
         }
     }
 
-    /// What one is told, and which rights make a difference to that.
+    /// Records one user's result, and the permissions that change it.
     fn tell(&mut self, told: &BTreeMap<Who, String>, with: &str, who: Who, near: fn(Right) -> Who) {
         let usual = &told[&who];
         let _ = writeln!(self.text, "{with}: {usual}");
@@ -172,7 +172,7 @@ impl<N: Node> Table<'_, N> {
     }
 }
 
-/// The refusals of an answer, how much there is in it, and what it says that one may do.
+/// Summarizes a response: its rejections, its entry counts, and its authorized operations.
 fn verdict(answer: &Json) -> String {
     let mut found = Vec::new();
     look(answer, "", &mut found);
@@ -208,7 +208,7 @@ fn look(json: &Json, path: &str, found: &mut Vec<String>) {
     }
 }
 
-/// The code of a field that refuses.
+/// The error code of a field, if it is an authorization error.
 fn refusal(name: &str, value: &Json) -> Option<ErrorCode> {
     let Json::Int(code) = value else {
         return None;
@@ -217,7 +217,7 @@ fn refusal(name: &str, value: &Json) -> Option<ErrorCode> {
     code.filter(|code| name.ends_with("rrorCode") && REFUSALS.contains(code))
 }
 
-/// The first part of an answer that refuses.
+/// The first part of a response that has an authorization error.
 fn refusal_in(json: &Json) -> Option<&Json> {
     match json {
         Json::Array(items) => items.iter().find_map(refusal_in),
@@ -227,8 +227,8 @@ fn refusal_in(json: &Json) -> Option<&Json> {
     }
 }
 
-/// Each cluster has other ids: it only counts whether one is told. And clients show the code's own sentence where a message is null;
-/// where Apache Kafka prints its request object, that sentence is better.
+/// Normalizes a response. Ids differ between clusters, so only their presence matters. Clients show the error code's
+/// default text for a null message, which is also better than the request dump that Apache Kafka sometimes returns.
 fn comparable(json: &Json) -> Json {
     let members = match json {
         Json::Array(items) => return Json::Array(items.iter().map(comparable).collect()),
@@ -253,7 +253,7 @@ fn comparable(json: &Json) -> Json {
     Json::Object(members.collect())
 }
 
-/// Lists from which things are left out that one may not see.
+/// The lists from which unauthorized entries are omitted.
 const COUNTED: &[&str] = &[
     "groups",
     "topics",

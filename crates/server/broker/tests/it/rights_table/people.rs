@@ -1,4 +1,4 @@
-//! Who asks: for each right somebody who has it alone, and somebody who has all others.
+//! The test users: for each permission, one user with only that one and another with all the others.
 
 use milena_base::acl::{
     AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType, WILDCARD,
@@ -6,7 +6,7 @@ use milena_base::acl::{
 use milena_protocol::Str;
 use milena_protocol::create_acls_request::AclCreation;
 
-/// An operation on the resources of a type that the questions are about.
+/// An operation on the tested resources of one type.
 pub type Right = (ResourceType, AclOperation);
 
 macro_rules! rights {
@@ -24,7 +24,7 @@ pub const RIGHTS: &[Right] = rights! {
     User: CreateTokens DescribeTokens;
 };
 
-/// Names of the resources that the rights are about.
+/// The resource pattern that the ACLs use.
 fn pattern(kind: ResourceType) -> (&'static str, PatternType) {
     match kind {
         ResourceType::Topic => ("t", PatternType::Prefixed),
@@ -41,7 +41,7 @@ pub enum Who {
     Nobody,
     Only(Right),
     Everybody,
-    /// One who may do everything, and is denied this.
+    /// A user who is allowed everything except this.
     AllBut(Right),
 }
 
@@ -97,12 +97,12 @@ pub fn everybody() -> impl Iterator<Item = Who> {
         .chain(rights().map(Who::AllBut))
 }
 
-/// The rights of all of them.
+/// The ACLs of all users.
 pub fn acls() -> Vec<AclCreation> {
     everybody().flat_map(Who::acls).collect()
 }
 
-/// Whom a node has to let in.
+/// The users that a node must authenticate.
 pub fn user_names() -> Vec<String> {
     let mut names: Vec<String> = everybody().map(Who::name).collect();
     names.push("root".into());

@@ -1,5 +1,5 @@
-//! What is asked: each API in a way that changes nothing, as far as it lets one, so that all meet the same cluster.
-#![allow(clippy::needless_update)] // some requests are set whole
+//! The requests. As far as possible they change nothing, so that all users see the same cluster.
+#![allow(clippy::needless_update)] // some requests set all fields
 
 use milena_base::{Timestamp, Uuid};
 use milena_protocol::*;
@@ -23,7 +23,7 @@ mod shares;
 const TOPIC: &str = "t";
 const GROUP: &str = "g";
 const TRANSACTION: &str = "x";
-/// A partition that is not there: it is looked for once the rights are clear.
+/// A nonexistent partition, which is looked up only after authorization.
 const PARTITION: i32 = 99;
 
 pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
@@ -90,7 +90,7 @@ fn prepare<N: Node>(table: &mut Table<'_, N>) {
         producer_id: -1,
         producer_epoch: -1,
     });
-    // Both coordinators come to be when they are first asked for.
+    // Both coordinators are created on first lookup.
     table.until(|table| {
         for (key_type, key) in [(0, GROUP), (1, TRANSACTION)] {
             let find = ask!(FindCoordinatorRequest {
@@ -742,7 +742,7 @@ fn acls<N: Node>(table: &mut Table<'_, N>) {
     );
 }
 
-/// What other nodes ask of a controller. The cluster's id is wrong where there is one.
+/// The requests that other nodes send to a controller. Any cluster id in them is wrong.
 fn nodes<N: Node>(table: &mut Table<'_, N>) {
     let elsewhere = || Some(Str::from("no-such-cluster"));
     let request = ask!(VoteRequest {

@@ -1,4 +1,4 @@
-//! What single keys of share groups and of their coordinator change.
+//! Tests the effect of individual share group and share coordinator keys.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What tools ask of a controller itself (`--bootstrap-controller`), and what controllers ask of one another.
+//! Requests that tools send directly to a controller (`--bootstrap-controller`), and requests between controllers.
 
 use milena_protocol::*;
 

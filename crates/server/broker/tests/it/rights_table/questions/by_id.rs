@@ -1,4 +1,4 @@
-//! Topics that are named by their id: whoever may not see one, and whoever asks for one that is not there.
+//! Requests that name topics by id, for both unauthorized and nonexistent topics.
 
 use milena_base::Uuid;
 use milena_protocol::*;
@@ -21,7 +21,7 @@ pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
         table.ask(what, 12, &request);
     }
     table.ask(", by an unknown id", 6, &deletion(unknown));
-    // A broker may still know the topic that the user before has deleted.
+    // A broker may still have the topic that the previous user deleted.
     let mut gone = Uuid::ZERO;
     table.ask_each::<DeleteTopicsRequest>(", by id", 6, |table, name, _| {
         make_topic(table, "t-doomed");

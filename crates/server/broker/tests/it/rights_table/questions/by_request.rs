@@ -1,10 +1,10 @@
-//! What comes to be since somebody asks for it: delegation tokens, and topics by auto-creation.
+//! Requests that create something: delegation tokens and auto-created topics.
 
 use milena_protocol::*;
 
 use super::super::{Node, Table};
 
-/// About a token that `root` has asked for in the name of `other`.
+/// Requests about a token that `root` created on behalf of `other`.
 pub fn tokens<N: Node>(table: &mut Table<'_, N>) {
     let for_other = ask!(CreateDelegationTokenRequest {
         owner_principal_type: Some("User".into()),
@@ -39,7 +39,7 @@ pub fn tokens<N: Node>(table: &mut Table<'_, N>) {
     table.ask("", 3, &own);
 }
 
-/// Each asks for a topic that nobody has asked for.
+/// Each user requests a different new topic.
 pub fn auto_creation<N: Node>(table: &mut Table<'_, N>) {
     table.ask_anew(", with auto-creation", 12, |number| {
         let topic = ask!(metadata_request::MetadataRequestTopic {

@@ -1,4 +1,4 @@
-//! Groups with members, an open transaction and fetch sessions: their answers name topics that the question does not.
+//! Groups with members, an open transaction and fetch sessions, whose responses name topics that the request does not.
 
 use milena_base::ErrorCode;
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
@@ -135,7 +135,8 @@ fn streams_group<N: Node>(table: &mut Table<'_, N>) {
     table.ask("", 0, &request);
 }
 
-/// Each subscribes by a regular expression in a group of its own. What is kept is its assignment, once the expression is resolved.
+/// Each user subscribes by regular expression in a separate group. The assignment is recorded once the expression is
+/// resolved.
 fn regular_expressions<N: Node>(table: &mut Table<'_, N>) {
     let what = ", by a regular expression";
     table.ask_each::<ConsumerGroupHeartbeatRequest>(what, 1, |table, name, number| {
@@ -148,7 +149,7 @@ fn regular_expressions<N: Node>(table: &mut Table<'_, N>) {
         }
         heartbeat.member_epoch = first.member_epoch;
         let mut last = first.clone();
-        // An expression that stands for no topic begins no epoch, so there is nothing to wait for.
+        // An expression that matches no topic does not bump the epoch, so there is nothing to wait for.
         for _ in 0..5 {
             if last.member_epoch == first.member_epoch {
                 table.wait();
@@ -159,7 +160,7 @@ fn regular_expressions<N: Node>(table: &mut Table<'_, N>) {
     });
 }
 
-/// Each has caught up with a topic in a session, and then everybody is denied to read it.
+/// Each user catches up with a topic in a session, and then all users are denied read access to it.
 fn fetch_sessions<N: Node>(table: &mut Table<'_, N>) {
     const NAME: &str = "t-revoked";
     super::make_topic(table, NAME);

@@ -1,4 +1,4 @@
-//! Share groups and streams groups, and the states of share groups that brokers keep for one another.
+//! Share groups, streams groups, and the inter-broker APIs for share group state.
 
 use milena_base::Uuid;
 use milena_protocol::*;
@@ -120,7 +120,7 @@ fn offsets<N: Node>(table: &mut Table<'_, N>) {
     table.ask("", 0, &request);
 }
 
-/// Of a partition that is not there.
+/// A state request for a nonexistent partition.
 macro_rules! state {
     ($table:expr, $id:expr, $request:ident, $module:ident, $topic:ident) => {
         let partition = ask!($module::PartitionData {
