@@ -1,4 +1,4 @@
-//! The rare branches that have a name ([`milena_base::reached`]), as the source tells them, and those that no seed takes.
+//! Finds the named rare branches ([`milena_base::reached`]) in the source, and those that no seed reaches.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -80,7 +80,7 @@ const OLDER: &str =
 const REFUSED: &str = "a node that refuses to start waits for a person";
 const UNCLEAN: &str = "it would be allowed to lose what was acked";
 
-/// The names in the source that are not among those that were reached, nor have a reason.
+/// The branch names that were neither reached nor listed as unreachable.
 pub fn unreached(reached: &BTreeSet<&str>) -> io::Result<Vec<String>> {
     let mut named = named()?;
     named.retain(|name| !reached.contains(&**name));
@@ -88,7 +88,7 @@ pub fn unreached(reached: &BTreeSet<&str>) -> io::Result<Vec<String>> {
     Ok(named.into_iter().collect())
 }
 
-/// Every name at a call in a crate's source.
+/// All branch names in the crates' sources.
 pub fn named() -> io::Result<BTreeSet<String>> {
     let simulator = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut named = BTreeSet::new();
@@ -104,7 +104,7 @@ pub fn named() -> io::Result<BTreeSet<String>> {
     Ok(named)
 }
 
-/// The names in one file, wherever the formatter put them.
+/// The branch names in one file, regardless of line breaks.
 fn names_in(source: &str) -> impl Iterator<Item = String> {
     let lines = source
         .lines()

@@ -1,4 +1,4 @@
-//! The clients' turns: their timers, and what they ask.
+//! Drives the clients: their timers and their requests.
 
 use milena_base::{Instant, Now, Timestamp};
 use milena_connection::Call;
@@ -13,7 +13,7 @@ use crate::serve::BROKER_PORT;
 use crate::world::{Event, World};
 
 impl World {
-    /// Lets a client act, and carries out what it asks.
+    /// Runs a client and sends its requests.
     pub fn turn(&mut self, index: usize, body: impl FnOnce(&mut dyn Actor, &mut Cx<'_>) -> Check) {
         let nodes = self.nodes.len();
         let client = &mut self.clients[index];

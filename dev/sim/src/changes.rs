@@ -1,4 +1,4 @@
-//! Faults that change topics: each becomes a wish of the administrator, and what is promised about the topic changes with it.
+//! Faults that change topics. Each becomes an admin operation and updates the topic's expected guarantees.
 
 use milena_base::{TopicPartition, Uuid};
 
@@ -7,7 +7,7 @@ use crate::plan::PASSING_TOPIC;
 use crate::world::World;
 
 impl World {
-    /// `None` also where the topic is about to be deleted: what is wished next is for the one after it.
+    /// Also returns `None` if the topic is about to be deleted, because later operations apply to its successor.
     fn topic_id(&self, name: &str) -> Option<Uuid> {
         let id = self.newest()?.topics.id(name)?;
         (!self.partition_checks.is_deleted(id)).then_some(id)
@@ -25,7 +25,7 @@ impl World {
         self.wish(Wish::Create(new));
     }
 
-    /// Deletes so many quarters of what can be read of the passing topic.
+    /// Deletes this many quarters of the transient topic's readable records.
     pub fn trim(&mut self, quarters: u64) {
         let Some(topic) = self.topic_id(PASSING_TOPIC) else {
             return;

@@ -1,4 +1,4 @@
-//! The course of a run: start, create, work under faults, heal, converge.
+//! The phases of a run: start, create topics, work under faults, heal, converge.
 
 use milena_base::Offset;
 use milena_testkit::history::{self, Op, Rules};
@@ -11,9 +11,9 @@ use crate::transaction_checks;
 use crate::world::{Event, Phase, World};
 
 const LOOK_EVERY: Time = 100 * MILLI;
-/// A cluster without faults serves, and has its topics, within this time.
+/// Without faults, a cluster must serve and have its topics within this time.
 const BEGINS_WITHIN: Time = 60 * SECOND;
-/// After everything healed, what was promised has come within this time.
+/// After healing, the cluster must converge within this time.
 const CONVERGES_WITHIN: Time = 90 * SECOND;
 
 impl World {
@@ -95,7 +95,7 @@ impl World {
         }
     }
 
-    /// What has not come yet that was promised.
+    /// Describes a convergence condition that is not met yet.
     fn missing(&self) -> Option<String> {
         for node in &self.nodes {
             let serves = node
@@ -122,7 +122,7 @@ impl World {
         self.misplaced().or_else(|| self.lagging())
     }
 
-    /// Replicas that lie elsewhere than the metadata says, or are on their way.
+    /// Replicas that are still moving, or are not in the directory that the metadata names.
     fn misplaced(&self) -> Option<String> {
         for (id, name, partition) in self.partitions() {
             for (replica, said) in partition.replicas.iter().zip(&partition.directories) {
@@ -142,7 +142,7 @@ impl World {
             .map(|node| format!("n{} moves a replica", node.id()))
     }
 
-    /// Logs and images that have not come as far as the others.
+    /// Logs and images that lag behind the others.
     fn lagging(&self) -> Option<String> {
         let offsets = |n: &crate::node::Node| Some(n.live.as_ref()?.broker.view.published());
         let images: Vec<Option<Offset>> = self.nodes.iter().map(offsets).collect();
@@ -187,7 +187,7 @@ impl World {
         }
     }
 
-    /// A node that is in every set of in-sync replicas again has recovered.
+    /// A node has recovered once it is back in every ISR.
     fn recover(&mut self) {
         if self.nodes.iter().all(|n| !n.unrecovered) {
             return;

@@ -1,6 +1,6 @@
-//! Faults happen, within what the protocol promises to survive: power is lost by one node at a time, and by nobody while
-//! another has not recovered from an unclean stop, unless acknowledged means durable (KIP-966: min.insync.replicas − 1
-//! unclean losses).
+//! Injects faults within the limits that the protocol tolerates. Only one node at a time loses power, and none does
+//! while another is recovering from an unclean shutdown, unless acknowledged writes are flushed (KIP-966 tolerates
+//! min.insync.replicas − 1 unclean losses).
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -16,7 +16,7 @@ use crate::node::{CATCH_UP, Ended, FOLLOWERS, Live, Node, Rot};
 use crate::plan::{Cut, Kind, MILLI, Pick, SECOND, Time, Whom};
 use crate::world::{Event, World};
 
-/// Room that a filled disk still has, in bytes.
+/// The free bytes left on a filled disk.
 const ROOM: u64 = 3 * 4096;
 
 impl World {
@@ -27,7 +27,7 @@ impl World {
         }
     }
 
-    /// Lets a fault hit, the partition of this place among all where one is given.
+    /// Injects a fault, targeting the partition with this index if one is given.
     pub fn strike(&mut self, at: usize, partition: Option<u64>) {
         if self.signs.is_over {
             return;
@@ -106,7 +106,7 @@ impl World {
         leading.max().map(|(_, index)| index)
     }
 
-    /// Why a fault would be more than what is promised.
+    /// Returns the reason if a fault would exceed what the protocol tolerates.
     fn refuses(&self, node: usize, kind: &Kind) -> Option<&'static str> {
         let at = &self.nodes[node];
         let others = || self.nodes.iter().filter(|n| n.index != node);
@@ -157,7 +157,7 @@ impl World {
             | Kind::LyingDisk { .. }
             | Kind::NoRoom { .. }
             | Kind::Rot { .. } => {
-                // What rots is chosen so that another replica has it.
+                // Corruption targets only data that another replica has.
                 let rots = matches!(kind, Kind::Rot { .. });
                 let short = |n: &Node| n.lacks_room || n.is_full();
                 let dies = |n: &Node| n.armed.is_some() || short(n) || n.loses_logs && !rots;
@@ -243,7 +243,7 @@ impl World {
         }
     }
 
-    /// What a disk comes back without, and what administrators do to topics.
+    /// Injects disk data losses and admin changes to topics.
     fn take_or_change(&mut self, node: usize, kind: Kind) {
         match kind {
             Kind::Copy => self.copy_disk(node),
@@ -273,13 +273,13 @@ impl World {
             };
             let slot = &mut live.slots[*mailbox];
             slot.free_at = slot.free_at.max(self.now + time);
-            // What was scheduled is put off.
+            // The scheduled step is postponed.
             slot.next = Time::MAX;
             self.schedule(node, *mailbox);
         }
     }
 
-    /// For the next write to a file whose name ends so, also where a reserve is given up for it.
+    /// Fails the next write to a file with this suffix, even if the reserve is released for it.
     fn take_room(&mut self, node: usize, file: &str) {
         let at = &mut self.nodes[node];
         at.disk_failed = true;
@@ -305,7 +305,7 @@ impl World {
         self.at(self.now + time, Event::Unblock(ways));
     }
 
-    /// Cuts every connection of a node: what is under way is lost, and both ends learn of it by and by.
+    /// Resets every connection of a node. In-flight data is lost, and both ends notice after a delay.
     fn reset(&mut self, node: usize) {
         for id in self.net.of_host(node) {
             let Some(conn) = self.net.get(id) else {
@@ -336,7 +336,7 @@ impl World {
         self.note_node(node, "has room again");
     }
 
-    /// The node goes on with its other directory. What the broken one had in memory alone is not to be trusted.
+    /// Fails one directory while the node continues with the other. Unsynced data in the failed one is unreliable.
     fn break_dir(&mut self, node: usize, time: Time) {
         let until = self.now + time;
         let at = &mut self.nodes[node];
@@ -366,10 +366,10 @@ impl World {
         let op = if sync { Op::Sync } else { Op::Write };
         at.disk_failed = true;
         at.disk.fail(op, "/data/t", ErrorKind::Other, 1);
-        // With another directory it lives on, without what it had in this one.
+        // A node with another directory survives, without this directory's data.
         at.unrecovered |= at.config.log_dirs().len() > 1;
         if sync {
-            // What the failed fsync was to store is in the cache alone: the machine starts anew with the process.
+            // The data of the failed fsync is only in the cache, so reboot the machine with the process.
             at.armed = Some((Ended::Powerless, SECOND));
             let life = at.life;
             self.at(self.now + 2 * SECOND, Event::Fail { node, life });
@@ -408,7 +408,7 @@ impl World {
         self.wish(Wish::Elect);
     }
 
-    /// The end of all weather.
+    /// Ends all faults.
     pub fn heal(&mut self) {
         self.note("---", "everything heals");
         self.signs.forget();
@@ -430,7 +430,7 @@ impl World {
     }
 }
 
-/// The directions that a cut between two hosts closes.
+/// The directions that a network partition between two hosts blocks.
 fn ways(node: Host, other: Host, cut: Cut) -> Vec<(Host, Host)> {
     match cut {
         Cut::Both => vec![(node, other), (other, node)],

@@ -1,4 +1,4 @@
-//! Hunting planted bugs: each has to break a promise.
+//! Searches for planted bugs, each of which must violate an invariant.
 
 use milena_base::Plant;
 
@@ -6,21 +6,21 @@ use crate::plan::Plan;
 use crate::world::Failure;
 use crate::{Transcript, run};
 
-/// Seeds within which a planted bug has to show.
+/// A planted bug must be detected within this many seeds.
 pub const SEEDS_MAX: u64 = 1000;
 
-/// How a hunt ended.
+/// The result of a search.
 #[derive(Debug)]
 pub enum Hunted {
-    /// The first seed at which the bug shows, and how.
+    /// The first seed that detects the bug, and its failure.
     Found(u64, Failure),
-    /// It was in none of [`SEEDS_MAX`] seeds.
+    /// None of [`SEEDS_MAX`] seeds detected it.
     Escaped,
-    /// The time was over after so many seeds: that says nothing.
+    /// Time ran out after this many seeds, so the result is inconclusive.
     GivenUp(u64),
 }
 
-/// Looks for a planted bug from the first seed on. A seed that does not hold without it counts for nothing.
+/// Searches for a planted bug from the first seed on. A seed that also fails without it does not count.
 pub fn hunt(plant: Plant, is_over: impl Fn() -> bool) -> Hunted {
     for seed in 1..=SEEDS_MAX {
         if is_over() {

@@ -1,11 +1,11 @@
-//! What the logs of all replicas hold after a run that failed: it stands at the end of the transcript.
+//! Appends the tails of all replicas' logs to the transcript of a failed run.
 
 use milena_broker::Hosted;
 
 use crate::partition_checks::walk;
 use crate::world::World;
 
-/// Batches that are told of each replica, the last ones.
+/// The number of trailing batches shown per replica.
 const BATCHES_MAX: usize = 12;
 
 impl World {

@@ -1,14 +1,15 @@
-//! `sim` is the other edge: N whole nodes in one thread, from one seed, with a virtual clock, a simulated network and
-//! simulated disks ([`milena_disk::SimDisk`]). It runs what `node` runs: [`milena_broker::start::start`] makes a node's
-//! parts, and here, too, each mailbox is stepped with one event at a time, requests come as frames on connections, and
-//! requests to other nodes are effects. What `node` leaves to the operating system, the order in which threads run and
-//! messages arrive, is drawn from the seed.
+//! The `sim` crate is a deterministic replacement for `node`. It runs N complete nodes on one thread from one seed,
+//! with a virtual clock, a simulated network and simulated disks ([`milena_disk::SimDisk`]). It runs the production
+//! code: [`milena_broker::start::start`] creates a node's parts, each mailbox is stepped one event at a time, requests
+//! arrive as frames on connections, and requests to other nodes are effects. Thread scheduling and message order, which
+//! `node` leaves to the operating system, are derived from the seed.
 //!
-//! It decides nothing about Kafka and nothing depends on it. A [`plan::Plan`] says what a seed means; [`run`] runs it; what was
-//! promised is watched after every event by [`partition_checks::PartitionChecks`] (partitions) and [`quorum_checks::QuorumChecks`] (quorum and metadata), which
-//! know no fault. A run ends by healing everything and waiting, in virtual time, for what was promised to come.
+//! It contains no Kafka logic, and no crate depends on it. A [`plan::Plan`] is generated from a seed, and [`run`]
+//! executes it. After every event, [`partition_checks::PartitionChecks`] and [`quorum_checks::QuorumChecks`] verify the
+//! invariants of the partitions and of the quorum, independently of the faults. A run ends by healing all faults and
+//! waiting, in virtual time, for the cluster to converge.
 //!
-//! Start at [`world::World`], then [`steps`] and [`serve`] for what happens, [`faults`] for the faults.
+//! Start at [`world::World`], then see [`steps`] and [`serve`] for event handling, and [`faults`] for fault injection.
 #![forbid(unsafe_code)]
 
 pub mod branches;
@@ -63,10 +64,10 @@ use plan::{KEYED_TOPIC, MILLI, PASSING_TOPIC, Plan, Time};
 pub use transcript::Transcript;
 use world::{Event, Failure, Figures, World};
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Debug)]
 pub struct Outcome {
-    /// Of every effect, message and byte written.
+    /// A digest of every effect, message and written byte.
     pub digest: u64,
     pub failure: Option<Failure>,
     pub figures: Figures,
@@ -81,7 +82,7 @@ pub struct Outcome {
 pub fn run(plan: &Plan, transcript: Transcript) -> Outcome {
     let can_plant = plant(plan.plant);
     assert!(can_plant, "only a build with the feature `plants` can");
-    take_reached(); // of the run before
+    take_reached(); // left from the previous run
     match transcript.is_on() {
         true => transcript::listening(|| run_it(plan, transcript)),
         false => run_it(plan, transcript),
@@ -196,7 +197,7 @@ fn share_members(
     (0..plan.shape.share_members).map(member).collect()
 }
 
-/// The clients of the topic with keys and of the one that is deleted and made anew, where there are such topics.
+/// The clients of the keyed topic and of the topic that is deleted and recreated, if the plan has those.
 fn of_special_topics(
     plan: &Plan,
     brokers: &[usize],

@@ -1,4 +1,4 @@
-//! How nodes start, stop and die.
+//! Starts, stops and crashes nodes.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -139,7 +139,7 @@ fn config(id: i32, roles: Roles, shape: &Shape) -> Result<NodeConfig, String> {
         .map_err(|why| why.to_string())
 }
 
-/// Where a node keeps its logs, and how.
+/// A node's storage settings.
 fn storage(id: usize, shape: &Shape) -> Vec<(&'static str, String)> {
     let among_last = |count: usize| id + count > shape.nodes.len();
     let snapshots = match shape.small_snapshots {
@@ -158,7 +158,7 @@ fn storage(id: usize, shape: &Shape) -> Vec<(&'static str, String)> {
         settings.push(("log.dirs", format!("/data,{SECOND_DIR}")));
     }
     if shape.flushed {
-        // Of all topics, so that what the coordinators have confirmed is durable too.
+        // This applies to all topics, so that coordinators' acknowledged writes are also durable.
         settings.push(("log.flush.interval.messages", "1".into()));
     }
     if shape.compacts {
@@ -189,7 +189,7 @@ fn storage(id: usize, shape: &Shape) -> Vec<(&'static str, String)> {
     settings
 }
 
-/// The same for share groups, where there is one.
+/// The corresponding settings for plans with a share group.
 const SHARE_GROUPS: &[(&str, &str)] = &[
     ("share.coordinator.state.topic.num.partitions", "2"),
     ("share.coordinator.state.topic.replication.factor", "3"),
@@ -240,25 +240,25 @@ const TIMES: &[(&str, &str)] = &[
 ];
 
 impl Node {
-    /// The place of a port among the node's listeners.
+    /// The index of the listener with this port.
     pub fn listener_of(&self, port: u16) -> usize {
         let listeners = self.config.listeners().iter();
         let mut ports = listeners.map(|l| l.endpoint.port);
         ports.position(|p| p == port).unwrap_or(0)
     }
 
-    /// Without power, it doesn't even refuse.
+    /// Whether it is powered off, so that it does not even refuse connections.
     pub fn is_dark(&self) -> bool {
         self.live.is_none() && self.ended == Ended::Powerless
     }
 
-    /// Whether its disk has no room, which it may die of.
+    /// Whether its disk is full, which may crash it.
     pub fn is_full(&self) -> bool {
         let space = self.disk.space(Path::new("/"));
         space.is_ok_and(|space| space.total < 1 << 40)
     }
 
-    /// Whether there is a copy that is to take its replica's place in another directory.
+    /// Whether it has a future replica.
     pub fn moves_a_replica(&self) -> bool {
         let dirs = self.config.log_dirs().iter();
         let mut found = dirs.flat_map(|dir| self.disk.list(dir).unwrap_or_default());
@@ -286,7 +286,7 @@ impl Node {
                 };
                 removed.expect("a disk that is well");
             }
-            // The old disk does not come back with the next loss of power.
+            // Sync, so that the next power loss does not restore the old contents.
             self.disk.sync_dir(dir).expect("a disk that is well");
         }
     }
@@ -379,7 +379,7 @@ impl World {
         self.it_starts(node);
     }
 
-    /// The machine answers again. Connections of before it resets.
+    /// The machine is reachable again and resets its old connections.
     fn reset_old_connections(&mut self, node: usize) {
         let life = self.nodes[node].life;
         for id in self.net.of_host(node) {
@@ -429,7 +429,7 @@ impl World {
         }
     }
 
-    /// The power goes. Nobody is told.
+    /// Cuts the power without notifying any peer.
     pub fn lose_power(&mut self, node: usize, down: Time) {
         self.gone(node, Ended::Powerless, down);
         self.nodes[node].disk.power_cut();
@@ -470,17 +470,17 @@ impl World {
         }
     }
 
-    /// A stop by leave.
+    /// Starts a controlled shutdown.
     pub fn stop(&mut self, node: usize, down: Time) {
         self.nodes[node].down_for = down;
         self.post(node, Post::from(LifecycleEvent::Stop));
-        // As `node` does it: a controller that does not let go is not waited for longer.
+        // As in `node`, the wait for the controller has a timeout.
         let life = self.nodes[node].life;
         let at = self.now + 5 * SECOND;
         self.at(at, Event::LeaveLate { node, life });
     }
 
-    /// The clean end of a stop.
+    /// Completes a clean shutdown.
     pub fn stopped(&mut self, node: usize) {
         self.note_node(node, "has stopped");
         let down = self.nodes[node].down_for;

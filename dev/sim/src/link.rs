@@ -1,4 +1,5 @@
-//! The ends of connections that ask, nodes' and clients': each is a [`Link`] as it ships, over the simulated network.
+//! The client ends of connections, for both nodes and clients. Each is a production [`Link`] over the simulated
+//! network.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +14,10 @@ use crate::net::{ConnId, Opener, Parcel};
 use crate::plan::{MICRO, Time};
 use crate::world::{Event, World};
 
-/// A client's request is followed by one that ends the connection, once in so many.
+/// One in this many client requests is followed by one that closes the connection.
 const ENDS_ONE_IN: u64 = 2_000;
 
-/// The mailbox or client that waits for an answer.
+/// The mailbox or client that waits for a response.
 pub enum Waits {
     /// A mailbox of this node.
     Mailbox(usize, AskedBy),
@@ -24,10 +25,10 @@ pub enum Waits {
     Actor(usize, u64),
 }
 
-/// A link, and what it has of the network.
+/// A link and its network state.
 pub struct Line {
     pub link: Link<Waits>,
-    /// The node that it leads to, and the port there.
+    /// The destination node and port.
     server: usize,
     port: u16,
     /// The connection that it uses now.
@@ -65,7 +66,7 @@ impl Line {
     }
 }
 
-/// A node's links, in one of its lives.
+/// The links of one incarnation of a node.
 #[derive(Default)]
 pub struct Links {
     all: BTreeMap<u64, Line>,
@@ -73,7 +74,7 @@ pub struct Links {
 }
 
 impl Links {
-    /// The link to a target, made where there is none.
+    /// The link to a target, created if necessary.
     fn to(
         &mut self,
         (host, port, lane): (String, u16, Lane),
@@ -93,7 +94,7 @@ impl Links {
 }
 
 impl World {
-    /// A node asks another one.
+    /// Sends a request from one node to another.
     pub fn call(&mut self, node: usize, call: PeerCall) {
         let now = self.nodes[node].clock(self.now);
         let (id, life) = (BrokerId(self.nodes[node].id()), self.nodes[node].life);
@@ -120,7 +121,7 @@ impl World {
         self.drive(opener);
     }
 
-    /// `None` where it belongs to an earlier life of its node.
+    /// Returns `None` if the link belongs to an earlier incarnation of its node.
     fn line(&mut self, opener: Opener) -> Option<&mut Line> {
         match opener {
             Opener::Link { node, life, link } => {
@@ -139,7 +140,7 @@ impl World {
         }
     }
 
-    /// Something reached the end of a connection that asks.
+    /// Delivers a message to the client end of a connection.
     pub fn tell_opener(&mut self, opener: Opener, id: ConnId, parcel: Parcel) {
         let now = self.clock_of(opener);
         let Some(line) = self.line(opener).filter(|line| line.conn == Some(id)) else {
@@ -160,7 +161,7 @@ impl World {
         }
     }
 
-    /// Does what a link says, and sends what it has.
+    /// Executes a link's effects and sends its pending data.
     pub fn drive(&mut self, opener: Opener) {
         let now = self.clock_of(opener);
         while let Some(next) = self.line(opener).and_then(|line| line.link.poll(now)) {
@@ -229,8 +230,8 @@ impl World {
         self.depart(departure);
     }
 
-    /// Now and then something follows a client's request that ends the connection: what came before it is carried out and
-    /// answered all the same.
+    /// Sends a frame, occasionally followed by a request that closes the connection. Earlier requests must still be
+    /// executed and get responses.
     fn send_up(&mut self, opener: Opener, id: ConnId, mut frame: Bytes) {
         if let Opener::Client { .. } = opener
             && self.prng.chance(1, ENDS_ONE_IN)
@@ -247,7 +248,7 @@ fn next_frame(line: &mut Line) -> Option<(ConnId, Bytes)> {
     Some((line.conn?, line.link.poll_transmit()?))
 }
 
-/// An acks=0 produce to a topic that nobody makes: Kafka has no other way to refuse it.
+/// An acks=0 produce to a nonexistent topic, which Kafka can reject only by closing the connection.
 fn unserved() -> Bytes {
     let request = ProduceRequest {
         topic_data: vec![TopicProduceData {

@@ -1,5 +1,5 @@
-//! Some clusters where everybody logs in: nodes to one another, and clients. Their sessions are short, so that many end, or are
-//! prolonged, in the middle of requests.
+//! Settings for clusters in which all nodes and clients authenticate. Sessions are short, so that many expire or are
+//! renewed during requests.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ const CLIENT: &str = "PlainLoginModule required username=client password=client-
 pub const GUEST: &str = "guest";
 const GUESTS: &str = "PlainLoginModule required username=guest password=guest-pw;";
 
-/// What a node's configuration has more.
+/// The additional node configuration.
 pub const KEYS: &[(&str, &str)] = &[
     ("listener.security.protocol.map", LISTENERS),
     ("sasl.enabled.mechanisms", PLAIN),

@@ -1,8 +1,8 @@
-//! Disks that come back with less than they had.
+//! Disks that lose data.
 //!
-//! Promised: what is on a disk that is still good is never lost. So a disk may lose anything, one at a time, as long as
-//! another in-sync replica of each of its partitions has all that was ever readable; the others may stop meanwhile, but keep
-//! what they have. A checkpoint may be missing, or as old as the logs allow: it saves time and holds nothing of its own.
+//! The guarantee is that data on a healthy disk is never lost. One disk at a time may therefore lose anything, provided
+//! that another in-sync replica of each of its partitions has everything that was ever readable. The other nodes may
+//! stop meanwhile, but keep their data. A checkpoint may be missing or stale, because it is only an optimization.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,24 +18,24 @@ const DATA: &str = "/data";
 /// The time from the power failure of a lying disk to its replacement.
 const REPLACED_AFTER: Time = 5 * SECOND;
 
-/// What lay in the first log directory at some time, by path.
+/// A backup of the first log directory, by path.
 #[derive(Clone, Debug, Default)]
 pub struct Copied {
     files: BTreeMap<String, Vec<u8>>,
-    /// Topics that had been made anew by then.
+    /// The number of topics that had been recreated by then.
     remade: usize,
 }
 
-/// What a node starts without.
+/// A checkpoint that a node loses at startup.
 #[derive(Clone, Debug)]
 pub struct Forgotten {
     checkpoint: &'static str,
-    /// What is in its place.
+    /// The older version that replaces it.
     older: Option<Vec<u8>>,
 }
 
 impl World {
-    /// Whether everything that was ever readable on a node is also elsewhere, and stays there.
+    /// Whether everything that was ever readable on a node is also safely stored elsewhere.
     pub fn is_held_elsewhere(&self, node: usize) -> bool {
         let mut all = self.partitions().into_iter();
         all.all(|(id, ..)| self.has_another(node, id))
@@ -63,7 +63,7 @@ impl World {
         self.at(self.now + time, Event::Fail { node, life });
     }
 
-    /// All stop, and this one loses something.
+    /// Stops all nodes, and makes this one lose data.
     pub fn blackout(&mut self, node: usize, loss: Loss, order: u64, spread: Time) {
         let mut prng = Prng::new(order);
         let is_durable = self.plan.shape.flushed && prng.chance(1, 2);
@@ -85,11 +85,11 @@ impl World {
         at.restores = loss == Loss::Older;
     }
 
-    /// A node is killed and finds a checkpoint missing, or an older one.
+    /// Kills a node and removes a checkpoint or replaces it with an older one.
     pub fn forget(&mut self, node: usize, checkpoint: &'static str, is_older: bool, down: Time) {
         self.kill(node, down);
         let at = &mut self.nodes[node];
-        // It names topics, and would speak for others of the same names.
+        // A checkpoint names topics, so an old one would wrongly apply to recreated topics.
         let copied = at.copied.as_ref().filter(|copy| copy.remade == self.remade);
         let older = copied.and_then(|copy| copy.files.get(checkpoint)).cloned();
         at.forgets = Some(Forgotten {
@@ -100,7 +100,7 @@ impl World {
 }
 
 impl Node {
-    /// Puts back what was copied of the topics' logs, and the checkpoints beside them.
+    /// Restores the topics' logs and their checkpoints from the backup.
     pub fn restore(&self) {
         let Some(copied) = &self.copied else {
             return;

@@ -1,5 +1,5 @@
-//! `milena-sim`: runs seeds, prints what a person wants to read of one, and makes a failing one smaller. It decides nothing;
-//! `cargo xtask sim` builds and starts it.
+//! `milena-sim` runs seeds, prints a run's transcript, and shrinks a failing plan. `cargo xtask sim` builds and starts
+//! it.
 #![forbid(unsafe_code)]
 
 use std::collections::BTreeSet;
@@ -30,9 +30,9 @@ milena-sim --plants K|all|NAMES
   --minutes M                  those that were not found by then are given up, which is no failure
 ";
 
-/// Runs that a failing plan's shrinking may take.
+/// The maximum number of runs for shrinking a failing plan.
 const SHRINK_RUNS_MAX: u32 = 200;
-/// Seeds that a run of so many minutes tries, however slow the machine is.
+/// The minimum number of seeds in a time-limited run, however slow the machine is.
 const SEEDS_MIN: u64 = 100;
 
 #[derive(Default)]
@@ -151,7 +151,7 @@ fn one(seed: u64, options: &Options) -> bool {
     outcome.failure.is_none()
 }
 
-/// One line about a run.
+/// A one-line summary of a run.
 fn said(seed: u64, outcome: &Outcome) -> String {
     let seconds = outcome.ended / SECOND;
     match &outcome.failure {
@@ -224,7 +224,7 @@ fn many(seeds: Range<u64>, options: &Options) -> bool {
     })
 }
 
-/// Whether each of these known bugs shows when it is brought back. Each is hunted from the first seed on, several at a time.
+/// Checks that each of these known bugs is detected when it is reintroduced. Several searches run in parallel.
 fn hunt_all(options: &Options) -> bool {
     let (next, ends_at) = (AtomicUsize::new(0), options.ends_at());
     let is_over = || ends_at.is_some_and(|at| Instant::now() >= at);

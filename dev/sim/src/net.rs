@@ -1,5 +1,5 @@
-//! The simulated network: connections as TCP gives them. What is sent on one arrives in order or not at all; different
-//! connections overtake one another; a cut-off direction holds what is sent until it heals or the connection ends.
+//! The simulated network, with TCP semantics. Data on one connection arrives in order or not at all, while different
+//! connections can overtake each other. A blocked direction holds data until it heals or the connection closes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -17,18 +17,18 @@ pub type ConnId = u64;
 /// The node's link or the client that opened a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Opener {
-    /// A node's link to another, in one of its lives.
+    /// A link from one incarnation of a node to another node.
     Link { node: usize, life: u32, link: u64 },
-    /// A client's, to one node.
+    /// A client's link to one node.
     Client { index: usize, node: usize },
 }
 
-/// What travels.
+/// A message on a connection.
 #[derive(Clone, Debug)]
 pub enum Parcel {
-    /// The connection stands (to its opener).
+    /// The connection is established (sent to its opener).
     Opened,
-    /// Nobody listens there (to its opener).
+    /// The connection was refused (sent to its opener).
     Refused,
     Frame(Bytes),
     /// The other end closed it.
@@ -37,18 +37,18 @@ pub enum Parcel {
 
 #[derive(Debug, Default)]
 struct Way {
-    /// When the last parcel on its way arrives.
+    /// The arrival time of the last parcel in transit.
     last: Time,
     held: VecDeque<Parcel>,
-    /// What is sent is held, on this connection alone.
+    /// Whether data is held back on this connection.
     lingers: bool,
 }
 
-/// One connection, both ends of it.
+/// Both ends of one connection.
 pub struct Conn {
     pub opener: Opener,
     from: Host,
-    /// The node that it leads to, and in which of its lives.
+    /// The destination node and its incarnation.
     pub server: usize,
     pub server_life: u32,
     /// Index into the server's listeners.
@@ -76,7 +76,7 @@ pub struct Net {
     pub sent: u64,
 }
 
-/// A parcel that is to arrive.
+/// A parcel that is scheduled to arrive.
 pub struct Departure {
     pub at: Time,
     pub conn: ConnId,
@@ -127,7 +127,7 @@ impl Net {
         self.conns.remove(&id);
     }
 
-    /// Ends that are both closed are of no interest any more.
+    /// Removes a connection once both ends are closed.
     pub fn forget_if_closed(&mut self, id: ConnId) {
         if self
             .conns
@@ -165,7 +165,7 @@ impl Net {
         self.slow.insert(host, factor);
     }
 
-    /// Sends to one end. `None` where it is held, or nobody is there any more.
+    /// Sends to one end. Returns `None` if the parcel is held or that end is closed.
     pub fn send(
         &mut self,
         id: ConnId,
@@ -201,7 +201,7 @@ impl Net {
         })
     }
 
-    /// Opens the directions; what was held departs.
+    /// Unblocks these directions and releases the held parcels.
     pub fn unblock(&mut self, ways: &[(Host, Host)], now: Time) -> Vec<Departure> {
         for way in ways {
             self.blocked.remove(way);
@@ -216,7 +216,7 @@ impl Net {
         departures
     }
 
-    /// Holds what clients send to a host on the connections that they have now. Names these.
+    /// Holds the data that clients send to a host on their current connections, and returns those connections.
     pub fn linger(&mut self, server: Host) -> Vec<ConnId> {
         let to_server = |conn: &Conn| {
             conn.server == server && conn.open && matches!(conn.opener, Opener::Client { .. })
@@ -230,7 +230,7 @@ impl Net {
             .collect()
     }
 
-    /// What was held on these connections departs.
+    /// Releases the parcels held on these connections.
     pub fn arrive(&mut self, ids: &[ConnId], now: Time) -> Vec<Departure> {
         let mut departures = Vec::new();
         for id in ids {
@@ -263,7 +263,7 @@ impl Net {
         sent.collect()
     }
 
-    /// Connections that touch a host, oldest first.
+    /// The connections to or from a host, oldest first.
     pub fn of_host(&self, host: Host) -> Vec<ConnId> {
         let touching = self
             .conns
@@ -272,7 +272,7 @@ impl Net {
         touching.map(|(id, _)| *id).collect()
     }
 
-    /// Loses everything that is under way on a connection: from here on it carries what is sent later.
+    /// Drops all data in transit on a connection. Later data is still delivered.
     pub fn drop_held(&mut self, id: ConnId) {
         if let Some(conn) = self.conns.get_mut(&id) {
             conn.up.held.clear();

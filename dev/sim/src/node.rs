@@ -1,4 +1,4 @@
-//! One simulated node: its disk, its clock, and, while it lives, the same parts that `node` gives threads to.
+//! One simulated node: its disk, its clock and, while it runs, the same parts that `node` runs on threads.
 
 use std::collections::VecDeque;
 
@@ -18,7 +18,7 @@ use crate::plan::{MILLI, Time};
 
 /// Milliseconds since 1970 at virtual time zero.
 const WALL_AT_ZERO: i64 = 1_795_440_000_000;
-/// A rate of 1: a node's clock against true time.
+/// The rate of a clock without drift.
 pub const RATE_ONE: u64 = 1000;
 
 pub const MAILBOXES: usize = 14;
@@ -36,7 +36,7 @@ const MOVES: usize = 10;
 pub const CATCH_UP: usize = 11;
 const SHARE_STATE: usize = 12;
 const SURVEY: usize = 13;
-/// Their names, as `node` names their threads.
+/// The mailbox names, which match the thread names in `node`.
 pub const NAMES: [&str; MAILBOXES] = [
     "quorum",
     "metadata",
@@ -54,7 +54,7 @@ pub const NAMES: [&str; MAILBOXES] = [
     "survey",
 ];
 
-/// A mailbox with what was posted to it.
+/// A mailbox and its queued events.
 struct PostedMailbox<M: Mailbox> {
     mailbox: M,
     queue: VecDeque<M::Event>,
@@ -74,7 +74,7 @@ impl<M: Mailbox> PostedMailbox<M> {
     }
 }
 
-/// What the scheduler needs of a mailbox.
+/// The scheduler's interface to a mailbox.
 trait Runs {
     /// One event, or the tick that is due.
     fn run(&mut self, now: Now, out: &mut Outbox);
@@ -108,11 +108,11 @@ impl<M: Mailbox> Runs for PostedMailbox<M> {
 /// When a mailbox runs next.
 #[derive(Clone, Copy, Debug)]
 pub struct Slot {
-    /// The event that is scheduled; `Time::MAX` where none is.
+    /// The time of the scheduled event, or `Time::MAX` if there is none.
     pub next: Time,
     /// Its thread is busy until then.
     pub free_at: Time,
-    /// Ticks in a row that moved no deadline.
+    /// Consecutive ticks that did not move the deadline.
     pub idle_ticks: u32,
     pub gone: bool,
 }
@@ -175,7 +175,7 @@ impl Live {
         }
     }
 
-    /// Whether a log directory failed: it comes back with the next life.
+    /// Whether a log directory has failed. It returns at the next restart.
     pub fn has_lost_dir(&self) -> bool {
         self.broker
             .partitions
@@ -185,7 +185,7 @@ impl Live {
             .any(|dir| dir.is_offline())
     }
 
-    /// Whether connections to a listener are taken: brokers' from when they are unfenced, as `node` does it.
+    /// Whether a listener accepts connections. As in `node`, broker listeners do once the broker is unfenced.
     pub fn serves(&self, listener: usize) -> bool {
         self.unfenced || self.broker.view.listener_kind(listener) == ListenerKind::Controller
     }
@@ -232,13 +232,13 @@ impl Live {
         state.gone |= finished;
     }
 
-    /// What works on the logs beside the clients' requests is told to stop, and does.
+    /// Stops the background work on the logs.
     pub fn stop_work(&mut self, now: Now, out: &mut Outbox) {
         self.cleaner.mailbox.step(CleanerEvent::Stop, now, out);
         self.moves.mailbox.step(MovesEvent::Stop, now, out);
     }
 
-    /// When a mailbox wants to run: now, at its deadline, or never.
+    /// When a mailbox should run: now, at its deadline, or never.
     pub fn wanted(&mut self, slot: usize) -> Option<NextStep> {
         if self.slots[slot].gone {
             return None;
@@ -251,7 +251,7 @@ impl Live {
         }
     }
 
-    /// Puts an event into its mailbox and names that; what is for no mailbox comes back.
+    /// Queues an event and returns its mailbox's index. A post that is not for a mailbox is returned as `Err`.
     pub fn post(&mut self, post: Post) -> Result<usize, Box<Post>> {
         Ok(match post {
             Post::Quorum(event) => self.quorum.take(event, QUORUM),
@@ -280,35 +280,35 @@ pub enum NextStep {
     At(Instant),
 }
 
-/// How the last life of a node ended.
+/// How a node's last process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
     Cleanly,
     Killed,
-    /// What was not synced is gone.
+    /// Unsynced data is lost.
     Powerless,
 }
 
-/// What became of a disk on which a bit turned over.
+/// The corruption state of a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rot {
-    /// There is none.
+    /// There is no corruption.
     Sound,
     Rotten,
-    /// There is another in its place, and the node has not recovered since.
+    /// The disk was replaced, and the node has not recovered yet.
     Replaced,
 }
 
 /// A machine with one node on it.
 pub struct Node {
     pub index: usize,
-    /// Of its metadata log, where it is a controller.
+    /// The directory id of its metadata log, if it is a controller.
     pub directory: Uuid,
     pub config: NodeConfig,
     pub disk: SimDisk,
     pub seed: u64,
     pub live: Option<Live>,
-    /// Counts its lives: events of an earlier one are dropped.
+    /// The incarnation number. Events of earlier incarnations are dropped.
     pub life: u32,
     pub booted_at: Time,
     pub rate: u64,
@@ -316,28 +316,28 @@ pub struct Node {
     pub paused_until: Time,
     pub slow: u64,
     pub ended: Ended,
-    /// It has not been in every in-sync set again since its unclean end.
+    /// Whether it has yet to rejoin every ISR after an unclean shutdown.
     pub unrecovered: bool,
-    /// Its second log directory can't be used until it starts anew after that; zero: it can.
+    /// Its second log directory is unusable until the first restart after this time. Zero if it is usable.
     pub bad_dir_until: Time,
     pub rot: Rot,
     /// Its disk has ignored fsync and was not replaced yet. The node may refuse to start, or halt.
     pub has_lied: bool,
-    /// A fault of its disk: a halt is no surprise.
+    /// Whether a disk fault was injected, so that a halt is expected.
     pub disk_failed: bool,
-    /// Some write finds no room in this life: it may die of it, or lose a log directory.
+    /// Whether a write fails for lack of space in this incarnation, which may crash it or fail a log directory.
     pub lacks_room: bool,
-    /// What becomes of it when the disk reaches the armed call: the power, or the process alone; and for how long.
+    /// The failure (power loss or process kill) and downtime to apply when the disk reaches the armed call.
     pub armed: Option<(Ended, Time)>,
     pub down_for: Time,
-    /// Topics' logs are gone when it starts again.
+    /// Whether its topic logs are deleted before the next start.
     pub loses_logs: bool,
-    /// Then it gets back what was copied of them.
+    /// Whether they are then restored from the backup.
     pub restores: bool,
     pub copied: Option<Copied>,
-    /// Without which it starts again.
+    /// The checkpoint that it loses before the next start.
     pub forgets: Option<Forgotten>,
-    /// The first of its lives of which everything written is still on its disk.
+    /// The first incarnation whose writes are all still on its disk.
     pub whole_since: u32,
     pub starts: u32,
 }

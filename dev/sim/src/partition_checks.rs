@@ -1,7 +1,7 @@
-//! What has been promised about partitions, over all nodes and lives: the invariants of the log and of replication,
-//! looked at after every event of a node. It knows no fault and no plan.
+//! Checks the log and replication invariants across all nodes and incarnations, after every event of a node. It is
+//! independent of the faults and the plan.
 //!
-//! Numbers in brackets are those of INVARIANTS.md.
+//! Numbers in brackets refer to INVARIANTS.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +17,10 @@ use crate::plan::KEYED_TOPIC;
 use crate::producers;
 use crate::table::{Kept, Table, kept};
 
-/// A promise that was broken.
+/// An invariant violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
-    /// A short name: a shrunk plan breaks the same one.
+    /// A short name. A shrunk plan must violate the same invariant.
     pub promise: &'static str,
     pub how: String,
 }
@@ -42,7 +42,7 @@ struct Committed {
     digest: u64,
 }
 
-/// What is known of a partition for good.
+/// The committed state of a partition.
 #[derive(Debug, Default)]
 pub struct Known {
     pub name: String,
@@ -56,7 +56,7 @@ pub struct Known {
     /// The largest high watermark that the leader of each epoch has shown.
     exposed_in: BTreeMap<i32, i64>,
     leaders: BTreeMap<i32, usize>,
-    /// Where compaction takes records out of it: what is for good there are records, not batches.
+    /// Set for a compacted partition, whose durable units are records rather than batches.
     pub table: Option<Table>,
 }
 
@@ -67,14 +67,14 @@ impl Known {
         topic.is_some_and(|topic| topics.iter().any(|of| of == topic))
     }
 
-    /// What a leader of this epoch has to hold.
+    /// The offset up to which a leader of this epoch must have all records.
     fn exposed_before(&self, epoch: Epoch) -> i64 {
         let before = self.exposed_in.range(..epoch.0);
         before.map(|(_, exposed)| *exposed).max().unwrap_or(0)
     }
 }
 
-/// One replica in one life of its node.
+/// One replica in one incarnation of its node.
 #[derive(Clone, Copy, Debug)]
 struct Replica {
     life: u32,
@@ -82,25 +82,25 @@ struct Replica {
     leads: bool,
     high_watermark: Offset,
     log_start: Offset,
-    /// Below it the log was compared with what is known.
+    /// The log has been verified up to this offset.
     verified: Offset,
 }
 
-/// What has been promised about partitions.
+/// The state of the partition invariant checks.
 #[derive(Debug, Default)]
 pub struct PartitionChecks {
     pub partitions: BTreeMap<TopicIdPartition, Known>,
     replicas: BTreeMap<(usize, TopicIdPartition), Replica>,
-    /// What each replica of a topic with keys had when its node's cleaner changed something last, and in which life.
+    /// The records of each replica of a keyed topic after its last cleaning, with the node's incarnation.
     cleaned: BTreeMap<(usize, TopicIdPartition), (u32, Kept)>,
     /// Where each value was committed.
     places: BTreeMap<u64, (TopicIdPartition, i64)>,
     pub epochs_led: u64,
-    /// Nodes clean their logs.
+    /// Whether log compaction is enabled.
     compacts: bool,
-    /// Topics that an administrator deletes: what was promised about them is void.
+    /// Topics that an administrator deletes, to which no guarantees apply.
     deleted: BTreeSet<Uuid>,
-    /// Topics whose oldest records were deleted, each with the highest offset before which that was so.
+    /// Topics whose oldest records were deleted, each with the highest deletion offset.
     trimmed: BTreeMap<Uuid, i64>,
 }
 
@@ -126,13 +126,13 @@ impl PartitionChecks {
         Some((*epoch, *node))
     }
 
-    /// A topic's records may be gone up to there.
+    /// Allows a topic's records before this offset to be missing.
     pub fn trim(&mut self, topic: Uuid, before: i64) {
         let known = self.trimmed.entry(topic).or_default();
         *known = before.max(*known);
     }
 
-    /// The last offset at which a partition's log may begin.
+    /// The highest valid log start offset of a partition.
     fn may_begin_at(&self, id: TopicIdPartition, hosted: &Hosted) -> i64 {
         match prunes_itself(hosted) {
             true => i64::MAX,
@@ -140,20 +140,20 @@ impl PartitionChecks {
         }
     }
 
-    /// The largest start of a partition's logs: what a consumer learns that asks its leader where to begin.
+    /// The highest start offset of a partition's logs, which a consumer gets from its leader.
     pub fn begins(&self, id: TopicIdPartition) -> i64 {
         let replicas = self.replicas.iter().filter(|((_, of), _)| *of == id);
         let starts = replicas.map(|(_, replica)| replica.log_start.0);
         starts.max().unwrap_or(0)
     }
 
-    /// Partitions of which something has to come, with what is known of them.
+    /// The partitions that must converge, with their committed state.
     pub fn lasting(&self) -> impl Iterator<Item = (&TopicIdPartition, &Known)> {
         let all = self.partitions.iter();
         all.filter(|(id, _)| !self.is_deleted(id.topic_id))
     }
 
-    /// Looks at every partition of a node.
+    /// Checks every partition of a node.
     pub fn look(&mut self, node: &Node, nodes: &[Node]) -> Check {
         let Some(live) = &node.live else {
             return Ok(());
@@ -161,7 +161,7 @@ impl PartitionChecks {
         for (id, hosted) in live.broker.partitions.all_open() {
             let role = hosted.partition.role();
             let leads = match role.offline {
-                // Before its registration is known no client can reach the broker: what it leads then counts for nothing.
+                // No client can reach the broker before it is unfenced, so its leadership until then is ignored.
                 false => role.is_leader && live.unfenced,
                 // The same event may have committed something before the disk failed.
                 true => {
@@ -173,7 +173,8 @@ impl PartitionChecks {
                 }
             };
             if let Some((_, kept)) = self.cleaned.get_mut(&(node.index, id)) {
-                // What a follower cuts off is not its cleaner's doing, and its leader may have forgotten deletions since.
+                // A follower's truncation is not caused by its cleaner, and its leader may have dropped tombstones
+                // since.
                 drop(kept.split_off(&hosted.partition.offsets().log_end.0));
             }
             self.look_at(node, nodes, &live.broker, id, &hosted, leads)?;
@@ -252,7 +253,7 @@ impl PartitionChecks {
         Ok(())
     }
 
-    /// Looks at what a node's cleaner did.
+    /// Checks the result of a node's cleaner.
     pub fn look_at_cleaned(&mut self, node: &Node) -> Check {
         let known = self.partitions.iter();
         for (id, table) in known.filter_map(|(id, known)| Some((*id, known.table.as_ref()?))) {
@@ -275,7 +276,7 @@ impl PartitionChecks {
         Ok(())
     }
 
-    /// A producer was told that these values are stored from `base` on.
+    /// Checks a produce acknowledgement for these values, starting at offset `base`.
     pub fn acknowledged(&self, id: TopicIdPartition, base: i64, values: &[u64]) -> Check {
         let Some(known) = self.partitions.get(&id) else {
             return broken("acked-is-committed", "a partition that nobody has");
@@ -302,7 +303,7 @@ impl PartitionChecks {
         Ok(())
     }
 
-    /// A consumer read a value.
+    /// Checks a value that a consumer read.
     pub fn read(&self, id: TopicIdPartition, offset: i64, value: u64) -> Check {
         let known = self.partitions.get(&id);
         let found = known.and_then(|known| known.values.get(&offset));
@@ -324,8 +325,8 @@ impl PartitionChecks {
         self.places.len()
     }
 
-    /// [13]: after convergence all replicas are equal, byte for byte; where they are compacted, in what may not go.
-    /// What derives from the bytes follows them.
+    /// [13]: after convergence all replicas are byte-identical, as is their derived state. Compacted replicas must
+    /// agree on the records that compaction may not remove.
     pub fn all_equal(&mut self, nodes: &[Node]) -> Check {
         for (id, known) in &mut self.partitions {
             let mut first: Option<(usize, u64)> = None;
@@ -343,7 +344,7 @@ impl PartitionChecks {
                     continue;
                 }
                 if self.trimmed.contains_key(&id.topic_id) || prunes_itself(&hosted) {
-                    continue; // each begins where it has noted it last
+                    continue; // each starts at its last recorded start offset
                 }
                 producers::check(&hosted, &who)?;
                 let reader = hosted.partition.reader();
@@ -368,7 +369,7 @@ impl PartitionChecks {
     }
 }
 
-/// [4], and [14]: no topic here is elected uncleanly.
+/// [4] and [14]: no topic here allows unclean elections.
 fn goes_on(before: &Replica, at: &Offsets, who: impl Fn() -> String) -> Check {
     match at.high_watermark < before.high_watermark || at.log_start < before.log_start {
         false => Ok(()),
@@ -379,7 +380,7 @@ fn goes_on(before: &Replica, at: &Offsets, who: impl Fn() -> String) -> Check {
     }
 }
 
-/// [44]: what a replica knew to be committed is in its log when the process is gone, however it went.
+/// [44]: records that a replica knew to be committed survive any exit of its process.
 fn outlives_the_process(last: &Replica, at: &Offsets, who: impl Fn() -> String) -> Check {
     match at.log_end < last.high_watermark {
         false => Ok(()),
@@ -390,7 +391,7 @@ fn outlives_the_process(last: &Replica, at: &Offsets, who: impl Fn() -> String) 
     }
 }
 
-/// A log begins no later than the records that were deleted by request.
+/// A log's start offset is no higher than the requested deletion offset.
 fn begins_in_time(at: &Offsets, trimmed: i64, who: impl Fn() -> String) -> Check {
     match at.log_start.0 > trimmed {
         false => Ok(()),
@@ -410,7 +411,7 @@ fn in_order(at: &Offsets, who: impl Fn() -> String) -> Check {
     }
 }
 
-/// A replica that lies in a directory that can't be used waits for it: it does not begin anew in another.
+/// A replica in an unusable directory must not be recreated in another one.
 fn lies_nowhere_else(node: &Node, id: TopicIdPartition, hosted: &Hosted) -> Check {
     let name = &hosted.partition.name;
     let topic = id.topic_id.to_string();
@@ -435,7 +436,7 @@ fn lies_nowhere_else(node: &Node, id: TopicIdPartition, hosted: &Hosted) -> Chec
     Ok(())
 }
 
-/// [10] and [11]: a replica that begins to lead is named by committed metadata, alone in its epoch, and holds all that was exposed.
+/// [10] and [11]: a new leader is named by committed metadata, is unique in its epoch, and has all exposed records.
 fn leads(
     known: &mut Known,
     node: &Node,
@@ -478,7 +479,8 @@ fn leads(
     Ok(())
 }
 
-/// [1], [2] and [13]: what lies below a high watermark is the same on every replica and for good, except for bits that rot.
+/// [1], [2] and [13]: data below a high watermark is identical on every replica and never changes, except by disk
+/// corruption.
 fn compare(
     known: &mut Known,
     places: &mut BTreeMap<u64, (TopicIdPartition, i64)>,
@@ -533,7 +535,7 @@ fn compare(
         note_values(known, places, id, batch)
     });
     match compared {
-        // Where a batch ends may have rotted, too.
+        // A batch's length may also be corrupted.
         Err(broken) if rots && broken.promise == "log-is-readable" => Ok(()),
         compared => compared,
     }
@@ -581,8 +583,8 @@ fn note_values(
     Ok(())
 }
 
-/// [8] and [9]: a high watermark is exposed only where enough replicas are in sync, and those hold it. What a replica
-/// lost with its power is not held against it.
+/// [8] and [9]: a high watermark is exposed only if enough replicas are in sync and have its records. Data lost to a
+/// power failure is exempt.
 fn held_by_in_sync(
     hosted: &Hosted,
     leader: &Node,
@@ -671,7 +673,7 @@ pub fn walk(
         };
         let Some(file) = slice.file else {
             if may_have_gaps(hosted) {
-                return Ok(()); // all that was left there was cleaned away
+                return Ok(()); // all remaining records were compacted away
             }
             return unread(format!("nothing at {at} below {upto}"));
         };

@@ -1,5 +1,5 @@
-//! What a seed means: the shape of a cluster, its weather, and the faults that hit it. A plan is a value: a failing one is
-//! made smaller by taking faults and work out of it ([`crate::shrink`]).
+//! The plan that a seed generates: the cluster's shape, its network conditions, and its faults. A plan is a plain
+//! value, so a failing one can be shrunk by removing faults and work ([`crate::shrink`]).
 
 mod changes;
 mod extras;
@@ -23,17 +23,17 @@ pub const KEYED_TOPIC: &str = "keyed";
 /// A topic of one partition whose records may be deleted at any time.
 pub const PASSING_TOPIC: &str = "passing";
 
-/// Faults begin within this time after the topics were created.
+/// Faults start within this time after the topics are created.
 const FAULTY: Time = 25 * SECOND;
 
-/// What a node is.
+/// A node's roles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Roles {
     pub controller: bool,
     pub broker: bool,
 }
 
-/// The cluster and its weather.
+/// The cluster, its network conditions and its workload.
 #[derive(Clone, Debug)]
 pub struct Shape {
     /// Node 1 is the first.
@@ -42,24 +42,25 @@ pub struct Shape {
     pub dynamic_quorum: bool,
     /// Partitions of each topic. Every partition has three replicas, two of which must be in sync.
     pub topics: Vec<i32>,
-    /// Acknowledged means durable (`log.flush.interval.messages=1`): then all may lose their power.
+    /// Whether acknowledged writes are durable (`log.flush.interval.messages=1`), so that all nodes may lose power
+    /// together.
     pub flushed: bool,
     /// Segments of 1 KiB instead of Kafka's gigabyte.
     pub small_segments: bool,
     /// A metadata snapshot after every few records instead of 20 MiB.
     pub small_snapshots: bool,
-    /// So many nodes, from the last on, copy one batch at a time instead of ten megabytes.
+    /// The number of nodes, counted from the last, that fetch one batch at a time instead of ten megabytes.
     pub slow_copiers: usize,
-    /// Time of a message on its way, without spikes.
+    /// The network latency, without spikes.
     pub delay: Time,
-    /// One message in so many takes up to a hundred times as long; zero: none.
+    /// One in this many messages takes up to a hundred times as long. Zero disables spikes.
     pub spikes: u64,
-    /// Each node's clock runs by up to so many thousandths faster or slower.
+    /// The maximum clock drift of a node, in thousandths.
     pub skew: u64,
     pub producers: usize,
-    /// Batches on their way for one partition.
+    /// The maximum number of in-flight batches per partition.
     pub in_flight_max: usize,
-    /// A producer makes as many batches as it may have in flight at once, and pauses for as long.
+    /// Whether producers send a full window of batches in a burst and then pause.
     pub bursts: bool,
     /// Producers with transactions.
     pub transactors: usize,
@@ -67,25 +68,25 @@ pub struct Shape {
     pub adds_implicitly: bool,
     /// Their transactions follow one another closely, and half of them are aborted.
     pub is_hasty: bool,
-    /// Of one consumer group.
+    /// The size of the consumer group.
     pub members: usize,
-    /// Of one classic group.
+    /// The size of the classic group.
     pub classic_members: usize,
-    /// Of one share group.
+    /// The size of the share group.
     pub share_members: usize,
     /// The share group has delayed records, dead letters, and little room for its snapshots.
     pub delays_jobs: bool,
-    /// So many nodes, from the last on, have a second log directory.
+    /// The number of nodes, counted from the last, that have a second log directory.
     pub second_dirs: usize,
     /// Compacted logs have small segments, and are cleaned all the time; a topic with keys is written and read.
     pub compacts: bool,
-    /// Records that delete a key go soon (`delete.retention.ms`): a replica that was away for longer may keep the key.
+    /// Tombstones expire quickly (`delete.retention.ms`), so a replica that was down for longer may keep the key.
     pub forgets_deletes: bool,
-    /// There is a topic that is trimmed, deleted and made anew while it is written and read.
+    /// Whether a transient topic is trimmed, deleted and recreated while in use.
     pub has_passing_topic: bool,
     /// Retention runs from the start of a node, without `log.initial.task.delay.ms`.
     pub expires_early: bool,
-    /// Nodes and clients log in, again and again on one connection. One client needs ACLs.
+    /// Whether nodes and clients authenticate and re-authenticate. One client needs ACLs.
     pub logs_in: bool,
 }
 
@@ -97,18 +98,18 @@ impl Shape {
     }
 }
 
-/// What a node's disk holds when it comes back after all have stopped.
+/// The contents of a node's disk after a full cluster outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
     /// None of the topics' logs.
     Empty,
     /// Its disk as it was when it was copied.
     Older,
-    /// What it had synced, and some of the rest.
+    /// The synced data and some of the rest.
     Unsynced,
 }
 
-/// The node that a fault hits: decided when it begins.
+/// The target node of a fault, resolved when the fault starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pick {
     /// This node, as an index.
@@ -119,11 +120,11 @@ pub enum Pick {
     Leader(u64),
     /// A follower of some partition.
     Follower(u64),
-    /// The node where the sign was seen.
+    /// The node where the trigger occurred.
     Seen,
 }
 
-/// Which way is cut.
+/// The direction that is blocked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cut {
     Both,
@@ -139,92 +140,92 @@ pub enum Whom {
     All,
     /// The other nodes: clients still reach it.
     Nodes,
-    /// Clients: what they sent may arrive when they have given it up.
+    /// Clients. Their requests may arrive after they have timed out.
     Clients,
 }
 
-/// What a fault waits for, once its time has come. It hits the partition or node where that was seen.
+/// A trigger that a fault waits for once it is due. The fault targets the partition or node where the trigger occurs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sign {
     /// A partition got another leader.
     Elected,
-    /// A replica joined the in-sync ones, and its leader's log is longer still.
+    /// A replica joined the ISR while its leader's log is still longer.
     Joined,
     /// A follower holds several batches, and does not know yet whether they are committed.
     Ahead,
     /// A broker is unfenced.
     Unfenced,
-    /// A node's process has begun.
+    /// A node's process has started.
     Starts,
-    /// A node writes what it cleaned.
+    /// A node writes a cleaned segment.
     Cleans,
-    /// A follower cuts off what its leader does not have.
+    /// A follower truncates its log.
     Cuts,
 }
 
-/// What goes wrong. Times are how long it lasts.
+/// The kind of fault. Times are durations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// kill −9; with `at_call` at the so-many-th change of the disk from then on.
+    /// kill −9. With `at_call`, it happens at that many disk writes from now.
     Kill { down: Time, at_call: Option<u64> },
-    /// The power goes: what was not synced is lost, each page with its own luck.
+    /// A power failure. Each unsynced page is lost or kept independently.
     Power { down: Time, at_call: Option<u64> },
-    /// A stop by leave, and a start.
+    /// A controlled shutdown and restart.
     Restart { down: Time },
-    /// The same, with topics' logs that are gone when it starts: their disk was replaced.
+    /// A restart with a replaced disk, which loses the topics' logs.
     Replace { down: Time },
     /// Stopped and continued (SIGSTOP, SIGCONT).
     Pause { time: Time },
     /// One of the node's threads does not run.
     Stall { mailbox: usize, time: Time },
-    /// It copies nothing from others.
+    /// Its followers stop fetching.
     Rest { time: Time },
-    /// Cut off from many at once.
+    /// Isolated from a whole class of hosts.
     Isolate { whom: Whom, cut: Cut, time: Time },
     /// Cut off from one other node or client.
     Part { other: usize, cut: Cut, time: Time },
-    /// What clients send it on the connections that they have arrives so much later: when they have sent it again on others.
+    /// Client requests on existing connections are delayed until after their retries on new connections.
     Linger { time: Time },
-    /// Every connection of the node ends; what is under way on it is lost.
+    /// All connections of the node are reset, losing in-flight data.
     Reset,
-    /// Its messages take so many times as long.
+    /// Its network latency is multiplied by this factor.
     Slow { factor: u64, time: Time },
     /// Its wall clock jumps: it is wrong by so many milliseconds from then on.
     Jump { millis: i64 },
-    /// Its disk takes nothing more.
+    /// Its disk is full.
     Full { time: Time },
-    /// There is no room for the next write to a file whose name ends so.
+    /// The next write to a file with this suffix fails for lack of space.
     NoRoom { file: &'static str },
     /// One write or fsync of the node's partitions fails.
     Io { sync: bool },
-    /// Every call in the node's second log directory fails, until the node starts anew afterwards.
+    /// All I/O in the node's second log directory fails, until the first restart after this time.
     BadDir { time: Time },
     /// Its disk confirms every fsync without storing anything. After `time`, the power fails.
     LyingDisk { time: Time },
-    /// A bit turns over in a closed segment. The disk is replaced after a while.
+    /// A bit flips in a closed segment. The disk is replaced after a while.
     Rot { which: u64, time: Time },
-    /// A replica on the node, of this place among all, moves to its other log directory.
+    /// The node's replica with this index moves to its other log directory.
     Move { partition: u64 },
-    /// The node leaves the voters of the quorum, or comes back among them (KIP-853).
+    /// The node is removed from the quorum's voters, or added back (KIP-853).
     Voter,
-    /// Its disk is copied: for [`Loss::Older`].
+    /// Its disk is backed up for [`Loss::Older`].
     Copy,
-    /// Every node stops at once, and each starts at a time of its own within `spread`, in an order that follows from the number.
-    /// This one comes back with less than it had.
+    /// All nodes stop together and restart at different times within `spread`, in an order derived from the number.
+    /// This node loses data.
     Blackout {
         loss: Loss,
         order: u64,
         spread: Time,
     },
-    /// It is killed, and starts without this checkpoint, or with that of its copy.
+    /// It is killed, and restarts without this checkpoint or with the one from its backup.
     Forget {
         checkpoint: &'static str,
         is_older: bool,
         down: Time,
     },
-    /// A topic is deleted and made anew.
+    /// A topic is deleted and recreated.
     Remake { topic: &'static str },
-    /// The oldest records of the passing topic are deleted, so many quarters of them.
+    /// This many quarters of the transient topic's oldest records are deleted.
     Trim { quarters: u64 },
     /// A topic's configuration changes.
     Configure {
@@ -234,20 +235,20 @@ pub enum Kind {
     },
     /// The first topic gets one partition more.
     Grow,
-    /// An ACL lets the guest see the first topic, or goes.
+    /// The ACL that lets the guest describe the first topic is created or deleted.
     Permit { may_see: bool },
     /// Every partition gets its preferred leader.
     Elect,
-    /// A partition's replicas are turned by so many places, so that another broker is preferred, and that is elected.
+    /// A partition's replicas are rotated by this many positions, and the new preferred leader is elected.
     Reorder { partition: u64, turn: usize },
 }
 
 /// One fault of a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// After the workload began.
+    /// The time since the workload started.
     pub at: Time,
-    /// What it waits for then, and for how long after that; `None`: it hits at its time.
+    /// The trigger to wait for, and the delay after it. With `None`, the fault starts on time.
     pub on: Option<(Sign, Time)>,
     pub pick: Pick,
     pub kind: Kind,
@@ -267,13 +268,13 @@ pub struct Plan {
     pub faults: Vec<Fault>,
     /// Batches that each producer sends.
     pub batches: u64,
-    /// A known bug that is brought back.
+    /// A known bug to reintroduce.
     pub plant: Option<Plant>,
 }
 
-/// Longer than a client waits for an answer.
+/// Longer than a client's request timeout.
 const LATE: Time = 4_200 * MILLI;
-/// How long a sign is waited for before everything heals.
+/// How long to wait for a trigger before healing.
 const SIGN_WITHIN: Time = 6 * SECOND;
 
 impl Plan {
@@ -399,7 +400,7 @@ fn shape(prng: &mut Prng) -> Shape {
     }
 }
 
-/// Some kinds of faults, then several of those.
+/// Picks some kinds of faults, then generates several faults of those kinds.
 fn some_faults(most: u64, shape: &Shape, prng: &mut Prng) -> Vec<Fault> {
     let mut kinds: Vec<u64> = (0..KINDS).collect();
     prng.shuffle(&mut kinds);
@@ -428,7 +429,7 @@ fn pick(shape: &Shape, prng: &mut Prng) -> Pick {
     }
 }
 
-/// Short, middling or long.
+/// A short, medium or long duration.
 fn lasting(prng: &mut Prng) -> Time {
     match prng.below(3) {
         0 => prng.below(500 * MILLI),
@@ -442,7 +443,7 @@ fn at_call(prng: &mut Prng) -> Option<u64> {
 }
 
 const KINDS: u64 = 14;
-/// Milliseconds that a wall clock is wrong at most: brokers refuse records from more than an hour ahead.
+/// The maximum wall clock error in milliseconds. Brokers reject records from more than an hour in the future.
 const JUMP_MAX: u64 = 3_000_000;
 
 fn draw(kind: u64, shape: &Shape, prng: &mut Prng) -> Kind {

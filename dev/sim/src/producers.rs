@@ -1,5 +1,5 @@
-//! What a replica knows of its producers is what its log tells: built again from nothing, it would be the same ([44]). By that
-//! it tells which batch comes a second time, and whom to fence.
+//! Checks that a replica's producer state equals the state rebuilt from its log ([44]). Deduplication and fencing
+//! depend on it.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::partition_checks::{Check, broken, walk};
 #[derive(Debug, PartialEq, Eq)]
 struct Producer {
     epoch: i16,
-    /// Of its newest batch, be it a marker.
+    /// The timestamp of its newest batch, which may be a marker.
     last_timestamp: Timestamp,
     /// Where the last batch of its epoch ends.
     last_offset: Option<Offset>,
@@ -38,7 +38,7 @@ impl Producer {
     }
 }
 
-/// Checks that a replica knows of its producers what its log tells.
+/// Checks that a replica's producer state matches its log.
 pub fn check(hosted: &Hosted, who: &str) -> Check {
     let reader = hosted.partition.reader();
     let mut told: BTreeMap<i64, Producer> = BTreeMap::new();

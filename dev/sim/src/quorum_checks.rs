@@ -1,6 +1,6 @@
-//! What has been promised about the quorum and its metadata, over all nodes and lives.
+//! Checks the invariants of the quorum and its metadata across all nodes and incarnations.
 //!
-//! Numbers in brackets are those of INVARIANTS.md.
+//! Numbers in brackets refer to INVARIANTS.md.
 
 use std::collections::BTreeMap;
 
@@ -292,7 +292,7 @@ impl QuorumChecks {
         }
     }
 
-    /// Images of before are needed only by nodes that lag.
+    /// Drops old images, which only lagging nodes need.
     pub fn forget_images_below(&mut self, offset: i64) {
         self.images = self.images.split_off(&offset);
     }

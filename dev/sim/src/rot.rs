@@ -1,4 +1,4 @@
-//! Bits that turn over on a disk, in what a checksum covers: nobody may take that for good, and it may not spread.
+//! Flips bits on disk in checksummed data. The corruption must be detected and must not spread.
 
 use std::path::PathBuf;
 
@@ -10,11 +10,11 @@ use crate::node::{Ended, Node, Rot};
 use crate::plan::{MILLI, SECOND, Time};
 use crate::world::{Event, World};
 
-/// Where a batch's checksum lies: what comes before it is covered by none.
+/// The position of a batch's checksum. The bytes before it are not covered.
 const CHECKSUM_AT: u64 = 17;
 
 impl World {
-    /// Turns a bit over in a closed segment of one of the node's logs; the node gets a new disk later on.
+    /// Flips a bit in a closed segment of one of the node's logs. The disk is replaced later.
     pub fn rot(&mut self, node: usize, which: u64, time: Time) {
         let mut prng = Prng::new(which);
         let Some((segment, position)) = self.rotting(node, &mut prng) else {
@@ -24,7 +24,7 @@ impl World {
         let flipped = at.disk.flip_bit(&segment, position, prng.below(8) as u8);
         flipped.expect("the segment was just read");
         at.rot = Rot::Rotten;
-        // As much is lost as with the power.
+        // This counts as an unclean loss, like a power failure.
         at.unrecovered = true;
         at.ended = Ended::Powerless;
         self.has_rotted = true;
@@ -38,7 +38,7 @@ impl World {
         known.map_or(0, |known| known.exposed)
     }
 
-    /// Whether somebody else is in sync, has all that was ever readable, and is not about to lose it.
+    /// Whether another replica is in sync, has everything that was ever readable, and is not about to lose it.
     pub fn has_another(&self, node: usize, id: TopicIdPartition) -> bool {
         let partition = self.partitions().into_iter().find(|(at, ..)| *at == id);
         let isr = partition.map(|(.., partition)| partition.isr.clone());
@@ -53,7 +53,7 @@ impl World {
         others.any(|n| isr.contains(&n.id()) && holds(n) == Some(true))
     }
 
-    /// A byte of a committed batch in a closed segment: others have it, too.
+    /// Picks a byte of a committed, replicated batch in a closed segment.
     fn rotting(&self, node: usize, prng: &mut Prng) -> Option<(PathBuf, u64)> {
         let at = &self.nodes[node];
         let mut closed = Vec::new();
@@ -86,7 +86,7 @@ impl World {
         Some((path, places[index as usize]))
     }
 
-    /// What was broken on a node's machine is replaced, with a restart: not before others have what is lost with it.
+    /// Replaces a node's broken disk and restarts it, once other replicas have the data that it will lose.
     pub fn mend(&mut self, node: usize) {
         if self.nodes[node].rot == Rot::Rotten && !self.is_held_elsewhere(node) {
             return self.at(self.now + SECOND, Event::Mend(node));

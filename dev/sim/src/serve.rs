@@ -1,4 +1,4 @@
-//! What arrives at a node's listeners, and how connections to them begin and end.
+//! The server side of connections: accepting, serving and closing them.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -12,16 +12,16 @@ use crate::net::{ConnId, Host, Opener, Parcel};
 use crate::plan::{MILLI, SECOND, Time};
 use crate::world::{Event, World};
 
-/// How long until a lost SYN is sent again, and when a client gives up.
+/// The SYN retransmission interval and the connect timeout.
 const SYN_AGAIN: Time = SECOND;
-/// How often a listener that does not accept yet is looked at.
+/// How often a listener that is not accepting yet is polled.
 const BACKLOG_AGAIN: Time = 5 * MILLI;
 /// The port of the controllers' listener; the brokers' is another.
 pub const CONTROLLER_PORT: u16 = 9093;
 pub const BROKER_PORT: u16 = 9092;
 
 impl World {
-    /// A connection to a listener of a node, as soon as the network lets it.
+    /// Connects to a node's listener as soon as the network allows.
     pub fn connect(&mut self, opener: Opener, server: usize, listener: usize) -> ConnId {
         let from = self.host_of(opener);
         let conn = self.net.add(opener, from, server, listener);
@@ -63,7 +63,7 @@ impl World {
         });
         let accepts = live.is_some_and(|live| !live.left);
         if live.is_some_and(|live| !live.serves(listener)) {
-            // Bound, but nobody takes the connection yet.
+            // The listener is bound but not accepting yet.
             return self.at(now + BACKLOG_AGAIN, Event::Syn { conn: id });
         }
         let conn = self.net.get(id).expect("it was there");
@@ -85,7 +85,7 @@ impl World {
             return;
         };
         let Some(end) = &mut conn.end else {
-            // A reset answers what comes to a closed end; a machine without power answers nothing.
+            // Data sent to a closed end triggers a reset, unless the machine has no power.
             if let Parcel::Frame(_) = parcel {
                 let dark = self.nodes[conn.server].is_dark();
                 if !dark {
@@ -115,7 +115,7 @@ impl World {
         }
     }
 
-    /// What keeps a quorum's leader: that voters fetch, or tell it how they are.
+    /// Records the voter requests that keep a quorum leader in office.
     fn note_contact(&mut self, id: ConnId, frame: &[u8]) {
         let contacts = [ApiKey::Fetch, ApiKey::UpdateRaftVoter].map(|key| key.code().to_be_bytes());
         let follows = contacts.iter().any(|key| frame.get(4..6) == Some(key));
@@ -139,7 +139,7 @@ impl World {
         })
     }
 
-    /// The time of a client that was held back is over, unless it was told another one since.
+    /// Unmutes a throttled client, unless it has been throttled again since.
     pub fn unmuted(&mut self, id: ConnId) {
         let now = Instant(self.now);
         let end = self.net.get(id).and_then(|conn| conn.end.as_mut());
@@ -148,7 +148,7 @@ impl World {
         }
     }
 
-    /// Executes what has arrived whole and may run, then sends what is finished.
+    /// Executes the complete requests that may run, then sends the finished responses.
     fn serve(&mut self, id: ConnId) {
         while let Some(conn) = self.net.get(id) {
             let server = conn.server;
@@ -173,7 +173,7 @@ impl World {
         self.transmit(id);
     }
 
-    /// False where the connection or the node is gone by it.
+    /// Returns false if this closed the connection or ended the node.
     fn execute(&mut self, client: &ClientEnd, server: usize, incoming: Incoming) -> bool {
         let sequence = incoming.sequence;
         let reply = self.on_node(server, |live, now, out| {
@@ -259,7 +259,7 @@ impl World {
     }
 }
 
-/// The bytes that the edge would send. Fails where a slice was truncated away, or can't be read.
+/// The bytes that the I/O layer would send. Fails if a slice was truncated or cannot be read.
 fn bytes_of(frame: &Frame) -> Result<Bytes, String> {
     let mut bytes = BytesMut::with_capacity(frame.wire_length());
     for part in &frame.parts {

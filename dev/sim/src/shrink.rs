@@ -1,9 +1,9 @@
-//! Makes a failing plan smaller: fewer faults, less work, calmer weather, as long as the same promise breaks.
+//! Shrinks a failing plan to fewer faults, less work and a calmer network, as long as the same invariant is violated.
 
 use crate::plan::{Plan, Roles};
 use crate::{Outcome, Transcript, run};
 
-/// A smaller plan that breaks the same promise, with the runs that it took.
+/// Returns a smaller plan that violates the same invariant, and the number of runs used.
 pub fn shrink(plan: &Plan, promise: &'static str, runs_max: u32) -> (Plan, u32) {
     let mut best = plan.clone();
     let mut runs = 0;
@@ -31,7 +31,7 @@ fn breaks(outcome: &Outcome, promise: &str) -> bool {
     failure.is_some_and(|failure| failure.broken.promise == promise)
 }
 
-/// What to try next, the boldest first.
+/// The next plans to try, largest reduction first.
 fn candidates(plan: &Plan) -> Vec<Plan> {
     let mut all = Vec::new();
     let mut with = |change: &dyn Fn(&mut Plan)| {
@@ -82,7 +82,7 @@ fn candidates(plan: &Plan) -> Vec<Plan> {
 }
 
 impl Plan {
-    /// How much there is in it to take away.
+    /// A measure of how much can still be removed.
     fn size(&self) -> u64 {
         let shape = &self.shape;
         let extras = [

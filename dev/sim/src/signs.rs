@@ -1,4 +1,4 @@
-//! Signs that faults wait for: changes of the metadata, such as a new leader, after which a fault does most harm.
+//! Triggers for faults: events, such as a leader change, after which a fault does the most harm.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,16 +14,16 @@ use crate::world::{Event, World};
 /// The changes of metadata that faults wait for.
 #[derive(Default)]
 pub struct Signs {
-    /// Places in the plan of faults whose time has come.
+    /// The plan indexes of the faults that are due and waiting.
     waiting: Vec<(Sign, usize)>,
-    /// As they were when it was last looked.
+    /// The partitions at the last check.
     partitions: BTreeMap<TopicIdPartition, Arc<Partition>>,
     unfenced: BTreeSet<i32>,
-    /// Where each node's logs ended then.
+    /// Each node's log end offsets at the last check.
     ends: BTreeMap<(usize, TopicIdPartition), Offset>,
-    /// Where a sign was seen first: what waits for others waits for them there.
+    /// The partition of the first trigger. Later triggers must occur on the same one.
     chosen: Option<TopicIdPartition>,
-    /// No fault hits any more.
+    /// Whether fault injection has ended.
     pub is_over: bool,
 }
 
@@ -32,7 +32,7 @@ impl Signs {
         self.waiting.push((sign, fault));
     }
 
-    /// Nothing is to go wrong any more.
+    /// Cancels all waiting faults.
     pub fn forget(&mut self) {
         self.waiting.clear();
         self.is_over = true;
@@ -42,7 +42,7 @@ impl Signs {
         self.waiting.iter().any(|(waits, _)| *waits == sign)
     }
 
-    /// A partition's sign lets one fault begin; a broker's lets all begin that wait for it.
+    /// A partition's trigger starts one fault. A broker's trigger starts all that wait for it.
     fn take(&mut self, sign: Sign, at: Option<TopicIdPartition>) -> Vec<usize> {
         if at.is_some() && self.chosen.is_some_and(|chosen| Some(chosen) != at) {
             return Vec::new();
@@ -91,7 +91,7 @@ impl World {
         }
     }
 
-    /// Looks for a follower that has just cut off the end of a log: every fault that waits for one hits there.
+    /// Detects a follower that has just truncated a log, and injects every fault that waits for that.
     pub fn look_who_cuts(&mut self, node: usize) {
         if !self.signs.waits_for(Sign::Cuts) {
             return self.signs.ends.clear();
@@ -114,20 +114,20 @@ impl World {
         }
     }
 
-    /// The node's process has begun: every fault that waits for one hits there.
+    /// Injects every fault that waits for a process start.
     pub fn it_starts(&mut self, node: usize) {
         for fault in self.signs.take(Sign::Starts, None) {
             self.strikes_at(fault, node);
         }
     }
 
-    /// A fault that waited hits a node.
+    /// Injects a waiting fault on a node.
     fn strikes_at(&mut self, fault: usize, node: usize) {
         let (_, after) = self.plan.faults[fault].on.expect("it waited");
         self.at(self.now + after, Event::Strike(fault, Some(node as u64)));
     }
 
-    /// The node's cleaner changed something on its disk: one fault that waited for it hits there.
+    /// Injects one fault that waits for the cleaner to change the disk.
     pub fn it_cleans(&mut self, node: usize) {
         let is_readable = self.nodes[node].bad_dir_until == 0 && self.nodes[node].rot == Rot::Sound;
         if is_readable {
@@ -150,14 +150,14 @@ impl World {
         }
     }
 
-    /// Where a broker's log of a partition ends; `None`: it has none now.
+    /// A broker's log end offset for a partition, or `None` if it has no log.
     fn log_end(&self, broker: i32, id: TopicIdPartition) -> Option<Offset> {
         let node = self.nodes.get(usize::try_from(broker - 1).ok()?)?;
         let hosted = node.live.as_ref()?.broker.partitions.hosted(id)?;
         Some(hosted.partition.offsets().log_end)
     }
 
-    /// Looks for signs after metadata was published.
+    /// Checks for triggers after metadata was published.
     pub fn look_for_signs(&mut self) {
         if self.signs.waiting.is_empty() {
             self.signs.partitions.clear();

@@ -1,4 +1,4 @@
-//! Running a node's parts: mailboxes, parked requests, and what they cause.
+//! Runs a node's mailboxes and parked requests, and executes their effects.
 
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -12,17 +12,17 @@ use crate::partition_checks::broken;
 use crate::plan::{MICRO, SECOND, Time};
 use crate::world::{Event, World};
 
-/// What an fsync takes at most.
+/// The maximum duration of an fsync.
 const SYNC_MAX: Time = 2000 * MICRO;
-/// Ticks in a row that change nothing.
+/// The maximum number of consecutive ticks that change nothing.
 const IDLE_TICKS_MAX: u32 = 1000;
 
 thread_local! {
-    /// What the last panic said.
+    /// The message of the last panic.
     static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Panics of simulated nodes are caught and judged: nothing is printed for them.
+/// Catches panics of simulated nodes without printing them.
 pub fn quiet<T>(body: impl FnOnce() -> T) -> Result<T, String> {
     static HOOK: std::sync::Once = std::sync::Once::new();
     thread_local!(static CAUGHT: RefCell<bool> = const { RefCell::new(false) });
@@ -42,8 +42,8 @@ pub fn quiet<T>(body: impl FnOnce() -> T) -> Result<T, String> {
 }
 
 impl World {
-    /// Runs something of a node's present life, delivers what it causes, and looks at the node. `None` where the node
-    /// is gone, before or by it.
+    /// Runs code on a node's current incarnation, delivers its effects, and checks the invariants. Returns `None` if
+    /// the node was down or died.
     pub fn on_node<T>(
         &mut self,
         node: usize,
@@ -195,13 +195,13 @@ impl World {
         }
     }
 
-    /// Carries out what a node's part caused.
+    /// Executes a node's effects.
     pub fn deliver(&mut self, node: usize, out: Outbox) {
         let life = self.nodes[node].life;
         for (to, reply) in out.replies {
             let has_answer = matches!(reply, Reply::Now(_));
             assert!(has_answer, "{:?} has no answer: {reply:?}", to.api);
-            // Another thread's task takes it up.
+            // A task on another thread handles it.
             let at = self.now + MICRO + self.prng.below(20 * MICRO);
             self.at(
                 at,
@@ -230,7 +230,7 @@ impl World {
         }
     }
 
-    /// Carries out effects that are for the edge, not for a mailbox.
+    /// Executes effects that are for the I/O layer rather than a mailbox.
     fn carry_out_post(&mut self, node: usize, post: Post) {
         let live = self.nodes[node].live.as_mut().expect("it posted");
         match post {
@@ -252,7 +252,7 @@ impl World {
         }
     }
 
-    /// The controller let the broker go: it closes its logs, and the quorum hands over.
+    /// Completes a controlled shutdown: the broker closes its logs, and the quorum hands over leadership.
     fn leave(&mut self, node: usize) {
         self.note_node(node, "has left");
         self.close_server_ends(node);
@@ -287,14 +287,14 @@ impl World {
         }
     }
 
-    /// The node said that it can't go on.
+    /// Handles a node that halts itself.
     fn halt(&mut self, node: usize, why: &str) {
         self.note_node(node, format!("halts: {why}"));
         if !self.nodes[node].disk_failed && !self.nodes[node].has_lied {
             self.check(broken("no-halt", format!("n{}: {why}", node + 1)));
         }
         match self.nodes[node].armed {
-            // What a failed fsync left in the cache alone is not to be trusted.
+            // Data that a failed fsync left only in the cache is unreliable.
             Some((Ended::Powerless, down)) => self.lose_power(node, down),
             _ => self.kill(node, SECOND),
         }

@@ -1,5 +1,5 @@
-//! What is known for good of a compacted partition: each record that was committed, and which of them are the last of their
-//! keys. Those may never go; of all others compaction may take any.
+//! A model of a compacted partition: every committed record, and the last one of each key. Compaction must keep those,
+//! and may remove any other.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +12,9 @@ use crate::partition_checks::{Broken, Check, broken, walk};
 
 /// Keys that the workload writes at a time.
 const KEYS: u64 = 4;
-/// It writes each so many times, and then others: some stay deleted for good.
+/// Each key is written this many times and then retired, so some stay deleted.
 const TIMES: u64 = 3;
-/// One record in so many deletes its key.
+/// One in this many records is a tombstone.
 const DELETES: u64 = 5;
 
 /// The key and value of a record of the workload, by its number.
@@ -25,11 +25,11 @@ pub fn keyed(number: u64) -> (Bytes, Option<Bytes>) {
     (bytes(key), value.then(|| bytes(number)))
 }
 
-/// A record of which the value is known by its digest.
+/// A record, with its value reduced to a digest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Stored {
     key: Option<Bytes>,
-    /// `None`: it deletes its key.
+    /// `None` for a tombstone.
     value: Option<u64>,
     /// The producer whose transaction it belongs to, or ends.
     transaction: Option<i64>,
@@ -59,10 +59,10 @@ pub struct Last {
     pub deletes: bool,
 }
 
-/// The records of a replica: of each its key, and whether it deletes it.
+/// A replica's records, each with its key and whether it is a tombstone.
 pub type Kept = BTreeMap<i64, (Bytes, bool)>;
 
-/// What a replica's log has now.
+/// The records currently in a replica's log.
 pub fn kept(hosted: &Hosted) -> Result<Kept, Broken> {
     let reader = hosted.partition.reader();
     let mut kept = Kept::new();
@@ -77,16 +77,16 @@ pub fn kept(hosted: &Hosted) -> Result<Kept, Broken> {
     Ok(kept)
 }
 
-/// What is known for good of a compacted partition.
+/// The committed records of a compacted partition.
 #[derive(Debug, Default)]
 pub struct Table {
     records: BTreeMap<i64, Stored>,
-    /// After the last one.
+    /// The offset after the last record.
     pub end: i64,
 }
 
 impl Table {
-    /// A committed batch of some replica, cleaned or not: what it has was there before, or follows.
+    /// Adds a committed batch of any replica, cleaned or not. Each record must match a known one or extend the log.
     pub fn take(&mut self, batch: &Batch, who: &str) -> Check {
         let header = batch.header();
         let ended = header.last_offset().0 + 1;
@@ -158,7 +158,7 @@ impl Table {
         last.collect()
     }
 
-    /// [5]: the record that deletes a key leaves a replica's log after all that it deletes: else the key would be back.
+    /// [5]: a tombstone is removed only after all earlier records of its key. Otherwise the key would reappear.
     pub fn check_cleaned(&self, before: &Kept, after: &Kept, who: &str) -> Check {
         for (key, last) in self.last() {
             let is_gone = before.contains_key(&last.offset) && !after.contains_key(&last.offset);
@@ -176,7 +176,7 @@ impl Table {
         Ok(())
     }
 
-    /// [5]: a replica has the last record of every key. One that deletes its key may be gone.
+    /// [5]: a replica has the last record of every key, unless that is a tombstone.
     pub fn check_replica(&mut self, hosted: &Hosted, who: &str) -> Check {
         let reader = hosted.partition.reader();
         let mut offsets = BTreeSet::new();

@@ -1,6 +1,6 @@
-//! A transaction coordinator acts on what its log says: another one that loads the log would act alike.
+//! Checks that a transaction coordinator's state matches its log, so that a successor would behave identically.
 //!
-//! Numbers in brackets are those of INVARIANTS.md.
+//! Numbers in brackets refer to INVARIANTS.md.
 
 use milena_base::TopicIdPartition;
 use milena_broker::Hosted;
@@ -13,7 +13,7 @@ use crate::partition_checks::{Broken, Check, broken, walk};
 
 const TOPIC: &str = "__transaction_state";
 
-/// [42]: looks at all that a node coordinates.
+/// [42]: checks all transactions that a node coordinates.
 pub fn are_kept(node: &Node) -> Check {
     let readable = node.rot != Rot::Rotten && node.bad_dir_until == 0;
     let Some(live) = node.live.as_ref().filter(|_| readable) else {
@@ -81,7 +81,7 @@ fn logged(hosted: &Hosted) -> Result<Transactions, Broken> {
     Ok(logged)
 }
 
-/// [39], [42]: after a decision comes its completion, and that comes after nothing else.
+/// [39], [42]: a prepare state is followed by its complete state, which follows no other state.
 fn may_follow(before: Option<State>, next: State) -> bool {
     match before {
         Some(State::PrepareCommit) => next == State::CompleteCommit,
@@ -92,7 +92,7 @@ fn may_follow(before: Option<State>, next: State) -> bool {
     }
 }
 
-/// Without what no record says.
+/// Clears the fields that are not stored in the log.
 fn as_logged(transaction: &Transaction) -> Transaction {
     Transaction {
         last_producer_epoch: -1,

@@ -1,4 +1,4 @@
-//! The story of a run, for a person: faults, the nodes' own log lines, and what the watchers saw.
+//! The human-readable record of a run: faults, the nodes' log lines, and the checkers' observations.
 
 use std::cell::RefCell;
 use std::fmt::{self, Write};
@@ -14,7 +14,7 @@ thread_local! {
     static LINES: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Where lines go; without a listener nothing is formatted.
+/// The destination of lines. If it is disabled, nothing is formatted.
 #[derive(Debug, Default)]
 pub struct Transcript {
     lines: Option<Vec<String>>,
@@ -52,7 +52,7 @@ impl Transcript {
         lines.push(line);
     }
 
-    /// Takes over what a node logged since the last time.
+    /// Collects the lines that a node logged since the last call.
     pub fn node_lines(&mut self, at: Time, who: impl fmt::Display + Copy) {
         if self.is_on() {
             for line in LINES.take() {

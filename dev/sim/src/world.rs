@@ -1,5 +1,5 @@
-//! The world of one run: its machines, its time, and what is to happen. One thread, one queue; everything that happens
-//! follows from the plan.
+//! The state of one run: its machines, its clock and its event queue. It is single-threaded and fully determined by the
+//! plan.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
@@ -18,9 +18,9 @@ use crate::quorum_checks::QuorumChecks;
 use crate::signs::Signs;
 use crate::transcript::Transcript;
 
-/// What is to happen at its time.
+/// A scheduled event.
 pub enum Event {
-    /// A mailbox of a node's life runs.
+    /// A mailbox of a node incarnation runs.
     Mail {
         node: usize,
         life: u32,
@@ -33,7 +33,7 @@ pub enum Event {
     },
     /// A link's timer.
     Line(Opener),
-    /// A late answer reaches its connection's task.
+    /// A deferred response reaches its connection's task.
     Answer {
         to: ReplyTo,
         reply: Reply,
@@ -44,7 +44,7 @@ pub enum Event {
     Syn {
         conn: ConnId,
     },
-    /// A client was held back for long enough.
+    /// A client's throttle time has expired.
     Unmuted {
         conn: ConnId,
     },
@@ -61,7 +61,7 @@ pub enum Event {
     Client {
         index: usize,
     },
-    /// A stopping broker waits for its controller no longer.
+    /// A controlled shutdown times out.
     LeaveLate {
         node: usize,
         life: u32,
@@ -69,37 +69,36 @@ pub enum Event {
     Boot {
         node: usize,
     },
-    /// A fault of the plan, by its place there.
+    /// A fault, by its index in the plan.
     Fault(usize),
-    /// The sign was seen that a fault waited for: at the partition of this place among all, or at this node, where it is
-    /// one's.
+    /// A fault's trigger occurred, with the index of its partition or node if it has one.
     Strike(usize, Option<u64>),
     Unblock(Vec<(Host, Host)>),
-    /// What lingered on these connections arrives.
+    /// The data held on these connections arrives.
     Come(Vec<ConnId>),
     Unslow(usize),
     Unfill(usize),
-    /// What was broken on the node's disks can be used again: by its next life.
+    /// The node's broken disks become usable from its next restart.
     Mend(usize),
     /// A machine whose disk failed loses its power, unless its node has halted.
     Fail {
         node: usize,
         life: u32,
     },
-    /// A look at how far the run has come.
+    /// A check of the run's progress.
     Look,
 }
 
-/// Where a run stands.
+/// The phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     /// The nodes start.
     Starting,
     /// The topics are created.
     Creating,
-    /// Faults and work, since then.
+    /// Faults and workload are running, since this time.
     Working(Time),
-    /// Everything is healed: what was promised comes, until then.
+    /// All faults are healed, and the cluster must converge by this time.
     Converging(Time),
     Done,
 }
@@ -111,7 +110,7 @@ pub struct Failure {
     pub at: Time,
 }
 
-/// Figures of a run.
+/// Statistics of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
     pub events: u64,
@@ -121,7 +120,7 @@ pub struct Figures {
     pub read: u64,
     pub transactions: u64,
     pub offset_commits: u64,
-    /// Records that a share group's members ended.
+    /// Records that a share group's members finished.
     pub shared: u64,
     pub elections: u64,
     pub epochs_led: u64,
@@ -157,15 +156,15 @@ pub struct World {
     pub nodes: Vec<Node>,
     pub net: Net,
     pub clients: Vec<Client>,
-    /// Draws how long threads take.
+    /// Generates thread delays.
     pub prng: Prng,
     pub partition_checks: PartitionChecks,
     pub quorum_checks: QuorumChecks,
     pub rights: Rights,
     pub signs: Signs,
-    /// Some disk did: who reads may find a wrong checksum.
+    /// Whether a disk was corrupted, so that readers may see a bad checksum.
     pub has_rotted: bool,
-    /// Topics that were deleted and made anew.
+    /// The number of topics that were deleted and recreated.
     pub remade: usize,
     pub pending_elections: PendingElections,
     pub digest: Digest,
@@ -175,7 +174,7 @@ pub struct World {
     pub figures: Figures,
 }
 
-/// Events after which a run is given up: it would not end.
+/// The number of events after which a run is considered endless.
 const EVENTS_MAX: u64 = 20_000_000;
 
 impl World {
@@ -232,7 +231,7 @@ impl World {
         self.transcript.line(self.now, who, what);
     }
 
-    /// A line about a node; nothing is formatted where nobody listens.
+    /// Adds a line about a node, if the transcript is enabled.
     pub fn note_node(&mut self, node: usize, what: impl fmt::Display) {
         if self.transcript.is_on() {
             let name = self.nodes[node].name();
@@ -240,7 +239,7 @@ impl World {
         }
     }
 
-    /// The first broken promise ends the run.
+    /// The first invariant violation ends the run.
     pub fn check(&mut self, check: Check) {
         if let Err(broken) = check
             && self.failure.is_none()
@@ -254,11 +253,11 @@ impl World {
     /// Feeds the digest with an effect.
     pub fn digest_post(&mut self, node: usize, post: &Post) {
         self.digest.word(node as u64);
-        // A digest takes everything.
+        // Writing to a digest cannot fail.
         let _ = write!(self.digest, "{post:?}");
     }
 
-    /// Runs until it is done or something broke.
+    /// Runs until the plan completes or an invariant is violated.
     pub fn run(&mut self) {
         while let Some(((time, number), event)) = self.queue.pop_first() {
             self.now = time;
@@ -266,7 +265,7 @@ impl World {
             if let Some(node) = self.node_of(&event)
                 && self.nodes[node].paused_until > time
             {
-                // A stopped process: everything waits, in its order, however often it is stopped again meanwhile.
+                // Events of a paused process are deferred in order, even if it is paused again meanwhile.
                 let until = self.nodes[node].paused_until;
                 self.queue.insert((until, number), event);
                 continue;
@@ -308,7 +307,7 @@ impl World {
         self.figures.images_compared = self.quorum_checks.images_compared;
     }
 
-    /// The node whose process has to run for it.
+    /// The node that must be running to handle an event.
     fn node_of(&mut self, event: &Event) -> Option<usize> {
         match event {
             Event::Mail { node, .. }
@@ -333,7 +332,7 @@ impl World {
         }
     }
 
-    /// Whether this life of the node is the present one, and it runs.
+    /// Whether this incarnation of the node is current and running.
     pub fn lives(&self, node: usize, life: u32) -> bool {
         self.nodes[node].life == life && self.nodes[node].live.is_some()
     }

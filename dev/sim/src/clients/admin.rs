@@ -1,4 +1,4 @@
-//! An administrator: creates the topics, and changes them or moves leaders about when a fault says so.
+//! An admin client. It creates the topics, and alters them or moves leaders when a fault requests it.
 
 use std::collections::VecDeque;
 
@@ -14,7 +14,7 @@ use super::{AGAIN, Actor, Cx, jobs, orders};
 use crate::partition_checks::{Check, PartitionChecks};
 use crate::plan::{KEYED_TOPIC, PASSING_TOPIC, SECOND, Shape, Time};
 
-/// A topic, with what its configuration says.
+/// A topic and its configs.
 #[derive(Clone, Debug)]
 pub struct NewTopic {
     pub name: String,
@@ -54,7 +54,7 @@ pub fn topics(shape: &Shape) -> Vec<NewTopic> {
     topics
 }
 
-/// Everything closed is dirty enough.
+/// Any closed segment makes the log eligible for cleaning.
 const COMPACTED: &[(&str, &str)] = &[
     ("min.insync.replicas", "2"),
     ("cleanup.policy", "compact"),
@@ -62,21 +62,21 @@ const COMPACTED: &[(&str, &str)] = &[
     ("min.cleanable.dirty.ratio", "0.01"),
 ];
 
-/// No request is on its way for longer, even where its connection is cut off.
+/// No request is in transit for longer, even on a partitioned connection.
 const COMES_WITHIN: Time = 20 * SECOND;
 
-/// What an administrator wants.
+/// An admin operation.
 #[derive(Clone, Debug)]
 pub enum Wish {
-    /// Before there is a topic: whoever leads one knows it.
+    /// Runs before any topic exists, so that every leader has the config.
     ConfigureShareGroup(&'static str, &'static str),
     Create(NewTopic),
     Delete(Uuid),
-    /// A partition's records before an offset are deleted, by its leader.
+    /// Deletes a partition's records before an offset, through its leader.
     Trim(usize, TopicPartition, i64),
     /// Topic, key and value.
     Configure(&'static str, &'static str, &'static str),
-    /// A topic gets so many partitions.
+    /// Increases a topic's partition count to this number.
     Grow(String, i32),
     Elect,
     Permit {
@@ -84,7 +84,7 @@ pub enum Wish {
     },
     /// Puts a partition's replicas in another order.
     Reassign(String, i32, Vec<i32>),
-    /// Brings a node's replica to another of its log directories.
+    /// Moves a node's replica to another of its log directories.
     Move(usize, TopicPartition, String),
     /// A controller with its metadata directory.
     AddVoter(i32, Uuid),
@@ -96,8 +96,8 @@ pub struct Admin {
     brokers: Vec<usize>,
     wishes: VecDeque<Wish>,
     asked: bool,
-    /// Until then no topic is deleted: a request that names one got no answer, may still come, and must not hit the next topic
-    /// of the name.
+    /// No topic is deleted before this time. An unanswered request may still arrive, and must not affect a recreated
+    /// topic.
     deletes_after: Time,
     wake: Time,
     done: u64,
@@ -118,7 +118,7 @@ impl Admin {
         }
     }
 
-    /// Whether a wish is done, or given up.
+    /// Whether an operation has completed or was abandoned.
     fn is_done(&mut self, wish: &Wish, answer: Option<Answered>, cx: &mut Cx<'_>) -> bool {
         let is_answered = answer.is_some();
         let code = answer.and_then(|answer| code_of(wish, answer));
@@ -126,7 +126,7 @@ impl Admin {
             cx.note(format!("{wish:?}: {code:?}"));
         }
         match wish {
-            // Topics are created and deleted in any case.
+            // Topic creation and deletion are always retried.
             Wish::Create(..) => {
                 matches!(code, Some(ErrorCode::None | ErrorCode::TopicAlreadyExists))
             }
@@ -220,7 +220,7 @@ impl Actor for Admin {
     }
 }
 
-/// How it went, where that is of interest; `None` where it can't be told.
+/// The operation's error code, or `None` if it is unknown.
 fn code_of(wish: &Wish, answer: Answered) -> Option<ErrorCode> {
     let code = match wish {
         Wish::Create(..) => {

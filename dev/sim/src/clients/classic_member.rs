@@ -1,5 +1,5 @@
-//! How a member of a classic group comes to its partitions: it joins, the group's leader shares them out, and each
-//! heartbeat may send it back to the start. Once in a while it leaves.
+//! The classic group protocol of a member: it joins, the group leader assigns partitions, and any heartbeat may trigger
+//! a rejoin. It occasionally leaves the group.
 
 use std::collections::BTreeMap;
 
@@ -23,27 +23,27 @@ const PROTOCOL_VERSION: i16 = 1;
 const REBALANCE_MS: i32 = 3000;
 const SESSION_MS: i32 = 6000;
 pub const SESSION: Time = SESSION_MS as Time * MILLI;
-/// One heartbeat in so many is a farewell.
+/// One in this many heartbeats is replaced by leaving the group.
 const LEAVES: u64 = 40;
 
-/// What is asked next.
+/// The next request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Step {
     Join,
-    /// With the shares of all where it leads.
+    /// Carries all members' assignments if this member is the leader.
     Sync(Vec<(Str, Bytes)>),
     Beat,
     Leave,
 }
 
-/// A member of a classic group: how it joins and stays.
+/// The membership state of a classic group member.
 pub struct ClassicMember {
     group: Str,
     topics: Vec<String>,
     pub member: Str,
     generation: i32,
     step: Step,
-    /// Partitions that it shared out, where it leads.
+    /// The number of partitions that it assigned as leader.
     shared: Option<usize>,
 }
 
@@ -59,7 +59,7 @@ impl ClassicMember {
         }
     }
 
-    /// The generation in which it has partitions; zero: in none.
+    /// The generation of its assignment, or zero if it has none.
     pub fn epoch(&self) -> i32 {
         match self.step {
             Step::Beat | Step::Leave => self.generation,
@@ -67,7 +67,7 @@ impl ClassicMember {
         }
     }
 
-    /// It is in the group no more, or not in its generation.
+    /// Handles the loss of its membership or generation.
     pub fn lose(&mut self, code: ErrorCode) {
         self.step = Step::Join;
         if code == ErrorCode::UnknownMemberId {
@@ -148,7 +148,7 @@ impl ClassicMember {
         }
     }
 
-    /// Takes over an answer; with the partitions that it brought, if any.
+    /// Handles a response, and returns the assignment in it, if any.
     pub fn take(
         &mut self,
         answer: Answered,

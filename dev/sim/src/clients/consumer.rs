@@ -18,7 +18,7 @@ pub struct Consumer {
     topics: Vec<String>,
     view: View,
     reader: Reader,
-    /// The node that is being asked, by the request's tag, and since when.
+    /// The target node and send time of each in-flight request, by tag.
     asked: BTreeMap<u64, (usize, Time)>,
     next_tag: u64,
     wake: Time,
@@ -26,7 +26,7 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    /// `committed`: it reads only what is decided, and keeps a history of it.
+    /// If `committed` is set, it reads with read_committed and records a history.
     pub fn new(brokers: Vec<usize>, topics: Vec<String>, committed: bool) -> Consumer {
         Consumer {
             brokers,

@@ -1,4 +1,4 @@
-//! The brokers that coordinate a client's group and its transactions, as it last heard.
+//! A client's cache of its group and transaction coordinators.
 
 use milena_broker::Answered;
 use milena_protocol::{FindCoordinatorRequest, Str};
@@ -9,11 +9,11 @@ use super::{Cx, METADATA_TAG};
 pub const GROUP: i8 = 0;
 pub const TRANSACTION: i8 = 1;
 
-/// Tags of the questions; actors' own are smaller.
+/// The tags of FindCoordinator requests. The actors' own tags are smaller.
 const TAGS: u64 = METADATA_TAG - 10;
 const VERSION: i16 = 4;
 
-/// The coordinators of a client's group and transactions, as it last heard.
+/// The last known group and transaction coordinators.
 #[derive(Default)]
 pub struct Coordinators {
     known: [Option<usize>; 2],
@@ -21,7 +21,7 @@ pub struct Coordinators {
 }
 
 impl Coordinators {
-    /// The node to ask; where it is not known it is looked for.
+    /// Returns the coordinator, or starts a lookup if it is unknown.
     pub fn find(
         &mut self,
         kind: i8,
@@ -43,12 +43,12 @@ impl Coordinators {
         self.known[at]
     }
 
-    /// Whether an answer with this tag is for [`Coordinators::learn`].
+    /// Whether a response with this tag is for [`Coordinators::learn`].
     pub fn asked(tag: u64) -> bool {
         (TAGS..TAGS + 2).contains(&tag)
     }
 
-    /// Whether one was found.
+    /// Returns whether a coordinator was found.
     pub fn learn(&mut self, tag: u64, answer: Option<Answered>) -> bool {
         let at = (tag - TAGS) as usize;
         self.asked[at] = false;

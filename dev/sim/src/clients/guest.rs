@@ -1,4 +1,5 @@
-//! A client that may see a topic only while an ACL allows it, and asks for it all the time: also while the ACL comes or goes.
+//! A client that may describe a topic only while an ACL allows it. It requests the topic continuously, including while
+//! the ACL changes.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use super::{AGAIN, Actor, Cx, METADATA_VERSION};
 use crate::partition_checks::{Check, PartitionChecks, broken};
 use crate::plan::Time;
 
-/// What each node's published metadata says about the guest.
+/// The guest's permission according to each node's published metadata.
 #[derive(Default)]
 pub struct Rights {
     nodes: BTreeMap<usize, Shown>,
@@ -22,7 +23,7 @@ pub struct Rights {
 struct Shown {
     life: u32,
     may_see: bool,
-    /// How often that has changed in this life.
+    /// The number of changes since the node started.
     changes: u64,
 }
 
@@ -48,7 +49,7 @@ impl Rights {
 pub struct Guest {
     brokers: Vec<usize>,
     topic: String,
-    /// The node that was asked, and what it showed then.
+    /// The target node, and its ACL state when the request was sent.
     asked: Option<(usize, Option<Shown>)>,
     wake: Time,
     checked: u64,
@@ -85,7 +86,7 @@ impl Actor for Guest {
         Ok(())
     }
 
-    /// [51]: where the ACLs were the same all the time, the answer follows from them.
+    /// [51]: if the ACLs did not change during the request, they determine the response.
     fn answered(&mut self, _: u64, answer: Option<Answered>, cx: &mut Cx<'_>) -> Check {
         let Some((node, before)) = self.asked.take() else {
             return Ok(());

@@ -1,4 +1,4 @@
-//! What the members of one group know together: whose partitions are whose, and what was committed.
+//! The combined knowledge of one group's members: partition ownership and committed offsets.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +11,10 @@ use crate::plan::Time;
 
 #[derive(Clone, Copy, Debug)]
 struct Committed {
-    /// The largest offset whose commit was acknowledged, and the largest that was tried.
+    /// The largest acknowledged commit and the largest attempted one.
     acked: i64,
     tried: i64,
-    /// The smallest offset of a commit without an answer: a request that was held up may still come, and set the group
-    /// back to it.
+    /// The smallest offset of an unanswered commit. A delayed request may still arrive and rewind the group to it.
     lost: i64,
 }
 
@@ -25,17 +24,17 @@ const NOTHING: Committed = Committed {
     lost: i64::MAX,
 };
 
-/// What the members of one group know together.
+/// The combined knowledge of one group's members.
 #[derive(Debug, Default)]
 pub struct Ledger {
     committed: BTreeMap<TopicIdPartition, Committed>,
     owners: BTreeMap<TopicIdPartition, (MemberAssignment, Time)>,
-    /// Whose a partition was in each generation of a classic group, as each coordinator had it: one that is new may tell what
-    /// it found in its log, and lose that to the next before it is committed (as Apache Kafka's). And since when.
+    /// The owner of each partition, and since when, per classic generation and per coordinator. As in Apache Kafka, a
+    /// new coordinator may serve uncommitted state from its log, which the next one may lose.
     classic_owners: BTreeMap<(TopicIdPartition, i32, usize), (Str, Time)>,
 }
 
-/// What a coordinator told a member about its partitions.
+/// The assignment that a coordinator sent to a member.
 #[derive(Clone, Debug)]
 pub struct MemberAssignment {
     pub member: Str,
@@ -49,13 +48,13 @@ impl Ledger {
         self.committed.get(&id).copied().unwrap_or(NOTHING)
     }
 
-    /// The smallest offset that the group may answer from now on.
+    /// The smallest committed offset that the group may return from now on.
     pub fn least(&self, id: TopicIdPartition) -> i64 {
         let of = self.of(id);
         of.acked.min(of.lost)
     }
 
-    /// How far the group has come.
+    /// The group's furthest offset.
     pub fn furthest(&self, id: TopicIdPartition) -> i64 {
         self.of(id).acked
     }
@@ -81,7 +80,7 @@ impl Ledger {
         }
     }
 
-    /// What is read back was committed, even where no answer said so.
+    /// An offset that is read back was committed, even if its commit was never acknowledged.
     pub fn recalled(&mut self, id: TopicIdPartition, least: i64, offset: i64) -> Check {
         let of = self.of(id);
         if !(least..=of.tried).contains(&offset) {
@@ -96,13 +95,13 @@ impl Ledger {
         Ok(())
     }
 
-    /// A member learned that a partition is its own.
+    /// Records that a member was assigned a partition.
     pub fn gets(&mut self, told: &MemberAssignment, id: TopicIdPartition, now: Time) {
         self.owners.insert(id, (told.clone(), now));
     }
 
-    /// A member of a classic group was given a partition. A group that lost all its members, and had committed nothing, is
-    /// forgotten, and its generations begin anew.
+    /// Records an assignment in a classic group. An empty group without offsets is deleted, so its generations can
+    /// restart.
     pub fn classic_owners(
         &mut self,
         told: &MemberAssignment,
@@ -125,8 +124,8 @@ impl Ledger {
         }
     }
 
-    /// A member said at `asked` that it has a partition, and was told to keep it. A coordinator that was replaced, and has
-    /// not heard of it, may do so in an epoch of before.
+    /// Checks a member that claimed a partition at `asked` and was allowed to keep it. A stale coordinator may allow
+    /// that in an earlier epoch.
     pub fn keeps(&self, told: &MemberAssignment, id: TopicIdPartition, asked: Time) -> Check {
         let Some((owner, since)) = self.owners.get(&id) else {
             return Ok(());

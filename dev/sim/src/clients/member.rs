@@ -1,5 +1,5 @@
-//! A member of a consumer group (KIP-848), or of a classic one ([`ClassicMember`]): heartbeats, reads what it is assigned from the
-//! committed offsets on, and commits.
+//! A member of a consumer group (KIP-848) or a classic group ([`ClassicMember`]). It sends heartbeats, reads its
+//! assignment from the committed offsets, and commits.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -28,14 +28,14 @@ use crate::plan::{MILLI, Time};
 const HEARTBEAT_EVERY: Time = 900 * MILLI;
 const COMMIT_EVERY: Time = 400 * MILLI;
 
-/// What is under way.
+/// The request in flight.
 #[derive(Clone, Debug)]
 enum MemberRequest {
-    /// To this node, with what it has.
+    /// A heartbeat to this node, with the owned partitions.
     Heartbeat(usize, Vec<TopicIdPartition>),
-    /// A request of its part in a classic group.
+    /// A request of the classic protocol.
     ClassicMember(usize),
-    /// Each partition with the least that may be committed for it.
+    /// An offset fetch, with the smallest valid result for each partition.
     Recall(Vec<(TopicIdPartition, i64)>),
     Commit(Vec<(TopicIdPartition, i64)>),
     Fetch,
@@ -51,9 +51,9 @@ pub struct Member {
     coordinators: Coordinators,
     ledger: Rc<RefCell<Ledger>>,
     classic: Option<ClassicMember>,
-    /// 0: it has to join.
+    /// Zero if it must join.
     epoch: i32,
-    /// What it is assigned, each with the offset that it committed last; `None`: it has to ask where to begin.
+    /// The assigned partitions with their last committed offsets. `None` if the offset must be fetched first.
     owned: BTreeMap<TopicIdPartition, Option<i64>>,
     reader: Reader,
     asked: Option<(u64, Time, MemberRequest)>,
@@ -98,7 +98,7 @@ impl Member {
         }
     }
 
-    /// Asks for what is next.
+    /// Sends the next request.
     fn go_on(&mut self, cx: &mut Cx<'_>) {
         if self.asked.is_some() || cx.now < self.again_at {
             return;
@@ -224,7 +224,7 @@ impl Member {
         }
     }
 
-    /// [29]: a member that keeps a partition is the only one that has it.
+    /// [29]: a member that keeps a partition is its only owner.
     fn heartbeat_answered(
         &mut self,
         (coordinator, kept): (usize, &[TopicIdPartition]),
@@ -245,7 +245,7 @@ impl Member {
                 .map(|id| (id, before.get(&id).copied().flatten()))
                 .collect();
             if !self.owned.keys().eq(before.keys()) {
-                // What it gave up or got is told at once.
+                // Report the changed assignment immediately.
                 self.heartbeat_at = cx.now;
             }
         }
@@ -264,7 +264,7 @@ impl Member {
         Ok(())
     }
 
-    /// [29]: a partition is one member's in a generation.
+    /// [29]: a partition has one owner per generation.
     fn assigned_by_leader(
         &mut self,
         coordinator: usize,
@@ -291,7 +291,7 @@ impl Member {
         Ok(code)
     }
 
-    /// [30]: what is read back is what was committed.
+    /// [30]: fetched offsets match the committed ones.
     fn recalled(
         &mut self,
         least: &[(TopicIdPartition, i64)],
@@ -358,7 +358,7 @@ impl Member {
         Ok(code(said.error_code))
     }
 
-    /// Takes over an answer, and says how it went; `None` where there was none.
+    /// Handles a response and returns its outcome, or `None` if there was no response.
     fn take(
         &mut self,
         asked: &MemberRequest,

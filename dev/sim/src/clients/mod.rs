@@ -1,5 +1,5 @@
-//! The workload: clients that speak Kafka's protocol over the simulated network. Each is a state machine of its own; what
-//! they share is one connection a broker, and timeouts.
+//! The workload: clients that use Kafka's protocol over the simulated network. Each is a separate state machine. They
+//! share the code for connections (one per broker) and timeouts.
 
 pub mod admin;
 pub mod classic_member;
@@ -31,7 +31,7 @@ use crate::link::Line;
 use crate::partition_checks::{Check, PartitionChecks};
 use crate::plan::{MILLI, SECOND, Time};
 
-/// A request without an answer is given up, and its connection with it.
+/// After this time, a request fails and its connection is closed.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A request on its way to a node.
@@ -42,14 +42,14 @@ pub struct SentRequest {
     pub tag: u64,
 }
 
-/// What a client sees of the world.
+/// A client's view of the simulation.
 pub struct Cx<'a> {
     pub now: Time,
     pub prng: &'a mut Prng,
     pub partition_checks: &'a PartitionChecks,
     pub rights: &'a guest::Rights,
     pub nodes: usize,
-    /// A disk did: a wrong checksum is no broker's fault.
+    /// Whether a disk was corrupted, so that a bad checksum is not a broker bug.
     pub has_rotted: bool,
     pub asked: Vec<SentRequest>,
     pub notes: Vec<String>,
@@ -69,7 +69,7 @@ impl Cx<'_> {
         self.notes.push(what);
     }
 
-    /// Any node: clients know all of them from their `bootstrap.servers`.
+    /// A random node. Clients have all of them in `bootstrap.servers`.
     pub fn any(&mut self, brokers: &[usize]) -> usize {
         brokers[self.prng.below(brokers.len() as u64) as usize]
     }
@@ -79,22 +79,22 @@ impl Cx<'_> {
 pub trait Actor {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check;
 
-    /// `None`: no answer came, and what was asked may have been done.
+    /// Handles a response. `None` means that there was none, so the outcome is unknown.
     fn answered(&mut self, tag: u64, answer: Option<Answered>, cx: &mut Cx<'_>) -> Check;
 
-    /// When it wants to be called next.
+    /// When it must be called next.
     fn wakes_at(&self) -> Time;
 
-    /// What it still has to do; `None` where it is done.
+    /// Describes its remaining work, or returns `None` if it is done.
     fn unfinished(&self, partition_checks: &PartitionChecks) -> Option<String>;
 
-    /// What a fault wants of an administrator.
+    /// Queues an admin operation for a fault.
     fn wish(&mut self, _: admin::Wish) {}
 
     /// Operations that were acknowledged.
     fn done(&self) -> u64;
 
-    /// What it did and saw, for the checker of histories.
+    /// Its operations, for the history checker.
     fn history(&self) -> &[Op] {
         &[]
     }
@@ -121,7 +121,7 @@ impl Client {
     }
 }
 
-/// The leaders of partitions, as a client last heard.
+/// A client's cache of partition leaders.
 #[derive(Default)]
 pub struct View {
     pub leaders: BTreeMap<TopicIdPartition, (usize, i32)>,
@@ -130,13 +130,13 @@ pub struct View {
     asked: bool,
 }
 
-/// Tags of metadata requests; actors' own are smaller.
+/// The tag of metadata requests. The actors' own tags are smaller.
 pub const METADATA_TAG: u64 = u64::MAX;
 const METADATA_VERSION: i16 = 12;
 const STALE_AFTER: Time = SECOND;
 
 impl View {
-    /// Asks for metadata where what is known is old, or wrong.
+    /// Requests metadata if the cache is old or invalid.
     pub fn refresh(&mut self, brokers: &[usize], cx: &mut Cx<'_>) {
         let fresh = self.at.is_some_and(|at| at + STALE_AFTER > cx.now);
         if fresh || self.asked {
@@ -198,5 +198,5 @@ impl View {
     }
 }
 
-/// A pause before something is tried again.
+/// The retry backoff.
 pub const AGAIN: Time = 100 * MILLI;

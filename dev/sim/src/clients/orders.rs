@@ -50,7 +50,7 @@ pub fn creation(topic: &NewTopic) -> CreateTopicsRequest {
     }
 }
 
-/// By its id: a request that comes late must not hit the next topic of the name.
+/// Deletes by id, so that a delayed request cannot affect a recreated topic.
 pub fn deletion(topic_id: Uuid) -> DeleteTopicsRequest {
     DeleteTopicsRequest {
         topics: vec![DeleteTopicState {
@@ -102,7 +102,7 @@ fn setting_of(
     }
 }
 
-/// `count` partitions in all.
+/// `count` is the new total.
 pub fn growth(topic: &str, count: i32) -> CreatePartitionsRequest {
     CreatePartitionsRequest {
         topics: vec![CreatePartitionsTopic {
@@ -124,7 +124,7 @@ pub fn election() -> ElectLeadersRequest {
     }
 }
 
-/// The guest may see the first topic.
+/// Allows the guest to describe the first topic.
 pub fn permission() -> CreateAclsRequest {
     CreateAclsRequest {
         creations: vec![AclCreation {
@@ -139,7 +139,7 @@ pub fn permission() -> CreateAclsRequest {
     }
 }
 
-/// Every ACL goes.
+/// Deletes all ACLs.
 pub fn no_permission() -> DeleteAclsRequest {
     DeleteAclsRequest {
         filters: vec![DeleteAclsFilter {

@@ -20,16 +20,16 @@ const INIT_VERSION: i16 = 4;
 /// The first version that names topics by their ids.
 const PRODUCE_VERSION: i16 = 13;
 const RECORDS_MAX: u64 = 4;
-/// In milliseconds. Brokers forget a producer that was silent for a day.
+/// In milliseconds. Brokers expire a producer that was idle for a day.
 const DAYS_2: i64 = 2 * 24 * 3_600_000;
 
 struct Batch {
     sequence: i32,
     values: Vec<u64>,
-    /// Under way with this tag.
+    /// The tag of its in-flight request.
     tag: Option<u64>,
     acked: bool,
-    /// The last answer was that its sequence does not follow: it is not in the log.
+    /// The last response was an out-of-order sequence error, so the batch is not in the log.
     refused: bool,
 }
 
@@ -39,10 +39,10 @@ struct Lane {
     epoch: i16,
     next_sequence: i32,
     batches: VecDeque<Batch>,
-    /// Something failed: everything is sent again in order, once nothing is under way.
+    /// After a failure, everything is resent in order once no request is in flight.
     broken: bool,
     again_at: Time,
-    /// A later batch was taken before the first, while the broker knew nothing of the producer.
+    /// A later batch was accepted before the first, while the broker had no state for the producer.
     overtaken: bool,
 }
 
@@ -61,7 +61,7 @@ impl Lane {
         }
     }
 
-    /// What was overtaken begins a new epoch, as Kafka's producer does it, once the fate of every batch is known.
+    /// Bumps the epoch after reordering, as Kafka's producer does, once every batch's outcome is known.
     fn begin_epoch(&mut self) {
         let mut left = self.batches.iter().filter(|batch| !batch.acked);
         if !self.overtaken || left.any(|batch| !batch.refused) {
@@ -79,7 +79,7 @@ impl Lane {
     }
 }
 
-/// What a producer makes of the numbers that it writes.
+/// How a producer encodes its numbers as records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Writes {
     Values,
@@ -111,12 +111,12 @@ pub struct Producer {
     id: Option<(i64, i16)>,
     init_asked: bool,
     lanes: BTreeMap<TopicIdPartition, Lane>,
-    /// Batches to be made.
+    /// The number of batches still to create.
     left: u64,
     next_value: u64,
     next_tag: u64,
     in_flight_max: usize,
-    /// Batches made at a time.
+    /// The number of batches created at a time.
     burst: usize,
     pause: Time,
     next_at: Time,
@@ -191,7 +191,7 @@ impl Producer {
         });
     }
 
-    /// What was for a topic that is deleted is made again, for others.
+    /// Replaces the batches of a deleted topic with batches for other topics.
     fn forget_deleted(&mut self, partition_checks: &PartitionChecks) {
         let left = &mut self.left;
         self.lanes.retain(|target, lane| {
@@ -297,7 +297,7 @@ impl Producer {
     }
 }
 
-/// The broker says that the sequence does not follow what it has.
+/// Whether the broker reported a sequence gap.
 fn is_lost(code: ErrorCode) -> bool {
     matches!(
         code,

@@ -1,4 +1,4 @@
-//! What every client that reads has in common: its positions, its fetches, and what their answers have to be.
+//! The logic shared by all consumers: positions, fetch requests, and the validation of responses.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -22,7 +22,7 @@ pub type Read = Vec<(i64, u64)>;
 pub struct Reader {
     /// Next offset of each partition; those without one are read from their start.
     pub positions: BTreeMap<TopicIdPartition, i64>,
-    /// Reads only what is decided (`isolation.level=read_committed`).
+    /// Whether it uses `isolation.level=read_committed`.
     pub committed: bool,
     /// Records read.
     pub read: u64,
@@ -62,7 +62,7 @@ impl Reader {
         }
     }
 
-    /// Takes over what a partition answered; `None` where its leader has to be looked for again.
+    /// Handles a partition's response. Returns `None` if its leader must be looked up again.
     pub fn take(
         &mut self,
         id: TopicIdPartition,
@@ -72,7 +72,7 @@ impl Reader {
         let position = self.positions.entry(id).or_default();
         match ErrorCode::from_code(data.error_code) {
             Some(ErrorCode::None) => {}
-            // Its records were deleted: it begins where the log does.
+            // The records were deleted, so reset to the log start offset.
             Some(ErrorCode::OffsetOutOfRange) if *position < cx.partition_checks.begins(id) => {
                 *position = cx.partition_checks.begins(id);
                 return Ok(Some(Read::new()));
@@ -122,9 +122,9 @@ impl Reader {
     }
 }
 
-/// Which batches of an answer belong to aborted transactions: as Kafka's consumer finds it out.
+/// Identifies the batches of aborted transactions in a response, as Kafka's consumer does.
 struct Aborted {
-    /// Those that begin further on.
+    /// The aborted transactions that start later.
     ahead: VecDeque<AbortedTransaction>,
     open: BTreeSet<i64>,
 }
@@ -139,7 +139,7 @@ impl Aborted {
         }
     }
 
-    /// Whether the next batch is one.
+    /// Whether the next batch is aborted.
     fn takes(&mut self, batch: &Batch) -> bool {
         let header = batch.header();
         let (id, last) = (header.producer_id(), header.last_offset().0);

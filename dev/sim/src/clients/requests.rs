@@ -1,4 +1,4 @@
-//! The requests of a transaction, and what their answers say.
+//! Builds a transaction's requests and parses their responses.
 
 use milena_protocol::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use milena_protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
@@ -126,7 +126,7 @@ pub fn written(said: ProduceResponse) -> (i16, i64) {
     partition.map_or((-1, -1), |told| (told.error_code, told.base_offset))
 }
 
-/// A write as the history has it.
+/// Converts a write to history steps.
 pub fn sent(write: &Write, base: Option<i64>) -> Vec<Step> {
     let step = |(at, value): (i64, &u64)| Step::Send {
         partition: number_of(&write.topic, write.target.partition),

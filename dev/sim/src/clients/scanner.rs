@@ -1,5 +1,4 @@
-//! A consumer that reads a compacted topic from its start to its end, again and again: whenever it does, it finds the last
-//! value of every key.
+//! A consumer that repeatedly scans a compacted topic, and checks that each scan finds the last value of every key.
 
 use std::collections::BTreeMap;
 
@@ -15,12 +14,12 @@ use crate::partition_checks::{Check, PartitionChecks, broken};
 use crate::plan::{SECOND, Time};
 use crate::table::{Last, Table};
 
-/// Between two readings.
+/// The pause between scans.
 const PAUSE: Time = 2 * SECOND;
 
-/// One reading.
+/// One scan.
 struct Scan {
-    /// Where the topic ended when it began.
+    /// The end offset when the scan started.
     end: i64,
     /// The last record of each key.
     found: BTreeMap<Bytes, i64>,
@@ -31,14 +30,14 @@ pub struct Scanner {
     brokers: Vec<usize>,
     topic: [String; 1],
     view: View,
-    /// Its one position is how far the reading has come.
+    /// Its only position is the progress of the scan.
     reader: Reader,
     scan: Option<Scan>,
     asked: Option<u64>,
     next_tag: u64,
     next_at: Time,
     wake: Time,
-    /// Where the last whole reading ended.
+    /// The end offset of the last complete scan.
     read_to: i64,
     scans: u64,
 }
@@ -71,7 +70,7 @@ impl Scanner {
             return;
         };
         if !self.reader.positions.contains_key(&id) {
-            // The topic is new, or was made anew.
+            // The topic is new or was recreated.
             self.reader.positions.clear();
             (self.scan, self.read_to) = (None, 0);
         }
@@ -92,7 +91,7 @@ impl Scanner {
         self.next_tag += 1;
     }
 
-    /// Takes over what was read; false where another leader is to be asked.
+    /// Handles a fetch response. Returns false if the leader must be looked up again.
     fn take(&mut self, answer: Option<Answered>) -> bool {
         let said = answer.and_then(|answer| answer.decode::<FetchRequest>().ok());
         let topic = said.and_then(|said| said.responses.into_iter().next());
@@ -111,7 +110,7 @@ impl Scanner {
             return true;
         };
         if bytes.is_empty() && data.high_watermark >= scan.end {
-            // What was left up to there was cleaned away.
+            // The remaining records up to there were compacted away.
             self.reader.positions.insert(id, scan.end);
         }
         for batch in batches(bytes) {
@@ -130,7 +129,7 @@ impl Scanner {
         true
     }
 
-    /// [5], as a consumer sees it: of a key that was not written again further on it has read the last record.
+    /// [5], from a consumer's view: it has read the last record of every key that was not rewritten later.
     fn finish(&mut self, cx: &Cx<'_>) -> Check {
         let Some((id, position)) = self.reader.positions.first_key_value() else {
             return Ok(());

@@ -1,5 +1,5 @@
-//! A member of a share group (KIP-932): it fetches from the leaders of its partitions, and says of each record what becomes of it. Some it
-//! forgets, so that their locks end.
+//! A member of a share group (KIP-932). It fetches from its partitions' leaders and acknowledges the records, except
+//! for some whose locks it lets expire.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +31,7 @@ const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 
-/// Records that a member has got from a leader, and what it says of them.
+/// A range of acquired records and its acknowledgement type.
 #[derive(Clone, Debug)]
 struct AcquiredRange {
     id: TopicIdPartition,
@@ -44,11 +44,11 @@ struct AcquiredRange {
 struct Fetch {
     node: usize,
     says: Vec<AcquiredRange>,
-    /// Each partition of the session, and who led it.
+    /// Each partition of the session and its leader at the time.
     led: Vec<(TopicIdPartition, Option<(i32, usize)>)>,
 }
 
-/// What is under way.
+/// The request in flight.
 #[derive(Clone, Debug)]
 enum ShareRequest {
     Heartbeat,
@@ -155,7 +155,7 @@ impl ShareMember {
         all.into_iter().nth(at as usize)
     }
 
-    /// Says what becomes of the records that it has from a leader, and asks for others.
+    /// Acknowledges the records from a leader and fetches more.
     fn ask_leader(&mut self, tag: u64, cx: &mut Cx<'_>) -> Option<ShareRequest> {
         let node = self.any_leader(cx)?;
         let wanted = self.assigned.iter().filter(|id| {
@@ -212,7 +212,7 @@ impl ShareMember {
         Some(ShareRequest::Fetch(Fetch { node, says, led }))
     }
 
-    /// One of the members looks after the queue, too.
+    /// One of the members also queries the backlog.
     fn ask_what_is_left(&mut self, tag: u64, cx: &mut Cx<'_>) -> Option<ShareRequest> {
         self.left_at = cx.now + ASKS_WHAT_IS_LEFT_EVERY;
         if self.number != 0 {
@@ -258,7 +258,7 @@ impl ShareMember {
     ) -> Result<ErrorCode, crate::partition_checks::Broken> {
         let mut stories = self.stories.borrow_mut();
         if said.error_code != 0 {
-            // Nothing was done, and the session is over.
+            // The request had no effect, and the session is closed.
             self.sessions.remove(&fetch.node);
             return Ok(code(said.error_code));
         }
@@ -299,7 +299,7 @@ impl ShareMember {
         Ok(ErrorCode::None)
     }
 
-    /// Takes over an answer, and says how it went; `None` where there was none.
+    /// Handles a response and returns its outcome, or `None` if there was no response.
     fn take(
         &mut self,
         asked: &ShareRequest,
@@ -311,7 +311,7 @@ impl ShareMember {
             if let ShareRequest::Fetch(fetch) = asked {
                 let mut stories = self.stories.borrow_mut();
                 stories.lost(fetch.led.iter().map(|(id, _)| *id));
-                // With its connection the session has ended.
+                // The session was closed with its connection.
                 self.sessions.remove(&fetch.node);
             }
             return Ok(None);
@@ -362,7 +362,7 @@ fn topic((id, batches): (TopicIdPartition, Vec<AcknowledgementBatch>)) -> FetchT
     }
 }
 
-/// What a member says of records; nothing where it forgets them.
+/// Chooses the acknowledgements for a range. Records that it abandons get none.
 fn decide((id, first, last): (TopicIdPartition, i64, i64), prng: &mut Prng) -> Vec<AcquiredRange> {
     let held = |first, last, says| AcquiredRange {
         id,

@@ -1,4 +1,4 @@
-//! What the members of a share group know together: the story of each record.
+//! The combined knowledge of a share group's members: the delivery history of each record.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,14 +14,14 @@ pub const DELIVERIES_MAX: i16 = 10;
 /// How long a leader delivers after the store last confirmed it: half of `broker.session.timeout.ms` in a run.
 const LEASE: Time = 1_500 * MILLI;
 
-/// How a record's story ends, as far as anybody knows.
+/// A record's final state, as far as it is known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum End {
     #[default]
     Open,
-    /// Somebody accepted or rejected it, and got no answer.
+    /// A member accepted or rejected it but got no response.
     Perhaps,
-    /// The end was answered without an error, at this time.
+    /// The acknowledgement succeeded at this time.
     Sure(Time),
 }
 
@@ -31,7 +31,7 @@ struct Delivery {
     member: usize,
     count: i16,
     at: Time,
-    /// Of the leader that gave it out, if that is sure.
+    /// The epoch of the delivering leader, if it is certain.
     epoch: Option<i32>,
 }
 
@@ -45,18 +45,18 @@ struct Story {
     may_be_accepted: bool,
 }
 
-/// The stories of all records.
+/// The delivery histories of all records.
 #[derive(Debug, Default)]
 pub struct Stories {
     records: BTreeMap<(TopicIdPartition, i64), Story>,
-    /// Fetches of a partition without an answer: each may have delivered records to nobody.
+    /// The unanswered fetches of each partition. Each may have delivered records that no member received.
     lost: BTreeMap<TopicIdPartition, i16>,
-    /// Records that the group had left in a partition when it was asked last.
+    /// The last reported backlog of each partition.
     left: BTreeMap<TopicIdPartition, i64>,
     has_dead_letters: bool,
 }
 
-/// A fetch: who asked whom, and who led the partition then.
+/// A fetch's member, its target, and the partition's leader at the time.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchedBy {
     pub member: usize,
@@ -73,7 +73,7 @@ impl Stories {
         }
     }
 
-    /// [34], [35] and [37]: a record that is over never comes again, and each delivery is counted.
+    /// [34], [35] and [37]: a finished record is never redelivered, and each delivery is counted.
     pub fn delivered(
         &mut self,
         (id, offset): (TopicIdPartition, i64),
@@ -90,7 +90,7 @@ impl Stories {
         let epoch = led
             .filter(|(_, node)| *node == by.node)
             .map(|(epoch, _)| epoch);
-        // A leader that was replaced and does not know it stops when its lease ends.
+        // A stale leader stops delivering when its lease expires.
         let lease = if epoch.is_some() { 0 } else { LEASE };
         if let End::Sure(at) = story.end
             && at + lease <= by.asked
@@ -116,7 +116,8 @@ impl Stories {
         Ok(())
     }
 
-    /// [34]: only the member that has a record ends it. What others say of a record that is over counts for nothing, and is answered as if it did.
+    /// [34]: only the member that holds a record can finish it. Acknowledgements of an already finished record succeed
+    /// but have no effect.
     pub fn ended(
         &mut self,
         member: usize,
@@ -142,7 +143,7 @@ impl Stories {
         Ok(())
     }
 
-    /// A member says how it ends, and does not know yet whether that counts.
+    /// Records an acknowledgement whose outcome is not known yet.
     pub fn may_end(&mut self, member: usize, (id, offset): (TopicIdPartition, i64), accepts: bool) {
         let story = self.records.entry((id, offset)).or_default();
         story.ended_by.insert(member);
@@ -153,7 +154,7 @@ impl Stories {
         }
     }
 
-    /// A fetch of these partitions got no answer.
+    /// Records that a fetch of these partitions got no response.
     pub fn lost(&mut self, ids: impl IntoIterator<Item = TopicIdPartition>) {
         for id in ids {
             let lost = self.lost.entry(id).or_default();
@@ -161,12 +162,12 @@ impl Stories {
         }
     }
 
-    /// The leader said how many records are left.
+    /// Records the backlog that the leader reported.
     pub fn left(&mut self, id: TopicIdPartition, records: i64) {
         self.left.insert(id, records);
     }
 
-    /// The first record whose story has no end, or the partition that still has some.
+    /// Describes the first unfinished record, or a partition that still has a backlog.
     pub fn unfinished(&self, topics: &[String], checks: &PartitionChecks) -> Option<String> {
         let all = checks.lasting();
         let letters = jobs::dead_letters(checks);
@@ -177,7 +178,7 @@ impl Stories {
                 let is_over = story.is_some_and(|story| story.end != End::Open);
                 let last = story.and_then(|story| story.last.as_ref());
                 let count = last.map_or(0, |last| last.count);
-                // Deliveries that nobody got count, too.
+                // Lost deliveries also count.
                 if !is_over && count.saturating_add(lost) < DELIVERIES_MAX {
                     return Some(format!("{offset} of {} is not done: {story:?}", known.name));
                 }

@@ -1,5 +1,5 @@
-//! A transactional producer: each transaction writes to some partitions and commits its own number as the offset of a
-//! group, so that the group tells after any failure which transaction was the last.
+//! A transactional producer. Each transaction writes to some partitions and commits its own number as a group offset,
+//! so that the last committed transaction can be determined after any failure.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,23 +19,23 @@ use crate::plan::{MILLI, Shape, Time};
 
 const RECORDS_MAX: u64 = 3;
 const WRITES_MAX: u64 = 3;
-/// Between two transactions, at most.
+/// The maximum pause between transactions.
 const PAUSE: Time = 400 * MILLI;
-/// The same where a client has hardly anything else to do; then it has so many times as many to make.
+/// The pause of a hasty producer, which runs correspondingly more transactions.
 const SHORT_PAUSE: Time = 20 * MILLI;
 const TIMES_MORE: u64 = 4;
 
-/// What is done next, in this order.
+/// The steps of a transaction, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// Gets an epoch, which ends what was open.
+    /// Obtains a new epoch, which ends any open transaction.
     Init,
-    /// Asks the group which transaction was the last.
+    /// Fetches the number of the last committed transaction from the group.
     Recall,
-    /// Names the partitions to the coordinator, as clients did before KIP-890.
+    /// Adds the partitions to the transaction, as clients did before KIP-890.
     Add,
     Write(usize),
-    /// Names the group to the coordinator, as clients did before KIP-890.
+    /// Adds the group to the transaction, as clients did before KIP-890.
     AddOffsets,
     CommitOffset,
     End {
@@ -59,21 +59,21 @@ pub struct Transactor {
     topics: Vec<String>,
     view: View,
     coordinators: Coordinators,
-    /// The broker adds partitions by itself, and each transaction has an epoch of its own (KIP-890).
+    /// Whether the broker adds partitions implicitly and each transaction has a new epoch (KIP-890).
     implicit: bool,
     is_hasty: bool,
     producer: (i64, i16),
     sequences: BTreeMap<TopicIdPartition, i32>,
     steps: VecDeque<Step>,
     writes: Vec<Write>,
-    /// The tag of what is under way.
+    /// The tag of the request in flight.
     asked: Option<u64>,
     next_tag: u64,
     again_at: Time,
     wake: Time,
-    /// Number of the transaction that is made now.
+    /// The number of the current transaction.
     number: i64,
-    /// The last one that was committed; −1: none.
+    /// The last committed transaction, or −1.
     committed: i64,
     /// One that may have been committed.
     unsure: Option<i64>,
@@ -122,7 +122,7 @@ impl Transactor {
         }
     }
 
-    /// Plans a transaction where there is one to make.
+    /// Plans the next transaction, if any remain.
     fn begin(&mut self, cx: &mut Cx<'_>) {
         let targets = self.view.partitions_of(&self.topics);
         if self.left == 0 || targets.is_empty() {
@@ -167,7 +167,7 @@ impl Transactor {
             .collect();
     }
 
-    /// Asks for what is next.
+    /// Sends the next request.
     fn go_on(&mut self, cx: &mut Cx<'_>) {
         if self.asked.is_some() || cx.now < self.again_at {
             return;
@@ -201,7 +201,7 @@ impl Transactor {
 
     fn ask(&mut self, step: Step, node: usize, tag: u64, cx: &mut Cx<'_>) {
         let (name, producer) = (&self.name.clone(), self.producer);
-        // With the version the broker learns which protocol the client speaks.
+        // The request version selects the transaction protocol.
         let implicit = self.implicit;
         let version = |old: i16, new: i16| if implicit { new } else { old };
         match step {
@@ -238,7 +238,7 @@ impl Transactor {
         }
     }
 
-    /// Takes over an answer, and says how it went; `None` where there was none.
+    /// Handles a response and returns its outcome, or `None` if there was no response.
     fn take(
         &mut self,
         step: Step,
@@ -294,7 +294,7 @@ impl Transactor {
         Ok(code.and_then(ErrorCode::from_code))
     }
 
-    /// Each epoch has sequences of its own.
+    /// Sequence numbers restart in each epoch.
     fn goes_on_as(&mut self, producer: (i64, i16)) {
         if self.producer != producer {
             self.producer = producer;
@@ -302,7 +302,7 @@ impl Transactor {
         }
     }
 
-    /// A write's offsets are known.
+    /// Records the offsets of a write.
     fn written(&mut self, at: usize, base: i64) {
         let writes = self.writes.iter().enumerate();
         let steps = writes.flat_map(|(other, write)| {
@@ -321,7 +321,7 @@ impl Transactor {
         }
     }
 
-    /// [38] and [42]: the group knows the last transaction that was committed, and no other.
+    /// [38] and [42]: the group's offset identifies exactly the last committed transaction.
     fn recalled(&mut self, offset: i64) -> Check {
         let unsure = self.unsure.take();
         if unsure == Some(offset) {
@@ -358,7 +358,7 @@ impl Transactor {
         self.done += 1;
     }
 
-    /// Begins anew with another epoch.
+    /// Restarts with a new epoch.
     fn start_over(&mut self) {
         self.steps = VecDeque::from([Step::Init, Step::Recall]);
     }
@@ -374,7 +374,7 @@ impl Transactor {
                 }
                 return;
             }
-            // The batch may come yet: a client that aborts doesn't wait for it.
+            // The batch may still arrive, because an aborting client does not wait for it.
             None if matches!(step, Step::Write(_)) && cx.prng.chance(1, 2) => {
                 let aborted = Step::End { commit: false };
                 self.steps = VecDeque::from([aborted, Step::Init, Step::Recall]);

@@ -1,4 +1,4 @@
-//! What administrators do to topics while these are written and read.
+//! Admin operations on topics that are in use.
 
 use milena_base::Prng;
 
@@ -10,7 +10,7 @@ fn add(faults: &mut Vec<Fault>, at: Time, pick: Pick, kind: Kind) {
     faults.push(Fault { at, on, pick, kind });
 }
 
-/// A topic is trimmed, deleted and made anew, also while a replica is down.
+/// A topic is trimmed, deleted and recreated, sometimes while a replica is down.
 pub(super) fn passing_topic(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.has_passing_topic = true;
     shape.compacts |= prng.chance(1, 2);
@@ -39,9 +39,9 @@ pub(super) fn passing_topic(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &m
     }
 }
 
-/// A topic with keys is made anew while a replica is down that had cleaned the old one. Nobody else cleans the new one before
-/// the replica has copied it, with all that its deleted keys had before. By then the new one is longer than what was cleaned of
-/// the old one, which is long enough for keys that were deleted.
+/// A keyed topic is recreated while a replica that had cleaned the old one is down. No other node cleans the new topic
+/// before that replica has fetched it, including the earlier values of deleted keys. By then the new log extends past
+/// the old cleaner checkpoint, which is far enough in to cover deleted keys.
 pub(super) fn remade_keys(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.compacts = true;
     shape.forgets_deletes = true;
@@ -59,7 +59,7 @@ pub(super) fn remade_keys(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut
     add(faults, at + after, Pick::Controller, Kind::Remake { topic });
 }
 
-/// Topics, keys and values; of each key more than one.
+/// Topics, keys and values, with several values per key.
 const SETTINGS: [(&str, &str, &str); 12] = [
     ("t0", "internal.segment.bytes", "600"),
     ("t0", "internal.segment.bytes", "100000"),

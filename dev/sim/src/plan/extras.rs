@@ -1,12 +1,11 @@
-//! What only some plans have beside the rest. It is drawn apart from the rest, so that a new extra leaves all other plans as
-//! they were.
+//! Optional features of plans. Each is drawn independently, so that adding one leaves all other plans unchanged.
 
 use milena_base::Prng;
 
 use super::{FAULTY, Fault, Kind, LATE, MILLI, Pick, SECOND, Shape, Sign, Time, changes, losses};
 use crate::node::{LIFECYCLE, METADATA};
 
-/// One plan in so many has an extra, each extra for itself.
+/// Each extra appears in one of this many plans.
 const ONE_IN: u64 = 8;
 
 pub(super) fn draw(shape: &mut Shape, faults: &mut Vec<Fault>, seed: u64) {
@@ -102,7 +101,7 @@ fn voters(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     }
 }
 
-/// Everybody logs in, and one client's rights change.
+/// All nodes and clients authenticate, and one client's ACLs change.
 fn logins(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.logs_in = true;
     for turn in 0..2 + prng.below(10) {
@@ -117,12 +116,12 @@ fn logins(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     }
 }
 
-/// A classic group reads beside the other.
+/// A classic group consumes alongside the consumer group.
 fn classic(shape: &mut Shape, _: &mut Vec<Fault>, prng: &mut Prng) {
     shape.classic_members = 1 + prng.below(3) as usize;
 }
 
-/// A share group works on the same topics. Leaders change, so that its records' stories go on under others.
+/// A share group consumes the same topics. Leaders change, so that delivery state moves between brokers.
 fn queue(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.share_members = 2 + prng.below(3) as usize;
     for _ in 0..prng.below(5) {
@@ -136,12 +135,12 @@ fn queue(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
             },
         });
     }
-    // A rotten record would be copied to its dead letter as it is.
+    // A corrupt record would be copied to its dead letter unchanged.
     let rots = faults.iter().any(|f| matches!(f.kind, Kind::Rot { .. }));
     shape.delays_jobs = prng.chance(2, 3) && !rots;
 }
 
-/// A leader's disk rots while a replica is away that then has to copy all from it.
+/// A leader's disk is corrupted while a replica is down, which must then fetch everything from it.
 fn rot(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.small_segments = true;
     let at = 4 * SECOND + prng.below(FAULTY / 2);
@@ -163,7 +162,7 @@ fn rot(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     }
 }
 
-/// A replica is left alone in sync and loses its power, and is back before the others are let in again.
+/// The last in-sync replica loses power, and returns before the others are unfenced.
 fn last_standing(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.flushed = false;
     let mut brokers = shape.brokers();
@@ -174,7 +173,7 @@ fn last_standing(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
         faults.push(Fault { at, on, pick, kind });
     };
     for other in brokers {
-        // First they copy nothing, then the controller hears nothing of them.
+        // First they stop fetching, and then the controller loses contact with them.
         let time = 14 * SECOND + prng.below(SECOND);
         add(at, other, Kind::Rest { time });
         let silent = Kind::Stall {
@@ -188,7 +187,7 @@ fn last_standing(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     add(at + after, last, Kind::Power { down, at_call });
 }
 
-/// Nodes go again as soon as they are back.
+/// Nodes fail again right after they restart.
 fn relapse(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.bursts = true;
     shape.in_flight_max = 5;
@@ -215,7 +214,7 @@ fn goes(down: Time, prng: &mut Prng) -> Kind {
     }
 }
 
-/// Other processes write to the disks, too: now and then there is no room for one write, to any file.
+/// Other processes share the disks, so a single write to any file occasionally fails for lack of space.
 fn shared_disk(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.transactors = 2;
     for _ in 0..4 + prng.below(12) {
@@ -230,11 +229,11 @@ fn shared_disk(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     }
 }
 
-/// What the names of a partition's files end in.
+/// The suffixes of a partition's files.
 const FILES: [&str; 5] = [".log", "index", ".txnindex", ".snapshot", "checkpoint.tmp"];
 
-/// A node that lost its power is stopped again before it has opened, and so recovered, a single log. By then a partition's end
-/// lies in several pages, of which each may be lost.
+/// A node that lost power is stopped again before it has recovered any log. By then a partition's tail spans several
+/// pages, each of which may be lost.
 fn unrecovered(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.topics = vec![1];
     shape.producers = 2;
@@ -248,7 +247,7 @@ fn unrecovered(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
         let (down, at_call) = (prng.below(SECOND), None);
         let node = prng.below(shape.nodes.len() as u64) as usize;
         add(at, None, Pick::Node(node), Kind::Power { down, at_call });
-        // It hears of no partition in this life.
+        // This incarnation receives no partition metadata.
         let (mailbox, time) = (METADATA, 8 * SECOND);
         let starts = |after| Some((Sign::Starts, after));
         let stall = Kind::Stall { mailbox, time };
@@ -258,12 +257,12 @@ fn unrecovered(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     }
 }
 
-/// What clients sent arrives when they have sent it again, and gone on.
+/// Client requests arrive after the clients have retried them and moved on.
 fn repeats(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.transactors = 2;
     // Transactions last long enough for a fault to hit them, and a slow node still learns where each coordinator is.
     shape.delay = 2 * MILLI;
-    // Before KIP-890 a late end of a transaction may decide the next one.
+    // Before KIP-890, a delayed EndTxn can complete the next transaction.
     shape.adds_implicitly = true;
     shape.is_hasty = true;
     for turn in 0..4 {

@@ -1,4 +1,4 @@
-//! Disks that come back with less than they had.
+//! Plans in which disks lose data.
 
 use milena_base::Prng;
 
@@ -17,7 +17,7 @@ fn a_broker(shape: &Shape, prng: &mut Prng) -> usize {
     brokers[prng.below(brokers.len() as u64) as usize]
 }
 
-/// All nodes stop at once and start in any order, and one of them has lost something.
+/// All nodes stop together and restart in any order, and one of them has lost data.
 pub(super) fn blackout(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     let node = a_broker(shape, prng);
     let at = 2 * SECOND + prng.below(FAULTY * 2 / 3);
@@ -42,7 +42,7 @@ const CHECKPOINTS: [&str; 4] = [
     "cleaner-offset-checkpoint",
 ];
 
-/// Nodes are killed, and what they noted beside their logs is gone, or older.
+/// Nodes are killed, and their checkpoints are missing or stale.
 pub(super) fn checkpoints(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.small_segments = true;
     shape.compacts = true;
@@ -60,8 +60,8 @@ pub(super) fn checkpoints(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut
     }
 }
 
-/// What was cleaned has gaps, also when the topic is compacted no more: then a node looks through all that was cleaned since an
-/// old recovery point.
+/// A compacted log has gaps even after compaction is disabled. A node with an old recovery point must then recover
+/// across those gaps.
 fn gaps(shape: &Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     let node = a_broker(shape, prng);
     // By then the first recovery points are written.
@@ -82,8 +82,8 @@ fn gaps(shape: &Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     add(faults, at + SECOND + prng.below(SECOND), node, forgets);
 }
 
-/// A leader that is cut off from the other nodes writes on, and flushes it. Then it has to cut that off and copies other
-/// records in its place, and the power goes before these are flushed.
+/// An isolated leader keeps writing and flushing. It then truncates those records and fetches others in their place,
+/// and loses power before those are flushed.
 pub(super) fn rewritten(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.producers = 2;
     shape.bursts = true;
@@ -91,7 +91,8 @@ pub(super) fn rewritten(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut P
     shape.flushed = false;
     shape.topics = vec![2];
     shape.delay = shape.delay.min(2 * MILLI);
-    // A batch or two fill a segment, and a closed one is flushed. A follower that copied many at once would put them into one.
+    // One or two batches fill a segment, and closed segments are flushed. A follower that fetched many at once would
+    // put them in a single segment.
     shape.slow_copiers = shape.nodes.len();
     let tiny = Kind::Configure {
         topic: "t0",
@@ -109,7 +110,7 @@ pub(super) fn rewritten(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut P
             time,
         };
         add(faults, at, node, alone);
-        // From when it cuts off what the others do not have.
+        // Times are relative to its truncation.
         let mut then = |after, kind| {
             let on = Some((Sign::Cuts, after));
             let (at, pick) = (at + MILLI, Pick::Seen);

@@ -1,5 +1,5 @@
-//! Faults that belong together, and what a cluster has to be like for them to matter: each alone is survived by luck, and
-//! chance alone seldom brings them in this order.
+//! Fault sequences, and the cluster shapes in which they matter. Each fault is harmless alone, and random plans rarely
+//! produce this order.
 
 use milena_base::Prng;
 
@@ -45,8 +45,8 @@ fn deposed(at: Time, prng: &mut Prng) -> Vec<Fault> {
     ]
 }
 
-/// A replica copies nothing for a while. Meanwhile the others' leader changes, before the new one hears what is committed, and
-/// the new one dies as soon as the replica is counted in again.
+/// A replica stops fetching for a while. Meanwhile leadership changes before the new leader has the high watermark, and
+/// the new leader dies as soon as the replica rejoins the ISR.
 fn joined(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     write_in_bursts(shape);
     shape.slow_copiers = 1;
@@ -79,7 +79,7 @@ fn dies(prng: &mut Prng) -> Kind {
     }
 }
 
-/// Leadership goes to another replica and back while nobody copies: each has records that the other has not.
+/// Leadership moves to another replica and back while no follower fetches, so each has records that the other lacks.
 fn to_and_fro(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     write_in_bursts(shape);
     let all_rest = (0..shape.nodes.len()).map(|node| {
@@ -90,7 +90,7 @@ fn to_and_fro(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     });
     let mut faults: Vec<Fault> = all_rest.collect();
     let partition = prng.next_u64();
-    // With three replicas that is once around.
+    // With three replicas, that is a full rotation.
     for (turn, after) in [(1, 100 * MILLI), (2, 500 * MILLI)] {
         let order = Kind::Reorder { partition, turn };
         let after = after + prng.below(300 * MILLI);
@@ -99,8 +99,8 @@ fn to_and_fro(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     faults
 }
 
-/// A broker that has just come back comes back once more, with an empty disk, while the others' word about it is on its way;
-/// and a leader dies as soon as somebody is counted in again.
+/// A broker that just restarted restarts again with an empty disk, while a request to add it to the ISR is in flight. A
+/// leader then dies as soon as a replica rejoins the ISR.
 fn replaced(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     shape.slow_copiers = 1;
     let last = shape.nodes.len() - 1;
@@ -122,7 +122,7 @@ fn replaced(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         down: prng.below(100 * MILLI),
     };
     faults.push(some(at + MILLI, back(later), Pick::Node(last), replace));
-    // It has copied nothing when that word arrives.
+    // It has fetched nothing when that request arrives.
     let rests = Kind::Rest { time: 3 * SECOND };
     let then = later + 250 * MILLI + prng.below(500 * MILLI);
     faults.push(some(at + MILLI, back(then), Pick::Node(last), rests));
@@ -136,7 +136,7 @@ fn replaced(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     faults
 }
 
-/// What clients send to a leader arrives when they have given it up, while the brokers reach one another.
+/// Client requests reach a leader after they have timed out, while the brokers stay connected.
 fn late(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     shape.transactors = 2;
     shape.adds_implicitly = prng.chance(1, 4);

@@ -1,4 +1,4 @@
-//! `INVARIANTS.md` names what holds each sentence, and that is there.
+//! Checks that the test or check that `INVARIANTS.md` cites for each invariant exists.
 
 use std::fs;
 use std::path::Path;
@@ -18,7 +18,7 @@ fn defines(source: &str, name: &str) -> bool {
     })
 }
 
-/// Why this name leads nowhere.
+/// The reason why this reference does not resolve, if any.
 fn wrong(name: &str) -> Option<String> {
     let (file, item) = name.split_once("::")?;
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -31,7 +31,7 @@ fn wrong(name: &str) -> Option<String> {
     }
 }
 
-/// What stands in backquotes and names something in a file.
+/// The backquoted references to items in files.
 fn names(line: &str) -> impl Iterator<Item = &str> {
     let quoted = line.split('`').skip(1).step_by(2);
     quoted.filter(|text| text.contains("::"))

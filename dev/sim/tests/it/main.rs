@@ -1,4 +1,4 @@
-//! A few seeds, as a small form of what `cargo xtask sim` runs.
+//! Runs a few seeds, as a short version of `cargo xtask sim`.
 
 mod invariants;
 
@@ -123,7 +123,7 @@ fn a_deleted_key_stays_deleted_although_a_copy_was_offline_while_its_log_was_com
         };
         let rounds = (0..2).flat_map(|round| {
             let at = (5 + round * 12) * SECOND;
-            // The controller does not hear of the copies, so that none takes over before its directory fails.
+            // The controller cannot be reached, so no future replica takes over before its directory fails.
             let alone = Kind::Isolate {
                 whom: Whom::Nodes,
                 cut: Cut::Both,
