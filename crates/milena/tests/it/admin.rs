@@ -1,4 +1,4 @@
-//! Conversations of the admin tools with a node, as text.
+//! Transcripts of the admin tools against a node.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -87,8 +87,7 @@ impl Shell {
     }
 }
 
-/// Offsets of the metadata log and the controller's port are hidden; where that is asked for, all numbers and the
-/// blanks that fill their columns.
+/// Redacts metadata log offsets and the controller port. With `hidden`, it redacts all numbers and their padding.
 fn redact(line: &str, hidden: bool) -> String {
     let mut out = String::new();
     let mut digits = false;

@@ -1,4 +1,4 @@
-//! What clients may rely on in answers of a node without security: what was created is there, what is off says so.
+//! Tests the responses of a node without security: created resources are visible, and disabled features return errors.
 
 use milena_base::ErrorCode;
 use milena_protocol::create_acls_request::AclCreation;
@@ -15,7 +15,7 @@ use milena_protocol::{
 use crate::node::Home;
 use crate::wire::Wire;
 
-/// So many topics come and go: without the order of answers some of them would not be found.
+/// Enough topics that some would be missed if responses preceded the metadata update.
 const TOPICS: usize = 100;
 
 #[test]

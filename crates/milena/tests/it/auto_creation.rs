@@ -1,4 +1,4 @@
-//! Whose defaults apply to an automatically created topic if brokers and controller are separate nodes.
+//! Tests which defaults apply to an auto-created topic if brokers and the controller are separate nodes.
 
 use milena_base::Uuid;
 use milena_node_dirs::format::InitialControllers;

@@ -20,7 +20,7 @@ fn good() -> Vec<u8> {
     batch(&[b"one", b"two", b"three"], NOW, Codec::NONE).to_vec()
 }
 
-/// Writes bytes into a batch and makes its CRC right again.
+/// Overwrites bytes in a batch and recomputes its CRC.
 fn with(mut batch: Vec<u8>, at: usize, bytes: &[u8]) -> Bytes {
     batch[at..at + bytes.len()].copy_from_slice(bytes);
     sealed(batch)
@@ -33,7 +33,7 @@ fn sealed(mut batch: Vec<u8>) -> Bytes {
     batch.into()
 }
 
-/// A name, the bytes, and the codes of which one must be the answer.
+/// A name, the bytes, and the acceptable error codes.
 type Case = (&'static str, Bytes, &'static [ErrorCode]);
 
 const INVALID: &[ErrorCode] = &[ErrorCode::InvalidRecord];
@@ -135,7 +135,7 @@ fn bad_batches_are_refused_and_nothing_is_stored() {
         assert_eq!(answer.base_offset, -1, "{what}");
         assert_eq!(wire.log_end("strict"), 3, "{what}");
     }
-    // Fewer bytes after the batch than one could begin with are dropped, as Kafka drops them.
+    // As in Kafka, trailing bytes that are too few for a batch header are dropped.
     let rest = [good(), vec![0; 11]].concat();
     assert_eq!(wire.produce("strict", rest.into(), 1).error_code, 0);
     let segment = std::fs::metadata(home.partition_file("strict", ".log"));
@@ -143,7 +143,7 @@ fn bad_batches_are_refused_and_nothing_is_stored() {
     let unknown_acks = wire.produce("strict", good().into(), 7);
     let refused = ErrorCode::InvalidRequiredAcks.code();
     assert_eq!(unknown_acks.error_code, refused);
-    // Without acks there is no answer that could say so: the connection is closed.
+    // With acks=0 there is no response to carry the error, so the connection is closed.
     let mut silent = Wire::connect(&node.address);
     silent.send(&produce("strict", all[5].1.clone(), 0), 9);
     assert_eq!(silent.outcome(ANSWER_WITHIN), Outcome::Closed);
@@ -169,7 +169,7 @@ fn batches_with_random_bits_break_nothing() {
         for _ in 0..60 {
             let values: [&[u8]; 2] = [&[b'a'; 100], b"0123456789"];
             let mut bytes = batch(&values, NOW, Codec::of(compression)).to_vec();
-            // Not in length and magic, where a batch ends to be one.
+            // Skip the length and magic, without which the bytes would not be a batch.
             let at = ATTRIBUTES + prng.below((bytes.len() - ATTRIBUTES) as u64) as usize;
             bytes[at] ^= 1 << prng.below(8);
             match wire.produce("bits", sealed(bytes), 1).error_code {

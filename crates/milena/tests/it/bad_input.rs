@@ -15,7 +15,7 @@ use milena_protocol::{
 use crate::node::{Home, Node};
 use crate::wire::{ANSWER_WITHIN, Outcome, Wire, api_versions};
 
-/// How long is waited for what may rightly stay unanswered (a join waits for its group).
+/// How long to wait for a request that may legitimately block, such as a JoinGroup.
 const A_MOMENT: Duration = Duration::from_millis(30);
 /// What a node may hold at most after all of this, in MiB.
 const MEMORY_MIB_MAX: u64 = 200;
@@ -41,7 +41,7 @@ fn request(api: ApiKey, version: i16, body: &[u8]) -> Vec<u8> {
     frame(&writer.into_bytes().expect("bytes"))
 }
 
-/// Sends bytes on a connection of their own.
+/// Sends bytes on a new connection.
 fn sent(address: &str, bytes: &[u8], within: Duration) -> Outcome {
     let mut wire = Wire::connect(address);
     wire.send_raw(bytes);
@@ -77,7 +77,7 @@ fn codec(api: ApiKey) -> &'static Codec {
     found.unwrap_or_else(|| panic!("no {name}"))
 }
 
-/// The end of each test here: a connection that was open all along, a new one, no panic, little memory.
+/// Checks that an existing and a new connection both work, that nothing panicked, and that memory is bounded.
 fn still_well(home: &Home, node: &Node, bystander: &mut Wire) {
     assert!(bystander.is_served(), "the bystander is served");
     assert!(Wire::connect(&node.address).is_served(), "a newcomer is");
@@ -125,7 +125,7 @@ fn frames_that_are_none_close_their_connection() {
             assert_eq!(outcome, Outcome::Closed, "{bytes:02x?}");
             cases += 1;
         }
-        // A frame of which only a part ever comes is no reason to hold on to anything.
+        // An incomplete frame must not retain any resources.
         let mut wire = Wire::connect(&address);
         wire.send_raw(&whole[..10]);
         wire.finish();
@@ -271,7 +271,7 @@ fn frames_beyond_the_limit_are_not_waited_for() {
         let outcome = sent(&node.address, &length.to_be_bytes(), ANSWER_WITHIN);
         assert_eq!(outcome, Outcome::Closed, "{length}");
     }
-    // Within the limit but never finished: many such connections hold what they have sent, and no more.
+    // Unfinished frames within the limit use only as much memory as was sent.
     let mut slow: Vec<Wire> = (0..50).map(|_| Wire::connect(&node.address)).collect();
     for wire in &mut slow {
         wire.send_raw(&1_048_576_i32.to_be_bytes());

@@ -1,4 +1,4 @@
-//! Files that people bring along: from an older Apache Kafka, or out of an editor that marks them.
+//! Tests existing configuration files, from an older Apache Kafka or with a byte order mark.
 
 use std::fs;
 
@@ -28,7 +28,7 @@ fn properties_of_an_older_kafka_start_a_node() {
     assert_eq!(status, 0, "the assignor has its short name, too: {said}");
 }
 
-/// Otherwise whoever may ask for a change would read the server's files (CVE-2026-112375).
+/// Otherwise a user who may alter configs could read the server's files (CVE-2026-112375).
 #[test]
 fn only_the_operators_files_have_config_providers() {
     const CLASS: &str = "org.apache.kafka.common.config.provider.FileConfigProvider";

@@ -17,7 +17,7 @@ use crate::wire::Wire;
 
 const NOT_CONTROLLER: i16 = 41;
 
-/// A node of this id and these roles, not formatted yet. Controllers listen on their own of the given ports.
+/// An unformatted node with this id and these roles. Each controller uses its entry in the given ports.
 pub fn home(id: usize, roles: &str, controllers: &[u16]) -> Home {
     let controller = controllers.get(id - 1).copied();
     let mut listeners = Vec::new();
@@ -41,7 +41,7 @@ pub fn static_voters(ports: &[u16]) -> String {
     voters.join(",")
 }
 
-/// Asks until the answer is one; what was asked last where none came in time.
+/// Polls until `ask` returns a value, and fails with `what` on timeout.
 pub fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -79,7 +79,7 @@ pub fn create(address: &str, topic: &str) -> i16 {
     Wire::connect(address).call(&request, 7).topics[0].error_code
 }
 
-/// Everybody has what is committed, as the leader tells through the broker at `address`.
+/// Describes the quorum through the broker at `address`, if all replicas have the committed records.
 pub fn all_caught_up(address: &str, replicas: usize) -> Option<Described> {
     let quorum = describe(address);
     let ends = quorum.current_voters.iter().chain(&quorum.observers);
@@ -103,7 +103,7 @@ fn a_quorum_goes_on_without_its_active_controller() {
     let started = started.into_iter().map(|node| Some(node.wait_ready()));
     let mut nodes: Vec<Option<Node>> = started.collect();
     let broker = nodes[3].as_ref().expect("it runs").address.clone();
-    // The broker passes on what is the controller's, wherever that is.
+    // The broker forwards controller requests to the active controller.
     assert_eq!(create(&broker, "before"), 0);
     let quorum = until("every replica caught up", || all_caught_up(&broker, 4));
     let leader = quorum.leader_id as usize;
@@ -128,7 +128,7 @@ fn a_quorum_goes_on_without_its_active_controller() {
     assert!(quorum.leader_epoch > epoch);
     assert_ne!(quorum.leader_id as usize, second);
     println!("leaders {leader}, {second}, {}", quorum.leader_id);
-    // The broker leaves while there is a controller to let it go.
+    // Stop the broker while a controller can still approve its shutdown.
     nodes[3].take().expect("it runs").stop();
 }
 
@@ -149,7 +149,7 @@ fn directory_id(home: &Home) -> String {
     line.expect("it has an id").to_owned()
 }
 
-/// Waits until exactly these vote, and every replica has everything.
+/// Waits until exactly these nodes are voters and every replica has caught up.
 fn wait_voters(address: &str, ids: &[i32], replicas: usize) -> Described {
     until(&format!("{ids:?} vote"), || {
         let quorum = all_caught_up(address, replicas)?;

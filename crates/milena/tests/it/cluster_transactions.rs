@@ -1,4 +1,4 @@
-//! Transactions that reach over several brokers, and outlive their coordinator.
+//! Tests transactions that span several brokers and outlive their coordinator.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::wire::Wire;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-/// The broker that coordinates a key, as any broker tells it.
+/// The broker that coordinates a key, according to FindCoordinator.
 fn coordinator_of(wire: &mut Wire, key_type: i8, key: &str) -> Option<i32> {
     let find = FindCoordinatorRequest {
         key_type,

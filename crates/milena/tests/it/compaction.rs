@@ -1,5 +1,5 @@
-//! Compaction in a running node: what is left of a topic, which keys rule it, and that the offsets of groups and the
-//! states of transactions stay small.
+//! Tests compaction on a running node: the retained records, the effect of its configs, and the bounded size of the
+//! internal topics.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ const OFFSETS: &str = "__consumer_offsets";
 const TRANSACTIONS: &str = "__transaction_state";
 /// The smallest that a topic may have.
 const SEGMENT_BYTES: u64 = 1 << 20;
-/// Each round of records is so much later that the segment of the last one is closed.
+/// The timestamp gap between rounds, which rolls the previous round's segment.
 const ROUND_MS: i64 = 60_000;
 
 /// A node that looks for dirty logs all the time.
@@ -117,7 +117,7 @@ fn read_all(wire: &mut Wire, topic: &str) -> Vec<(i64, String, Option<String>)> 
     found
 }
 
-/// Waits until nothing of the first `rounds` rounds is left but in their last one.
+/// Whether only the last of the first `rounds` rounds remains.
 fn is_clean(wire: &mut Wire, topic: &str, keys: usize, rounds: usize) -> bool {
     let found = read_all(wire, topic);
     let first = found.first().map_or(0, |(offset, ..)| *offset);
@@ -148,7 +148,7 @@ fn a_compacted_topic_keeps_the_newest_record_of_each_key() {
     home.within(EFFECT_WITHIN, "the checkpoint", || {
         std::fs::read_to_string(&checkpoint).is_ok_and(|text| text.contains("kept 0 9\n"))
     });
-    // All of it after a kill, too; and the next cleaning goes on from the checkpoint.
+    // The result survives a kill, and the next cleaning resumes from the checkpoint.
     node.kill();
     let node = home.start();
     let mut wire = Wire::connect(&node.address);
@@ -170,7 +170,7 @@ fn the_keys_of_a_topic_rule_its_compaction_as_they_change() {
     let home = home();
     let node = home.start();
     let mut wire = Wire::connect(&node.address);
-    // Each for its own reason not to be cleaned, and one that is.
+    // Each of these topics is not cleaned for a different reason, except for one.
     compacted(&mut wire, "ratio", &[("min.cleanable.dirty.ratio", "1")]);
     let lag = i64::MAX.to_string();
     let young = [
@@ -200,7 +200,7 @@ fn the_keys_of_a_topic_rule_its_compaction_as_they_change() {
         alter(&mut wire, TOPIC, topic, key, value);
         home.within(EFFECT_WITHIN, key, || is_clean(&mut wire, topic, 2, 2));
     }
-    // Tombstones go at once where their retention is nothing, and stay where it is a day.
+    // Tombstones are removed immediately with zero retention, and kept with a retention of one day.
     alter(&mut wire, TOPIC, "other", "delete.retention.ms", "0");
     alter(&mut wire, TOPIC, "ratio", "min.cleanable.dirty.ratio", "0");
     for topic in ["other", "ratio"] {
@@ -244,7 +244,7 @@ fn the_keys_of_the_broker_rule_the_cleaner() {
     let home = home.with("log.cleaner.enable", "true");
     let node = home.start();
     let mut wire = Wire::connect(&node.address);
-    // A byte a second: the first buffer takes longer than anybody waits.
+    // At one byte per second, the first buffer outlasts the test.
     std::thread::sleep(Duration::from_millis(200));
     assert_eq!(read_all(&mut wire, "ruled").len(), 60, "it is throttled");
     alter(
@@ -295,7 +295,7 @@ fn the_topic_keys_of_the_broker_rule_where_a_topic_says_nothing() {
         round(&mut wire, "plain", 2, Some("v"));
     }
     alter(&mut wire, BROKER, "", "log.cleaner.backoff.ms", "20");
-    // Looked at all the time now, and too young for ever.
+    // The log is now checked continuously, but its records are never old enough.
     compacted(&mut wire, "old", &[("min.compaction.lag.ms", "0")]);
     for _ in 0..4 {
         round(&mut wire, "old", 2, Some("v"));
@@ -365,7 +365,7 @@ fn a_small_buffer_takes_more_steps() {
         is_clean(&mut wire, "read", 2, 2)
     });
     let few = steps(&home);
-    // What a buffer of one byte takes is one batch.
+    // A one-byte buffer holds one batch at a time.
     alter(&mut wire, BROKER, "", "log.cleaner.io.buffer.size", "2");
     for _ in 0..4 {
         wire.produce("read", keyed(&[(Some("0"), Some("w"))], NOW), -1);
@@ -503,7 +503,7 @@ fn the_offsets_of_groups_stay_small() {
         assert_eq!(commit(&mut wire, offset), 0);
         most = most.max(bytes_of(&home, OFFSETS));
     }
-    // The active segment stays as it is, and of all before it one commit.
+    // Only the active segment and one earlier commit remain.
     home.within(EFFECT_WITHIN, "it becomes small", || {
         bytes_of(&home, OFFSETS) < SEGMENT_BYTES + 2 * METADATA_BYTES as u64
     });

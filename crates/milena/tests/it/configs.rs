@@ -19,7 +19,7 @@ const TOPIC: i8 = 2;
 const NOW: i64 = 1_700_000_000_000;
 const EFFECT_WITHIN: Duration = Duration::from_secs(20);
 
-/// Sets a topic's config, or takes it away; the error code.
+/// Sets or deletes a topic config, and returns the error code.
 fn alter(wire: &mut Wire, topic: &str, key: &str, value: Option<&str>) -> i16 {
     wire.alter_config(TOPIC, topic, key, value).0
 }
@@ -208,7 +208,7 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 
-/// Entries with an operation and a value, and what the refusal says before the key's name, if it ends with that.
+/// Entries with an operation and a value, and the error text that precedes the key's name, if it ends with that.
 type Refused = (&'static [(i8, Option<&'static str>)], &'static str);
 
 const REFUSED: [Refused; 4] = [
@@ -224,7 +224,7 @@ const REFUSED: [Refused; 4] = [
     ),
 ];
 
-/// "SET null" would take the key away, and of two values one would be dropped without a word.
+/// "SET null" would delete the key, and one of two values would be dropped silently.
 #[test]
 fn a_key_is_set_once_and_to_a_value() {
     let home = Home::new();

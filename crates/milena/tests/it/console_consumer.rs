@@ -1,4 +1,5 @@
-//! What the console consumer does where nothing comes: it says what is missing, and ends with its reader.
+//! Tests the console consumer without incoming records: it reports what is missing, and exits when its output is
+//! closed.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};

@@ -1,5 +1,5 @@
-//! Consumer groups of KIP-848 against a whole node, by heartbeats on a raw connection: who has which partition, what
-//! happens to those of a member that falls silent, and the keys that say how long that takes.
+//! Tests KIP-848 consumer groups with raw heartbeats against a complete node: assignments, session expiry, and the
+//! related configs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
@@ -21,7 +21,7 @@ const GROUP: &str = "g";
 /// The code of a group among the resources that have configs.
 const GROUP_RESOURCE: i8 = 32;
 
-/// A member as a client has it: it moves to its assignment at once.
+/// A client-side member, which adopts its assignment immediately.
 struct Member {
     id: Str,
     epoch: i32,
@@ -86,7 +86,7 @@ impl Group {
         }
     }
 
-    /// How many partitions each member has, once the group looks so.
+    /// Waits until the members have these numbers of partitions.
     fn settles_at(&mut self, wanted: &[usize]) {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -115,7 +115,7 @@ fn home() -> Home {
         .with("group.consumer.assignment.interval.ms", "0")
 }
 
-/// The coordinator's topic is made for whoever asks for the coordinator.
+/// FindCoordinator triggers the creation of the offsets topic.
 fn coordinator_serves(wire: &mut Wire) {
     let find = FindCoordinatorRequest {
         coordinator_keys: vec![GROUP.into()],
@@ -166,7 +166,7 @@ fn partitions_have_one_reader_and_move_when_it_dies() {
     println!("{} heartbeats", group.beats);
 }
 
-/// What a member of the classic protocol is told that joins a group which a member of the new one is in.
+/// The error code for a classic member that joins a group with a KIP-848 member.
 fn classic_join_under(policy: &str) -> i16 {
     let home = home().with("group.consumer.migration.policy", policy);
     let node = home.start();
@@ -192,7 +192,7 @@ fn classic_join_under(policy: &str) -> i16 {
 fn the_policy_says_whether_protocols_mix() {
     let refused = classic_join_under("disabled");
     assert_eq!(refused, ErrorCode::InconsistentGroupProtocol.code());
-    // It is told its id, and may join with that.
+    // It receives a member id with which it may join.
     let taken = classic_join_under("Bidirectional");
     assert_eq!(taken, ErrorCode::MemberIdRequired.code());
 }
@@ -219,7 +219,7 @@ fn keys_bound_classic_groups() {
             }],
             ..Default::default()
         };
-        // So old a client is in the group at once.
+        // At this old version, a client joins immediately.
         wire.call(&request, 3).error_code
     };
     assert_eq!(join(1_999), ErrorCode::InvalidSessionTimeout.code());
@@ -287,7 +287,7 @@ fn keys_bound_groups_and_a_group_has_keys_of_its_own() {
         );
         thread::sleep(Duration::from_millis(20));
     }
-    // It falls silent: there is room for another once its session is over.
+    // It stops sending heartbeats, so another member can join once its session expires.
     while refused(join(&mut wire, "b", None)) != 0 {
         assert!(Instant::now() < deadline, "the session does not end");
         thread::sleep(Duration::from_millis(20));

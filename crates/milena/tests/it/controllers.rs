@@ -1,5 +1,5 @@
-//! Unkind days of a quorum: its active controller is killed and paused while metadata changes; nodes of another cluster or
-//! with a copied directory are refused by name; what a cluster of several nodes refuses.
+//! Tests a quorum under stress: its active controller is killed and paused during metadata changes, nodes with a
+//! foreign cluster id or a copied directory are rejected, and invalid requests fail.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -59,7 +59,7 @@ fn request(topic: &str, replication_factor: i16) -> CreateTopicsRequest {
     }
 }
 
-/// Creates topics one after the other until told to stop; those that were acknowledged, and the longest wait for one.
+/// Creates topics until stopped. Returns the acknowledged ones and the highest latency.
 fn create_until(address: &str, stop: &AtomicBool) -> (Vec<String>, Duration) {
     let (mut acked, mut longest) = (Vec::new(), Duration::ZERO);
     let mut wire = Wire::connect(address);
@@ -184,7 +184,7 @@ fn what_several_nodes_refuse() {
     );
     let why = "Unable to replicate the partition 3 time(s): The target replication factor of 3 cannot be reached because only 2 broker(s) are registered or some brokers have all their log directories cordoned.";
     assert_eq!(refused.error_message.as_deref(), Some(why));
-    // A level that nobody knows, one that is lower without a word that it may be, then down and up.
+    // An unknown level, a downgrade without permission, and then a downgrade and an upgrade.
     let wrong = ErrorCode::InvalidUpdateVersion;
     assert_eq!(set_feature(&mut wire, "group.version", 9, 1), wrong);
     assert_eq!(set_feature(&mut wire, "group.version", 0, 1), wrong);
@@ -197,7 +197,7 @@ fn what_several_nodes_refuse() {
         set_feature(&mut wire, "group.version", 1, 1),
         ErrorCode::None
     );
-    // The quorum of the configuration becomes a dynamic one, and no other again.
+    // The static quorum becomes dynamic, which cannot be undone.
     until("kraft.version goes up", || {
         let done = set_feature(&mut wire, "kraft.version", 1, 1);
         (done == ErrorCode::None).then_some(())
@@ -210,7 +210,7 @@ fn what_several_nodes_refuse() {
             .all(|voter| !voter.replica_directory_id.is_zero())
     );
     assert_eq!(set_feature(&mut wire, "kraft.version", 0, 3), wrong);
-    // A broker that is gone is taken off the list.
+    // A dead broker can be unregistered.
     let unknown = ErrorCode::BrokerIdNotRegistered;
     assert_eq!(unregister_broker(&mut wire, 9), unknown);
     nodes[4].take().expect("it runs").stop();

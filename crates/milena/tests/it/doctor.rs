@@ -1,4 +1,4 @@
-//! `milena doctor` at nodes that are well, and at some that are not.
+//! Tests `milena doctor` against healthy and unhealthy nodes.
 
 use std::process::Command;
 
@@ -10,7 +10,7 @@ use crate::tools::tool;
 use crate::transactional::{OLD, Producer, batch_at, now_ms};
 use crate::wire::{Wire, batch};
 
-/// What it says with these arguments, as `LEVEL SENTENCE`; and its exit status. How full the machine's disk is does not count.
+/// Returns its findings as `LEVEL SENTENCE`, and its exit status. The host's disk usage is ignored.
 fn doctor(args: &[&str]) -> (Vec<String>, i32) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
     let output = command
@@ -42,7 +42,7 @@ fn a_node_that_is_well_has_no_problem_and_a_wrong_address_is_found() {
     assert_eq!(doctor(&[&file, server[0], server[1]]).0, [""; 0]);
     node.stop();
 
-    // Nobody listens there, as for clients outside of a container.
+    // Nothing listens there, as for clients outside a container.
     let ports = milena_testkit::free_ports::<2>();
     let listeners = format!(
         "PLAINTEXT://127.0.0.1:{},CONTROLLER://127.0.0.1:{}",

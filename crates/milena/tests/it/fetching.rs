@@ -1,4 +1,4 @@
-//! Fetch, ListOffsets, DeleteRecords and sequences over a raw socket: what clients see only by its effects.
+//! Tests Fetch, ListOffsets, DeleteRecords and sequence numbers over a raw socket.
 
 use std::time::{Duration, Instant};
 
@@ -87,7 +87,7 @@ fn a_fetch_waits_for_data_or_its_time() {
     let empty = reader.call(&fetch, 18);
     assert!(before.elapsed() >= Duration::from_millis(300));
     assert!(bytes(only(&empty)).is_empty());
-    // Data ends the wait long before its time.
+    // New data completes the fetch long before its timeout.
     fetch.max_wait_ms = 120_000;
     reader.send(&fetch, 18);
     std::thread::sleep(Duration::from_millis(50));
@@ -96,7 +96,7 @@ fn a_fetch_waits_for_data_or_its_time() {
     assert_eq!(writer.produce("polled", records, -1).error_code, 0);
     let found = reader.receive::<FetchRequest>(18);
     assert_eq!(bytes(only(&found)).len(), size);
-    // Until there is as much as was asked for.
+    // The fetch waits until `min_bytes` are available.
     fetch.min_bytes = 2 * size as i32;
     reader.send(&fetch, 18);
     std::thread::sleep(Duration::from_millis(50));
@@ -107,7 +107,7 @@ fn a_fetch_waits_for_data_or_its_time() {
     println!("long poll: 3 waits");
 }
 
-/// A fetch that waits for data, and behind it what ends the connection.
+/// Sends a fetch that waits for data, followed by something that closes the connection.
 fn waiting_and_then(end: impl FnOnce(&mut Wire)) {
     let home = Home::new();
     let node = home.start();
@@ -124,7 +124,7 @@ fn waiting_and_then(end: impl FnOnce(&mut Wire)) {
 #[test]
 fn a_waiting_fetch_is_answered_before_its_connection_ends() {
     waiting_and_then(|wire| {
-        // Nothing else can tell the client of an acks=0 produce that failed.
+        // Closing the connection is the only way to report a failed acks=0 produce.
         wire.send(&produce("unknown", batch(&[b"v"], NOW, Codec::NONE), 0), 9);
         wire.send(&api_versions(), 3);
         wire.take_back(2);
@@ -184,7 +184,7 @@ fn what_left_the_page_cache_is_sent_whole_and_in_its_turn() {
     for _ in 0..3 {
         log.sync_all().expect("written out");
         log.advise(0, 0, Advice::DontNeed);
-        // The answer of the second waits for that of the first.
+        // The second response waits for the first.
         wire.send(&fetch, 18);
         wire.send(&topic.fetch(&[(0, 5)]), 18);
         wire.take_back(1);
@@ -270,7 +270,7 @@ fn a_session_tells_only_what_changed() {
     let news = wire.call(&next(2), 18);
     assert_eq!(news.responses[0].partitions.len(), 1);
     assert_eq!(only(&news).partition_index, 0);
-    // Forgotten, the partition is told no more, though it has records.
+    // A forgotten partition is no longer returned, although it has records.
     let mut forget = next(3);
     forget.forgotten_topics_data = vec![ForgottenTopic {
         topic: Str::default(),

@@ -1,4 +1,4 @@
-//! What single keys of `server.properties`, and of topics, change. Each test sets keys and sees their effect.
+//! Tests the effect of individual server and topic configuration keys.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -172,7 +172,7 @@ fn clients_are_told_the_advertised_address_and_rack() {
     let home = Home::new()
         .with("advertised.listeners", "PLAINTEXT://kafka.example:19092")
         .with("broker.rack", "rack-7");
-    // What the node prints is the advertised address: the real one has to be known before.
+    // The node prints the advertised address, so the real one must be chosen in advance.
     let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let local = free.local_addr().expect("bound").to_string();
     drop(free);
@@ -255,7 +255,7 @@ fn the_only_listener_has_the_limit_too() {
     assert!(matches!(second.outcome(SOON), Outcome::Answered(_)));
 }
 
-/// Who sends the length of a large request and no more holds up other large ones, and nobody else.
+/// A client that sends only the length of a large request blocks other large requests, but nothing else.
 #[test]
 fn requests_under_way_take_no_more_memory_than_they_may() {
     let most = 1_048_576_i32;
@@ -294,7 +294,7 @@ fn a_silent_connection_is_closed() {
     assert_eq!(wire.outcome(SOON), Outcome::Closed);
 }
 
-/// The keys of a broker are what its topics get where they say nothing; a topic's own keys come before them.
+/// Broker keys are the defaults for topics, and topic configs override them.
 #[test]
 fn segments_and_their_indexes_have_the_configured_sizes() {
     let home = Home::new()
@@ -430,7 +430,7 @@ fn retention_looks_at_size_and_age() {
         files(&home.data().join("sized-0"), ".deleted").is_empty()
     });
     drop(node);
-    // The first look is at the start; the next would be in an hour.
+    // The first check runs at startup, and the next would be in an hour.
     let home = without(Home::new(), "log.retention.ms")
         .with("log.retention.minutes", "10")
         .with("log.roll.hours", "1")
@@ -479,7 +479,7 @@ fn files_of_deleted_segments_stay_for_a_while() {
         let answer = wire.call(&request, 2);
         assert_eq!(answer.topics[0].partitions[0].error_code, 0);
     }
-    // Segments before the log's start are taken by the next look of retention, which is asked for now.
+    // Trigger a retention check, which deletes the segments before the log start offset.
     node.stop();
     let home = home
         .with("log.retention.check.interval.ms", "100")

@@ -20,7 +20,7 @@ fn client(node: &Node) -> ClientConfig {
     config
 }
 
-/// Its deliveries are told on a thread of its own.
+/// Its delivery reports are handled on a separate thread.
 type Sender = ThreadedProducer<DefaultProducerContext>;
 
 fn producer(config: &ClientConfig) -> Sender {
@@ -55,7 +55,7 @@ fn consumer(node: &Node, group: &str, topics: &[&str]) -> BaseConsumer {
     consumer
 }
 
-/// The numbers of the next `count` records, each with its topic; key, value and header are looked at.
+/// Returns the topic and number of the next `count` records, checking their keys, values and headers.
 fn read(consumer: &BaseConsumer, count: usize) -> Vec<(String, usize)> {
     let deadline = Instant::now() + WITHIN;
     let mut found = Vec::new();

@@ -1,5 +1,4 @@
-//! Replicas that move from one log directory of a broker to another (KIP-113), and directories that get no new ones
-//! (KIP-1066).
+//! Tests replica moves between a broker's log directories (KIP-113), and cordoned directories (KIP-1066).
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -57,7 +56,7 @@ fn second(home: &Home) -> PathBuf {
     home.path().join("second")
 }
 
-/// Asks for a partition to lie in a directory; the error code.
+/// Requests a partition's move to a directory, and returns the error code.
 fn alter(address: &str, topic: &str, partition: i32, dir: &Path) -> i16 {
     let request = AlterReplicaLogDirsRequest {
         dirs: vec![AlterReplicaLogDir {
@@ -72,7 +71,7 @@ fn alter(address: &str, topic: &str, partition: i32, dir: &Path) -> i16 {
     answer.results[0].partitions[0].error_code
 }
 
-/// What the broker says lies in a directory of the topic's partition 0.
+/// Describes the topic's partition 0 in a directory, according to the broker.
 fn lies(address: &str, topic: &str, dir: &Path) -> Option<DescribeLogDirsPartition> {
     let request = DescribeLogDirsRequest { topics: None };
     let mut answer = Wire::connect(address).call(&request, 4);
@@ -90,7 +89,7 @@ fn is_in_service(address: &str, topic: &str, dir: &Path) -> Option<()> {
     (!found.is_future_key).then_some(())
 }
 
-/// The directories of a partition by their names without what is unique.
+/// The names of a partition's directories, without their unique suffixes.
 fn names(dir: &Path, partition: &str) -> Vec<String> {
     let entries = fs::read_dir(dir).expect("it is there");
     let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
@@ -114,7 +113,7 @@ fn log(dir: &Path) -> Vec<u8> {
     bytes.flatten().collect()
 }
 
-/// Back and forth under a writer, with kills at any moment: nothing is lost, nothing is there twice.
+/// Moves back and forth during writes, with kills at random times. Nothing is lost or duplicated.
 #[test]
 fn a_replica_moves_while_it_is_written() {
     const MOVES: usize = 12;
@@ -198,7 +197,8 @@ fn throttle(node: &Node, rate: Option<&str>) {
     assert_eq!(altered.0, 0, "{:?}", altered.1);
 }
 
-/// Held back, a copy shows how far it is, outlives a kill and a clean stop, and ends with a move back or with its topic.
+/// A throttled move reports its progress, survives a kill and a clean shutdown, and is cancelled by a move back or by
+/// topic deletion.
 #[test]
 fn a_move_can_be_watched_and_cancelled() {
     let home = two_dirs();
@@ -240,7 +240,7 @@ fn a_move_can_be_watched_and_cancelled() {
         is_in_service(&node.address, TOPIC, to)
     });
     assert_eq!(Wire::connect(&node.address).log_end(TOPIC), RECORDS);
-    // With the topic its copy goes.
+    // Deleting the topic deletes its future replica.
     throttle(&node, Some("1"));
     assert_eq!(alter(&node.address, TOPIC, 0, from), 0);
     let request = DeleteTopicsRequest {
@@ -299,7 +299,7 @@ fn directories_are_chosen_and_refused() {
     let node = home.start();
     let (first, second) = (home.data(), second(&home));
     let address = &node.address;
-    // A partition that is not there yet is made where it was wanted.
+    // A partition that does not exist yet is created in the requested directory.
     for (topic, dir) in [
         ("a", &second),
         ("b", &second),
@@ -339,8 +339,8 @@ fn directories_are_chosen_and_refused() {
     node.stop();
 }
 
-/// A directory fails while there is no controller to hear of it: the broker ends, since it would be taken for the leader of
-/// what it lost. A broker that nobody lets serve in time ends too.
+/// A broker exits if it cannot report a failed directory, because it would remain the leader of lost partitions. It
+/// also exits if it cannot start serving in time.
 #[test]
 fn a_broker_ends_where_no_controller_hears_of_it() {
     let ports = milena_testkit::free_ports::<1>();

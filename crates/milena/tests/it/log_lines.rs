@@ -1,9 +1,9 @@
-//! The log at its default level tells who has changed what.
+//! Tests that the log, at its default level, records who changed what.
 
 use crate::node::Home;
 use crate::tools::tool;
 
-/// Tools with their flags, and what the log says then.
+/// Tools, their flags, and the expected log text.
 const CHANGES: &[(&str, &str, &str)] = &[
     (
         "kafka-topics",

@@ -89,7 +89,7 @@ fn nothing_is_served_before_a_login() {
     wire.send(&ApiVersionsRequest::default(), 0);
     assert_eq!(wire.outcome(ANSWER_WITHIN), Outcome::Closed);
 
-    // A frame as large as a produce may be is too large for a stranger.
+    // An unauthenticated client may not send a frame as large as a produce request.
     let mut wire = connect(&node);
     wire.send_raw(&(1_i32 << 20).to_be_bytes());
     assert_eq!(wire.outcome(ANSWER_WITHIN), Outcome::Closed);
@@ -171,7 +171,7 @@ fn the_log_warns_of_unsigned_tokens_and_names_what_was_denied() {
     home.wait_for_log("User:alice is Denied operation = DESCRIBE from host = 127.0.0.1 on resource = Topic:LITERAL:orders");
 }
 
-/// Passwords of dynamic keys stand there in plain text.
+/// Passwords of dynamic configs are stored there in plain text.
 #[test]
 fn only_owner_and_group_may_read_the_metadata_log() {
     let home = Home::new();

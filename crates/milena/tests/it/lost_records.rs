@@ -1,5 +1,5 @@
-//! Tools that write: a batch that the broker refuses as too large is sent again in parts, and a record that is lost all the
-//! same is told of, also by the exit status.
+//! Tests the producer tools: an oversized batch is split and resent, and any lost record is reported, including in the
+//! exit status.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -22,7 +22,7 @@ fn end(node: &Node, topic: &str) -> String {
     end.expect("an offset").to_owned()
 }
 
-/// Types lines; the status, and what was said.
+/// Sends lines as input, and returns the exit status and the output.
 fn typed(node: &Node, topic: &str, lines: &str) -> (i32, String) {
     let mut child = Command::new(env!("CARGO_BIN_EXE_milena"))
         .args(["kafka-console-producer", "--topic", topic])

@@ -1,4 +1,4 @@
-//! What `metrics.listener` shows, and to whom.
+//! Tests the pages and access control of `metrics.listener`.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use crate::node::{Home, Node, PATIENCE};
 use crate::tools::tool;
 
-/// Where the node says that it serves its metrics.
+/// The metrics address from the node's log.
 pub fn address(home: &Home) -> String {
     let said = "metrics are served on ";
     home.wait_for_log(said);

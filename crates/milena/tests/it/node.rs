@@ -16,7 +16,7 @@ use milena_disk::{Disk, OsDisk};
 use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
 use tempfile::TempDir;
 
-/// How long a node may take to start, to stop and to refuse: machines that run tests are loaded.
+/// The timeout for a node to start, stop or fail. It is generous because test machines are loaded.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
 const PROPERTIES: &str = "\
@@ -43,14 +43,14 @@ pub fn unread() -> PipeWriter {
 
 /// A node's directory and properties, kept over its restarts.
 pub struct Home {
-    /// Its nodes keep it too: one whose directory is taken away ends.
+    /// Shared with its nodes, because a node exits if its directory is removed.
     dir: Arc<TempDir>,
     pub properties: Properties,
     /// The network namespace that it runs in; `None` is the machine's own.
     pub namespace: Option<String>,
-    /// Of its nodes' processes.
+    /// The environment variables of its nodes.
     pub variables: Vec<(&'static str, String)>,
-    /// How often.
+    /// The number of times that it was formatted.
     formatted: AtomicU64,
 }
 
@@ -174,7 +174,7 @@ impl Home {
         self.spawn().wait_ready()
     }
 
-    /// The same, and nobody reads its log.
+    /// Like `start`, with the log's pipe closed.
     pub fn start_unheard(&self) -> Node {
         let mut command = self.command();
         command.stderr(unread());
@@ -207,7 +207,7 @@ impl Home {
         }
     }
 
-    /// Starts a node that must refuse; gives what it said.
+    /// Starts a node that must fail to start, and returns its output.
     pub fn refusal(&self) -> String {
         let before = self.log().len();
         let child = self.command().spawn().expect("the node is started");
@@ -224,7 +224,7 @@ impl Home {
         said
     }
 
-    /// Tries until it holds; where it does not in time, all that the node has logged is told.
+    /// Polls a condition. On timeout, it fails with the node's whole log.
     pub fn within(&self, time: Duration, what: &str, mut holds: impl FnMut() -> bool) {
         let deadline = Instant::now() + time;
         while !holds() {
@@ -242,7 +242,7 @@ impl Home {
     }
 }
 
-/// A test that fails shows the end of each node's log: the directory goes with the test.
+/// A failing test prints the end of each node's log, because the directory is about to be removed.
 impl Drop for Home {
     fn drop(&mut self) {
         if thread::panicking() {
@@ -312,12 +312,12 @@ impl Node {
         self.child.id()
     }
 
-    /// Waits for an end that somebody else asked for; whether it was a clean one.
+    /// Waits for an exit that was triggered elsewhere, and returns whether it was clean.
     pub fn ended_well(&mut self) -> bool {
         self.wait().success()
     }
 
-    /// SIGSTOP: the process stands still until [`Node::resume`], with its connections open.
+    /// Sends SIGSTOP, which pauses the process with its connections open until [`Node::resume`].
     pub fn pause(&self) {
         self.signal("-STOP");
     }
@@ -327,20 +327,20 @@ impl Node {
         self.signal("-CONT");
     }
 
-    /// SIGTERM, and the end of the process.
+    /// Sends SIGTERM and waits for the process to exit.
     pub fn stop(mut self) {
         self.signal("-TERM");
         let status = self.wait();
         assert!(status.success(), "a clean stop ends with 0: {status}");
     }
 
-    /// SIGKILL: nothing is flushed, closed or told to anybody.
+    /// Sends SIGKILL, so nothing is flushed or closed.
     pub fn kill(mut self) {
         self.child.kill().expect("it is our child");
         self.child.wait().expect("it has ended");
     }
 
-    /// Most memory that was resident so far, in MiB.
+    /// The peak resident memory, in MiB.
     pub fn peak_mib(&self) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.child.id()))
             .expect("the node is running");

@@ -1,4 +1,4 @@
-//! Requests that no client should send and some do: they are answered as Apache Kafka 4.4.0 answers them.
+//! Tests that unusual requests get the same responses as from Apache Kafka 4.4.0.
 
 use milena_base::{ErrorCode, Uuid};
 use milena_protocol::alter_configs_request::AlterConfigsResource;

@@ -1,4 +1,4 @@
-//! What a crash leaves behind: a torn segment is cut back to its last whole batch, lost indexes are made again.
+//! Tests crash recovery: a torn segment is truncated to its last complete batch, and lost indexes are rebuilt.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -94,8 +94,8 @@ fn lost_indexes_are_made_again() {
     println!("recovery: {cases} lost indexes");
 }
 
-/// After a start logs are opened when somebody asks for them, and the rest a moment later. Whenever the next stop or kill
-/// comes, before that or after it, nothing is lost.
+/// After startup, logs are opened on first access, and the rest shortly afterwards. A stop or kill at any point loses
+/// nothing.
 #[test]
 fn logs_that_nobody_has_opened_yet_outlive_what_comes() {
     let home = Home::new();
@@ -133,7 +133,7 @@ fn logs_that_nobody_has_opened_yet_outlive_what_comes() {
     node.stop();
 }
 
-/// What the name's earlier topic left is set aside also where nobody had opened it when it was asked for.
+/// The log of an earlier topic with the same name is set aside even if it is opened lazily.
 #[test]
 fn the_log_of_another_topic_is_no_topics_log() {
     let home = Home::new();

@@ -1,4 +1,4 @@
-//! A topic is deleted and another gets its name: nothing of the first one holds for the second.
+//! Tests that a recreated topic inherits nothing from the deleted one.
 
 use std::fs;
 
@@ -56,7 +56,7 @@ fn extent(wire: &mut Wire) -> (i64, i64) {
     (earliest.2, wire.log_end(TOPIC))
 }
 
-/// The checkpoints are written each minute; until then they speak of the deleted topic.
+/// Checkpoints are written every minute. Until then, they refer to the deleted topic.
 #[test]
 fn a_kill_soon_after_a_topic_is_made_anew_takes_nothing_of_it() {
     let home = Home::new().with("log.flush.start.offset.checkpoint.interval.ms", "50");

@@ -1,4 +1,4 @@
-//! Starts that must fail: each says what is wrong, naming the key or the file, and changes nothing.
+//! Tests startups that must fail. Each error names the key or the file, and nothing is changed.
 
 use std::fs;
 use std::net::TcpListener;
@@ -126,14 +126,14 @@ fn bad_values_and_keys_that_are_not_built_are_named() {
         let said = Home::new().with(key, value).refusal();
         assert_says(&said, &[key]);
     }
-    // What nobody knows is only warned of.
+    // An unknown key causes only a warning.
     let home = Home::new().with("no.such.key", "1");
     home.start().stop();
     assert_says(&home.log(), &["no.such.key"]);
     println!("refusals: {} values", cases.len());
 }
 
-/// What a script gives whose variable is not set. No argument at all is another matter.
+/// An unset script variable yields an empty argument, which differs from no argument.
 #[test]
 fn an_empty_name_of_a_properties_file_starts_no_new_cluster() {
     let here = tempfile::tempdir().expect("a temporary directory");

@@ -1,4 +1,4 @@
-//! `milena secure`, and what clients are told where their security does not fit the server's.
+//! Tests `milena secure`, and the errors for clients whose security settings do not match the server's.
 
 use std::fs;
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! Share groups: what their keys do, and a queue by our own tools.
+//! Tests share group configs, and a queue driven by Milena's tools.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -92,7 +92,7 @@ fn keys_bound_share_groups_and_a_group_has_keys_of_its_own() {
         );
         thread::sleep(Duration::from_millis(20));
     }
-    // It falls silent: there is room for another once its session is over.
+    // It stops sending heartbeats, so another member can join once its session expires.
     while beat(&mut wire, "b", 0).error_code != 0 {
         assert!(Instant::now() < deadline, "the session does not end");
         thread::sleep(Duration::from_millis(20));
@@ -108,7 +108,7 @@ fn a_queue_by_our_own_tools() {
     let mut reading = vec!["--topic", "jobs", "--group-id", GROUP];
     reading.extend(["--offset-reset-strategy", "earliest"]);
     reading.extend(["--acknowledgement-mode", "sync"]);
-    // Each second record is released twice, and then nobody gets it again.
+    // Every second record is released twice and then never delivered again.
     reading.extend(["--ack-pattern", "accept,release", "--max-messages", "30"]);
     let read = done(&node, "kafka-verifiable-share-consumer", &reading);
     assert!(read.contains("shutdown_complete"), "{read}");

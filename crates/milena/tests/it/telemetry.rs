@@ -1,4 +1,4 @@
-//! What a node tells of itself, and what its clients tell it of themselves.
+//! Tests the node's own telemetry and that of its clients.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -16,7 +16,7 @@ use crate::metrics::{address, produce};
 use crate::node::{Home, PATIENCE};
 use crate::tools::tool;
 
-/// What somebody has set who comes from Java.
+/// Settings that a user would bring from a Java deployment.
 #[test]
 fn what_belongs_to_java_is_answered_by_a_line_each_and_lines_can_be_json() {
     const REPORTER: &str =

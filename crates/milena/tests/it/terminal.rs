@@ -1,4 +1,4 @@
-//! Tools at a terminal, and in a pipe that nobody reads any more.
+//! Tests tools on a terminal and with a closed output pipe.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -34,7 +34,8 @@ fn read_until(terminal: &mut File, until: &str) -> String {
     text
 }
 
-/// Runs a tool against a server that takes connections and says nothing; what it says before `until` and with it.
+/// Runs a tool against a server that accepts connections but never responds, and returns its output up to and including
+/// `until`.
 fn said(args: &[&str], until: &str) -> String {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = silent.local_addr().expect("it is bound").to_string();
@@ -84,7 +85,7 @@ fn the_metadata_shell_completes_words_and_lists_in_columns() {
     assert!(child.wait().expect("it is our child").success());
 }
 
-/// What Rust's programs end with that panicked.
+/// The exit status of a Rust program that panicked.
 const PANICKED: i32 = 101;
 
 #[test]

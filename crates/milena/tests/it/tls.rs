@@ -52,7 +52,7 @@ impl Authority {
         own.distinguished_name.push(DnType::CommonName, name);
         let key = KeyPair::generate().expect("a key");
         let signed = own.signed_by(&key, &self.issuer).expect("signed");
-        // Whoever reads it meanwhile has the old file or the new one.
+        // Replace the file atomically.
         let beside = to.with_extension("new");
         fs::write(&beside, key.serialize_pem() + &signed.pem()).expect("written");
         fs::rename(&beside, to).expect("renamed");

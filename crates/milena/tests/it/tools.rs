@@ -148,7 +148,7 @@ fn log_levels_are_set_while_the_node_runs() {
     );
 }
 
-/// The address that was asked answers, and sends the tool to one that nobody serves.
+/// The bootstrap address responds, but advertises an unreachable one.
 #[test]
 fn an_advertised_address_that_cannot_be_reached_is_named() {
     let [port, controller, nobody] = milena_testkit::free_ports();

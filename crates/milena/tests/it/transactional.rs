@@ -42,7 +42,7 @@ pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// What clients try again on.
+/// Whether clients retry this error.
 pub fn is_temporary(code: i16) -> bool {
     [
         ErrorCode::CoordinatorNotAvailable,
@@ -174,7 +174,7 @@ impl Producer {
         assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
     }
 
-    /// The error code; a new epoch is taken over.
+    /// Ends the transaction, adopts any new epoch, and returns the error code.
     pub fn end(&mut self, committed: bool) -> i16 {
         let request = EndTxnRequest {
             transactional_id: self.name.into(),
@@ -292,7 +292,7 @@ pub fn fetch_request(wire: &mut Wire, topic: &str, offset: i64, isolation: i8) -
     }
 }
 
-/// Values that a consumer gets, which leaves out what was aborted as consumers do.
+/// The values that a read_committed consumer sees.
 pub fn values(data: &PartitionData) -> Vec<String> {
     let Some(Records::Bytes(bytes)) = &data.records else {
         return Vec::new();

@@ -1,5 +1,5 @@
-//! Transactions over a raw socket: what readers see before and after their end, who is fenced, what a crash between
-//! decision and markers leaves, and what the keys change.
+//! Tests transactions over a raw socket: visibility before and after completion, fencing, a crash between the decision
+//! and the markers, and the related configs.
 
 use std::fs::{self, OpenOptions};
 use std::path::Path;
@@ -18,7 +18,7 @@ use crate::tools::tool;
 use crate::transactional::*;
 use crate::wire::Wire;
 
-/// A node that is taken back soon after it was killed.
+/// A node that rejoins quickly after a kill.
 fn soon_back() -> Home {
     let home = Home::new().with("broker.session.timeout.ms", "1000");
     home.with("broker.heartbeat.interval.ms", "200")
@@ -96,7 +96,7 @@ fn a_fenced_producer_can_do_nothing() {
         ends(&mut wire, name, "CompleteCommit");
     }
     assert_eq!(committed(&mut wire, "t"), ["old", "new"]);
-    // An end of the transaction before changes nothing in the next.
+    // A delayed EndTxn of the previous transaction does not affect the next.
     let mut producer = Producer::start(&node, "late", NEW, 60_000);
     producer.sent("t", "one");
     let late = EndTxnRequest {
@@ -138,7 +138,7 @@ fn a_batch_outside_of_its_transaction_is_refused() {
     let mapping = ErrorCode::InvalidProducerIdMapping.code();
     assert_eq!(wire.call(&unknown, 5).error_code, mapping);
     node.stop();
-    // Without verification the batch is taken, and the partition waits for an end that nobody will decide.
+    // Without verification the batch is accepted, which leaves a hanging transaction.
     let home = home.with("transaction.partition.verification.enable", "false");
     let node = home.start();
     let mut wire = Wire::connect(&node.address);
@@ -184,7 +184,7 @@ fn a_decided_transaction_is_completed_after_a_crash() {
         let (epoch, sequence) = (producer.epoch, 0);
         drop((wire, producer));
         node.kill();
-        // As if the crash had come before the markers: neither they nor the word of their end are in the logs.
+        // Simulate a crash before the markers by removing them and the completion record.
         cut_last_batch(&home.partition_file("t", ".log"));
         cut_last_batch(&home.partition_file("__transaction_state", ".log"));
         let node = home.start();
@@ -308,7 +308,7 @@ fn a_hanging_transaction_is_found_and_aborted_by_the_tool() {
         status == 1 && err.contains("failed because the ID could not be found"),
         "{err}"
     );
-    // Only what no coordinator is going to end hangs.
+    // Only a transaction that no coordinator will complete is hanging.
     let search = "find-hanging --topic t --max-transaction-timeout 0";
     let rows = eventually("a hanging transaction", || {
         let (_, rows, _) = run(search);

@@ -21,10 +21,10 @@ use milena_tls::ClientTls;
 use rustls::ClientConnection;
 use rustls::pki_types::CertificateDer;
 
-/// How long an answer may take.
+/// The response timeout.
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 
-/// What a node makes of bytes that were sent to it.
+/// A node's reaction to bytes that were sent to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// A frame without its length prefix.
@@ -48,7 +48,7 @@ impl Wire {
         Wire::try_connect(address).expect("the node listens")
     }
 
-    /// `None` where nobody listens.
+    /// Returns `None` if the connection fails.
     pub fn try_connect(address: &str) -> Option<Wire> {
         let address: SocketAddr = address.parse().ok()?;
         let stream = TcpStream::connect_timeout(&address, ANSWER_WITHIN).ok()?;
@@ -105,7 +105,7 @@ impl Wire {
         self
     }
 
-    /// `None` where the connection ended instead of an answer.
+    /// Returns `None` if the connection closed without a response.
     pub fn try_call<R: Request>(&mut self, request: &R, version: i16) -> Option<R::Response> {
         self.correlation_id += 1;
         let client = Some(Str::from("raw"));
@@ -228,7 +228,7 @@ impl Wire {
         (found.error_code, found.timestamp, found.offset)
     }
 
-    /// Sets a config of a resource (2: topic, 4: broker, …), or takes it away; the error code and what goes with it.
+    /// Sets or deletes a config of a resource (2: topic, 4: broker, …), and returns the error code and message.
     pub fn alter_config(
         &mut self,
         kind: i8,

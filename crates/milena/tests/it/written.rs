@@ -1,5 +1,5 @@
-//! What single keys change in the files that a node writes: when offsets are noted, how the metadata log is cut and summed
-//! up, and the like. Each test sets keys and sees their effect.
+//! Tests the effect of individual keys on a node's files, such as checkpoint intervals and metadata log segments and
+//! snapshots.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -26,7 +26,7 @@ const RECOVERY: &str = "recovery-point-offset-checkpoint";
 const WATERMARKS: &str = "replication-offset-checkpoint";
 const STARTS: &str = "log-start-offset-checkpoint";
 
-/// What a checkpoint file says of partition 0 of a topic; 0 where it does not name it.
+/// The checkpointed offset of a topic's partition 0, or 0 if it has none.
 fn noted(home: &Home, file: &str, topic: &str) -> i64 {
     let text = fs::read_to_string(home.data().join(file)).unwrap_or_default();
     let wanted = format!("{topic} 0 ");

@@ -1,4 +1,4 @@
-//! Nodes whose properties file names a ZooKeeper, and nothing else of a cluster. The ZooKeeper is a simulated one on a socket.
+//! Tests nodes that are configured with only a ZooKeeper address. The ZooKeeper is simulated behind a socket.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -19,7 +19,7 @@ use crate::node::{Home, PATIENCE};
 use crate::replication::network::Spaces;
 use crate::wire::Wire;
 
-/// How often its connections look for watches that have something to tell.
+/// How often its connections poll for triggered watches.
 const LOOK: Duration = Duration::from_millis(20);
 
 /// Serves a tree until it is dropped. The tree stays, as on a disk.
@@ -151,7 +151,7 @@ fn a_zookeeper_is_a_phone_book() {
         listed(&tree, "/kafka/brokers/topics/shown/partitions/0/state")
     });
     assert!(listed(&tree, "/kafka/brokers/ids/1003").is_some());
-    // What they write there is nobody's, and the log says so.
+    // Their writes are ignored, and the log reports that.
     let strange = "/kafka/brokers/topics/strange";
     let mut other = tree.lock().expect("no panic while held");
     let session = other.begin_session();
@@ -321,7 +321,7 @@ fn the_flag_of_old_tools_is_answered_with_the_one_of_today() {
     assert!(first.contains("--bootstrap-server"), "{said}");
 }
 
-/// A ZooKeeper that lost its tree, in which another cluster was founded meanwhile: one of the two has to give way.
+/// ZooKeeper lost its tree and another cluster was founded in it, so one of the two must stop.
 #[test]
 fn two_clusters_never_share_a_tree() {
     let tree = Tree::default();
@@ -349,7 +349,7 @@ fn two_clusters_never_share_a_tree() {
     println!("zookeeper: 2 refusals");
 }
 
-/// An old broker's data, and a path in which its cluster never was: nothing may be made there.
+/// With an old broker's data and a wrong ZooKeeper path, nothing may be created there.
 #[test]
 fn an_old_broker_with_a_wrong_path_changes_nothing() {
     let tree = Tree::default();
@@ -410,7 +410,7 @@ fn containers_may_all_advertise_the_same_address() {
     until("all three are there", || {
         (brokers().len() == 3).then_some(())
     });
-    // From outside: the address is that of the node which is asked.
+    // From outside, the address refers to the node that receives the request.
     let hosts = brokers().into_iter().map(|broker| broker.host.to_string());
     let hosts: BTreeSet<String> = hosts.collect();
     let expected = ["127.0.0.1".to_owned(), spaces.address(1), spaces.address(3)];

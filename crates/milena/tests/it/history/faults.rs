@@ -1,5 +1,5 @@
-//! Faults in random order, from a seed: nodes are killed, stopped in order, made to stand still, cut off from the others in one
-//! direction or both, and lose their connections, while the clients of the history go on.
+//! Injects seeded random faults while the clients keep running. Nodes are killed, shut down, paused, partitioned in one
+//! or both directions, and disconnected.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -12,7 +12,7 @@ use super::{OPS, TOPIC, World};
 use crate::cluster::until;
 use crate::replication::network::Spaces;
 
-/// What clients of a cluster do before a fault ends.
+/// The number of client operations before a fault ends.
 const OPS_MEANWHILE: u64 = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,11 +23,11 @@ enum Fault {
     Restart,
     /// SIGSTOP, and SIGCONT when others have taken over.
     Pause,
-    /// SIGSTOP, and SIGCONT before or after anybody has noticed.
+    /// SIGSTOP, and SIGCONT either before or after the pause is detected.
     ShortPause,
-    /// Its packets reach nobody, and nobody's reach it.
+    /// Its packets are dropped in both directions.
     Isolate,
-    /// Its packets reach nobody.
+    /// Its outgoing packets are dropped.
     OneWay,
     /// Its connections end.
     Disconnect,
@@ -37,7 +37,7 @@ const ALONE: [Fault; 3] = [Fault::Kill, Fault::Restart, Fault::ShortPause];
 const AMONG_OTHERS: [Fault; 4] = [Fault::Kill, Fault::Pause, Fault::Restart, Fault::ShortPause];
 const BETWEEN_SPACES: [Fault; 3] = [Fault::Isolate, Fault::OneWay, Fault::Disconnect];
 
-/// Whom it meets.
+/// The node that a fault targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Target {
     Leader,
@@ -45,7 +45,7 @@ enum Target {
     Controller,
 }
 
-/// What was done to the nodes. Kinds come in turn, so that a few faults are of different kinds.
+/// The injected faults. Kinds rotate, so that even a few faults differ.
 #[derive(Default)]
 pub struct Faults {
     kinds: Vec<Fault>,
@@ -54,7 +54,8 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// One fault, and its end: the node is back. In two of three cases its replicas are in sync again, too.
+    /// Injects one fault and waits for the node to return. Two times in three, it also waits for its replicas to be in
+    /// sync.
     pub fn one(&mut self, prng: &mut Prng, nodes: &mut Nodes, world: &World) {
         if self.kinds.is_empty() {
             self.kinds = kinds(nodes);

@@ -11,10 +11,10 @@ use super::{IN_TIME, TOPIC, World};
 use crate::wire::Wire;
 
 const PAUSE: Duration = Duration::from_millis(5);
-/// A node that stands still or is cut off is given up after so long.
+/// The timeout for a paused or partitioned node.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Whom a request is for.
+/// The destination of a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum To {
     Any,
@@ -37,7 +37,7 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// One attempt. `None`: nobody is there, or went away before the answer.
+    /// Makes one attempt. Returns `None` if the node is unreachable or disconnects before responding.
     pub fn call<R: Request>(&mut self, to: &To, request: &R, version: i16) -> Option<R::Response> {
         if !self.wires.contains_key(to) {
             let Some(wire) = self.find(to) else {
@@ -54,7 +54,7 @@ impl<'a> Line<'a> {
         answer
     }
 
-    /// Looks for it anew before the next request.
+    /// Forces a new lookup before the next request.
     pub fn forget(&mut self, to: &To) {
         self.wires.remove(to);
     }
@@ -80,7 +80,7 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// Sends it again until an answer is one that `accept` takes; also a request whose answer was lost.
+    /// Retries until `accept` accepts a response, including after lost responses.
     pub fn insist<R: Request, T>(
         &mut self,
         to: &To,
@@ -105,7 +105,7 @@ impl<'a> Line<'a> {
     }
 }
 
-/// What clients try again on.
+/// Whether clients retry this error.
 pub fn is_temporary(code: i16) -> bool {
     code != 0 && ErrorCode::from_code(code).is_some_and(ErrorCode::is_retriable)
 }

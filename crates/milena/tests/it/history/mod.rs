@@ -1,7 +1,7 @@
-//! Random producers, transactions and readers at once, while nodes are killed, stopped and paused; and what they did and
-//! saw is checked (`milena_testkit::history`).
+//! Runs random producers, transactions and consumers while nodes are killed, stopped and paused, and checks the
+//! resulting history (`milena_testkit::history`).
 //!
-//! `cargo xtask history` runs a longer one, `cargo xtask faults` one between nodes that also lose their connections.
+//! `cargo xtask history` runs a longer test, and `cargo xtask faults` adds network faults.
 
 pub mod faults;
 mod line;
@@ -37,18 +37,18 @@ pub struct World {
     /// Produce and EndTxn of the clients with transactions.
     versions: (i16, i16),
     begun: Instant,
-    /// Of each client, after each op.
+    /// Each client's pause after each operation.
     pause: Duration,
     values: AtomicU64,
     count: AtomicU64,
-    /// Answers that did not come.
+    /// The number of lost responses.
     lost: AtomicU64,
     ops: Mutex<Vec<Op>>,
-    /// Producers go on.
+    /// Whether producers should continue.
     writing: AtomicBool,
-    /// Nobody goes on: the run has failed.
+    /// Whether the run has failed, so that all clients stop.
     over: AtomicBool,
-    /// Where readers are to come to, once all has been written.
+    /// The offsets that consumers must reach once writing has ended.
     ends: Mutex<Option<Vec<i64>>>,
 }
 
@@ -102,7 +102,7 @@ impl Drop for EndAll<'_> {
     }
 }
 
-/// What the environment says.
+/// Reads a number from an environment variable.
 pub fn number(key: &str, default: u64) -> u64 {
     let text = std::env::var(key).ok();
     text.map_or(default, |text| text.parse().expect("a number"))
@@ -177,7 +177,7 @@ fn many_faults() {
     );
 }
 
-/// Fails where the ops hold an anomaly, and keeps them.
+/// Fails and saves the operations if they contain an anomaly.
 pub fn judge(ops: &[Op], name: &str) {
     let rules = Rules {
         read_to_the_end: true,
@@ -196,16 +196,16 @@ pub fn judge(ops: &[Op], name: &str) {
     assert!(report.ok > 100 && report.failed > 3 && report.polled > 200);
 }
 
-/// How the clients of a run are.
+/// The client settings of a run.
 pub struct Plan {
     pub seed: u64,
     /// Produce and EndTxn of the clients with transactions.
     pub versions: (i16, i16),
-    /// Of each client, after each op.
+    /// Each client's pause after each operation.
     pub pause: Duration,
 }
 
-/// Lets clients write and read as long as `course` goes on, and gives all that they did and saw.
+/// Runs the clients for as long as `course` runs, and returns their history.
 pub fn run(
     plan: &Plan,
     nodes: &mut Nodes,

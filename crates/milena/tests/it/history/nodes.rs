@@ -1,4 +1,4 @@
-//! One node, or a cluster of three, and what is done to them.
+//! Controls a single node or a cluster of three.
 
 use std::sync::{Arc, Mutex};
 
@@ -8,7 +8,7 @@ use crate::node::{Home, Node};
 use crate::replication::cluster::{Client, Cluster};
 use crate::replication::network::{Network, Spaces};
 
-/// So that a node that was killed is taken back soon, and internal topics are small.
+/// Lets a killed node rejoin quickly, and keeps internal topics small.
 const KEYS: &[(&str, &str)] = &[
     ("broker.session.timeout.ms", "1000"),
     ("broker.heartbeat.interval.ms", "200"),
@@ -53,7 +53,7 @@ impl Nodes {
         }))
     }
 
-    /// Where each node has a network namespace.
+    /// The network namespaces, if the nodes use them.
     pub fn spaces(&self) -> Option<&Spaces> {
         match self {
             Nodes::Three(Cluster {

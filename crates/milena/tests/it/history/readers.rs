@@ -15,7 +15,7 @@ use super::line::{Line, To};
 use super::{IN_TIME, PARTITIONS, TOPIC, World};
 use crate::transactional::READ_COMMITTED;
 
-/// Polls all partitions until it is at their ends and no more is written. Now and then it goes back.
+/// Polls all partitions until writing has ended and it has read everything. It occasionally rewinds.
 pub fn reader(world: &World, process: u32, mut prng: Prng) {
     let all: Vec<u32> = (0..PARTITIONS as u32).collect();
     let mut line = Line::new(world);
@@ -93,7 +93,7 @@ impl Positions {
         self.0.insert(partition, at as i64);
     }
 
-    /// A fetch of each; nothing of those whose answer was lost.
+    /// Fetches each partition once, skipping those whose response was lost.
     pub fn poll(&mut self, line: &mut Line<'_>, world: &World, partitions: &[u32]) -> Vec<Step> {
         let polled = partitions.iter().filter_map(|partition| {
             let to = To::Leader(*partition);
@@ -140,7 +140,7 @@ impl Positions {
     }
 }
 
-/// What a consumer gets of a fetched partition, and where it goes on.
+/// The committed records of a fetched partition, and the next offset.
 fn committed(data: &PartitionData, from: i64) -> (Vec<(i64, u64)>, i64) {
     let Some(Records::Bytes(bytes)) = &data.records else {
         return (Vec::new(), from);

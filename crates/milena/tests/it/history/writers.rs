@@ -26,7 +26,7 @@ pub fn idempotent(world: &World, process: u32, mut prng: Prng) {
         let partition = prng.below(PARTITIONS as u64) as u32;
         let values: Vec<u64> = (0..1 + prng.below(3)).map(|_| world.value()).collect();
         let (code, base) = producer.send(partition, &values);
-        // The batch was there, and the node does not know any more at which offset.
+        // The batch was a duplicate whose offset the node no longer remembers.
         let is_known = code == 0 && base >= 0;
         let is_repeat = code == ErrorCode::DuplicateSequenceNumber.code();
         assert!(is_known || is_repeat, "produce: error {code}");
@@ -100,7 +100,7 @@ impl<'a> Producer<'a> {
         Str::copy(self.transactional_id.as_deref().unwrap_or_default())
     }
 
-    /// Who gives producer ids and decides about transactions.
+    /// The destination for InitProducerId and transaction requests.
     fn coordinator(&self) -> To {
         match &self.transactional_id {
             Some(name) => To::Coordinator(name.clone()),
@@ -248,7 +248,7 @@ impl<'a> Producer<'a> {
         }
     }
 
-    /// As a client that was started again; sometimes the one before is not dead, and sends once more.
+    /// Simulates a client restart. Sometimes the old instance survives as a zombie and sends once more.
     fn start_again(&mut self, world: &World, process: u32, prng: &mut Prng) {
         let partition = prng.below(PARTITIONS as u64) as u32;
         let values = [world.value()];
@@ -263,7 +263,7 @@ impl<'a> Producer<'a> {
                 assert_ne!(code, 0, "a fenced producer appends");
                 (!is_temporary(code)).then_some(())
             });
-            // Of a process of its own: its sends are in no order with the others.
+            // Record this as a separate process, because its sends are unordered relative to the others.
             let steps = sent(partition, &values, None);
             world.note(process + 100, began, Outcome::Failed, steps);
         }

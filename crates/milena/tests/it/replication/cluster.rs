@@ -25,13 +25,13 @@ use crate::wire::Wire;
 
 use super::network::Network;
 
-/// How long a client waits for a node that may stand still.
+/// The client timeout for a node that may be paused.
 pub const CLIENT_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Partitions in their order, and the addresses of nodes.
 pub type View = (Vec<MetadataResponsePartition>, BTreeMap<i32, String>);
 
-/// Three nodes, each broker and controller; clients find it by whoever runs.
+/// Three nodes, each both broker and controller. Clients bootstrap from any running node.
 pub struct Cluster {
     pub homes: Vec<Home>,
     nodes: Vec<Option<Node>>,
@@ -136,7 +136,7 @@ impl Cluster {
         format(home);
     }
 
-    /// One of the node's log directories is new, and is said to be.
+    /// Formats one new log directory of the node.
     pub fn format_new_disk(&self, id: i32) {
         format(&self.homes[id as usize - 1]);
     }
@@ -145,7 +145,7 @@ impl Cluster {
         Client(self.addresses.clone())
     }
 
-    /// Ends everybody without a word. What was written is in the files: the machine runs on.
+    /// Kills all nodes. Written data survives in the page cache.
     pub fn kill_all(&mut self) {
         self.nodes
             .iter_mut()
@@ -170,7 +170,7 @@ fn format(home: &Home) {
     home.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
 }
 
-/// Knows addresses, and asks whoever answers.
+/// A client that uses any node that responds.
 #[derive(Clone)]
 pub struct Client(Arc<Mutex<Vec<Option<String>>>>);
 
@@ -206,7 +206,7 @@ impl Client {
         self.answers(request, version).next()
     }
 
-    /// The topic as each node sees it that answers; `None` where one does not know it.
+    /// Each responding node's view of the topic, or `None` if the node lacks the topic.
     fn views(&self, name: &str) -> Vec<Option<View>> {
         let request = MetadataRequest {
             topics: Some(vec![MetadataRequestTopic {
@@ -226,8 +226,8 @@ impl Client {
         self.answers(&request, 12).map(view).collect()
     }
 
-    /// The topic's partitions, and where the nodes are, by whoever knows of the latest leaders: a node that was cut off
-    /// knows of earlier ones.
+    /// The topic's partitions and the node addresses, from the node with the newest leaders. A partitioned node may be
+    /// stale.
     pub fn topic(&self, name: &str) -> Option<View> {
         let latest = |(partitions, _): &View| -> i64 {
             let epochs = partitions.iter().map(|p| i64::from(p.leader_epoch));

@@ -23,8 +23,8 @@ fn write(client: &Client, first: i64, count: i64) {
     });
 }
 
-/// A replica's directory is gone under a running leader. It finds out when it begins the next segment: the other
-/// directory goes on, and another broker leads.
+/// A running leader's directory is removed. It notices at the next segment roll: the other directory keeps working, and
+/// another broker takes over.
 #[test]
 fn leaders_move_away_from_a_failed_directory() {
     let mut cluster = Cluster::start_each(Network::Loopback, |home| {
@@ -65,7 +65,7 @@ fn leaders_move_away_from_a_failed_directory() {
     assert!(!failed.isr_nodes.contains(&1), "{failed:?}");
     assert_eq!(failed.offline_replicas, [1]);
     assert!(cluster.homes[0].log().contains("second is offline"));
-    // It starts without the directory, and makes no replica anew that may come back.
+    // It starts without the directory, and does not recreate replicas that may return.
     cluster.stop(1);
     fs::write(&second, "no directory").expect("it is written");
     cluster.restart(1);
@@ -75,7 +75,7 @@ fn leaders_move_away_from_a_failed_directory() {
         (isr(1 - partition).len() == 3 && isr(partition).len() == 2).then_some(())
     });
     assert!(!first.join(format!("{TOPIC}-{partition}")).exists());
-    // An empty disk in its place gets a copy, once somebody has said that it is a new one.
+    // An empty replacement disk gets a replica once it has been formatted.
     cluster.stop(1);
     fs::remove_file(&second).expect("it is removed");
     cluster.format_new_disk(1);
@@ -94,7 +94,7 @@ fn home_of_metadata(both: &str) -> String {
     first.expect("there are two").to_owned()
 }
 
-/// A node loses its disk and is formatted anew: it copies everything.
+/// A node that loses its disk and is reformatted replicates everything again.
 #[test]
 fn a_replica_that_lost_its_disk_copies_everything() {
     let mut cluster = Cluster::start();

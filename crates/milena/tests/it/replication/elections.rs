@@ -1,5 +1,5 @@
-//! Elections after a death. A clean one does not wait for the end of a session. An unclean one: the only replica in sync is dead,
-//! and somebody decides that the other one is to go on without what it lacks (KIP-460).
+//! Tests elections after a broker dies. A clean election does not wait for the session to expire. An unclean one
+//! promotes an out-of-sync replica when the only in-sync one is dead (KIP-460).
 
 use milena_protocol::ElectLeadersRequest;
 use milena_protocol::elect_leaders_request::TopicPartitions;
@@ -64,8 +64,8 @@ fn an_unclean_election_goes_on_without_what_is_lost() {
     println!("50 records given up by an unclean election, 110 kept by both replicas");
 }
 
-/// A topic without a leader whose other replica lives gets one as soon as an election without it is allowed, wherever that
-/// is said; and the leader that was there goes back to the preferred replica by itself.
+/// A leaderless partition with a live replica gets a leader as soon as unclean elections are enabled at any level.
+/// Leadership also returns to the preferred replica automatically.
 #[test]
 fn the_controller_elects_by_itself() {
     const TOPIC_RESOURCE: i8 = 2;
@@ -113,7 +113,7 @@ fn the_controller_elects_by_itself() {
     cluster.kill_all();
 }
 
-/// Sessions and lags last longer than this test may: the refused connection alone tells that a process is gone.
+/// The session and lag timeouts outlast this test, so only the refused connection reveals the dead process.
 #[test]
 fn a_killed_node_is_replaced_before_its_session_ends() {
     let hour = "3600000";

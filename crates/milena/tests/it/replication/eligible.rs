@@ -1,5 +1,5 @@
-//! Eligible leader replicas (KIP-966): who may lead without a loss after the in-sync replicas have gone. One controller,
-//! so that any broker may go.
+//! Tests eligible leader replicas (KIP-966), which can lead without data loss after the ISR is gone. A dedicated
+//! controller lets any broker fail.
 
 use std::sync::{Arc, Mutex};
 
@@ -118,7 +118,7 @@ fn finalize(client: &Client, level: i16, upgrade_type: i8) {
 fn a_replica_with_all_acknowledged_records_may_lead() {
     let mut brokers = Brokers::start(&[]);
     let client = Client::of(brokers.addresses.clone());
-    // Without the feature nobody is remembered.
+    // Without the feature, no replica is recorded as eligible.
     finalize(&client, 0, SAFE_DOWNGRADE);
     client.create_topic(TOPIC, &[&[2, 3]], 2);
     brokers.take(3).stop();
@@ -137,8 +137,8 @@ fn a_replica_with_all_acknowledged_records_may_lead() {
     brokers.restart(2);
     comes_to(&client, (3, &[2, 3], &[], &[]));
     assert_eq!(write(&client, TOPIC, 100, 100, -1), 0);
-    // Whoever was killed may have lost its last records: it is not eligible once that is known. The other one led last, and
-    // leads again when it is the only one left, though it was killed too.
+    // A killed broker may have lost records, so it stops being eligible once that is known. The last leader is elected
+    // again when it is the only one left, although it was also killed.
     brokers.take(3).kill();
     comes_to(&client, (2, &[2], &[3], &[]));
     brokers.take(2).kill();
@@ -148,7 +148,7 @@ fn a_replica_with_all_acknowledged_records_may_lead() {
     brokers.restart(2);
     comes_to(&client, (2, &[2, 3], &[], &[]));
     assert_eq!(write(&client, TOPIC, 200, 100, -1), 0);
-    // Another least number of in-sync replicas: what was remembered says nothing any more.
+    // Changing `min.insync.replicas` invalidates the eligible replicas.
     brokers.take(3).stop();
     comes_to(&client, (2, &[2], &[3], &[]));
     let (_, leader) = until("a leader", || client.leader(TOPIC, 0));

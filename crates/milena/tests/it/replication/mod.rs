@@ -1,5 +1,5 @@
-//! Three nodes with replicas of everything: what was acknowledged survives the loss of leaders, what was not is truncated,
-//! and the replicas end up the same, byte for byte.
+//! Tests a fully replicated cluster of three: acknowledged records survive leader failures, others are truncated, and
+//! the replicas end up byte-identical.
 
 pub mod cluster;
 mod disks;
@@ -66,7 +66,7 @@ impl Workload {
     }
 }
 
-/// Every replica holds the same bytes, and in them what was acknowledged, in order, once. How many records that is.
+/// Checks that all replicas are identical and hold each acknowledged record once, in order. Returns the record count.
 fn assert_kept_once(cluster: &Cluster, topic: &str, acked: &[i64]) -> i64 {
     for (partition, acked) in (0..).zip(acked) {
         let first = cluster.log(1, topic, partition);
@@ -107,8 +107,8 @@ fn in_sync(client: &Client, topic: &str) -> usize {
     partitions[0].isr_nodes.len()
 }
 
-/// Records reach the leader alone, which dies: nobody may read them, and it loses them when it comes back. Its
-/// follower refuses meanwhile what wants two replicas.
+/// Records reach only the leader, which then dies. They are never readable, and are truncated when it returns.
+/// Meanwhile its follower rejects writes that need two replicas.
 #[test]
 fn what_one_leader_alone_had_is_truncated() {
     let (parted, both) = ("parted", "both");

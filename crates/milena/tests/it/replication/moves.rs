@@ -78,7 +78,7 @@ impl Reader {
         });
     }
 
-    /// Waits until it has read and committed all of these, and holds what it has read to be each of them.
+    /// Waits until it has read and committed all these records, and checks that none is missing.
     pub fn reads_all(&self, client: &Client, acked: &[i64], patience: Duration) {
         let ends: BTreeMap<i32, i64> = (0..).zip(acked.iter().copied()).collect();
         let deadline = Instant::now() + patience;
@@ -152,7 +152,7 @@ fn coordinator(client: &Client, group: &str) -> (i32, String) {
     })
 }
 
-/// The error code and the committed offsets by partition, as a broker tells.
+/// The error code and the committed offsets by partition, according to a broker.
 fn committed(address: &str, group: &str) -> Option<(i16, BTreeMap<i32, i64>)> {
     let request = OffsetFetchRequest {
         groups: vec![OffsetFetchRequestGroup {
@@ -188,7 +188,7 @@ fn elect_preferred(client: &Client) {
 
 #[test]
 fn a_group_goes_on_when_its_coordinator_moves() {
-    // Kafka's default session: what is dead is found out sooner.
+    // Use Kafka's default session timeout, since a dead broker is detected sooner.
     let mut cluster = Cluster::start_each(Network::Loopback, |home| {
         home.with("broker.session.timeout.ms", "9000")
             .with("broker.heartbeat.interval.ms", "2000")
@@ -212,7 +212,7 @@ fn a_group_goes_on_when_its_coordinator_moves() {
     reader.goes_on("records without the first broker");
     cluster.restart(first);
     until("offsets in sync", || client.all_in_sync(OFFSETS));
-    // It goes back while both live: the broker that it leaves says so.
+    // The coordinator moves back while both brokers are alive, and the old one reports that.
     elect_preferred(&client);
     until("the coordinator is back", || {
         Some(coordinator(&client, GROUP)).filter(|found| found.0 == first)

@@ -1,4 +1,4 @@
-//! Reading at a replica in one's own rack (KIP-392), and replicas whose copying is throttled (KIP-73).
+//! Tests fetching from a replica in the same rack (KIP-392), and replication throttles (KIP-73).
 
 use milena_base::Uuid;
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
@@ -91,7 +91,7 @@ fn a_reader_reads_in_its_own_rack() {
         assert_eq!(data.preferred_read_replica, -1);
         assert_eq!(read(data), all);
     }
-    // Alone, it sends nobody anywhere.
+    // As the only replica, the leader redirects no client.
     cluster.kill(2);
     until("the follower has left", || {
         let data = fetch(&at_leader, topic_id, "rack-2");

@@ -1,5 +1,5 @@
-//! Where nodes run: on loopback, or each in a network namespace of its own, which root alone can make. Between namespaces
-//! packets can be dropped, in one direction or in both.
+//! Runs nodes on loopback, or in separate network namespaces, which requires root. Packets between namespaces can be
+//! dropped in one or both directions.
 
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -91,7 +91,7 @@ impl Spaces {
         home
     }
 
-    /// Nothing gets from one node to the other any more.
+    /// Drops all packets from one node to the other.
     pub fn cut(&self, from: i32, to: i32) {
         let (space, prefix) = (self.space(from), &self.prefix);
         assert!(done(&format!(

@@ -19,7 +19,7 @@ const RECORDS_PER_BATCH: i64 = 10;
 /// How long a writer waits for an answer: longer than the request's own timeout.
 const PRODUCE_PATIENCE: Duration = Duration::from_secs(6);
 
-/// Writes counted records to one partition until it is told to end; every batch until it is acknowledged.
+/// Writes numbered records to one partition until stopped, retrying each batch until it is acknowledged.
 pub struct Writer {
     pub client: Client,
     pub topic: &'static str,

@@ -1,4 +1,4 @@
-//! What a node holds at a moment.
+//! Samples a node's resource usage.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -41,7 +41,7 @@ impl Sample {
         }
     }
 
-    /// What is more than a fifth larger than it was, beside what is always in motion.
+    /// Describes anything that grew by more than a fifth, beyond normal fluctuation.
     pub fn grown_since(&self, before: &Sample) -> Option<String> {
         let all = [
             ("memory in KiB", self.memory, before.memory, 10_000),
@@ -59,7 +59,7 @@ impl Sample {
     }
 }
 
-/// Files and the bytes that they take. What topics left that went while the node was down stays, as in Kafka.
+/// The number and total size of files. As in Kafka, logs of topics deleted while the node was down remain.
 fn on_disk(dir: &Path) -> (u64, u64) {
     let (mut files, mut bytes) = (0, 0);
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();

@@ -1,5 +1,5 @@
-//! A soak: everything that comes, ends and expires, at once and with expiry sped up, and then a look at what stays. Nothing
-//! acknowledged is missing, and memory, open files and disk are back where they were. `cargo xtask soak` runs it.
+//! A soak test that runs all workloads together with shortened expiry times. Afterwards, no acknowledged record may be
+//! missing, and memory, open files and disk usage must be back at their baseline. `cargo xtask soak` runs it.
 
 mod left;
 mod table;
@@ -101,7 +101,7 @@ fn what_comes_and_goes_leaves_nothing_behind() {
     assert!(grown.is_empty(), "it is not back: {grown:#?}");
 }
 
-/// Everybody at once; a cluster's nodes are killed, stopped and paused meanwhile. What there was halfway.
+/// Runs all clients while a cluster's nodes are killed, stopped and paused. Returns the usage at the halfway point.
 fn load(
     world: &World,
     nodes: &mut Nodes,

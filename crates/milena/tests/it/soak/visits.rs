@@ -1,5 +1,5 @@
-//! Clients that come once, each with a name of its own, and leave something behind or clean up after themselves. `None`: a
-//! node that they wanted was away.
+//! One-time clients with unique names, which either leave state behind or clean up. They return `None` if a node was
+//! unavailable.
 
 use std::time::Duration;
 
@@ -108,7 +108,7 @@ fn replicas(client: &Client) -> u64 {
     client.all().count() as u64
 }
 
-/// A connection to who coordinates a group or a transactional id.
+/// A connection to the coordinator of a group or a transactional id.
 fn coordinator(client: &Client, key_type: i8, key: &str) -> Option<Wire> {
     let find = FindCoordinatorRequest {
         key_type,
@@ -164,7 +164,7 @@ fn live(client: &Client, name: &str) -> Option<()> {
         assert_eq!(first, 0, "the new topic {name} does not begin at 0");
         Some(())
     });
-    // Also one whose creation was not heard of.
+    // Delete the topic even if its creation was not acknowledged.
     delete(client, name)?;
     lived
 }

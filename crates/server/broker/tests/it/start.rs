@@ -1,4 +1,4 @@
-//! Lives of a node that come to nothing.
+//! Tests startups that never complete.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ fn a_node_starts_without_a_free_byte_as_often_as_it_has_to() {
         let parts = started.unwrap_or_else(|why| panic!("life {life}: {why}"));
         assert!(!parts.quorum.is_finished(), "life {life}");
         drop((parts, out));
-        // Others take all that is left.
+        // Other processes use all remaining space.
         let space = disk.space(Path::new("/data")).unwrap();
         sim.set_quota(Some(space.total - space.free));
     }

@@ -1,4 +1,4 @@
-//! Streams groups on a whole node: the coordinator makes the internal topics that an application needs.
+//! Tests streams groups on a complete node, including the creation of internal topics.
 
 use milena_protocol::streams_group_heartbeat_request::{
     KeyValue, Subtopology, TopicInfo, Topology,
@@ -183,7 +183,7 @@ group.streams.max.size=2
     let second = beat_of(&mut lone, "n", 0, "in");
     assert_eq!(beat_of(&mut lone, "o", 0, "in").error_code, FULL);
     lone.pass(2000);
-    // Each task with a state is with one, and its copy with the other.
+    // Each stateful task is active on one member and has a standby on the other.
     let (mut copies, mut epochs) = (0, [first.member_epoch, second.member_epoch]);
     for _ in 0..4 {
         for (member, epoch) in ["m", "n"].into_iter().zip(&mut epochs) {

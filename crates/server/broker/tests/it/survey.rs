@@ -1,4 +1,4 @@
-//! How far groups are behind, as the metrics tell it: in records and in time, of partitions that are led here and elsewhere.
+//! Tests the lag metrics, in records and in time, for locally and remotely led partitions.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ transaction.state.log.num.partitions=1
 ";
 /// A topic that the other broker leads.
 const FAR: &str = "far";
-/// Where that one ends, and when its records were written.
+/// Its end offset and the timestamp of its records.
 const FAR_END: i64 = 50;
 const FAR_TIME: i64 = 1_000;
 
@@ -107,7 +107,7 @@ fn a_group_is_behind_by_records_and_by_the_brokers_clock() {
     lone.pass(600_000);
     assert!(lone.parts.broker.surveyed.newest().is_none(), "nobody asks");
 
-    // What was there before the first survey is as old as it says.
+    // Records that predate the first survey are dated by their timestamps.
     let survey = watch(&mut lone, 10);
     assert_eq!(place(&lone, &survey), (1, Some(2), Some(610)));
     assert_eq!(survey.groups[0].members, 0);
@@ -175,7 +175,7 @@ fn a_node_without_a_console_keeps_the_lag_once_it_was_asked() {
     assert_eq!(history(&mut lone)[..3], [(3, 2), (2, 2), (1, 2)]);
 }
 
-/// The other broker answers how its partition stands.
+/// The other broker's responses about its partition.
 fn far_leader(call: &PeerCall) -> Result<Answered, Unanswered> {
     match call.request.api() {
         ApiKey::ListOffsets => {

@@ -19,7 +19,7 @@ fn member(lone: &mut Lone, configs: &[(&'static str, &'static str)]) -> Member {
     Member::of(lone, "a", topic)
 }
 
-/// So many records are accepted one by one.
+/// Accepts this many records one by one.
 fn accept(lone: &mut Lone, member: &mut Member, count: i64) {
     produce(lone, "t", count as usize);
     assert_eq!(member.fetch(lone, &[], 100), [(0, count - 1, 1)]);
@@ -28,7 +28,7 @@ fn accept(lone: &mut Lone, member: &mut Member, count: i64) {
     }
 }
 
-/// A record is rejected, and its dead letter has time to be written.
+/// Rejects a record and waits for its dead letter to be written.
 fn reject_one(lone: &mut Lone, member: &mut Member) {
     produce(lone, "t", 1);
     assert_eq!(member.fetch(lone, &[], 5), [(0, 0, 1)]);
@@ -181,7 +181,7 @@ fn the_coordinators_topic_has_the_codec_and_the_segments_that_are_set() {
          share.coordinator.state.topic.segment.bytes=2000000",
     );
     member(&mut lone, &[]);
-    // The codec stands in the lowest bits of a batch's attributes.
+    // The codec is in the lowest bits of a batch's attributes.
     assert_eq!(fetched(&mut lone, STATES)[22] & 7, 3);
     let image = lone.parts.broker.view.image();
     let topic = milena_metadata::ConfigResource::topic(STATES);
