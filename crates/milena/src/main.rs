@@ -104,13 +104,14 @@ fn version() -> String {
 
 fn help() -> String {
     let mut text = format!(
-        "{}\n\n  milena                                       a broker with defaults: localhost:9092, data in ./{}\n  \
-         milena {SERVER_START} server.properties [--override key=value]…\n  \
-         milena doctor                                what is wrong with a node or a cluster, and what mends it\n  \
-         milena secure                                certificates, an admin and configurations for a secure cluster\n  \
-         milena certs                                 which certificates nodes use, and when they end\n  \
-         milena install-tools DIR                     the tools under Kafka's names\n  \
-         milena container                             the entry point of an image\n\nCtrl-C or SIGTERM stops a server.\n\nTools, each with its own --help:\n",
+        "{}\n\n  milena                                       a broker with defaults: localhost:9092, data in \
+         ./{}\n  milena {SERVER_START} server.properties [--override key=value]…\n  milena doctor                                \
+         diagnose a node or a cluster and suggest fixes\n  milena secure                                \
+         certificates, an admin and configurations for a secure cluster\n  milena \
+         certs                                 the certificates that nodes use, and when they expire\n  milena \
+         install-tools DIR                     the tools under Kafka's names\n  milena container                             \
+         the entry point of an image\n\nCtrl-C or SIGTERM stops a server.\n\nTools, \
+         each with its own --help:\n",
         version(),
         server::DEFAULT_DATA_DIR,
     );

@@ -49,7 +49,7 @@ pub use events::replication::{CatchUpEvent, FollowersEvent, Following, InSyncEve
 pub use events::reply::{ConnectionId, Enveloped, Outbox, Reply, ReplyTo};
 pub use events::survey::SurveyEvent;
 pub use events::upkeep::{Chore, CleanerEvent, MovesEvent};
-pub use metadata::lifecycle::{LifeState, Lifecycle, Registration};
+pub use metadata::lifecycle::{Lifecycle, LifecycleState, Registration};
 pub use metadata::publisher::Publisher;
 pub use metadata::quorum::{Quorum, QuorumParts};
 pub use metadata::to_controller::ToController;

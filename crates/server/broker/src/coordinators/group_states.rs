@@ -17,7 +17,7 @@ use milena_protocol::{
 use milena_share::SharePartition;
 
 use crate::broker::Broker;
-use crate::events::coordinators::{GroupsEvent, StateSaid};
+use crate::events::coordinators::{GroupsEvent, ShareStateResult};
 use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall};
 use crate::events::reply::Outbox;
 use crate::events::share_state::ask_state;
@@ -87,7 +87,7 @@ impl GroupStates {
     ) {
         let until = now.mono + PATIENCE;
         let said = move |said, out: &mut Outbox| {
-            out.post(GroupsEvent::StateSaid {
+            out.post(GroupsEvent::ShareStateResult {
                 gather,
                 partition,
                 said,
@@ -105,7 +105,7 @@ impl GroupStates {
                 };
                 let until = now.mono + self.initialize_for;
                 let then = move |told: Result<_>, out: &mut Outbox| {
-                    said(told.map(|_| StateSaid::Done), out);
+                    said(told.map(|_| ShareStateResult::Done), out);
                 };
                 ask_state::<InitializeShareGroupStateRequest>(of, asked, until, then, out);
             }
@@ -114,7 +114,7 @@ impl GroupStates {
                     partition: of.partition,
                 };
                 let then = move |told: Result<_>, out: &mut Outbox| {
-                    said(told.map(|_| StateSaid::Done), out);
+                    said(told.map(|_| ShareStateResult::Done), out);
                 };
                 ask_state::<DeleteShareGroupStateRequest>(of, asked, until, then, out);
             }
@@ -125,7 +125,7 @@ impl GroupStates {
                 };
                 let then = move |told: Result<_>, out: &mut Outbox| {
                     said(
-                        told.map(|summary| StateSaid::Summary(Box::new(summary))),
+                        told.map(|summary| ShareStateResult::Summary(Box::new(summary))),
                         out,
                     );
                 };
@@ -139,14 +139,14 @@ impl GroupStates {
         &mut self,
         gather: u64,
         partition: TopicIdPartition,
-        said: Result<StateSaid>,
+        said: Result<ShareStateResult>,
         now: Now,
         out: &mut Outbox,
     ) -> Option<(i32, StateTaskResults)> {
         let result = match said {
             Err(error) => Err(error),
-            Ok(StateSaid::Done) => Ok(None),
-            Ok(StateSaid::Summary(summary)) => {
+            Ok(ShareStateResult::Done) => Ok(None),
+            Ok(ShareStateResult::Summary(summary)) => {
                 let is_begun = summary.start_offset >= 0 && summary.delivery_complete_count >= 0;
                 match self.end_of(partition).filter(|_| is_begun) {
                     None => Ok(Some(looked(&summary, None))),

@@ -263,7 +263,7 @@ impl Duties for GroupDuties {
                 let deleted = TopicsDeleted([DeletedTopic { id, name }].into());
                 front.tell_all(&deleted, now);
             }
-            GroupsEvent::StateSaid {
+            GroupsEvent::ShareStateResult {
                 gather,
                 partition,
                 said,
@@ -272,7 +272,7 @@ impl Duties for GroupDuties {
                     front.tell(shard, told, now);
                 }
             }
-            GroupsEvent::EndSaid(answer) => {
+            GroupsEvent::EndOffsetResult(answer) => {
                 if let Some((shard, told)) = self.states.end_said(answer) {
                     front.tell(shard, told, now);
                 }

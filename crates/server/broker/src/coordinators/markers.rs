@@ -87,7 +87,7 @@ pub(crate) struct MarkerTask {
 
 impl MarkerAsker for MarkerTask {
     fn told(&self, error: ErrorCode, out: &mut Outbox) {
-        out.post(TxnEvent::MarkerTold {
+        out.post(TxnEvent::MarkerResult {
             task: self.task,
             partition: self.partition.clone(),
             error,

@@ -264,7 +264,7 @@ impl Duties for TxnDuties {
                     request.ask(front, now);
                 }
             }
-            TxnEvent::MarkerTold {
+            TxnEvent::MarkerResult {
                 task,
                 partition,
                 error,
@@ -331,7 +331,7 @@ impl Duties for TxnDuties {
     fn is_quick(event: &TxnEvent) -> bool {
         matches!(
             event,
-            TxnEvent::Start(_) | TxnEvent::Ask(_) | TxnEvent::MarkerTold { .. }
+            TxnEvent::Start(_) | TxnEvent::Ask(_) | TxnEvent::MarkerResult { .. }
         )
     }
 }

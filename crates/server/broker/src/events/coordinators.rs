@@ -137,13 +137,13 @@ pub enum GroupsEvent {
         name: Str,
     },
     /// The share coordinator's result for one partition of a share group's request.
-    StateSaid {
+    ShareStateResult {
         gather: u64,
         partition: TopicIdPartition,
-        said: Result<StateSaid, ErrorCode>,
+        said: Result<ShareStateResult, ErrorCode>,
     },
     /// The result of an end offset lookup on another broker.
-    EndSaid(PeerAnswer),
+    EndOffsetResult(PeerAnswer),
     /// Requests a report of all groups, including share group progress if `shares` is true.
     Survey {
         shares: bool,
@@ -157,7 +157,7 @@ pub enum GroupsEvent {
 
 /// The share coordinator's result for a partition.
 #[derive(Debug)]
-pub enum StateSaid {
+pub enum ShareStateResult {
     /// The state was initialized or deleted.
     Done,
     Summary(Box<ShareSummary>),
@@ -184,7 +184,7 @@ pub enum TxnEvent {
     /// The controller granted producer ids, or refused them.
     ProducerIds,
     /// The result of writing a marker to one partition.
-    MarkerTold {
+    MarkerResult {
         task: u64,
         partition: TopicPartition,
         error: ErrorCode,

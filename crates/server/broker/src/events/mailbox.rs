@@ -140,7 +140,8 @@ impl Asker {
         ShareStateEvent::Answered(answer).into()
     });
     /// The group coordinator, for the end offsets of partitions that share groups read.
-    pub const SHARE_ENDS: Asker =
-        Asker::new("ShareEnds", |answer| GroupsEvent::EndSaid(answer).into());
+    pub const SHARE_ENDS: Asker = Asker::new("ShareEnds", |answer| {
+        GroupsEvent::EndOffsetResult(answer).into()
+    });
     pub const SURVEY: Asker = Asker::new("Survey", |answer| SurveyEvent::Answered(answer).into());
 }

@@ -36,19 +36,19 @@ impl Then for ToLifecycle {
 }
 
 /// The registration state of this node's controller.
-pub struct ControllerLife {
+pub struct ControllerRegistrationState {
     request: ControllerRegistrationRequest,
     registered: bool,
     in_flight: bool,
 }
 
-impl ControllerLife {
+impl ControllerRegistrationState {
     pub fn new(
         node: BrokerId,
         incarnation: Uuid,
         listeners: Vec<broker::Listener>,
         features: Vec<broker::Feature>,
-    ) -> ControllerLife {
+    ) -> ControllerRegistrationState {
         let listeners = listeners.into_iter().map(|l| controller::Listener {
             name: l.name,
             host: l.host,
@@ -60,7 +60,7 @@ impl ControllerLife {
             min_supported_version: f.min_supported_version,
             max_supported_version: f.max_supported_version,
         });
-        ControllerLife {
+        ControllerRegistrationState {
             request: ControllerRegistrationRequest {
                 controller_id: node.0,
                 incarnation_id: incarnation,

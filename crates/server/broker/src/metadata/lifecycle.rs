@@ -18,7 +18,7 @@ use crate::events::ask::Ask;
 use crate::events::mailbox::{Mailbox, Post};
 use crate::events::metadata::{LifecycleEvent, ToControllerEvent};
 use crate::events::reply::Outbox;
-use crate::metadata::controller_registration::{ControllerLife, ToLifecycle};
+use crate::metadata::controller_registration::{ControllerRegistrationState, ToLifecycle};
 use milena_controller::ControllerRequest;
 
 /// The backoff after a rejected controller registration.
@@ -29,7 +29,7 @@ const LEAVING_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The state of this broker's registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LifeState {
+pub enum LifecycleState {
     Starting,
     CatchingUp,
     Fenced,
@@ -64,8 +64,8 @@ pub struct Lifecycle {
     /// `None` on a controller-only node.
     registration: Option<Registration>,
     /// `None` on a broker-only node.
-    controller: Option<ControllerLife>,
-    state: LifeState,
+    controller: Option<ControllerRegistrationState>,
+    state: LifecycleState,
     epoch: i64,
     registered_at_offset: Offset,
     /// The offset of the last committed metadata record in this broker's view.
@@ -100,7 +100,7 @@ pub struct Lifecycle {
 impl Lifecycle {
     pub fn new(
         registration: Option<Registration>,
-        controller: Option<ControllerLife>,
+        controller: Option<ControllerRegistrationState>,
         published: Arc<AtomicI64>,
         now: Now,
     ) -> Lifecycle {
@@ -111,7 +111,7 @@ impl Lifecycle {
             serve_until: until(registers.map(|r| r.startup_time_max)),
             registration,
             controller,
-            state: LifeState::Starting,
+            state: LifecycleState::Starting,
             epoch: -1,
             registered_at_offset: Offset::NONE,
             published,
@@ -134,7 +134,7 @@ impl Lifecycle {
         }
     }
 
-    pub fn state(&self) -> LifeState {
+    pub fn state(&self) -> LifecycleState {
         self.state
     }
 
@@ -198,7 +198,7 @@ impl Lifecycle {
 
     fn on_registered(&mut self, answer: &BrokerRegistrationResponse, now: Now, out: &mut Outbox) {
         self.in_flight = false;
-        if self.state == LifeState::Gone {
+        if self.state == LifecycleState::Gone {
             return;
         }
         if answer.error_code != 0 {
@@ -215,7 +215,7 @@ impl Lifecycle {
         }
         self.register_until = Instant::NEVER;
         self.registered_at_offset = Offset(answer.broker_epoch);
-        self.state = LifeState::CatchingUp;
+        self.state = LifecycleState::CatchingUp;
         info!(epoch = self.epoch, "registered with the controller");
         out.post(Post::BrokerEpoch(self.epoch));
         self.beat(now, out);
@@ -235,7 +235,7 @@ impl Lifecycle {
             registration.incarnation = incarnation;
             // The duplicate registration that it will now encounter is this process's own.
             self.met_former_self = true;
-            (self.state, self.epoch, self.next_beat) = (LifeState::Starting, -1, now.mono);
+            (self.state, self.epoch, self.next_beat) = (LifecycleState::Starting, -1, now.mono);
         }
     }
 
@@ -253,7 +253,7 @@ impl Lifecycle {
             self.complain("heartbeat", answer.error_code);
             let stale = answer.error_code == ErrorCode::StaleBrokerEpoch.code();
             if stale && !self.stopping {
-                self.state = LifeState::Starting;
+                self.state = LifecycleState::Starting;
                 self.register(out);
             }
             return;
@@ -262,26 +262,26 @@ impl Lifecycle {
             self.dirs_told_until = Instant::NEVER;
         }
         if self.stopping && answer.should_shut_down {
-            self.state = LifeState::Gone;
+            self.state = LifecycleState::Gone;
             self.next_beat = Instant::NEVER;
             out.post(Post::Left);
             return;
         }
         self.state = match (self.stopping, answer.is_caught_up, answer.is_fenced) {
-            (true, _, _) => LifeState::Leaving,
-            (_, false, _) => LifeState::CatchingUp,
-            (_, true, true) => LifeState::Fenced,
-            (_, true, false) => LifeState::Running,
+            (true, _, _) => LifecycleState::Leaving,
+            (_, false, _) => LifecycleState::CatchingUp,
+            (_, true, true) => LifecycleState::Fenced,
+            (_, true, false) => LifecycleState::Running,
         };
         self.let_clients_in(out);
-        if self.again && (self.state != LifeState::Running || !self.failed_dirs.is_empty()) {
+        if self.again && (self.state != LifecycleState::Running || !self.failed_dirs.is_empty()) {
             self.beat(now, out);
         }
     }
 
     /// Starts serving clients once both the controller and the published image show this broker as unfenced.
     fn let_clients_in(&mut self, out: &mut Outbox) {
-        let serves = self.state == LifeState::Running && self.is_seen_unfenced;
+        let serves = self.state == LifecycleState::Running && self.is_seen_unfenced;
         if serves && !std::mem::replace(&mut self.lets_in, true) {
             self.serve_until = Instant::NEVER;
             out.post(Post::Unfenced);
@@ -298,9 +298,9 @@ impl Lifecycle {
     fn stop(&mut self, now: Now, out: &mut Outbox) {
         self.stopping = true;
         (self.register_until, self.serve_until) = (Instant::NEVER, Instant::NEVER);
-        self.state = LifeState::Leaving;
+        self.state = LifecycleState::Leaving;
         if self.epoch < 0 {
-            self.state = LifeState::Gone;
+            self.state = LifecycleState::Gone;
             return out.post(Post::Left);
         }
         self.beat(now, out);
@@ -349,7 +349,7 @@ impl Mailbox for Lifecycle {
         match event {
             LifecycleEvent::ControllerReady => {
                 self.register_controller(now, out);
-                if self.state == LifeState::Starting && !self.in_flight {
+                if self.state == LifecycleState::Starting && !self.in_flight {
                     self.register(out);
                 }
             }
@@ -376,8 +376,8 @@ impl Mailbox for Lifecycle {
                 self.let_clients_in(out);
                 let waited_for = offset >= self.registered_at_offset;
                 let waits = match self.state {
-                    LifeState::CatchingUp => waited_for,
-                    LifeState::Leaving => true,
+                    LifecycleState::CatchingUp => waited_for,
+                    LifecycleState::Leaving => true,
                     _ => changed,
                 };
                 if waits {
@@ -390,7 +390,10 @@ impl Mailbox for Lifecycle {
                 if self.registration.is_none() {
                     out.post(Post::Unfenced);
                 }
-                if matches!(self.state, LifeState::CatchingUp | LifeState::Fenced) {
+                if matches!(
+                    self.state,
+                    LifecycleState::CatchingUp | LifecycleState::Fenced
+                ) {
                     self.beat(now, out);
                 }
             }
@@ -437,7 +440,7 @@ impl Mailbox for Lifecycle {
         if now.mono < self.next_beat {
             return;
         }
-        if self.state == LifeState::Starting {
+        if self.state == LifecycleState::Starting {
             self.next_beat = Instant::NEVER;
             self.register(out);
         } else {
@@ -479,7 +482,8 @@ mod tests {
             startup_time_max: Duration::from_secs(600),
             dir_failure_timeout: Duration::from_secs(30),
         };
-        let controller = ControllerLife::new(BrokerId(1), Uuid::ONE, Vec::new(), Vec::new());
+        let controller =
+            ControllerRegistrationState::new(BrokerId(1), Uuid::ONE, Vec::new(), Vec::new());
         Lifecycle::new(
             Some(registration),
             Some(controller),
@@ -557,14 +561,14 @@ mod tests {
             now,
             &mut out,
         );
-        assert_eq!(life.state(), LifeState::Starting);
+        assert_eq!(life.state(), LifecycleState::Starting);
         assert!(life.deadline() > now.mono && life.deadline() < Instant::NEVER);
         out = Outbox::default();
         life.step(LifecycleEvent::Stop, now, &mut out);
         assert!(matches!(out.posts[..], [Post::Left]));
         // A late response changes nothing.
         life.step(refused(ErrorCode::None), now, &mut out);
-        assert_eq!(life.state(), LifeState::Gone);
+        assert_eq!(life.state(), LifecycleState::Gone);
         assert_eq!(out.posts.len(), 1);
     }
 }

@@ -36,7 +36,7 @@ use crate::coordinators::share_state::ShareStates;
 use crate::coordinators::surveyor::Surveyor;
 use crate::coordinators::transactions::{Transactions, TransactionsOptions};
 use crate::events::reply::Outbox;
-use crate::metadata::controller_registration::ControllerLife;
+use crate::metadata::controller_registration::ControllerRegistrationState;
 use crate::metadata::lifecycle::{Lifecycle, Registration};
 use crate::metadata::publisher::Publisher;
 use crate::metadata::quorum::{Quorum, QuorumParts};
@@ -452,10 +452,14 @@ fn lifecycle(
     )
 }
 
-fn controller_life(config: &NodeConfig, view: &View, prng: &mut Prng) -> ControllerLife {
+fn controller_life(
+    config: &NodeConfig,
+    view: &View,
+    prng: &mut Prng,
+) -> ControllerRegistrationState {
     let controllers = view.settings.listeners.iter();
     let mine = controllers.filter(|l| l.kind == ListenerKind::Controller);
-    ControllerLife::new(
+    ControllerRegistrationState::new(
         config.node_id(),
         Uuid::random(prng),
         mine.map(listener).collect(),

@@ -61,7 +61,7 @@ const LEVELS: [[Name; 2]; 8] = {
 
 /// The clients that share a quota: those with this user, this client id, or both.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Sharers {
+pub struct QuotaScope {
     pub user: Option<Str>,
     pub client_id: Option<Str>,
 }
@@ -69,7 +69,7 @@ pub struct Sharers {
 /// The quota that applies to a client.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Share {
-    pub of: Sharers,
+    pub of: QuotaScope,
     /// Per second.
     pub quota: f64,
 }
@@ -135,7 +135,7 @@ impl Limits {
                 let is_said = names[at] != Named::Unsaid;
                 is_said.then(|| client[at].clone())
             });
-            let of = Sharers { user, client_id };
+            let of = QuotaScope { user, client_id };
             Some(Share { of, quota })
         })
     }

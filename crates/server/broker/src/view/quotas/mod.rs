@@ -19,7 +19,7 @@ use crate::events::caller::{Caller, Operation, Resource};
 use crate::events::peers::PeerRequest;
 pub(crate) use limits::Kind;
 pub use limits::Share;
-use limits::{Limits, Sharers};
+use limits::{Limits, QuotaScope};
 
 /// The maximum number of clients tracked per kind of quota. Beyond it, the least recently used are evicted early.
 const CLIENTS_MAX: usize = 50_000;
@@ -45,7 +45,7 @@ const EXEMPT: &[ApiKey] = &[
     ApiKey::UpdateRaftVoter,
 ];
 
-type Clients<V> = Mutex<Recent<Sharers, V>>;
+type Clients<V> = Mutex<Recent<QuotaScope, V>>;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no panic while held")
@@ -184,7 +184,7 @@ impl Quotas {
     }
 
     /// The current average usage of clients with a quota, in bytes per second or percent of a thread.
-    pub(crate) fn used(&self, now: Instant) -> Vec<(Kind, Sharers, f64)> {
+    pub(crate) fn used(&self, now: Instant) -> Vec<(Kind, QuotaScope, f64)> {
         let kinds = [
             (Kind::Produced, &self.produced),
             (Kind::Fetched, &self.fetched),
