@@ -60,8 +60,8 @@ impl Mirror {
             let removed = remove_strangers(tree, image)?;
             if self.is_compared && !removed.is_empty() {
                 tracing::warn!(
-                    "somebody has written topics into ZooKeeper, where they are not read: {}. Brokers make them: kafka-topics.sh --create \
-                     --bootstrap-server …",
+                    "topics were written directly to ZooKeeper, where they are not read: {}. Create them through a \
+                     broker: kafka-topics.sh --create --bootstrap-server …",
                     removed.join(", ")
                 );
             }

@@ -180,7 +180,8 @@ impl Register {
         if let Some(other) = image.cluster.brokers.values().find(is_same) {
             let (host, port) = (&own.advertised_host, own.advertised_port);
             info!(
-                "broker {} advertises {host}:{port}, too: each is told by it to whoever asks there, and the others by their containers' addresses",
+                "broker {} advertises {host}:{port}, too: each broker returns that address for itself, and the \
+                 container addresses for the other brokers",
                 other.id
             );
             self.is_said = true;

@@ -1,4 +1,4 @@
-//! How the free space of log directories changes.
+//! Tracks the free space of log directories over time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use milena_base::Instant;
 
-/// The rate is that of the last day.
+/// The window over which the fill rate is computed.
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// A shorter observation would extrapolate a single burst, or the time before retention first deletes a segment.
 const OBSERVED_MIN: Duration = Duration::from_secs(6 * 60 * 60);
 
-/// By the place of a log directory: its free bytes, the oldest look first.
+/// Samples of free bytes by log directory index, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct DiskCounts(Mutex<BTreeMap<usize, VecDeque<(Instant, u64)>>>);
 
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_is_full_when_the_last_days_rate_says_so() {
+    fn days_until_full_follow_the_fill_rate_of_the_last_day() {
         let hour = |hours: u64| Instant::from_millis(hours * 3_600_000);
         let disks = DiskCounts::default();
         disks.saw(0, 1_000, hour(0));
@@ -57,7 +57,7 @@ mod tests {
         disks.saw(0, 900, hour(12));
         assert_eq!(disks.days_left(0), Some(4.5));
         assert_eq!(disks.days_left(1), None, "another directory");
-        // The first half of a day is over and counts no more.
+        // The first twelve hours have left the window.
         disks.saw(0, 900, hour(36));
         assert_eq!(disks.days_left(0), Some(f64::INFINITY));
     }

@@ -22,13 +22,14 @@ use crate::os::socket::SocketOptions;
 use crate::threads::network_threads;
 use crate::tls::handshake::{self, Accepted, LOGIN_MAX, Refused};
 
-/// After a failed accept (no descriptors left), and between two looks for a place, so that neither is tried in a tight loop.
+/// The backoff after a failed accept (no descriptors left) and between checks for a free slot, which avoids a busy
+/// loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// The length of a listener's queue: the system shortens it to its own.
+/// The listen backlog. The operating system caps it at its own maximum.
 const BACKLOG: i32 = i32::MAX;
 
-/// Binds a listener. This comes first at a start, so that a port in use is reported at once.
+/// Binds a listener. This is the first step of startup, so that a port in use is reported immediately.
 pub fn bind(host: &str, port: u16, options: SocketOptions) -> io::Result<std::net::TcpListener> {
     let listener = match host {
         "" | "0.0.0.0" | "::" => bind_all(port)?,
@@ -37,7 +38,7 @@ pub fn bind(host: &str, port: u16, options: SocketOptions) -> io::Result<std::ne
     listener.set_nonblocking(true)?;
     options.apply(&listener)?;
     if let Some(backlog) = options.backlog {
-        // A second call changes the length of the queue.
+        // A second `listen` call changes the backlog.
         rustix::net::listen(&listener, backlog)?;
     }
     Ok(listener)
@@ -61,7 +62,7 @@ fn bind_all(port: u16) -> io::Result<std::net::TcpListener> {
     }
 }
 
-/// Accepts connections until the task is ended. As in Kafka, a broker's listener begins once the broker is unfenced.
+/// Accepts connections until the task is aborted. As in Kafka, a broker listener starts once the broker is unfenced.
 pub async fn accept(listener: std::net::TcpListener, index: usize, edge: Arc<Edge>) {
     let listener = match TcpListener::from_std(listener) {
         Ok(listener) => listener,
@@ -76,7 +77,7 @@ pub async fn accept(listener: std::net::TcpListener, index: usize, edge: Arc<Edg
     loop {
         match listener.accept().await {
             Ok((stream, address)) => {
-                // An IPv4 address may come in the form of IPv6.
+                // An IPv4 address may arrive as an IPv4-mapped IPv6 address.
                 let address = SocketAddr::new(address.ip().to_canonical(), address.port());
                 start(stream, address, index, &edge).await;
             }
@@ -116,7 +117,7 @@ async fn start(stream: TcpStream, address: SocketAddr, listener: usize, edge: &A
     });
 }
 
-/// Makes the TLS handshake, where the listener has TLS. `None` where the client is refused.
+/// Performs the TLS handshake if the listener uses TLS. Returns `None` if the client is rejected.
 async fn accept_tls(
     stream: TcpStream,
     address: SocketAddr,
@@ -169,7 +170,7 @@ async fn serve_accepted(
     if accepted.tls.is_some() && login_ends.is_none() {
         traffic.logins.add(1); // by the handshake
     }
-    // A connection that has ended already needs no answer.
+    // This fails only for a closed connection, for which the address does not matter.
     let own = accepted.stream.local_addr().unwrap_or(address);
     let end = ClientEnd {
         connection: id,
@@ -188,8 +189,8 @@ async fn serve_accepted(
     serve(accepted.stream, accepted.tls, peer, edge, answers).await;
 }
 
-/// Refuses a connection of an address that opens too many in a second. It is closed after a pause, so that the client does not
-/// connect again at once.
+/// Rejects a connection whose address exceeds its rate. It is closed after a delay, so that the client does not
+/// reconnect immediately.
 fn refuse_after(pause: Duration, stream: TcpStream, peer: SocketAddr, edge: &Edge) {
     debug!(%peer, ?pause, "connection refused: its address opens too many connections in a second");
     if let Some(ticket) = edge.admission.refuse() {
@@ -206,7 +207,7 @@ fn log_accept_error(edge: &Edge, why: &str) {
     }
 }
 
-/// A controller's listener has only the limits that name it, so that those for clients keep no node out.
+/// A controller listener has only its listener-specific limits, so that client limits cannot lock out nodes.
 async fn admit_to_quorum(
     address: SocketAddr,
     listener: usize,
@@ -313,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn buffers_are_the_systems_unless_they_are_set() {
+    fn buffer_sizes_are_the_system_defaults_unless_set() {
         let set = options(&[
             ("socket.send.buffer.bytes", "40000"),
             ("socket.receive.buffer.bytes", "30000"),
@@ -329,7 +330,7 @@ mod tests {
         let _client = std::net::TcpStream::connect(address).expect("connected");
         listener.set_nonblocking(false).expect("a socket");
         let (stream, _) = listener.accept().expect("accepted");
-        // Linux doubles what is asked for.
+        // Linux doubles the requested size.
         let send = sockopt::socket_send_buffer_size(&stream);
         assert_eq!(send.expect("told"), 80_000);
         let receive = sockopt::socket_recv_buffer_size(&stream);
@@ -338,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn fetchers_have_a_receive_buffer_of_their_own() {
+    fn fetchers_have_a_separate_receive_buffer_size() {
         let config = config(&[("replica.socket.receive.buffer.bytes", "20000")]);
         let received = |lane| {
             run(async {
@@ -349,13 +350,13 @@ mod tests {
                 sockopt::socket_recv_buffer_size(&stream).expect("told")
             })
         };
-        // Linux doubles what is asked for.
+        // Linux doubles the requested size.
         assert_eq!(received(Lane::Fetch(1)), 40_000);
         assert!(received(Lane::Quorum) > 40_000);
     }
 
     #[test]
-    fn a_listener_without_host_takes_both_kinds_of_addresses() {
+    fn a_listener_without_a_host_accepts_ipv4_and_ipv6() {
         for host in ["", "0.0.0.0"] {
             let listener = bind(host, 0, SocketOptions::default()).expect("a listener");
             let port = listener.local_addr().expect("bound").port();
@@ -370,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_queue_leaves_connections_outside() {
+    fn a_short_backlog_limits_pending_connections() {
         let set = options(&[("socket.listen.backlog.size", "1")]);
         let listener = bind("127.0.0.1", 0, set).expect("a listener");
         let address = listener.local_addr().expect("bound");

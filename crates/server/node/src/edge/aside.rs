@@ -1,6 +1,5 @@
-//! Threads for slow requests, so that they don't block network threads: one for each log directory whose device does not answer, one
-//! for answers about a whole cluster, and one for logins by Kerberos. Such a thread starts with its first request, and ends when no
-//! further one comes.
+//! Threads for slow requests, which must not block network threads: one per unresponsive log directory, one for
+//! cluster-sized responses, and one for Kerberos logins. Each starts on its first request and exits when idle.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Condvar, Mutex, MutexGuard};
@@ -9,7 +8,7 @@ use std::time::Duration;
 use milena_broker::{Aside, Caller, Deferred, Large};
 use milena_connection::Incoming;
 
-/// A thread without requests ends after this time.
+/// An idle thread exits after this time.
 const LINGER: Duration = Duration::from_secs(5);
 
 pub enum Work {
@@ -24,11 +23,11 @@ pub(super) struct Queue {
     pub has_thread: bool,
 }
 
-/// What waits for each of these threads.
+/// The work queues of these threads.
 #[derive(Default)]
 pub struct AsideThreads {
     queues: Mutex<BTreeMap<Aside, Queue>>,
-    /// Wakes the threads when work has come.
+    /// Wakes the threads when work arrives.
     pub(super) has_work: Condvar,
 }
 
@@ -37,12 +36,12 @@ impl AsideThreads {
         self.queues.lock().expect("no panic while held")
     }
 
-    /// How many requests wait for a thread.
+    /// The number of queued requests.
     pub fn waiting(&self) -> usize {
         self.queues().values().map(|queue| queue.work.len()).sum()
     }
 
-    /// The next piece of work; `None` ends the thread.
+    /// The next work item, or `None` if the thread should exit.
     pub(super) fn next(&self, aside: Aside) -> Option<Work> {
         let is_empty = |queues: &mut BTreeMap<Aside, Queue>| {
             queues.get(&aside).is_none_or(|queue| queue.work.is_empty())

@@ -11,18 +11,18 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// A client that was refused may take this long to close its end.
+/// How long a rejected client may take to close its end.
 const CLOSE_MAX: Duration = Duration::from_secs(1);
 
-/// What is asked of the system for sockets, where the configuration differs from Kafka's defaults. Those are not asked for: the
-/// system's own buffers grow with the need, 100 KiB would keep them from it, and its own queue is longer.
+/// Socket options, applied only if they differ from Kafka's defaults. The system's own defaults are better: its buffers
+/// grow on demand, which a fixed 100 KiB would prevent, and its backlog is longer.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SocketOptions {
     /// `socket.listen.backlog.size`.
     pub backlog: Option<i32>,
-    /// `socket.send.buffer.bytes`; −1 is the system's.
+    /// `socket.send.buffer.bytes`, where −1 selects the system default.
     pub send_bytes: Option<usize>,
-    /// `socket.receive.buffer.bytes`; −1 is the system's.
+    /// `socket.receive.buffer.bytes`, where −1 selects the system default.
     pub receive_bytes: Option<usize>,
 }
 
@@ -37,7 +37,7 @@ impl SocketOptions {
         }
     }
 
-    /// The options of a connection that this node opens: fetchers have `replica.socket.receive.buffer.bytes`.
+    /// The options of an outgoing connection. Fetchers use `replica.socket.receive.buffer.bytes`.
     pub fn to_peer(config: &NodeConfig, lane: Lane) -> SocketOptions {
         let key = "replica.socket.receive.buffer.bytes";
         let is_set = matches!(lane, Lane::Fetch(_) | Lane::CatchUp(_)) && !config.has_default(key);
@@ -48,7 +48,7 @@ impl SocketOptions {
         }
     }
 
-    /// It has no time limit of its own: the link gives the attempt up.
+    /// Connects without a timeout, because the link enforces one.
     pub async fn connect(&self, host: &str, port: u16) -> io::Result<TcpStream> {
         let stream = milena_http_client::connect_tcp(host, port, Duration::MAX).await?;
         self.apply(&stream)?;
@@ -69,8 +69,8 @@ impl SocketOptions {
     }
 }
 
-/// Closes a connection so that the client still gets the last answer. A socket that is closed while it has unread bytes resets the
-/// connection, and answers on their way are lost. So this reads until the client closes its end, but no longer than [`CLOSE_MAX`].
+/// Closes a connection without losing the last response. Closing a socket with unread bytes resets the connection and
+/// discards responses in transit. This therefore reads until the client closes its end, for at most [`CLOSE_MAX`].
 pub async fn close_gracefully(mut stream: TcpStream) {
     let closing = async {
         stream.shutdown().await?;

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::thread::{Builder, JoinHandle};
 
 pub const STACK_BYTES: usize = 1024 * 1024;
-/// A thread with this niceness gets about a tenth of a core that another thread wants, too.
+/// A thread with this niceness gets about a tenth of a contended core.
 const NICENESS: i32 = 10;
 
 pub fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> JoinHandle<()> {
@@ -20,7 +20,7 @@ pub fn try_spawn(
     builder.spawn(body)
 }
 
-/// Runs tasks on a thread of their own until `main` ends.
+/// Runs tasks on a dedicated thread until `main` completes.
 pub fn tasks<F>(
     name: &str,
     beside: Vec<F>,
@@ -37,7 +37,7 @@ where
             for task in beside {
                 tokio::spawn(task);
             }
-            // As a task of its own: to wake a task costs nothing, and to wake the future that a thread blocks on costs a system call.
+            // Spawn it as a task: waking a task is free, while waking the future in `block_on` costs a system call.
             let _ = tokio::spawn(main).await;
         });
         runtime.shutdown_background();
@@ -46,6 +46,6 @@ where
 
 /// Lowers this thread's priority (`nice`).
 pub fn yield_cores() {
-    // The thread also works with the usual priority.
+    // A failure is harmless, because the thread also works at normal priority.
     let _ = rustix::process::setpriority_process(None, NICENESS);
 }

@@ -10,7 +10,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use crate::os::clock::Clock;
 use crate::os::socket::SocketOptions;
 
-/// What connections to other nodes need to know of this one.
+/// The interface of this node for its outgoing connections.
 pub trait Home: Send + Sync + 'static {
     fn answer(&self, answer: PeerAnswer);
 
@@ -21,19 +21,19 @@ pub trait Home: Send + Sync + 'static {
 
     fn socket_options(&self, lane: Lane) -> SocketOptions;
 
-    /// TLS for connections in this lane; `None` where they have none.
+    /// The TLS configuration for this lane, or `None` without TLS.
     fn tls(&self, lane: Lane) -> Option<Arc<ClientTls>>;
 
-    /// How this node logs in at that host; `None` where no login is needed.
+    /// The SASL login for that host, or `None` if none is needed.
     fn login(&self, host: &str, lane: Lane) -> Option<Box<dyn Login>>;
 
     fn clock(&self) -> Clock;
 
-    /// Notes what happens on a connection in this lane.
+    /// Records a connection event in this lane's metrics.
     fn count(&self, _lane: Lane, _event: LinkEvent) {}
 }
 
-/// What is counted of connections to other nodes.
+/// The connection events that metrics count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkEvent {
     Opened,
@@ -47,5 +47,5 @@ pub enum LinkEvent {
 /// Host, port and lane of a connection.
 pub type Target = (String, u16, Lane);
 
-/// Takes calls to other nodes; `None` ends all connections.
+/// The channel for calls to other nodes. Sending `None` closes all connections.
 pub type Calls = UnboundedSender<Option<PeerCall>>;

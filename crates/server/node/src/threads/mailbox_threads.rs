@@ -27,7 +27,7 @@ pub struct MailboxThreads {
 }
 
 impl MailboxThreads {
-    /// A mailbox that its own thread alone steps.
+    /// Adds a mailbox that only its own thread steps.
     fn mailbox<M>(&mut self, name: &'static str, mailbox: M) -> Sender<M::Event>
     where
         M: Mailbox + Send + 'static,
@@ -39,7 +39,7 @@ impl MailboxThreads {
         sender
     }
 
-    /// A mailbox that network threads may step, too.
+    /// Adds a mailbox that network threads may also step.
     fn shared<M>(
         &mut self,
         name: &'static str,
@@ -56,7 +56,7 @@ impl MailboxThreads {
         SharedMailbox::new(mailbox, thread)
     }
 
-    /// A mailbox that copies from other nodes, on one thread with the connections of its lane.
+    /// Adds a replication mailbox, which shares a thread with the connections of its lane.
     fn fetcher<M>(&mut self, name: &'static str, mailbox: M, yields: bool) -> Fetcher<M>
     where
         M: Mailbox + Send + 'static,

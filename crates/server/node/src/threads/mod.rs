@@ -1,5 +1,5 @@
-//! One thread for each mailbox, and one for the deadlines of parked requests. A mailbox that only sends requests and takes their
-//! answers runs as a task on the thread of its connections instead, so that no answer has to wake another thread.
+//! One thread per mailbox, and one for the deadlines of parked requests. A mailbox that only sends requests and handles
+//! their responses instead runs as a task on its connections' thread, which avoids a wake-up per response.
 
 pub mod mailbox_threads;
 pub mod network_threads;
@@ -23,13 +23,13 @@ use crate::os::clock::sleep_until;
 use crate::os::thread::{STACK_BYTES, spawn};
 use crate::threads::network_threads::NetworkThreads;
 
-/// On a single core, too, one long request must not keep all connections waiting.
+/// Even on a single core, one long request must not block all connections.
 pub const NETWORK_THREADS_MIN: usize = 2;
 /// Their name.
 pub const NETWORK_THREADS: &str = "network";
-/// A request takes microseconds: one that is still executed at the next look blocks its thread.
+/// A request takes microseconds, so one that is still executing at the next check is blocking its thread.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// After this many looks without any request, the thread `watch` sleeps until one begins, or for [`REST_MAX`].
+/// After this many idle checks, the `watch` thread sleeps until a request starts, or for [`REST_MAX`].
 const LOOKS_IDLE_MAX: u32 = 5;
 const REST_MAX: Duration = Duration::from_secs(1);
 
@@ -54,7 +54,7 @@ where
     })
 }
 
-/// Runs the own thread of a mailbox that network threads may step too.
+/// Runs the dedicated thread of a mailbox that network threads may also step.
 pub fn shared_mailbox<M>(
     name: &'static str,
     edge: Arc<Edge>,
@@ -111,7 +111,7 @@ pub async fn mailbox_task<M: Mailbox>(
     }
 }
 
-/// Steps a mailbox with an event, or tells it the time (`None`). False where the mailbox is finished or has panicked.
+/// Steps a mailbox with an event, or ticks it on `None`. Returns false if the mailbox is finished or has panicked.
 fn goes_on<M: Mailbox>(
     name: &str,
     edge: &Edge,
@@ -138,7 +138,7 @@ fn goes_on<M: Mailbox>(
     })
 }
 
-/// The next event; `Some(None)` when the deadline passed; `None` when there will be no more.
+/// Returns the next event, `Some(None)` if the deadline passed, or `None` if the channel is closed.
 fn next<E>(edge: &Edge, events: &Receiver<E>, deadline: Instant) -> Option<Option<E>> {
     if deadline == Instant::NEVER {
         return events.recv().ok().map(Some);
@@ -150,7 +150,7 @@ fn next<E>(edge: &Edge, events: &Receiver<E>, deadline: Instant) -> Option<Optio
     }
 }
 
-/// Opens and closes many logs side by side, on threads that end with the work.
+/// Opens and closes logs in parallel on short-lived threads.
 pub struct LogThreads;
 
 impl Workers for LogThreads {
@@ -164,7 +164,7 @@ impl Workers for LogThreads {
         };
         std::thread::scope(|scope| {
             for _ in 1..at_once.min(count) {
-                // Where no thread can be started, the others do all the work.
+                // If a thread cannot be started, the others do its share.
                 let _ = Builder::new()
                     .name("logs".into())
                     .stack_size(STACK_BYTES)
@@ -175,7 +175,7 @@ impl Workers for LogThreads {
     }
 }
 
-/// Watches the network threads and the devices of the log directories. It looks often while requests are executed.
+/// Monitors the network threads and the log directories, checking frequently while requests are executing.
 pub fn watch(edge: Arc<Edge>, network: Arc<NetworkThreads>, runtime: Handle) -> JoinHandle<()> {
     spawn("watch", move || {
         let mut paces = PaceWatch::new(edge.broker.partitions.clone());
@@ -186,7 +186,7 @@ pub fn watch(edge: Arc<Edge>, network: Arc<NetworkThreads>, runtime: Handle) -> 
             if !network.pause(if rests { REST_MAX } else { LOOK_EVERY }, rests) {
                 return;
             }
-            // A slow directory is marked first, so that the requests that may run next keep away from it.
+            // Mark slow directories first, so that the requests that are unblocked next avoid them.
             let is_awaited = paces.look(edge.clock.now(), &mut out);
             let is_busy = network.look(&runtime).is_busy;
             idle_looks = match is_busy || is_awaited {
@@ -199,7 +199,7 @@ pub fn watch(edge: Arc<Edge>, network: Arc<NetworkThreads>, runtime: Handle) -> 
     })
 }
 
-/// Answers parked requests whose deadline has passed. Others wake it only for a deadline that is earlier than the next one.
+/// Completes expired parked requests. The thread is woken only for a deadline earlier than its next one.
 pub fn waiters(edge: Arc<Edge>, woken: Receiver<bool>) -> JoinHandle<()> {
     spawn("waiters", move || {
         let mut out = Outbox::default();
