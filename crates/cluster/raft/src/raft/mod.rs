@@ -9,6 +9,7 @@ mod epochs;
 mod following;
 mod joining;
 mod leading;
+mod listeners;
 
 mod timers;
 

@@ -64,7 +64,7 @@ pub struct Quorum {
     parked: BTreeMap<Offset, Vec<Parked>>,
     /// What was changed, for the log, by the same offsets.
     told: VecDeque<(Offset, LogLine)>,
-    asked: BTreeMap<u64, ReplyTo>,
+    asked: BTreeMap<u64, (ReplyTo, usize)>,
     next_token: u64,
     /// Requests under way to other voters.
     calls: RaftCalls,
@@ -461,12 +461,13 @@ impl Quorum {
     }
 
     fn ask_quorum(&mut self, ask: Ask, now: Now, out: &mut Outbox) -> Result<(), Fault> {
-        let (Some(to), QuorumRequest::Quorum(request)) = (ask.reply_to(), ask.wanted) else {
+        let (Some(client), QuorumRequest::Quorum(request)) = (ask.client, ask.wanted) else {
             return Ok(());
         };
+        let to = client.caller.to;
         let token = self.next_token;
         self.next_token += 1;
-        self.asked.insert(token, to);
+        self.asked.insert(token, (to, client.caller.listener));
         let event = Event::Request {
             token,
             version: to.version,
@@ -498,10 +499,12 @@ impl Quorum {
         }
     }
 
-    fn answer_quorum(&mut self, token: u64, response: RaftResponse, out: &mut Outbox) {
-        let Some(to) = self.asked.remove(&token) else {
+    fn answer_quorum(&mut self, token: u64, mut response: RaftResponse, out: &mut Outbox) {
+        let Some((to, listener)) = self.asked.remove(&token) else {
             return;
         };
+        let listener = self.broker.view.listener_name(listener);
+        self.raft.address_response(&mut response, listener);
         match response {
             RaftResponse::Vote(body) => out.reply(to, &body),
             RaftResponse::BeginQuorumEpoch(body) => out.reply(to, &body),
