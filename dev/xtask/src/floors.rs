@@ -49,7 +49,10 @@ const FLOORS: &[(&str, &[&str])] = &[
     ("schemas", &["schema", "avro json_schema protobuf"]),
     ("share", &["partition store"]),
     ("sim", &["clients", "plan"]),
-    ("node-dirs", &["format", "metadata_log takeover"]),
+    (
+        "node-dirs",
+        &["recovery", "format", "metadata_log takeover"],
+    ),
     ("telemetry", &["clients", "otlp"]),
     (
         "tools",

@@ -7,4 +7,5 @@
 pub mod format;
 pub mod metadata_log;
 pub mod old_cluster;
+pub mod recovery;
 pub mod takeover;

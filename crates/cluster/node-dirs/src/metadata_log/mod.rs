@@ -27,6 +27,7 @@ use milena_raft::{
 use milena_records::ValidBatch;
 
 pub use bootstrap::{BOOTSTRAP_FILE, bootstrap_records};
+pub(crate) use snapshots::complete_snapshot;
 pub use snapshots::remove_part;
 pub use snapshots::{SnapshotWriter, snapshot_file_name};
 pub use users::scram_users;

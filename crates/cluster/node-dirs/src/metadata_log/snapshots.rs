@@ -38,6 +38,11 @@ fn parse(name: &str) -> Option<(SnapshotId, bool)> {
     Some((OffsetAndEpoch::new(offset, epoch.parse().ok()?), complete))
 }
 
+/// The id of the complete snapshot that has this file name.
+pub(crate) fn complete_snapshot(name: &str) -> Option<SnapshotId> {
+    parse(name).and_then(|(id, is_complete)| is_complete.then_some(id))
+}
+
 /// The snapshots in one directory.
 #[derive(Debug)]
 pub(super) struct MetadataSnapshots {

@@ -1,4 +1,5 @@
 mod format;
 mod metadata_log;
 mod power;
+mod recovery;
 mod replica;

@@ -1,0 +1,181 @@
+//! Reads a metadata log without changing it. Opening it as a node does would truncate a damaged segment before the
+//! operator has confirmed anything.
+
+use std::path::Path;
+
+use bytes::{Bytes, BytesMut};
+use milena_base::Timestamp;
+use milena_disk::{Disk, File, OpenMode};
+use milena_log::names::FileKind;
+use milena_metadata::{Image, Loader, Provenance};
+use milena_protocol::MetadataRecord;
+use milena_raft::{
+    BATCH_BYTES_MAX, BOOTSTRAP_SNAPSHOT, ControlRecord, Fault, MetadataBatch, OffsetAndEpoch,
+    SnapshotId, VoterSet, walk,
+};
+
+use crate::metadata_log::{at, complete_snapshot, snapshot_file_name};
+
+/// The base offset and the length that precede each batch.
+const PREFIX_BYTES: usize = 12;
+
+/// The contents of a metadata log, including records that may not have been committed.
+#[derive(Debug, Default)]
+pub struct LogContents {
+    /// The end offset, and the epoch of the last record. Of two copies, the greater one is more complete.
+    pub end: OffsetAndEpoch,
+    /// When the last record was appended.
+    pub last_append: Option<Timestamp>,
+    /// The voters of a dynamic quorum.
+    pub voters: Option<VoterSet>,
+    /// The metadata, without the records of an unfinished metadata transaction.
+    pub image: Image,
+    /// Why the log could not be read beyond `end`, if it has further bytes.
+    pub damage: Option<String>,
+}
+
+pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<LogContents, Fault> {
+    let entries = disk.list(dir).map_err(|error| at(dir, error))?;
+    let snapshots = entries.iter().filter_map(|e| complete_snapshot(&e.name));
+    let mut reader = Reader::default();
+    if let Some(id) = snapshots.max().filter(|id| *id != BOOTSTRAP_SNAPSHOT) {
+        reader.snapshot(disk, dir, id)?;
+    }
+    let mut segments = Vec::new();
+    for entry in &entries {
+        if let Some((FileKind::Log, base)) = FileKind::parse(&entry.name) {
+            segments.push((base, dir.join(&entry.name)));
+        }
+    }
+    segments.sort();
+    // Segments that the snapshot covers completely are not needed, so damage in them does not matter.
+    let covered = segments.partition_point(|(base, _)| *base <= reader.contents.end.offset);
+    for (_, path) in &segments[covered.saturating_sub(1)..] {
+        reader.contents.damage = each_batch(disk, path, |batch| reader.batch(batch))?;
+        if reader.contents.damage.is_some() {
+            break;
+        }
+    }
+    reader.contents.image = reader.loader.image().clone();
+    Ok(reader.contents)
+}
+
+#[derive(Default)]
+struct Reader {
+    loader: Loader,
+    contents: LogContents,
+}
+
+impl Reader {
+    fn snapshot(&mut self, disk: &dyn Disk, dir: &Path, id: SnapshotId) -> Result<(), Fault> {
+        let path = dir.join(snapshot_file_name(id));
+        let (mut image, mut is_complete) = (Image::default(), false);
+        let damage = each_batch(disk, &path, |batch| {
+            is_complete = batch.control.contains(&ControlRecord::SnapshotFooter);
+            self.control(&batch.control);
+            for record in decode(&batch.values)? {
+                image.replay(&record).map_err(corrupt)?;
+            }
+            Ok(())
+        })?;
+        if damage.is_some() || !is_complete {
+            let why = damage.unwrap_or_else(|| format!("{} has no footer", path.display()));
+            return Err(corrupt(format!("the latest snapshot is damaged: {why}")));
+        }
+        self.loader = Loader::new(image);
+        self.contents.end = id;
+        Ok(())
+    }
+
+    fn batch(&mut self, batch: &MetadataBatch) -> Result<(), Fault> {
+        let end = self.contents.end;
+        if batch.last_offset < end.offset || batch.epoch < end.epoch {
+            return Ok(());
+        }
+        if batch.base_offset > end.offset {
+            return Err(corrupt(format!(
+                "the metadata log lacks the offsets {} to {}",
+                end.offset,
+                batch.base_offset - 1
+            )));
+        }
+        let last = Provenance {
+            offset: batch.last_offset,
+            epoch: batch.epoch,
+            timestamp: batch.append_timestamp,
+        };
+        let records = decode(&batch.values)?;
+        self.loader.load_batch(&records, last).map_err(corrupt)?;
+        self.control(&batch.control);
+        self.contents.last_append = Some(batch.append_timestamp);
+        self.contents.end = OffsetAndEpoch {
+            offset: batch.last_offset + 1,
+            epoch: batch.epoch,
+        };
+        Ok(())
+    }
+
+    fn control(&mut self, records: &[ControlRecord]) {
+        for record in records {
+            match record {
+                ControlRecord::Voters(voters) => {
+                    self.contents.voters = Some(VoterSet::from_record(voters));
+                }
+                ControlRecord::SnapshotHeader {
+                    last_contained_log_timestamp,
+                } => self.contents.last_append = Some(*last_contained_log_timestamp),
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Passes on the batches of a file up to the first invalid one, and returns a description of that one.
+fn each_batch(
+    disk: &dyn Disk,
+    path: &Path,
+    mut visit: impl FnMut(&MetadataBatch) -> Result<(), Fault>,
+) -> Result<Option<String>, Fault> {
+    let io = |error| at(path, error);
+    let file = disk.open(path, OpenMode::Read).map_err(io)?;
+    let (mut position, len) = (0, file.len().map_err(io)?);
+    while position < len {
+        let bytes = batch_at(&*file, position, len).map_err(io)?;
+        let size = bytes.len() as u64;
+        let Some(Ok(batch)) = walk(bytes).next() else {
+            let path = path.display();
+            return Ok(Some(format!(
+                "{path} has an incomplete or invalid batch at byte {position} of {len}"
+            )));
+        };
+        visit(&batch)?;
+        position += size;
+    }
+    Ok(None)
+}
+
+/// The bytes of one batch; none if its length is impossible.
+fn batch_at(file: &dyn File, position: u64, len: u64) -> std::io::Result<Bytes> {
+    let mut prefix = [0; PREFIX_BYTES];
+    if len - position < PREFIX_BYTES as u64 {
+        return Ok(Bytes::new());
+    }
+    file.read_exact_at(&mut prefix, position)?;
+    let [.., a, b, c, d] = prefix;
+    let size = u64::from(u32::from_be_bytes([a, b, c, d])) + PREFIX_BYTES as u64;
+    if size > len - position || size > 2 * BATCH_BYTES_MAX as u64 {
+        return Ok(Bytes::new());
+    }
+    let mut bytes = BytesMut::zeroed(size as usize);
+    file.read_exact_at(&mut bytes, position)?;
+    Ok(bytes.freeze())
+}
+
+fn decode(values: &[Bytes]) -> Result<Vec<MetadataRecord>, Fault> {
+    let records: Result<Vec<_>, _> = values.iter().map(MetadataRecord::decode).collect();
+    records.map_err(corrupt)
+}
+
+pub(super) fn corrupt(why: impl ToString) -> Fault {
+    Fault::corrupt(why.to_string())
+}
