@@ -51,6 +51,7 @@ fn main() -> ExitCode {
         "container" => container::start(args),
         "certs" => own(milena_tools::certs::main, &args),
         "doctor" => own(milena_tools::doctor::main, &args),
+        "recover-quorum" => own(milena_tools::recover_quorum::main, &args),
         "secure" => own(milena_tools::secure::main, &args),
         "install-tools" => install::start(&args),
         CUB => container::cub::start(&args),
@@ -109,6 +110,7 @@ fn help() -> String {
          milena doctor                                what is wrong with a node or a cluster, and what mends it\n  \
          milena secure                                certificates, an admin and configurations for a secure cluster\n  \
          milena certs                                 which certificates nodes use, and when they end\n  \
+         milena recover-quorum -c server.properties   make a stopped node the only voter of a lost quorum\n  \
          milena install-tools DIR                     the tools under Kafka's names\n  \
          milena container                             the entry point of an image\n\nCtrl-C or SIGTERM stops a server.\n\nTools, each with its own --help:\n",
         version(),

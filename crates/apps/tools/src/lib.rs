@@ -40,6 +40,7 @@ mod perf;
 mod pretty;
 mod progress;
 mod reassign;
+pub mod recover_quorum;
 mod replica_verification;
 mod reset_offsets;
 mod say;

@@ -12,7 +12,7 @@ use crate::cluster::{describe, home, static_voters, until};
 use crate::node::Home;
 use crate::wire::Wire;
 
-fn copy(from: &Path, to: &Path) {
+pub fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a directory");
     for entry in fs::read_dir(from).expect("a directory") {
         let path = entry.expect("an entry").path();

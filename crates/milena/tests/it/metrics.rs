@@ -16,7 +16,7 @@ pub fn address(home: &Home) -> String {
 }
 
 /// Status and body of a page.
-fn get(address: &str, path: &str, headers: &str) -> (u16, String) {
+pub fn get(address: &str, path: &str, headers: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).expect("it listens");
     stream.set_read_timeout(Some(PATIENCE)).expect("a time-out");
     let request = format!("GET {path} HTTP/1.0\r\n{headers}\r\n\r\n");
@@ -28,7 +28,7 @@ fn get(address: &str, path: &str, headers: &str) -> (u16, String) {
     (status.parse().expect("a number"), body.to_owned())
 }
 
-const LOCAL: &str = "Host: localhost";
+pub const LOCAL: &str = "Host: localhost";
 
 pub fn produce(node: &Node, count: &str) {
     let flags = [

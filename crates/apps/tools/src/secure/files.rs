@@ -175,6 +175,13 @@ pub fn client(nodes: &[Node], admin: &Admin, authority: &str) -> String {
     )
 }
 
+/// The `--command-config` file of `add-controller`, which has to be both the controller's configuration and that of a
+/// client. The client authenticates with the node's certificate.
+pub fn quorum_client(folder: &Path, server: &str) -> NewFile {
+    let text = format!("{server}security.protocol=SSL\n");
+    NewFile::secret(folder.join("quorum.properties"), text)
+}
+
 /// Whether only this machine can reach this host.
 pub fn is_loopback(host: &str) -> bool {
     let address: Option<std::net::IpAddr> = host.parse().ok();
@@ -182,7 +189,7 @@ pub fn is_loopback(host: &str) -> bool {
 }
 
 /// A value as a properties file has it.
-fn escape(value: &str) -> String {
+pub fn escape(value: &str) -> String {
     let mut text = String::new();
     for c in value.chars() {
         match c {

@@ -1,6 +1,7 @@
 //! `milena secure`: makes all files for a cluster with TLS, logins and ACLs.
 
 mod certificates;
+mod existing;
 mod files;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,8 @@ use certificates::{Authority, NODE_DAYS};
 use files::{Admin, NewFile, Node, client, is_loopback, server};
 
 const PORT: u16 = 9092;
+/// The first port of the listeners that are added to an existing cluster.
+const SECURED_PORT: u16 = 9192;
 /// Each node uses this many successive ports.
 const PORTS: u16 = 3;
 
@@ -46,6 +49,18 @@ pub const SPEC: Spec = Spec {
             "Where the files go. Each node's folder must lie at the same place on its own machine.",
         )
         .or("kafka-secure"),
+        value(
+            "existing",
+            "file,…",
+            "Secure a running plaintext cluster instead. Give the server.properties of all its nodes. The command writes each node's file for each \
+             rolling restart, and prints the steps.",
+        ),
+        value(
+            "port",
+            "port",
+            "With --existing, the first of the three ports for each node's new listeners (9192 by default).",
+        )
+        .with(&["existing"]),
         value("admin", "name", "The admin's name.").or("admin"),
         value(
             "certificate",
@@ -78,13 +93,22 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         one_more(&directory, Path::new(file), &names)?;
         return Ok(0);
     }
-    let nodes = nodes(&asked(&options)?)?;
     let admin = Admin {
         name: user(options.value("admin")?.unwrap_or_default())?,
         password: password()?,
     };
     let mut random = connect::seed();
     let cluster = Uuid::random(&mut random).to_string();
+    if let Some(paths) = options.value("existing")? {
+        options.exclude("existing", &["nodes"])?;
+        let members = existing::read(paths, options.number("port")?.unwrap_or(SECURED_PORT))?;
+        files::write(&existing::new_files(
+            &directory, &members, &names, &admin, &cluster,
+        )?)?;
+        out(existing::instructions(&directory, &members, &admin));
+        return Ok(0);
+    }
+    let nodes = nodes(&asked(&options)?)?;
     files::write(&made(&directory, &nodes, &names, &admin, &cluster)?)?;
     out(told(&directory, &nodes, &admin, &cluster, &mut random));
     Ok(0)
@@ -218,6 +242,7 @@ fn made(
         files.extend([
             NewFile::secret(folder.join("node.pem"), authority.sign(&own)?),
             NewFile::public(folder.join("ca.pem"), certificate.clone()),
+            files::quorum_client(&folder, &properties),
             NewFile::secret(folder.join("server.properties"), properties),
         ]);
     }

@@ -1,0 +1,49 @@
+//! The Prometheus rules and the Grafana dashboard of the manual use only metrics that a node exports.
+
+use std::collections::BTreeSet;
+
+use crate::metrics::{LOCAL, address, get, produce};
+use crate::node::{Home, PATIENCE};
+use crate::tools::tool;
+
+const RULES: &str = include_str!("../../../../docs/operations/prometheus-rules.yml");
+const DASHBOARD: &str = include_str!("../../../../docs/operations/grafana-dashboard.json");
+
+/// These have series only with TLS, or after a disk was observed for some time.
+const CONDITIONAL: [&str; 2] = [
+    "kafka_certificate_expiry_timestamp_seconds",
+    "kafka_log_directory_full_in_days",
+];
+const METRICS_PAGE: &str = include_str!("../../../../docs/metrics.md");
+
+fn metric_names(text: &str) -> BTreeSet<&str> {
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    let is_metric = |word: &&str| word.starts_with("kafka_") || word.starts_with("process_");
+    words.filter(is_metric).collect()
+}
+
+#[test]
+fn rules_and_dashboard_use_exported_metrics() {
+    serde_json::from_str::<serde_json::Value>(DASHBOARD).expect("the dashboard is JSON");
+    let mut used = &metric_names(RULES) | &metric_names(DASHBOARD);
+    assert!(used.len() > 12, "{used:?}");
+    for name in CONDITIONAL {
+        assert!(used.remove(name) && METRICS_PAGE.contains(name), "{name}");
+    }
+    let home = Home::new().with("metrics.listener", "127.0.0.1:0");
+    let node = home.start();
+    produce(&node, "2");
+    let read = "--topic orders --group g --from-beginning --max-messages 1";
+    let read: Vec<&str> = read.split(' ').collect();
+    assert_eq!(tool(&node, "kafka-console-consumer", &read).0, 0);
+    home.within(PATIENCE, "all metrics are exported", || {
+        let (_, page) = get(&address(&home), "/metrics", LOCAL);
+        let exported = metric_names(&page);
+        let before = used.len();
+        used.retain(|name| !exported.contains(name));
+        if used.len() < before {
+            println!("not exported yet: {used:?}");
+        }
+        used.is_empty()
+    });
+}

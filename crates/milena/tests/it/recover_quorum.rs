@@ -1,0 +1,200 @@
+//! `milena recover-quorum` with real nodes, and the start of a controller that has no metadata log.
+
+use std::fs;
+use std::process::Command;
+
+use milena_base::Uuid;
+use milena_node_dirs::format::InitialControllers;
+use milena_node_dirs::recovery::EPOCH_STEP;
+use milena_protocol::metadata_response::MetadataResponsePartition;
+use milena_protocol::{InitProducerIdRequest, MetadataRequest};
+use milena_records::Codec;
+use milena_testkit::free_ports;
+
+use crate::cluster::{all_caught_up, create, home, static_voters, until};
+use crate::lost_metadata::copy;
+use crate::node::{Home, Node};
+use crate::tools::tool;
+use crate::wire::{Wire, batch};
+
+const LOG: &str = "__cluster_metadata-0";
+
+fn cluster_id() -> String {
+    Uuid([7; 16]).to_string()
+}
+
+/// Runs the binary, and returns whether it succeeded and everything that it printed.
+pub fn milena(args: &[&str]) -> (bool, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
+    let output = command.args(args).output().expect("the command runs");
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    (output.status.success(), printed)
+}
+
+/// Writes the node's current properties to a file, and returns its path.
+pub fn properties_file(home: &Home) -> String {
+    let lines = home.properties.iter().map(|(k, v)| format!("{k}={v}\n"));
+    let path = home.path().join("current.properties");
+    fs::write(&path, lines.collect::<Vec<_>>().concat()).unwrap();
+    path.display().to_string()
+}
+
+fn recover(home: &Home, args: &[&str]) -> (bool, String) {
+    milena(&[&["recover-quorum", "-c", &properties_file(home)], args].concat())
+}
+
+fn recover_confirmed(home: &Home) {
+    let (succeeded, printed) = recover(home, &["--confirm", &cluster_id()]);
+    assert!(succeeded, "{printed}");
+}
+
+fn member(id: usize, roles: &str, ports: &[u16]) -> Home {
+    let home = home(id, roles, ports)
+        .with("controller.quorum.voters", &static_voters(ports))
+        .with("broker.session.timeout.ms", "3000")
+        .with("broker.heartbeat.interval.ms", "500");
+    home.format_with(&cluster_id(), InitialControllers::Unspecified);
+    home
+}
+
+fn use_controller(home: &mut Home, port: u16) {
+    home.properties.set("controller.quorum.voters", "");
+    let address = format!("127.0.0.1:{port}");
+    home.properties
+        .set("controller.quorum.bootstrap.servers", address);
+}
+
+pub fn start_all(homes: &[Home]) -> Vec<Node> {
+    let starting: Vec<_> = homes.iter().map(Home::spawn).collect();
+    starting.into_iter().map(|n| n.wait_ready()).collect()
+}
+
+/// Waits until partition 0 of a topic has a leader and this many in-sync replicas.
+fn partition(node: &Node, name: &str, in_sync: usize) -> MetadataResponsePartition {
+    let request = MetadataRequest {
+        topics: None,
+        ..MetadataRequest::default()
+    };
+    until("the partition has a leader and its ISR", || {
+        let mut topics = Wire::connect(&node.address).call(&request, 12).topics;
+        topics.retain(|topic| topic.name.as_deref() == Some(name));
+        let partition = topics.pop()?.partitions.pop()?;
+        (partition.leader_id >= 0 && partition.isr_nodes.len() == in_sync).then_some(partition)
+    })
+}
+
+fn write(node: &Node, topic: &str) -> i64 {
+    until("the record is acknowledged", || {
+        let records = batch(&[b"value"], 1, Codec::NONE);
+        let response = Wire::connect(&node.address).produce(topic, records, -1);
+        (response.error_code == 0).then_some(response.base_offset)
+    })
+}
+
+fn producer_id(node: &Node) -> i64 {
+    let request = InitProducerIdRequest {
+        transactional_id: None,
+        ..InitProducerIdRequest::default()
+    };
+    until("a producer id is issued", || {
+        let response = Wire::connect(&node.address).call(&request, 4);
+        (response.error_code == 0).then_some(response.producer_id)
+    })
+}
+
+#[test]
+fn the_last_voter_recovers_and_a_former_voter_returns_as_an_observer() {
+    let ports = free_ports::<3>();
+    let roles = ["broker,controller", "controller", "controller"];
+    let mut homes = [1, 2, 3].map(|id| member(id, roles[id - 1], &ports));
+    let nodes = start_all(&homes);
+    assert_eq!(create(&nodes[0].address, "t"), 0);
+    assert_eq!(write(&nodes[0], "t"), 0);
+    let (succeeded, printed) = recover(&homes[0], &["--dry-run"]);
+    assert!(!succeeded && printed.contains("stop the node"), "{printed}");
+    nodes.into_iter().for_each(Node::kill);
+
+    let (succeeded, printed) = recover(&homes[0], &["--dry-run"]);
+    assert!(succeeded && printed.contains("End offset:"), "{printed}");
+    use_controller(&mut homes[0], ports[0]);
+    for args in [&[][..], &["--confirm", "another"]] {
+        let (succeeded, printed) = recover(&homes[0], args);
+        assert!(!succeeded && printed.contains("Nothing was changed"));
+    }
+    recover_confirmed(&homes[0]);
+    let node = homes[0].start();
+    assert_eq!(write(&node, "t"), 1);
+
+    // Node 2 returns unchanged, and node 3 as the command advises.
+    fs::remove_dir_all(homes[2].data().join(LOG)).unwrap();
+    use_controller(&mut homes[2], ports[0]);
+    let _returned = start_all(&homes[1..]);
+    let quorum = until("all nodes follow", || all_caught_up(&node.address, 3));
+    assert_eq!((quorum.leader_id, quorum.current_voters.len()), (1, 1));
+    let file = properties_file(&homes[2]);
+    let add = ["--command-config", &file, "add-controller"];
+    let (status, _, errors) = tool(&node, "kafka-metadata-quorum", &add);
+    assert_eq!(status, 0, "{errors}");
+}
+
+#[test]
+fn an_old_copy_from_a_broker_restored_at_another_address_loses_no_records() {
+    let ports = free_ports::<2>();
+    let controller = member(1, "controller", &ports[..1]);
+    let mut brokers = [2, 3].map(|id| member(id, "broker", &ports[..1]));
+    let original = controller.start();
+    let mut nodes = start_all(&brokers);
+    let topic = ["--create", "--topic", "t", "--replica-assignment", "2:3"];
+    assert_eq!(tool(&nodes[0], "kafka-topics", &topic).0, 0);
+    assert_eq!(write(&nodes[0], "t"), 0);
+    let mut restored = home(1, "controller", &ports[1..]);
+    use_controller(&mut restored, ports[1]);
+    restored.format_with(&cluster_id(), InitialControllers::None);
+    copy(&brokers[0].data().join(LOG), &restored.data().join(LOG));
+
+    // The copy says that broker 2 leads, but only broker 3 gets the next record.
+    nodes.remove(0).stop();
+    let lost_epoch = partition(&nodes[0], "t", 1).leader_epoch;
+    assert_eq!(write(&nodes[0], "t"), 1);
+    assert_eq!(create(&nodes[0].address, "late"), 0);
+    assert_eq!(write(&nodes[0], "late"), 0);
+    let late = fs::read(brokers[1].partition_file("late", ".log")).unwrap();
+    let lost_id = producer_id(&nodes[0]);
+    nodes.remove(0).stop();
+
+    recover_confirmed(&restored);
+    fs::remove_dir_all(brokers[0].data().join(LOG)).unwrap();
+    for broker in &mut brokers {
+        use_controller(broker, ports[1]);
+    }
+    // Broker 3 keeps its newer metadata log, which is safe only once the original controller is gone.
+    original.kill();
+    let _controller = restored.start();
+    let nodes = start_all(&brokers);
+    let recovered = partition(&nodes[1], "t", 2);
+    assert!(recovered.leader_epoch > lost_epoch.max(EPOCH_STEP));
+    assert_eq!(write(&nodes[recovered.leader_id as usize - 2], "t"), 2);
+    assert!(producer_id(&nodes[0]) > lost_id + 1_000_000);
+    let dirs = fs::read_dir(brokers[1].data()).unwrap().flatten();
+    let mut dirs = dirs.map(|entry| entry.file_name().to_string_lossy().into_owned());
+    let stray = dirs.find(|name| name.starts_with("late-0") && name.ends_with("-stray"));
+    let stray = brokers[1].data().join(stray.expect("the log was kept"));
+    let kept = fs::read(stray.join("00000000000000000000.log")).unwrap();
+    assert_eq!(kept, late);
+}
+
+#[test]
+fn the_only_controller_reports_a_missing_metadata_log() {
+    let ports = free_ports::<1>();
+    let mut home = member(1, "broker,controller", &ports);
+    let address = format!("127.0.0.1:{}", ports[0]);
+    home.properties
+        .set("controller.quorum.bootstrap.servers", address);
+    home.start().stop();
+    fs::remove_dir_all(home.data().join(LOG)).unwrap();
+    let with_static_quorum = home.refusal();
+    use_controller(&mut home, ports[0]);
+    for printed in [with_static_quorum, home.refusal(), recover(&home, &[]).1] {
+        assert!(printed.contains("is missing or empty"), "{printed}");
+    }
+}

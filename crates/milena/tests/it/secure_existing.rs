@@ -1,0 +1,134 @@
+//! Securing a running cluster with the files of `milena secure --existing`.
+
+use std::fs;
+use std::path::Path;
+
+use milena_base::Uuid;
+use milena_config::Properties;
+use milena_node_dirs::format::InitialControllers;
+use milena_protocol::FetchRequest;
+use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
+use milena_testkit::free_ports;
+
+use crate::cluster::{all_caught_up, home, static_voters, until};
+use crate::node::Home;
+use crate::recover_quorum::{milena, properties_file, start_all};
+use crate::wire::Wire;
+
+/// A client keeps its security protocol when it is sent to the leader, so it needs the port of the same listener.
+#[test]
+fn controllers_name_the_leader_on_the_listener_of_the_request() {
+    let [first, second] = free_ports::<2>();
+    let listeners = format!("CONTROLLER://127.0.0.1:{first},NEW://127.0.0.1:{second}");
+    let protocols = "CONTROLLER:PLAINTEXT,NEW:PLAINTEXT";
+    let home = home(1, "controller", &[first])
+        .with("controller.quorum.voters", &static_voters(&[first]))
+        .with("listeners", &listeners)
+        .with("listener.security.protocol.map", protocols)
+        .with("controller.listener.names", "CONTROLLER,NEW");
+    home.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
+    let _node = home.start();
+    let request = FetchRequest {
+        topics: vec![FetchTopic {
+            topic_id: Uuid::METADATA_TOPIC,
+            partitions: vec![FetchPartition {
+                current_leader_epoch: 0,
+                last_fetched_epoch: 0,
+                ..FetchPartition::default()
+            }],
+            ..FetchTopic::default()
+        }],
+        ..FetchRequest::default()
+    };
+    for port in [first, second] {
+        let response = Wire::connect(&format!("127.0.0.1:{port}")).call(&request, 17);
+        assert_eq!(response.node_endpoints[0].port, i32::from(port));
+    }
+}
+
+/// Three nodes on their own loopback addresses. Node 1 is the only voter at first.
+fn plaintext_cluster(clients: u16, controllers: u16) -> [Home; 3] {
+    let servers = [1, 2, 3].map(|id| format!("127.0.0.{id}:{controllers}"));
+    [1, 2, 3].map(|id| {
+        let listeners =
+            format!("PLAINTEXT://127.0.0.{id}:{clients},CONTROLLER://127.0.0.{id}:{controllers}");
+        let home = Home::unformatted()
+            .with("node.id", &id.to_string())
+            .with("listeners", &listeners)
+            .with("controller.quorum.bootstrap.servers", &servers.join(","));
+        let voters = match id {
+            1 => InitialControllers::Standalone,
+            _ => InitialControllers::None,
+        };
+        home.format_with(&Uuid([7; 16]).to_string(), voters);
+        home
+    })
+}
+
+fn succeed(line: &str) -> String {
+    let (succeeded, printed) = milena(&line.split(' ').collect::<Vec<_>>());
+    assert!(succeeded, "{line}: {printed}");
+    printed
+}
+
+#[test]
+fn a_running_cluster_is_secured_by_four_rolling_restarts() {
+    let [clients, controllers, secured] = free_ports::<3>();
+    let mut homes = plaintext_cluster(clients, controllers);
+    let mut nodes = start_all(&homes);
+    let mut connection = format!("--bootstrap-server {}", nodes[0].address);
+    let files = [0, 1, 2].map(|at| properties_file(&homes[at]));
+    until("all nodes follow", || all_caught_up(&nodes[0].address, 3));
+    for file in &files[1..] {
+        succeed(&format!(
+            "kafka-metadata-quorum {connection} --command-config {file} add-controller"
+        ));
+    }
+    succeed(&format!(
+        "kafka-topics {connection} --create --topic t --replication-factor 3"
+    ));
+    let dir = homes[0].path().join("secure").display().to_string();
+    let files = files.join(",");
+    succeed(&format!(
+        "secure --existing {files} --port {secured} --directory {dir}"
+    ));
+    let mut written = 0;
+    for step in 1..=4 {
+        for (at, home) in homes.iter_mut().enumerate() {
+            nodes.remove(at).stop();
+            let file = format!("{dir}/node-{}/step-{step}.properties", at + 1);
+            home.properties = Properties::parse(&fs::read(file).unwrap()).unwrap();
+            nodes.insert(at, home.start());
+            until("all replicas are in sync", || {
+                let line =
+                    format!("kafka-topics {connection} --describe --under-replicated-partitions");
+                (!succeed(&line).contains("Topic: t")).then_some(())
+            });
+        }
+        if step == 2 {
+            connection = format!(
+                "--bootstrap-server 127.0.0.1:{secured} --command-config {dir}/admin.properties"
+            );
+        }
+        let load = "--topic t --num-records 10 --record-size 10 --throughput -1";
+        succeed(&format!("kafka-producer-perf-test {connection} {load}"));
+        written += 10;
+    }
+    let offsets = succeed(&format!("kafka-get-offsets {connection} --topic t"));
+    assert!(offsets.contains(&format!("t:0:{written}")), "{offsets}");
+    assert!(Wire::try_connect(&format!("127.0.0.1:{clients}")).is_none());
+    add_again(&homes[2].data(), &dir, secured + 1);
+}
+
+/// Removes voter 3 and adds it again, with the file that `milena secure` writes for that.
+fn add_again(data: &Path, dir: &str, port: u16) {
+    let meta = Properties::parse(&fs::read(data.join("meta.properties")).unwrap()).unwrap();
+    let directory = meta.get("directory.id").unwrap();
+    let tool = format!(
+        "kafka-metadata-quorum --bootstrap-controller 127.0.0.1:{port} --command-config {dir}/node-3/quorum.properties"
+    );
+    succeed(&format!(
+        "{tool} remove-controller --controller-id 3 --controller-directory-id={directory}"
+    ));
+    assert!(succeed(&format!("{tool} add-controller")).contains("Added controller 3"));
+}

@@ -1,0 +1,81 @@
+# Alerts for one cluster that is scraped as job "kafka". See monitoring.md.
+groups:
+  - name: milena
+    rules:
+      - alert: NodeDown
+        expr: up{job="kafka"} == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: A node does not respond to Prometheus.
+      - alert: NoActiveController
+        expr: sum(kafka_controller_kafkacontroller_activecontrollercount) != 1 or absent(kafka_controller_kafkacontroller_activecontrollercount)
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The cluster does not have exactly one active controller.
+      - alert: PartitionsOffline
+        expr: sum(kafka_controller_kafkacontroller_offlinepartitionscount) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: Partitions have no leader.
+      - alert: PartitionsUnderMinIsr
+        expr: sum(kafka_server_replicamanager_underminisrpartitioncount) > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: Partitions reject writes with acks=all.
+      - alert: LogDirectoryOffline
+        expr: kafka_log_logmanager_offlinelogdirectorycount > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: A log directory has failed.
+      - alert: PartitionsUnderReplicated
+        expr: sum(kafka_server_replicamanager_underreplicatedpartitions) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Replicas are out of sync.
+      - alert: BrokerFenced
+        expr: sum(kafka_controller_kafkacontroller_fencedbrokercount) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: A registered broker is not serving.
+      - alert: UncleanLeaderElection
+        expr: increase(kafka_controller_controllerstats_uncleanleaderelections_total[15m]) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: A replica outside the ISR became a leader.
+      - alert: DiskFillsWithinAWeek
+        expr: kafka_log_directory_full_in_days < 7
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: A disk will be full within a week.
+      - alert: ConsumerGroupLate
+        expr: max by (consumergroup) (kafka_consumergroup_group_lag_seconds) > 300
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: A group is more than five minutes behind.
+      - alert: CertificateExpires
+        expr: kafka_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: A certificate expires within two weeks.
