@@ -24,6 +24,7 @@ mod metrics;
 mod mirror;
 mod moves;
 mod oauth;
+mod operations;
 mod package;
 mod place;
 mod python;
@@ -115,6 +116,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         "moves",
         "replicas of a Milena and an Apache Kafka broker go to other log directories while they are written",
         moves::run,
+    ),
+    (
+        "operations",
+        "the commands of docs/operations against three nodes under load",
+        operations::run,
     ),
     (
         "tools",

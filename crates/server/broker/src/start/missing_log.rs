@@ -3,19 +3,23 @@
 
 use milena_base::Offset;
 use milena_config::NodeConfig;
+use milena_disk::Disk;
 use milena_node_dirs::metadata_log::MetadataLog;
 use milena_raft::ReplicatedLog;
 
-use super::{StartError, refuse};
+use super::{StartError, bootstrap_records, refuse};
 
 /// Refuses to start a controller that has no metadata and no other controller to fetch it from.
 pub(super) fn check(
     config: &NodeConfig,
+    disk: &dyn Disk,
     log: &MetadataLog,
-    has_bootstrap_records: bool,
 ) -> Result<(), StartError> {
     let is_empty = log.end_offset() == Offset::ZERO && log.latest_snapshot().is_none();
-    if !config.is_controller() || has_bootstrap_records || !is_empty {
+    if !config.is_controller() || !is_empty {
+        return Ok(());
+    }
+    if !bootstrap_records(disk, config.metadata_log_dir())?.is_empty() {
         return Ok(());
     }
     let dir = log.dir().display();

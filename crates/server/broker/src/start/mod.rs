@@ -136,7 +136,6 @@ pub fn start(
     let metadata_dir = settings.metadata_dir.clone();
     let registration = registration(&config, &settings, &owned, &mut prng, owned.clean_epoch);
     let bootstrap = bootstrap_records(&*disk, config.metadata_log_dir())?;
-    let has_bootstrap_records = !bootstrap.is_empty();
     let controller = controller(&config, &owned.cluster_id, bootstrap, &mut prng);
     let raft = raft_config(&config, &settings, &owned);
     let dirs = Dirs::new(reserving, owned.dirs, owned.metadata_only);
@@ -145,7 +144,6 @@ pub fn start(
     }
     let broker = Broker::new(settings, config.clone(), dirs, prng.fork());
     let log = open_metadata_log(&config, disk.clone(), now)?;
-    missing_log::check(&config, &log, has_bootstrap_records)?;
     let lacks_users = controllers_log_in(&config) && !learn_users(&broker, &log)?;
     let stored = metadata_log::read_quorum_state(&*disk, &metadata_dir)
         .map_err(|fault| StartError(fault.to_string()))?;
@@ -210,6 +208,7 @@ fn open_metadata_log(
             "recovered the metadata log"
         );
     }
+    missing_log::check(config, &*disk, &log)?;
     Ok(log)
 }
 
