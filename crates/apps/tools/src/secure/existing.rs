@@ -162,6 +162,10 @@ impl Member {
         } else {
             controllers.insert(0, CONTROLLER.to_owned());
         }
+        if !config.is_controller() {
+            // A broker uses only the first name, and warns about further ones.
+            controllers.truncate(1);
+        }
         properties.set("listeners", bound.join(","));
         properties.set("advertised.listeners", advertised.join(","));
         properties.set("listener.security.protocol.map", protocols.join(","));

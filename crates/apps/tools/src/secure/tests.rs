@@ -79,3 +79,44 @@ fn hosts_that_can_not_be_nodes_are_refused() {
     }
     assert!(user("a=b").is_err() && user("").is_err() && user("ops-1").is_ok());
 }
+
+#[test]
+fn existing_nodes_with_separate_roles_and_a_static_quorum_get_their_own_listeners() {
+    let home = tempfile::tempdir().expect("a directory");
+    let file = |name: &str, own: &str| {
+        let common = "controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@c1:9093\n";
+        let path = home.path().join(name);
+        std::fs::write(&path, format!("{common}{own}")).expect("it is written");
+        path.display().to_string()
+    };
+    let controller = "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://:9093\n";
+    let broker = "process.roles=broker\nnode.id=2\nlisteners=PLAINTEXT://b2:9092\n";
+    let with_tls = file("tls", &format!("{broker}ssl.keystore.type=PEM"));
+    let (controller, broker) = (file("controller", controller), file("broker", broker));
+    let directory = home.path().join("secure");
+    let shown = directory.display().to_string();
+    let existing =
+        |files: &[&str]| secure(&["--existing", &files.join(","), "--directory", &shown]);
+    for (files, why) in [
+        (&[broker.as_str()][..], "lacks the file of voter 1"),
+        (&[controller.as_str(), &controller], "given twice"),
+        (
+            &[controller.as_str(), &with_tls],
+            "ssl.keystore.type is set",
+        ),
+    ] {
+        let refused = existing(files).expect_err(why);
+        assert!(refused.contains(why) && !directory.exists(), "{refused}");
+    }
+    assert_eq!(existing(&[&controller, &broker]), Ok(0));
+    for (file, key, expected) in [
+        ("node-2/step-1", "controller.quorum.voters", "1@c1:9093"),
+        ("node-2/step-2", "controller.quorum.voters", "1@c1:9193"),
+        ("node-1/step-3", "listeners", "SECURE_CONTROLLER://:9193"),
+        ("node-2/step-4", "allow.everyone.if.no.acl.found", "false"),
+    ] {
+        let bytes = std::fs::read(directory.join(format!("{file}.properties"))).expect(file);
+        let properties = Properties::parse(&bytes).expect(file);
+        assert_eq!(properties.get(key), Some(expected), "{file}");
+    }
+}
