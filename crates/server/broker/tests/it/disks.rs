@@ -134,6 +134,10 @@ fn an_empty_directory_beside_partitions_is_refused_where_the_metadata_is_lost() 
     let said = start_on(&disk, &[ONE, TWO, "/data/three"]).unwrap_err();
     assert!(said.contains("does not say what lay in it"), "{said}");
     disk.remove_dir_all(&Path::new(TWO).join("t-0")).unwrap();
+    let said = start_on(&disk, &[ONE, TWO, "/data/three"]).unwrap_err();
+    assert!(said.contains("is missing or empty"), "{said}");
+    let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(2));
+    format_them(&disk, 2);
     let new = start_on(&disk, &[ONE, TWO, "/data/three"]);
     assert_eq!(new, Ok(()), "a new node has nothing to miss");
 }
