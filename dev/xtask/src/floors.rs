@@ -60,7 +60,7 @@ const FLOORS: &[(&str, &[&str])] = &[
     ("schemas", &["schema", "avro json_schema protobuf"]),
     ("share", &["partition store"]),
     ("sim", &["clients", "plan"]),
-    ("node-dirs", &["format", "metadata_log"]),
+    ("node-dirs", &["recovery", "format", "metadata_log"]),
     ("telemetry", &["clients", "otlp"]),
     (
         "tools",

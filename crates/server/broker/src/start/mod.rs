@@ -2,6 +2,7 @@
 
 mod dirs;
 mod logins;
+mod missing_log;
 mod parts;
 mod unmounted;
 
@@ -177,6 +178,7 @@ fn open_metadata_log(
             "recovered the metadata log"
         );
     }
+    missing_log::check(config, &*disk, &log)?;
     Ok(log)
 }
 
