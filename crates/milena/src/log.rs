@@ -26,12 +26,13 @@ impl Log {
         let is_json = format == "json";
         // Reporting internal errors would panic if standard error is closed.
         let lines = fmt::layer().with_writer(stderr).log_internal_errors(false);
-        let lines = match is_json {
-            true => lines.json().flatten_event(true).boxed(),
-            false => lines
+        let lines = if is_json {
+            lines.json().flatten_event(true).boxed()
+        } else {
+            lines
                 .with_ansi(stderr().is_terminal())
                 .with_target(false)
-                .boxed(),
+                .boxed()
         };
         let (filter, handle) = reload::Layer::new(EnvFilter::new(present_targets(&begun)));
         let log = tracing_subscriber::registry().with(filter).with(lines);
@@ -57,9 +58,10 @@ impl Log {
     /// Returns a function that prints a line to standard output. In JSON mode it prints an object, because a
     /// container's log merges both streams.
     pub fn announcer(&self) -> fn(&str) {
-        match self.is_json {
-            true => |text| say(&json!({"level": "INFO", "message": text})),
-            false => |text| say(&text),
+        if self.is_json {
+            |text| say(&json!({"level": "INFO", "message": text}))
+        } else {
+            |text| say(&text)
         }
     }
 }

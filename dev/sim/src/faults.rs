@@ -385,9 +385,10 @@ impl World {
         };
         let (id, directory) = (self.nodes[node].id(), self.nodes[node].directory);
         let voters = leader.quorum().raft().voters();
-        let wish = match voters.iter().any(|voter| voter.key.id.0 == id) {
-            true => Wish::RemoveVoter(id, directory),
-            false => Wish::AddVoter(id, directory),
+        let wish = if voters.iter().any(|voter| voter.key.id.0 == id) {
+            Wish::RemoveVoter(id, directory)
+        } else {
+            Wish::AddVoter(id, directory)
         };
         self.wish(wish);
     }

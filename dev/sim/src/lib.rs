@@ -83,9 +83,10 @@ pub fn run(plan: &Plan, transcript: Transcript) -> Outcome {
     let can_plant = plant(plan.plant);
     assert!(can_plant, "only a build with the feature `plants` can");
     take_reached(); // left from the previous run
-    match transcript.is_on() {
-        true => transcript::listening(|| run_it(plan, transcript)),
-        false => run_it(plan, transcript),
+    if transcript.is_on() {
+        transcript::listening(|| run_it(plan, transcript))
+    } else {
+        run_it(plan, transcript)
     }
 }
 

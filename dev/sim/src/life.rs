@@ -142,9 +142,10 @@ fn config(id: i32, roles: Roles, shape: &Shape) -> Result<NodeConfig, String> {
 /// A node's storage settings.
 fn storage(id: usize, shape: &Shape) -> Vec<(&'static str, String)> {
     let among_last = |count: usize| id + count > shape.nodes.len();
-    let snapshots = match shape.small_snapshots {
-        true => 2000,
-        false => 20 << 20,
+    let snapshots = if shape.small_snapshots {
+        2000
+    } else {
+        20 << 20
     };
     let mut settings = vec![
         ("log.dirs", "/data".to_owned()),
@@ -280,9 +281,10 @@ impl Node {
             let kept = &kept[usize::from(self.has_lied)..];
             for entry in found.iter().filter(|entry| !kept.contains(&&*entry.name)) {
                 let path = dir.join(&entry.name);
-                let removed = match entry.is_dir {
-                    true => self.disk.remove_dir_all(&path),
-                    false => self.disk.remove_file(&path),
+                let removed = if entry.is_dir {
+                    self.disk.remove_dir_all(&path)
+                } else {
+                    self.disk.remove_file(&path)
                 };
                 removed.expect("a disk that is well");
             }
@@ -337,9 +339,10 @@ impl World {
             }
             at.bad_dir_until = 0;
         }
-        match at.bad_dir_until > self.now {
-            true => at.fail_second_dir(),
-            false => at.bad_dir_until = 0,
+        if at.bad_dir_until > self.now {
+            at.fail_second_dir();
+        } else {
+            at.bad_dir_until = 0;
         }
         let (config, bound) = (at.config.clone(), at.bound());
         let seed = at.seed.wrapping_add(u64::from(at.life));
@@ -413,9 +416,10 @@ impl World {
             return;
         };
         let to_server = conn.server != node;
-        match to_server {
-            true => conn.open = false,
-            false => conn.end = None,
+        if to_server {
+            conn.open = false;
+        } else {
+            conn.end = None;
         }
         let departure = self.net.send(id, to_server, Parcel::Closed, self.now);
         self.depart(departure);
@@ -435,9 +439,10 @@ impl World {
         self.nodes[node].disk.power_cut();
         for id in self.net.of_host(node) {
             if let Some(conn) = self.net.get(id) {
-                match conn.server == node {
-                    true => conn.end = None,
-                    false => conn.open = false,
+                if conn.server == node {
+                    conn.end = None;
+                } else {
+                    conn.open = false;
                 }
             }
         }

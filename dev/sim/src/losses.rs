@@ -72,9 +72,10 @@ impl World {
             if self.nodes[other].live.is_none() {
                 continue;
             }
-            match is_durable || other == node && loss == Loss::Unsynced {
-                true => self.lose_power(other, down),
-                false => self.kill(other, down),
+            if is_durable || other == node && loss == Loss::Unsynced {
+                self.lose_power(other, down)
+            } else {
+                self.kill(other, down)
             }
         }
         let at = &mut self.nodes[node];

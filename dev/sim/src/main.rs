@@ -86,9 +86,10 @@ fn main() -> ExitCode {
         }
     };
     let passed = hunt_all(&options) && passed;
-    match passed {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::FAILURE,
+    if passed {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
     }
 }
 

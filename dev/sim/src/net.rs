@@ -174,9 +174,10 @@ impl Net {
         now: Time,
     ) -> Option<Departure> {
         let conn = self.conns.get(&id)?;
-        let (from, to) = match to_server {
-            true => (conn.from, conn.server),
-            false => (conn.server, conn.from),
+        let (from, to) = if to_server {
+            (conn.from, conn.server)
+        } else {
+            (conn.server, conn.from)
         };
         let delay = self.delay(from, to);
         let blocked = self.is_blocked(from, to);
@@ -249,9 +250,10 @@ impl Net {
         } else {
             &mut conn.down
         };
-        let (from, to) = match to_server {
-            true => (conn.from, conn.server),
-            false => (conn.server, conn.from),
+        let (from, to) = if to_server {
+            (conn.from, conn.server)
+        } else {
+            (conn.server, conn.from)
         };
         if way.held.is_empty() || way.lingers || self.blocked.contains(&(from, to)) {
             return Vec::new();

@@ -134,9 +134,10 @@ impl PartitionChecks {
 
     /// The highest valid log start offset of a partition.
     fn may_begin_at(&self, id: TopicIdPartition, hosted: &Hosted) -> i64 {
-        match prunes_itself(hosted) {
-            true => i64::MAX,
-            false => self.trimmed.get(&id.topic_id).copied().unwrap_or(0),
+        if prunes_itself(hosted) {
+            i64::MAX
+        } else {
+            self.trimmed.get(&id.topic_id).copied().unwrap_or(0)
         }
     }
 
@@ -160,17 +161,16 @@ impl PartitionChecks {
         };
         for (id, hosted) in live.broker.partitions.all_open() {
             let role = hosted.partition.role();
-            let leads = match role.offline {
-                // No client can reach the broker before it is unfenced, so its leadership until then is ignored.
-                false => role.is_leader && live.unfenced,
+            let leads = if role.offline {
                 // The same event may have committed something before the disk failed.
-                true => {
-                    let before = self.replicas.get(&(node.index, id));
-                    let Some(before) = before.filter(|replica| replica.life == node.life) else {
-                        continue;
-                    };
-                    before.leads
-                }
+                let before = self.replicas.get(&(node.index, id));
+                let Some(before) = before.filter(|replica| replica.life == node.life) else {
+                    continue;
+                };
+                before.leads
+            } else {
+                // No client can reach the broker before it is unfenced, so its leadership until then is ignored.
+                role.is_leader && live.unfenced
             };
             if let Some((_, kept)) = self.cleaned.get_mut(&(node.index, id)) {
                 // A follower's truncation is not caused by its cleaner, and its leader may have dropped tombstones
@@ -231,12 +231,11 @@ impl PartitionChecks {
             self.epochs_led += 1;
             leads(known, node, broker, id, hosted)?;
         }
-        let (from, upto) = match begins {
-            true => {
-                let exposed = Offset(known.exposed_before(role.leader_epoch));
-                (at.log_start, exposed.max(at.high_watermark))
-            }
-            false => (replica.verified, at.high_watermark),
+        let (from, upto) = if begins {
+            let exposed = Offset(known.exposed_before(role.leader_epoch));
+            (at.log_start, exposed.max(at.high_watermark))
+        } else {
+            (replica.verified, at.high_watermark)
         };
         let log = (hosted, node.rot == Rot::Rotten);
         compare(known, &mut self.places, id, log, from, upto, &who())?;
@@ -307,12 +306,13 @@ impl PartitionChecks {
     pub fn read(&self, id: TopicIdPartition, offset: i64, value: u64) -> Check {
         let known = self.partitions.get(&id);
         let found = known.and_then(|known| known.values.get(&offset));
-        match found == Some(&value) {
-            true => Ok(()),
-            false => broken(
+        if found == Some(&value) {
+            Ok(())
+        } else {
+            broken(
                 "reads-agree",
                 format!("{value} was read at {offset}, where {found:?} is committed"),
-            ),
+            )
         }
     }
 
@@ -371,43 +371,47 @@ impl PartitionChecks {
 
 /// [4] and [14]: no topic here allows unclean elections.
 fn goes_on(before: &Replica, at: &Offsets, who: impl Fn() -> String) -> Check {
-    match at.high_watermark < before.high_watermark || at.log_start < before.log_start {
-        false => Ok(()),
-        true => broken(
+    if at.high_watermark < before.high_watermark || at.log_start < before.log_start {
+        broken(
             "high-watermark-goes-on",
             format!("{}: {at:?} after {before:?}", who()),
-        ),
+        )
+    } else {
+        Ok(())
     }
 }
 
 /// [44]: records that a replica knew to be committed survive any exit of its process.
 fn outlives_the_process(last: &Replica, at: &Offsets, who: impl Fn() -> String) -> Check {
-    match at.log_end < last.high_watermark {
-        false => Ok(()),
-        true => broken(
+    if at.log_end < last.high_watermark {
+        broken(
             "a-log-outlives-its-process",
             format!("{}: {at:?} after {last:?}", who()),
-        ),
+        )
+    } else {
+        Ok(())
     }
 }
 
 /// A log's start offset is no higher than the requested deletion offset.
 fn begins_in_time(at: &Offsets, trimmed: i64, who: impl Fn() -> String) -> Check {
-    match at.log_start.0 > trimmed {
-        false => Ok(()),
-        true => broken(
+    if at.log_start.0 > trimmed {
+        broken(
             "nothing-goes-unasked",
             format!("{}: {at:?}, and it was trimmed to {trimmed}", who()),
-        ),
+        )
+    } else {
+        Ok(())
     }
 }
 
 /// [3]: the offsets of a log are in order.
 fn in_order(at: &Offsets, who: impl Fn() -> String) -> Check {
     let ordered = [at.log_start, at.last_stable, at.high_watermark, at.log_end];
-    match ordered.is_sorted() {
-        true => Ok(()),
-        false => broken("offsets-ordered", format!("{}: {at:?}", who())),
+    if ordered.is_sorted() {
+        Ok(())
+    } else {
+        broken("offsets-ordered", format!("{}: {at:?}", who()))
     }
 }
 

@@ -284,9 +284,10 @@ impl Plan {
         if let Some(plan) = standalone::plan(seed, &shape) {
             return plan;
         }
-        let mut faults = match prng.chance(1, 2) {
-            true => scenes::draw(&mut shape, &mut prng),
-            false => Vec::new(),
+        let mut faults = if prng.chance(1, 2) {
+            scenes::draw(&mut shape, &mut prng)
+        } else {
+            Vec::new()
         };
         let more = if faults.is_empty() { 10 } else { 3 };
         faults.extend(some_faults(more, &shape, &mut prng));

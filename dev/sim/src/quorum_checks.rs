@@ -206,16 +206,17 @@ impl QuorumChecks {
         let is_voter = |n: &&Node| voters.iter().any(|v| v.key.id.0 == n.id());
         let holds = |n: &&Node| self.ends.get(&n.index).is_some_and(|end| *end >= upto);
         let held = nodes.iter().filter(is_voter).filter(holds).count();
-        match held * 2 > voters.len() {
-            true => Ok(()),
-            false => broken(
+        if held * 2 > voters.len() {
+            Ok(())
+        } else {
+            broken(
                 "held-by-majority",
                 format!(
                     "n{} committed {upto}, held by {held} of {}",
                     node.id(),
                     voters.len()
                 ),
-            ),
+            )
         }
     }
 
@@ -254,12 +255,13 @@ impl QuorumChecks {
             return Ok(());
         };
         let is_voter = voters.iter().any(|voter| voter.key.id.0 == node.id());
-        match is_voter || high_watermark < *end {
-            true => Ok(()),
-            false => broken(
+        if is_voter || high_watermark < *end {
+            Ok(())
+        } else {
+            broken(
                 "a-removed-leader-resigns",
                 format!("n{} leads {}", node.id(), raft.voters().keys_text()),
-            ),
+            )
         }
     }
 
@@ -278,9 +280,10 @@ impl QuorumChecks {
             n.index == node.index || heard.unwrap_or(0).max(since) >= late
         };
         let followed = nodes.iter().filter(is_voter).filter(recent).count();
-        match followed * 2 > voters.len() {
-            true => Ok(()),
-            false => broken(
+        if followed * 2 > voters.len() {
+            Ok(())
+        } else {
+            broken(
                 "a-leader-is-followed",
                 format!(
                     "n{} still leads the quorum, and {followed} of {} know: leads since {since}, heard from them at {:?}",
@@ -288,7 +291,7 @@ impl QuorumChecks {
                     voters.len(),
                     self.heard_at
                 ),
-            ),
+            )
         }
     }
 

@@ -67,14 +67,13 @@ impl World {
             return self.at(now + BACKLOG_AGAIN, Event::Syn { conn: id });
         }
         let conn = self.net.get(id).expect("it was there");
-        let parcel = match accepts {
-            true => {
-                conn.end = Some(Connection::new(Limits::default()));
-                conn.client = client;
-                conn.server_life = life;
-                Parcel::Opened
-            }
-            false => Parcel::Refused,
+        let parcel = if accepts {
+            conn.end = Some(Connection::new(Limits::default()));
+            conn.client = client;
+            conn.server_life = life;
+            Parcel::Opened
+        } else {
+            Parcel::Refused
         };
         let departure = self.net.send(id, false, parcel, now);
         self.depart(departure);

@@ -105,9 +105,10 @@ impl World {
             let before = self.signs.ends.insert((node, id), end);
             cuts |= before.is_some_and(|before| end < before);
         }
-        let faults = match cuts {
-            true => self.signs.take(Sign::Cuts, None),
-            false => Vec::new(),
+        let faults = if cuts {
+            self.signs.take(Sign::Cuts, None)
+        } else {
+            Vec::new()
         };
         for fault in faults {
             self.strikes_at(fault, node);

@@ -29,9 +29,10 @@ pub fn quiet<T>(body: impl FnOnce() -> T) -> Result<T, String> {
     HOOK.call_once(|| {
         let before = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| {
-            match CAUGHT.with_borrow(|caught| *caught) {
-                true => PANIC.set(Some(info.to_string())),
-                false => before(info),
+            if CAUGHT.with_borrow(|caught| *caught) {
+                PANIC.set(Some(info.to_string()))
+            } else {
+                before(info)
             }
         }));
     });

@@ -35,9 +35,10 @@ pub trait Arbitrary {
 impl Arbitrary for Prng {
     fn bytes(&mut self, len_max: usize) -> Vec<u8> {
         let mut bytes = vec![0; self.below(len_max as u64 + 1) as usize];
-        match self.chance(1, 2) {
-            true => self.fill(&mut bytes),
-            false => bytes.fill(self.next_u64() as u8),
+        if self.chance(1, 2) {
+            self.fill(&mut bytes);
+        } else {
+            bytes.fill(self.next_u64() as u8);
         }
         bytes
     }

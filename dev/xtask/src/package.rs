@@ -115,9 +115,10 @@ fn output(command: &str, dir: &Path) -> Result<String, String> {
         .current_dir(dir)
         .output();
     let output = run.map_err(|error| format!("sh: {error}"))?;
-    match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        false => Err(format!("{command}: {}", output.status)),
+    if output.status.success() {
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    } else {
+        Err(format!("{command}: {}", output.status))
     }
 }
 

@@ -68,14 +68,15 @@ impl Platform {
         let own = Platform::own();
         let mut all = vec![own];
         for other in PLATFORMS.iter().filter(|other| other.arch != own.arch) {
-            match other.has_compilers() {
-                true => all.push(*other),
-                false => println!(
+            if other.has_compilers() {
+                all.push(*other)
+            } else {
+                println!(
                     "{} is left out: it needs `rustup target add {}` and Debian's package gcc-{}",
                     other.arch,
                     other.target,
                     other.gnu.replace('_', "-")
-                ),
+                )
             }
         }
         all
@@ -96,9 +97,10 @@ impl Platform {
 
     pub fn build(&self) -> Result<Built, String> {
         let binary = self.binary()?;
-        let tools = match self.is_own() {
-            true => binary.clone(),
-            false => debug_binary("milena")?,
+        let tools = if self.is_own() {
+            binary.clone()
+        } else {
+            debug_binary("milena")?
         };
         Ok(Built {
             arch: self.arch,

@@ -43,21 +43,23 @@ impl Address {
                 Address::parse(part).ok_or_else(wrong)
             })
             .collect::<Result<Vec<_>, _>>()?;
-        match list.is_empty() {
-            false => Ok(list),
-            true => Err(Error::Config(
+        if list.is_empty() {
+            Err(Error::Config(
                 "No bootstrap urls given in bootstrap.servers: expected host:port[,host:port…]"
                     .into(),
-            )),
+            ))
+        } else {
+            Ok(list)
         }
     }
 }
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.host.contains(':') {
-            true => write!(f, "[{}]:{}", self.host, self.port),
-            false => write!(f, "{}:{}", self.host, self.port),
+        if self.host.contains(':') {
+            write!(f, "[{}]:{}", self.host, self.port)
+        } else {
+            write!(f, "{}:{}", self.host, self.port)
         }
     }
 }

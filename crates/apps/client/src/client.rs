@@ -492,9 +492,10 @@ impl Client {
             key_type,
             ..Default::default()
         };
-        match batched {
-            true => request.coordinator_keys = vec![key.clone()],
-            false => request.key = key.clone(),
+        if batched {
+            request.coordinator_keys = vec![key.clone()];
+        } else {
+            request.key = key.clone();
         }
         let answer = connection.call(&request).await?;
         let (id, host, port) = match answer.coordinators.first() {

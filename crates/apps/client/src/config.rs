@@ -111,9 +111,10 @@ impl Properties<'_> {
         if parsed < min {
             return Err(invalid(key, text, &format!("Value must be at least {min}")));
         }
-        match parsed <= max {
-            true => Ok(parsed),
-            false => Err(invalid(key, text, &format!("Not a number of type {kind}"))),
+        if parsed <= max {
+            Ok(parsed)
+        } else {
+            Err(invalid(key, text, &format!("Not a number of type {kind}")))
         }
     }
 

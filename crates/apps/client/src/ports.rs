@@ -11,12 +11,11 @@ use crate::{Address, ClientConfig, Error};
 /// Returns an error with the remedy if `security.protocol` does not match the port.
 pub async fn mismatch(address: &Address, config: &ClientConfig) -> Option<Error> {
     let ours = &config.security;
-    let has_tls = match ours.has_tls() {
-        true => !answers(address, config, &Security::none()).await,
-        false => {
-            let stream = config.reach(address).await;
-            speaks_tls(stream.ok()?, &address.host, config.connect_timeout).await
-        }
+    let has_tls = if ours.has_tls() {
+        !answers(address, config, &Security::none()).await
+    } else {
+        let stream = config.reach(address).await;
+        speaks_tls(stream.ok()?, &address.host, config.connect_timeout).await
     };
     let port = |what: &str, remedy: String| {
         Some(Error::Config(format!(

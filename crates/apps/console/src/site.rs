@@ -43,13 +43,12 @@ impl Site {
         port: u16,
         schemas: Option<SchemaSource>,
     ) -> Result<Site, String> {
-        let anonymous = match connector.has_users() || sessions.requires_token() {
-            true => None,
-            false => {
-                let config = connector.anonymous().map_err(|error| error.to_string())?;
-                let session = Session::new(None, config, false);
-                Some(session.map_err(|error| error.to_string())?)
-            }
+        let anonymous = if connector.has_users() || sessions.requires_token() {
+            None
+        } else {
+            let config = connector.anonymous().map_err(|error| error.to_string())?;
+            let session = Session::new(None, config, false);
+            Some(session.map_err(|error| error.to_string())?)
         };
         Ok(Site {
             connector,
@@ -154,13 +153,12 @@ impl Site {
         }
         let form = request.form(FORM_BYTES_MAX).await?;
         let token = form.get("form-token").unwrap_or_default();
-        match milena_web::Secret::new(&session.form_token).is(token) {
-            true => Ok(Some(form)),
-            false => {
-                let why =
-                    "This form belongs to an expired session or to another site. Reload the page.";
-                Err(self.error_page(Some(session), &Trouble::new(403, why)))
-            }
+        if milena_web::Secret::new(&session.form_token).is(token) {
+            Ok(Some(form))
+        } else {
+            let why =
+                "This form belongs to an expired session or to another site. Reload the page.";
+            Err(self.error_page(Some(session), &Trouble::new(403, why)))
         }
     }
 

@@ -48,12 +48,11 @@ fn run(args: &[String]) -> Result<i32, Stop> {
 
 /// Shows the versions of every broker, or of every controller if the client is connected to controllers.
 pub(crate) async fn show(mut client: Client) -> Result<(), Error> {
-    match client.config().controllers {
-        true => {
-            let describe = async |client: &mut Client| client.describe_cluster(false).await;
-            client.retry("listNodes", describe).await?;
-        }
-        false => drop(client.metadata("findAllBrokers", Some(&[])).await?),
+    if client.config().controllers {
+        let describe = async |client: &mut Client| client.describe_cluster(false).await;
+        client.retry("listNodes", describe).await?;
+    } else {
+        drop(client.metadata("findAllBrokers", Some(&[])).await?);
     }
     let nodes: Vec<Node> = client.nodes().values().cloned().collect();
     for node in nodes {
@@ -92,9 +91,10 @@ fn row(code: i16, min: i16, max: i16) -> String {
         Some(key) => format!("{key}({code}): "),
         None => format!("UNKNOWN({code}): "),
     };
-    let _ = match min == max {
-        true => write!(text, "{min}"),
-        false => write!(text, "{min} to {max}"),
+    let _ = if min == max {
+        write!(text, "{min}")
+    } else {
+        write!(text, "{min} to {max}")
     };
     if let Some(key) = ApiKey::from_code(code) {
         let usable = max.min(key.max_version());

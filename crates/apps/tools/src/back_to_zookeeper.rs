@@ -51,16 +51,15 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     out(format_args!(
         "The log directories were restored for ZooKeeper-mode broker {node}.\n"
     ));
-    out(match left.is_empty() {
-        true => "The rollback is complete: start all ZooKeeper-mode brokers.\n".to_owned(),
-        false => {
-            let left: Vec<String> = left.iter().map(i32::to_string).collect();
-            format!(
-                "Run the same command on nodes {} before you start any ZooKeeper-mode broker. Use --last to skip \
+    out(if left.is_empty() {
+        "The rollback is complete: start all ZooKeeper-mode brokers.\n".to_owned()
+    } else {
+        let left: Vec<String> = left.iter().map(i32::to_string).collect();
+        format!(
+            "Run the same command on nodes {} before you start any ZooKeeper-mode broker. Use --last to skip \
                  nodes that are permanently lost.\n",
-                left.join(", ")
-            )
-        }
+            left.join(", ")
+        )
     });
     if let Some(image) = image.filter(|_| left.is_empty()) {
         warn_about_defaults(&image);

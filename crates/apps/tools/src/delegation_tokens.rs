@@ -165,15 +165,16 @@ impl Work {
         let hmac = BASE64_STANDARD.decode(options.value("hmac")?.unwrap_or_default());
         let hmac = hmac.map_err(|error| format!("--hmac is not valid Base64: {error}"))?;
         let hmac = Bytes::from(hmac);
-        Ok(match options.has("renew") {
-            true => Work::Renew {
+        Ok(if options.has("renew") {
+            Work::Renew {
                 hmac,
                 period_ms: number("renew-time-period")?,
-            },
-            false => Work::Expire {
+            }
+        } else {
+            Work::Expire {
                 hmac,
                 period_ms: number("expiry-time-period")?,
-            },
+            }
         })
     }
 

@@ -75,12 +75,13 @@ pub fn parse(text: &str) -> Result<BTreeMap<TopicPartition, i64>, String> {
     }
     twice.sort();
     twice.dedup();
-    match twice.is_empty() {
-        true => Ok(offsets),
-        false => Err(format!(
+    if twice.is_empty() {
+        Ok(offsets)
+    } else {
+        Err(format!(
             "Offset json file contains duplicate topic partitions: {}",
             twice.join(",")
-        )),
+        ))
     }
 }
 

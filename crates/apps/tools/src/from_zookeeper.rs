@@ -28,9 +28,10 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     settings::look_beside(Path::new(path), &mut start);
     let roles = properties.get("process.roles");
     let is_old_file = roles.is_none_or(|roles| roles.trim().is_empty());
-    let config = match is_old_file {
-        true => NodeConfig::from_properties(&start.node_properties(&Place::default())),
-        false => NodeConfig::from_properties(&properties),
+    let config = if is_old_file {
+        NodeConfig::from_properties(&start.node_properties(&Place::default()))
+    } else {
+        NodeConfig::from_properties(&properties)
     };
     let (config, _) = config.map_err(|error| error.to_string())?;
     let mut request = storage::request(parsed, &config)?;

@@ -79,12 +79,13 @@ pub fn check(options: &Options) -> Result<(), Stop> {
             .filter(|name| !options.has(name))
             .map(|name| format!("[{name}]"))
             .collect();
-        match missing.is_empty() {
-            true => Ok(()),
-            false => Err(failure(format!(
+        if missing.is_empty() {
+            Ok(())
+        } else {
+            Err(failure(format!(
                 "Missing required option(s): {}",
                 missing.join(", ")
-            ))),
+            )))
         }
     };
     election_type(options)?;
@@ -126,13 +127,12 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     check(&options)?;
     let (number, name) = election_type(&options)?;
     let partitions = partitions(&options)?;
-    let config = match options.has("admin.config") {
-        true => {
-            let text = "Option --admin.config has been deprecated and will be removed in a future version. Use --command-config instead.";
-            out(format_args!("{text}\n"));
-            options.value("admin.config")?
-        }
-        false => options.value("command-config")?,
+    let config = if options.has("admin.config") {
+        let text = "Option --admin.config has been deprecated and will be removed in a future version. Use --command-config instead.";
+        out(format_args!("{text}\n"));
+        options.value("admin.config")?
+    } else {
+        options.value("command-config")?
     };
     let mut properties = match config {
         Some(path) => connect::load(path)?,
@@ -192,12 +192,13 @@ fn parse(text: &str) -> Result<Named, String> {
             twice.push(format!("{topic}-{partition}"));
         }
     }
-    match twice.is_empty() {
-        true => Ok(named),
-        false => Err(format!(
+    if twice.is_empty() {
+        Ok(named)
+    } else {
+        Err(format!(
             "Replica election data contains duplicate partitions: {}",
             twice.join(",")
-        )),
+        ))
     }
 }
 

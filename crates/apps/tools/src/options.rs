@@ -134,12 +134,13 @@ impl Spec {
 
     fn unknown(&self, name: &str) -> String {
         let unknown = format!("{name} is not a recognized option");
-        match name == "zookeeper" && self.flag("bootstrap-server").is_some() {
-            true => format!(
+        if name == "zookeeper" && self.flag("bootstrap-server").is_some() {
+            format!(
                 "{unknown}: the tools connect to a broker. Use --bootstrap-server, for example --bootstrap-server \
                  localhost:9092"
-            ),
-            false => unknown,
+            )
+        } else {
+            unknown
         }
     }
 
@@ -290,12 +291,13 @@ impl Options {
             .filter(lacks)
             .map(|flag| flag.name)
             .collect();
-        match lacking.is_empty() || self.given.contains_key("help") {
-            true => Ok(()),
-            false => Err(format!(
+        if lacking.is_empty() || self.given.contains_key("help") {
+            Ok(())
+        } else {
+            Err(format!(
                 "Option(s) [{}] are unavailable given other options on the command line",
                 lacking.join(", ")
-            )),
+            ))
         }
     }
 }

@@ -79,15 +79,14 @@ fn check(options: &Options) -> Result<(), Stop> {
     say::help_when_empty(options)?;
     options.require(&["broker-list"]).map_err(Stop::Usage)?;
     let servers = options.value("broker-list")?.unwrap_or_default();
-    match servers
+    if servers
         .split(',')
         .all(|part| Address::parse(part).is_some())
     {
-        true => Ok(()),
-        false => {
-            let text = "Please provide valid host:port like host1:9091,host2:9092\n";
-            Err(Stop::Usage(text.into()))
-        }
+        Ok(())
+    } else {
+        let text = "Please provide valid host:port like host1:9091,host2:9092\n";
+        Err(Stop::Usage(text.into()))
     }
 }
 
@@ -242,23 +241,23 @@ fn request(
         topics: topics.into_values().collect(),
         ..Default::default()
     };
-    match version >= REPLICA_STATE_VERSION {
-        true => {
-            request.replica_state = ReplicaState {
-                replica_id: DEBUGGING_CONSUMER,
-                ..Default::default()
-            }
+    if version >= REPLICA_STATE_VERSION {
+        request.replica_state = ReplicaState {
+            replica_id: DEBUGGING_CONSUMER,
+            ..Default::default()
         }
-        false => request.replica_id = DEBUGGING_CONSUMER,
+    } else {
+        request.replica_id = DEBUGGING_CONSUMER;
     }
     request
 }
 
 fn take(client: &Client, broker: i32, answer: FetchResponse, read: &mut Read) {
     for topic in answer.responses {
-        let name = match topic.topic.is_empty() {
-            true => client.name_of_topic(topic.topic_id).cloned(),
-            false => Some(topic.topic.detached()),
+        let name = if topic.topic.is_empty() {
+            client.name_of_topic(topic.topic_id).cloned()
+        } else {
+            Some(topic.topic.detached())
         };
         let Some(name) = name else { continue };
         for partition in topic.partitions {

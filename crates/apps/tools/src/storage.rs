@@ -256,9 +256,10 @@ fn look(directories: &[PathBuf]) -> (String, bool) {
     for directory in directories {
         let shown = directory.display();
         if !directory.is_dir() {
-            problems.push(match directory.exists() {
-                true => format!("{shown} is not a directory"),
-                false => format!("{shown} does not exist"),
+            problems.push(if directory.exists() {
+                format!("{shown} is not a directory")
+            } else {
+                format!("{shown} does not exist")
             });
             continue;
         }

@@ -354,9 +354,10 @@ impl Tool {
             } else {
                 ""
             };
-            let shown = match arg.required || arg.group.is_some() {
-                true => arg.usage(),
-                false => format!("[{}]", arg.usage()),
+            let shown = if arg.required || arg.group.is_some() {
+                arg.usage()
+            } else {
+                format!("[{}]", arg.usage())
             };
             let _ = write!(text, "{lead}{first}{shown}{last}");
             last_group = arg.group;

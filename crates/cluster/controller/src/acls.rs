@@ -50,9 +50,10 @@ impl Controller {
     /// Without an authorizer, ACLs would not be enforced.
     fn need_authorizer(&self) -> Result<(), Refusal> {
         let text = "No Authorizer is configured.";
-        match self.layers.fixed().has_authorizer() {
-            true => Ok(()),
-            false => Err(Refusal::new(ErrorCode::SecurityDisabled, text)),
+        if self.layers.fixed().has_authorizer() {
+            Ok(())
+        } else {
+            Err(Refusal::new(ErrorCode::SecurityDisabled, text))
         }
     }
 

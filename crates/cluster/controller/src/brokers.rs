@@ -148,9 +148,10 @@ impl Controller {
             max_supported_version: feature.max_supported_version,
         });
         let version = self.state.image.metadata_version();
-        let log_dirs = match version.supports_directory_assignment() {
-            true => request.log_dirs.clone(),
-            false => Vec::new(),
+        let log_dirs = if version.supports_directory_assignment() {
+            request.log_dirs.clone()
+        } else {
+            Vec::new()
         };
         Ok(RegisterBrokerRecord {
             broker_id: request.broker_id,

@@ -167,9 +167,10 @@ impl Controller {
     /// Charges created or deleted partitions to the client's quota. Fails if the quota is exceeded.
     pub(crate) fn spend(&mut self, partitions: usize) -> Result<(), Refusal> {
         let allowance = self.allowance.as_mut();
-        match allowance.is_none_or(|allowance| allowance.take(partitions as f64)) {
-            true => Ok(()),
-            false => Err(Refusal::bare(ErrorCode::ThrottlingQuotaExceeded)),
+        if allowance.is_none_or(|allowance| allowance.take(partitions as f64)) {
+            Ok(())
+        } else {
+            Err(Refusal::bare(ErrorCode::ThrottlingQuotaExceeded))
         }
     }
 

@@ -258,15 +258,16 @@ fn acl(acl: &AccessControlEntryRecord) -> String {
 
 fn token(state: &ControllerState, token: &DelegationTokenRecord) -> String {
     let id = &token.token_id;
-    match state.image.security.tokens.contains_key(id) {
-        true => format!(
+    if state.image.security.tokens.contains_key(id) {
+        format!(
             "{id} of {:?} expires at {}",
             token.owner, token.expiration_timestamp
-        ),
-        false => format!(
+        )
+    } else {
+        format!(
             "{id} created for {:?} by {:?}",
             token.owner, token.requester
-        ),
+        )
     }
 }
 
@@ -306,9 +307,10 @@ fn quota(record: &ClientQuotaRecord) -> String {
         format!("{}={name}", part.entity_type)
     });
     let entity: Vec<String> = entity.collect();
-    let value = match record.remove {
-        true => "removed".to_owned(),
-        false => record.value.to_string(),
+    let value = if record.remove {
+        "removed".to_owned()
+    } else {
+        record.value.to_string()
     };
     format!("{} {} {value}", entity.join(","), record.key)
 }

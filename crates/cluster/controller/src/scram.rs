@@ -91,12 +91,11 @@ impl Controller {
     fn check_deletion(&self, deletion: &ScramCredentialDeletion) -> Result<(), Refusal> {
         known(&deletion.name, deletion.mechanism)?;
         let key = (deletion.mechanism, deletion.name.clone());
-        match self.state.image.security.scram.contains_key(&key) {
-            true => Ok(()),
-            false => {
-                let text = "Attempt to delete a user credential that does not exist";
-                Err(Refusal::new(ErrorCode::ResourceNotFound, text))
-            }
+        if self.state.image.security.scram.contains_key(&key) {
+            Ok(())
+        } else {
+            let text = "Attempt to delete a user credential that does not exist";
+            Err(Refusal::new(ErrorCode::ResourceNotFound, text))
         }
     }
 }

@@ -71,14 +71,15 @@ impl Controller {
     fn token_secret(&self) -> Result<TokenSecret, Refusal> {
         let secret = self.tokens.secret.clone();
         let secret = secret.ok_or_else(|| Refusal::bare(ErrorCode::DelegationTokenAuthDisabled))?;
-        match self
+        if self
             .state
             .image
             .metadata_version()
             .supports_delegation_tokens()
         {
-            true => Ok(secret),
-            false => Err(Refusal::bare(ErrorCode::UnsupportedVersion)),
+            Ok(secret)
+        } else {
+            Err(Refusal::bare(ErrorCode::UnsupportedVersion))
         }
     }
 
@@ -212,9 +213,10 @@ impl Controller {
 /// The owner and the named renewers may change a token.
 fn check_owner(token: &DelegationTokenRecord, ctx: &RequestContext) -> Result<(), Refusal> {
     let mut names = std::iter::once(&token.owner).chain(&token.renewers);
-    match names.any(|name| *name == *ctx.principal) {
-        true => Ok(()),
-        false => Err(Refusal::bare(ErrorCode::DelegationTokenOwnerMismatch)),
+    if names.any(|name| *name == *ctx.principal) {
+        Ok(())
+    } else {
+        Err(Refusal::bare(ErrorCode::DelegationTokenOwnerMismatch))
     }
 }
 
@@ -242,12 +244,11 @@ fn expires_at(token: &DelegationTokenRecord, wanted_ms: i64) -> (Decision, i64) 
 /// The owner of a requested token: the principal in the request, or else the requester.
 fn owner(request: &CreateDelegationTokenRequest, ctx: &RequestContext) -> Str {
     let name = request.owner_principal_name.as_deref().unwrap_or_default();
-    match name.is_empty() {
-        true => Str::copy(&ctx.principal),
-        false => {
-            let kind = request.owner_principal_type.as_deref().unwrap_or(USER);
-            format!("{kind}:{name}").into()
-        }
+    if name.is_empty() {
+        Str::copy(&ctx.principal)
+    } else {
+        let kind = request.owner_principal_type.as_deref().unwrap_or(USER);
+        format!("{kind}:{name}").into()
     }
 }
 

@@ -97,9 +97,10 @@ impl Leader {
             state.acknowledged = voter.is(local);
             (voter.key.id, state)
         });
-        let check_quorum_timeout = match planted(Plant::Kafka15489) {
-            false => fetch_timeout * 3 / 2,
-            true => Duration::from_secs(1 << 30),
+        let check_quorum_timeout = if planted(Plant::Kafka15489) {
+            Duration::from_secs(1 << 30)
+        } else {
+            fetch_timeout * 3 / 2
         };
         Leader {
             local,

@@ -61,9 +61,10 @@ fn server(text: &str) -> Result<(String, u16), BadAddress> {
         },
     };
     let port = port.map_or(Ok(PORT), |port| port.parse().map_err(|_| bad()))?;
-    match host.is_empty() || port == 0 {
-        true => Err(bad()),
-        false => Ok((host.to_owned(), port)),
+    if host.is_empty() || port == 0 {
+        Err(bad())
+    } else {
+        Ok((host.to_owned(), port))
     }
 }
 
@@ -71,9 +72,10 @@ impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, (host, port)) in self.servers.iter().enumerate() {
             let comma = if at == 0 { "" } else { "," };
-            match host.contains(':') {
-                true => write!(f, "{comma}[{host}]:{port}")?,
-                false => write!(f, "{comma}{host}:{port}")?,
+            if host.contains(':') {
+                write!(f, "{comma}[{host}]:{port}")?
+            } else {
+                write!(f, "{comma}{host}:{port}")?
             }
         }
         f.write_str(&self.chroot)

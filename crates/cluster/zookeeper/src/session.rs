@@ -331,9 +331,10 @@ impl Session {
     }
 
     fn open(&mut self, now: Instant) {
-        self.out.push_back(match self.resumes {
-            true => Action::Resumed,
-            false => Action::Began,
+        self.out.push_back(if self.resumes {
+            Action::Resumed
+        } else {
+            Action::Began
         });
         self.state = State::Open;
         self.last_sent = now;

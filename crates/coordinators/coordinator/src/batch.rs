@@ -39,9 +39,10 @@ pub fn build_transactional_batch(
 
 /// The control batch with a transaction marker (Kafka's `MemoryRecords.withEndTransactionMarker`).
 pub fn build_marker(marker: &Marker, now: Timestamp) -> ValidBatch {
-    let kind = match marker.committed {
-        true => ControlType::Commit,
-        false => ControlType::Abort,
+    let kind = if marker.committed {
+        ControlType::Commit
+    } else {
+        ControlType::Abort
     };
     let mut value = MARKER_VERSION.to_be_bytes().to_vec();
     value.extend_from_slice(&marker.coordinator_epoch.to_be_bytes());
@@ -93,16 +94,17 @@ fn read_batch(batch: &Batch, limits: Limits, loaded: &mut Vec<LoadedRecord>) -> 
     let header = batch.header();
     for record in batch.records(limits) {
         let record = record.map_err(|error| error.to_string())?;
-        let payload = match header.is_control() {
-            false => Payload::Data(KeyValue {
-                key: record.key.unwrap_or_default(),
-                value: record.value,
-            }),
-            true => match record.key.as_deref().and_then(ControlType::of_key) {
+        let payload = if header.is_control() {
+            match record.key.as_deref().and_then(ControlType::of_key) {
                 Some(ControlType::Commit) => Payload::EndTransaction { committed: true },
                 Some(ControlType::Abort) => Payload::EndTransaction { committed: false },
                 _ => continue,
-            },
+            }
+        } else {
+            Payload::Data(KeyValue {
+                key: record.key.unwrap_or_default(),
+                value: record.value,
+            })
         };
         loaded.push(LoadedRecord {
             offset: record.offset,

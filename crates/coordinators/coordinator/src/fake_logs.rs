@@ -64,9 +64,10 @@ impl FakeLogs {
         }
         let result = Ok(base);
         let appended = Event::Appended { shard, result };
-        match self.hold {
-            true => vec![appended],
-            false => vec![self.raise(shard), appended],
+        if self.hold {
+            vec![appended]
+        } else {
+            vec![self.raise(shard), appended]
         }
     }
 

@@ -373,9 +373,10 @@ impl<S: Shard> Slot<S> {
             self.park(write.answer, write.after, context);
             return None;
         }
-        let limit = match write.atomic || write.within.is_some() {
-            true => usize::MAX,
-            false => context.options.batch_bytes_max,
+        let limit = if write.atomic || write.within.is_some() {
+            usize::MAX
+        } else {
+            context.options.batch_bytes_max
         };
         let mut to_follow = match divide(&self.shard, write.records, limit) {
             Ok(batches) => batches,

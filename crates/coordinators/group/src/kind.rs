@@ -124,12 +124,11 @@ pub(crate) fn check_room(
     is_known: bool,
 ) -> Result<(), Refusal> {
     let full = members >= usize::try_from(max).unwrap_or(0);
-    match full && !is_known {
-        true => {
-            let why = format!("The {kind} group has its maximum of {max} members.");
-            refuse(ErrorCode::GroupMaxSizeReached, why)
-        }
-        false => Ok(()),
+    if full && !is_known {
+        let why = format!("The {kind} group has its maximum of {max} members.");
+        refuse(ErrorCode::GroupMaxSizeReached, why)
+    } else {
+        Ok(())
     }
 }
 

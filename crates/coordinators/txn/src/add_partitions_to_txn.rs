@@ -86,9 +86,12 @@ fn refusal(
     if partitions.iter().all(exists) {
         return None;
     }
-    let error = |p: &TopicPartition| match exists(p) {
-        true => ErrorCode::OperationNotAttempted,
-        false => ErrorCode::UnknownTopicOrPartition,
+    let error = |p: &TopicPartition| {
+        if exists(p) {
+            ErrorCode::OperationNotAttempted
+        } else {
+            ErrorCode::UnknownTopicOrPartition
+        }
     };
     Some(result(transaction, version, error))
 }
@@ -163,9 +166,10 @@ impl AddPartitions {
             },
             partitions,
             // Before v4 the request comes from a client. From v4 on it comes from a broker, for a client with KIP-890.
-            client_version: match version >= BATCHED_FROM {
-                true => EPOCH_BUMP_FROM,
-                false => 0,
+            client_version: if version >= BATCHED_FROM {
+                EPOCH_BUMP_FROM
+            } else {
+                0
             },
             verify_only: transaction.verify_only,
         }
@@ -181,10 +185,11 @@ impl AddPartitions {
     }
 
     fn admit(&self, transaction: &Transaction) -> Result<(), ErrorCode> {
-        match transaction.state.is_prepared() {
+        if transaction.state.is_prepared() {
             // This is checked first, since the producer may already use the producer id that it gets after the markers.
-            true => Err(ErrorCode::ConcurrentTransactions),
-            false => is_current(transaction, self.producer),
+            Err(ErrorCode::ConcurrentTransactions)
+        } else {
+            is_current(transaction, self.producer)
         }
     }
 }
@@ -214,14 +219,13 @@ impl Question<TxnShard> for AddPartitions {
         };
         let has = |p: &TopicPartition| transaction.partitions.contains(p);
         let all_there = transaction.state == State::Ongoing && self.partitions.iter().all(has);
-        let records = match all_there {
+        let records = if all_there {
             // The response waits until the record that added them is committed.
-            true => Vec::new(),
-            false => {
-                let (now_ms, version) = (turn.now.wall.0, self.client_version);
-                let next = transaction.with_partitions(self.partitions, version, now_ms);
-                vec![shard.record(self.id, next)]
-            }
+            Vec::new()
+        } else {
+            let (now_ms, version) = (turn.now.wall.0, self.client_version);
+            let next = transaction.with_partitions(self.partitions, version, now_ms);
+            vec![shard.record(self.id, next)]
         };
         Some(Write::new(records).answer(ticket, Ok(BTreeSet::new())))
     }
@@ -236,8 +240,9 @@ fn is_current(transaction: &Transaction, producer: Producer) -> Result<(), Error
     if current.id != producer.id {
         return Err(ErrorCode::InvalidProducerIdMapping);
     }
-    match current.epoch == producer.epoch {
-        true => Ok(()),
-        false => Err(ErrorCode::ProducerFenced),
+    if current.epoch == producer.epoch {
+        Ok(())
+    } else {
+        Err(ErrorCode::ProducerFenced)
     }
 }

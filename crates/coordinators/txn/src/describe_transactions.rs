@@ -43,9 +43,10 @@ impl Question<TxnShard> for Describe {
 
 fn refusal(id: Str, error: ErrorCode) -> Described {
     // An empty id is invalid, whichever shard it would belong to.
-    let error = match id.is_empty() {
-        true => ErrorCode::InvalidRequest,
-        false => error,
+    let error = if id.is_empty() {
+        ErrorCode::InvalidRequest
+    } else {
+        error
     };
     let unknown = Described {
         transactional_id: id,

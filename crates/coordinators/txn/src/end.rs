@@ -18,12 +18,11 @@ impl TxnShard {
         now_ms: i64,
     ) -> Result<Transaction, ErrorCode> {
         let rotates = client_version >= EPOCH_BUMP_FROM && transaction.is_exhausted();
-        let next_id = match rotates {
-            true => {
-                reached("a transaction ends with the last epoch of its producer id");
-                Some(self.fresh_id()?)
-            }
-            false => None,
+        let next_id = if rotates {
+            reached("a transaction ends with the last epoch of its producer id");
+            Some(self.fresh_id()?)
+        } else {
+            None
         };
         Ok(transaction.prepared(committed, client_version, next_id, now_ms))
     }

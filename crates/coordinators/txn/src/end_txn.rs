@@ -26,9 +26,10 @@ impl Request<TxnShard> for EndTxnRequest {
                 epoch: self.producer_epoch,
             },
             committed: self.committed,
-            client_version: match version >= BUMPS_FROM && !planted(Plant::Kafka17754) {
-                true => EPOCH_BUMP_FROM,
-                false => 0,
+            client_version: if version >= BUMPS_FROM && !planted(Plant::Kafka17754) {
+                EPOCH_BUMP_FROM
+            } else {
+                0
             },
         };
         let shard = front.shard_of(&question.id);
@@ -101,9 +102,10 @@ impl End {
         let transaction = shard.transactions.get(&self.id);
         let transaction = transaction.ok_or(ErrorCode::InvalidProducerIdMapping)?;
         let (committed, version) = (self.committed, self.client_version);
-        let verdict = match version >= EPOCH_BUMP_FROM {
-            true => verdict_with_epochs(transaction, self.producer, committed)?,
-            false => verdict(transaction, self.producer, committed)?,
+        let verdict = if version >= EPOCH_BUMP_FROM {
+            verdict_with_epochs(transaction, self.producer, committed)?
+        } else {
+            verdict(transaction, self.producer, committed)?
         };
         match verdict {
             Verdict::Repeated => {

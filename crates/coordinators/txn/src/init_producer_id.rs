@@ -59,9 +59,10 @@ impl Init {
         if request.keep_prepared_txn {
             return Err(ErrorCode::UnsupportedVersion);
         }
-        let timeout_ms = match request.enable2_pc {
-            true => NO_TIMEOUT_MS,
-            false => request.transaction_timeout_ms,
+        let timeout_ms = if request.enable2_pc {
+            NO_TIMEOUT_MS
+        } else {
+            request.transaction_timeout_ms
         };
         if !request.enable2_pc && !(1..=config.timeout_ms_max).contains(&timeout_ms) {
             return Err(ErrorCode::InvalidTransactionTimeout);
@@ -163,9 +164,10 @@ fn may_start(transaction: &Transaction, expected: Option<Producer>) -> Result<()
             || p.id == transaction.producer_id
             || (p.id == transaction.previous_producer_id && is_exhausted(p.epoch))
     };
-    match expected.is_none_or(is_known) {
-        true => Ok(()),
-        false => Err(ErrorCode::ProducerFenced),
+    if expected.is_none_or(is_known) {
+        Ok(())
+    } else {
+        Err(ErrorCode::ProducerFenced)
     }
 }
 

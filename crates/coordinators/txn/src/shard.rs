@@ -203,9 +203,10 @@ impl Shard for TxnShard {
                 self.expire(turn.now.wall.0)
             }
             Timer::Prepared(id) => {
-                match self.is_committed(&id, turn) {
-                    true => self.ask_for_markers(vec![id], turn),
-                    false => self.schedule(Timer::Prepared(id), turn),
+                if self.is_committed(&id, turn) {
+                    self.ask_for_markers(vec![id], turn);
+                } else {
+                    self.schedule(Timer::Prepared(id), turn);
                 }
                 None
             }

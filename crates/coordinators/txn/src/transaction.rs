@@ -127,9 +127,10 @@ impl Transaction {
         Transaction {
             producer_id,
             producer_epoch: 0,
-            last_producer_epoch: match remember_epoch {
-                true => self.producer_epoch,
-                false => NO_EPOCH,
+            last_producer_epoch: if remember_epoch {
+                self.producer_epoch
+            } else {
+                NO_EPOCH
             },
             timeout_ms,
             partitions: BTreeSet::new(),
@@ -172,9 +173,10 @@ impl Transaction {
         next_producer_id: Option<i64>,
         now_ms: i64,
     ) -> Transaction {
-        let state = match committed {
-            true => State::PrepareCommit,
-            false => State::PrepareAbort,
+        let state = if committed {
+            State::PrepareCommit
+        } else {
+            State::PrepareAbort
         };
         let mut next = self.changed(state, now_ms);
         next.client_version = client_version;

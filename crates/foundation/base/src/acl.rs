@@ -151,12 +151,13 @@ impl AddressRange {
         let bits_max = if address.is_ipv4() { 32 } else { 128 };
         let digits = (1..=3).contains(&bits.len()) && bits.bytes().all(|b| b.is_ascii_digit());
         let bits = bits.parse().ok().filter(|_| digits).ok_or_else(wrong)?;
-        match bits <= bits_max {
-            true => Ok(AddressRange {
+        if bits <= bits_max {
+            Ok(AddressRange {
                 first: address,
                 bits,
-            }),
-            false => Err(format!("Value [{bits}] not in range [0,{bits_max}]")),
+            })
+        } else {
+            Err(format!("Value [{bits}] not in range [0,{bits_max}]"))
         }
     }
 

@@ -76,9 +76,10 @@ impl Now {
     /// Milliseconds since a stored wall-clock time. A future time is treated as long ago: the clock was set back, and
     /// callers must not wait for it to catch up.
     pub fn ms_after(&self, written_ms: i64) -> i64 {
-        match written_ms > self.wall.0 {
-            true => i64::MAX,
-            false => self.wall.0.saturating_sub(written_ms),
+        if written_ms > self.wall.0 {
+            i64::MAX
+        } else {
+            self.wall.0.saturating_sub(written_ms)
         }
     }
 }

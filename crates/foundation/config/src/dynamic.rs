@@ -91,9 +91,10 @@ impl Layers {
             )?;
         }
         self.check_built(changes)?;
-        let layers: [&ConfigValues; 2] = match one_broker {
-            true => [&self.dynamic_default, &new],
-            false => [&new, &self.dynamic_broker],
+        let layers: [&ConfigValues; 2] = if one_broker {
+            [&self.dynamic_default, &new]
+        } else {
+            [&new, &self.dynamic_broker]
         };
         let config =
             overlay(&self.fixed, &layers).map_err(|error| Refused::request(error.to_string()))?;

@@ -121,12 +121,13 @@ impl OwnKey {
             ),
             Takes::Switch => (switch(value).is_some(), "must be true or false"),
         };
-        match fits {
-            true => Ok(()),
-            false => Err(Invalid(format!(
+        if fits {
+            Ok(())
+        } else {
+            Err(Invalid(format!(
                 "Invalid value {value} for configuration {}: {wanted}",
                 self.name
-            ))),
+            )))
         }
     }
 }

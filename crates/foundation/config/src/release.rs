@@ -51,9 +51,10 @@ impl ReleaseDelays {
     pub fn after(&self, deliveries: i16) -> Duration {
         let more = i32::from(deliveries.max(1)) - 1;
         let seconds = self.first.as_secs_f64() * self.multiplier.powi(more);
-        match seconds < self.max.as_secs_f64() {
-            true => Duration::from_secs_f64(seconds),
-            false => self.max,
+        if seconds < self.max.as_secs_f64() {
+            Duration::from_secs_f64(seconds)
+        } else {
+            self.max
         }
     }
 }

@@ -101,9 +101,10 @@ impl<W: Write> Sink for Text<W> {
 /// Rust writes `inf`, which Prometheus accepts. Integers have no decimal point.
 fn write_number(to: &mut Vec<u8>, value: f64) {
     let whole = value as i64;
-    match whole as f64 == value && whole != i64::MAX {
-        true => write_whole(to, whole),
-        false => write!(to, "{value}").expect("memory can be written to"),
+    if whole as f64 == value && whole != i64::MAX {
+        write_whole(to, whole)
+    } else {
+        write!(to, "{value}").expect("memory can be written to")
     }
 }
 

@@ -76,9 +76,10 @@ impl Allowance {
 
     /// The throttle time; zero if the request was within the quota.
     pub fn wait(&self) -> Duration {
-        match self.exceeded {
-            true => seconds(-self.tokens / self.quota),
-            false => Duration::ZERO,
+        if self.exceeded {
+            seconds(-self.tokens / self.quota)
+        } else {
+            Duration::ZERO
         }
     }
 

@@ -48,9 +48,10 @@ impl Member {
             member_epoch: self.epoch,
             rebalance_timeout_ms: 10_000,
             subscribed_topic_names: Some(vec![Str::copy(topic.0)]),
-            topic_partitions: Some(match self.owned.is_empty() {
-                true => Vec::new(),
-                false => vec![owned],
+            topic_partitions: Some(if self.owned.is_empty() {
+                Vec::new()
+            } else {
+                vec![owned]
             }),
             ..Default::default()
         }

@@ -75,9 +75,10 @@ fn lost_indexes_are_made_again() {
             let home = Home::new();
             let node = home.start();
             fill(&mut Wire::connect(&node.address));
-            match clean {
-                true => node.stop(),
-                false => node.kill(),
+            if clean {
+                node.stop();
+            } else {
+                node.kill();
             }
             let index = home.partition_file("kept", ending);
             fs::remove_file(&index).unwrap();
@@ -119,9 +120,10 @@ fn logs_that_nobody_has_opened_yet_outlive_what_comes() {
                 let is_open = || home.log()[logged..].contains("all logs are open");
                 home.within(PATIENCE, "the rest is opened", is_open);
             }
-            match clean {
-                true => node.stop(),
-                false => node.kill(),
+            if clean {
+                node.stop();
+            } else {
+                node.kill();
             }
             lives += 1;
         }

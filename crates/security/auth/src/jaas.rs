@@ -149,9 +149,10 @@ pub fn parse_line(text: &str) -> Result<Vec<Entry>, JaasError> {
         let entry = tokens.entry().map_err(within)?;
         entries.push(entry);
     }
-    match entries.is_empty() {
-        true => Err(JaasError::Empty),
-        false => Ok(entries),
+    if entries.is_empty() {
+        Err(JaasError::Empty)
+    } else {
+        Ok(entries)
     }
 }
 

@@ -385,12 +385,13 @@ impl Login {
                 .say(state.peer, &logins.listener, mechanism, why, now);
             return Handshake::Unsupported;
         };
-        let exchange = match again && state.mechanism != mechanism {
-            true => Box::new(OtherMechanism {
+        let exchange = if again && state.mechanism != mechanism {
+            Box::new(OtherMechanism {
                 asked: mechanism.to_owned(),
                 before: state.mechanism.clone(),
-            }),
-            false => exchange,
+            })
+        } else {
+            exchange
         };
         state.raw = version == 0;
         state.mechanism = mechanism.to_owned();

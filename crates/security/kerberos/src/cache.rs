@@ -45,9 +45,10 @@ impl Cache {
         let name = c_string(path)?;
         // SAFETY: all pointers are valid for the duration of the call.
         let code = unsafe {
-            match path.is_empty() {
-                true => (library.krb5_cc_default)(context, &mut opened.cache),
-                false => (library.krb5_cc_resolve)(context, name.as_ptr(), &mut opened.cache),
+            if path.is_empty() {
+                (library.krb5_cc_default)(context, &mut opened.cache)
+            } else {
+                (library.krb5_cc_resolve)(context, name.as_ptr(), &mut opened.cache)
             }
         };
         opened.settings.check(code)?;

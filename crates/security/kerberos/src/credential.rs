@@ -165,8 +165,9 @@ impl Credential {
 }
 
 fn keytab(path: &str) -> Result<String, KerberosError> {
-    match path.is_empty() {
-        true => Settings::read()?.default_keytab(),
-        false => Ok(format!("FILE:{path}")),
+    if path.is_empty() {
+        Settings::read()?.default_keytab()
+    } else {
+        Ok(format!("FILE:{path}"))
     }
 }

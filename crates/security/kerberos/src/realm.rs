@@ -85,9 +85,10 @@ impl Settings {
             .strip_prefix(&host)
             .is_some_and(|rest| rest.starts_with('.'));
         let is_address = host.parse::<IpAddr>().is_ok();
-        let host = match !known.is_empty() && (is_longer || is_address) {
-            true => known,
-            false => host,
+        let host = if !known.is_empty() && (is_longer || is_address) {
+            known
+        } else {
+            host
         };
         Ok(match self.realm_of(&host)? {
             realm if realm.is_empty() => format!("{service}/{host}"),
@@ -127,11 +128,12 @@ impl Settings {
 ///
 /// `text` must be null or NUL-terminated.
 unsafe fn copied(text: *const c_char) -> String {
-    match text.is_null() {
-        true => String::new(),
+    if text.is_null() {
+        String::new()
+    } else {
         // SAFETY: guaranteed by the caller.
-        false => unsafe { CStr::from_ptr(text) }
+        unsafe { CStr::from_ptr(text) }
             .to_string_lossy()
-            .into_owned(),
+            .into_owned()
     }
 }

@@ -205,9 +205,10 @@ impl LogDir {
             let offsets = lines.offset_of(which, partition);
             offsets.unwrap_or(Offset::ZERO).max(Offset::ZERO)
         };
-        let recovery_point = match self.recovery_points_lost {
-            true => Offset::NONE,
-            false => of(Checkpoint::RecoveryPoint),
+        let recovery_point = if self.recovery_points_lost {
+            Offset::NONE
+        } else {
+            of(Checkpoint::RecoveryPoint)
         };
         OpenHints {
             clean: self.clean,

@@ -171,9 +171,10 @@ impl LogReader {
             let Some(first) = self.checked(segment.find(offset, end))? else {
                 continue;
             };
-            let bytes = match at_least_one {
-                true => bytes_max.max(first.size),
-                false => bytes_max,
+            let bytes = if at_least_one {
+                bytes_max.max(first.size)
+            } else {
+                bytes_max
             };
             let length = bytes.min(end - first.position);
             let file = self.checked(segment.log_file())?;

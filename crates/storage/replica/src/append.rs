@@ -126,9 +126,10 @@ impl Partition {
         if header.is_transactional() {
             verifying.end(&header, origin);
         }
-        let flush = match done.flush_due {
-            true => log.start_flush().map_err(AppendRefused::Fault)?,
-            false => None,
+        let flush = if done.flush_due {
+            log.start_flush().map_err(AppendRefused::Fault)?
+        } else {
+            None
         };
         let appended = Appended {
             first: done.first,

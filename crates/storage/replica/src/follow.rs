@@ -75,9 +75,10 @@ impl Partition {
             reached("a leader sends batches of a later epoch than its own");
         }
         let done = log.append_as_follower(&batches[..known], now)?;
-        let flush = match done.as_ref().is_some_and(|done| done.flush_due) {
-            true => log.start_flush()?,
-            false => None,
+        let flush = if done.as_ref().is_some_and(|done| done.flush_due) {
+            log.start_flush()?
+        } else {
+            None
         };
         let log_end = log.log_end();
         moved |= self.take_offsets(&mut inner, leader_epoch, offsets)?;

@@ -60,9 +60,12 @@ impl Partition {
             LookedUpBy::Follower | LookedUpBy::Debugger => offsets.log_end,
         };
         let is_consumer = matches!(by, LookedUpBy::Consumer(_));
-        let in_doubt = || match is_consumer && role.epoch_start > offsets.high_watermark {
-            true => Err(ReadRefused::Code(ErrorCode::OffsetNotAvailable)),
-            false => Ok(None),
+        let in_doubt = || {
+            if is_consumer && role.epoch_start > offsets.high_watermark {
+                Err(ReadRefused::Code(ErrorCode::OffsetNotAvailable))
+            } else {
+                Ok(None)
+            }
         };
         let found = match lookup {
             Lookup::Tiered => return Ok(None),

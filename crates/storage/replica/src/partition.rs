@@ -58,9 +58,10 @@ impl RoleView {
     }
 
     fn check_leads(&self) -> Result<(), ErrorCode> {
-        match self.is_leader {
-            true => Ok(()),
-            false => Err(ErrorCode::NotLeaderOrFollower),
+        if self.is_leader {
+            Ok(())
+        } else {
+            Err(ErrorCode::NotLeaderOrFollower)
         }
     }
 }

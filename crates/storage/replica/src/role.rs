@@ -245,9 +245,10 @@ impl Leader {
         peer.last_seen = (log_end, now.mono);
         peer.log_end = fetch.offset;
         peer.log_start = fetch.log_start;
-        peer.broker_epoch = match planted(Plant::Kafka14617) {
-            false => fetch.broker_epoch,
-            true => -1,
+        peer.broker_epoch = if planted(Plant::Kafka14617) {
+            -1
+        } else {
+            fetch.broker_epoch
         };
         peer.fetched = true;
         Ok(())
@@ -256,9 +257,10 @@ impl Leader {
     /// Whether the leader can propose a follower for the ISR.
     pub fn may_join(&self, follower: BrokerId, high_watermark: Offset) -> bool {
         let peer = self.peers.get(&follower);
-        let least = match planted(Plant::Kafka7128) {
-            false => high_watermark.max(self.epoch_start),
-            true => high_watermark,
+        let least = if planted(Plant::Kafka7128) {
+            high_watermark
+        } else {
+            high_watermark.max(self.epoch_start)
         };
         !self.isr.contains(&follower)
             && self.pending.is_none()

@@ -174,13 +174,12 @@ pub(crate) fn check(
         TransactionCheck::AlreadyOpen => false,
         TransactionCheck::Verified(guard) => verifying.is_valid(id, guard),
     };
-    match good || has_open(log, id, batch.producer_epoch()) {
-        true => Ok(()),
-        false => {
-            reached("a batch comes after its transaction has ended");
-            let why = "Record was not part of an ongoing transaction".into();
-            Err(AppendRefused::Refused(ErrorCode::InvalidTxnState, why))
-        }
+    if good || has_open(log, id, batch.producer_epoch()) {
+        Ok(())
+    } else {
+        reached("a batch comes after its transaction has ended");
+        let why = "Record was not part of an ongoing transaction".into();
+        Err(AppendRefused::Refused(ErrorCode::InvalidTxnState, why))
     }
 }
 

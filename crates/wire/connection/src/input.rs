@@ -96,11 +96,12 @@ impl Input {
 
     /// Chooses the capacity for the next read, after a frame of `length` bytes.
     fn expect_another(&mut self, length: usize) {
-        let wanted = match self.buffer.is_empty() {
+        let wanted = if self.buffer.is_empty() {
             // Reserve extra, because a read that fills the buffer is followed by one that returns nothing.
-            true => length + length / 4 + 64,
+            length + length / 4 + 64
+        } else {
             // Requests arrive faster than they are handled.
-            false => READ_AHEAD_BYTES,
+            READ_AHEAD_BYTES
         };
         let room = wanted.max(self.read_ahead_bytes / 2);
         self.read_ahead_bytes = room.clamp(READ_AHEAD_BYTES_MIN, READ_AHEAD_BYTES);

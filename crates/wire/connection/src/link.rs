@@ -248,9 +248,10 @@ impl<W> Link<W> {
     /// Submits a call. If no connection is open, the call waits for one.
     pub fn call(&mut self, call: Call<W>, now: Instant) {
         self.used = Some(now);
-        match self.queued.len() + self.asked.len() < self.options.calls_max {
-            true => self.queued.push_back(call),
-            false => self.answer(call.waits, Err(Unanswered::Overloaded)),
+        if self.queued.len() + self.asked.len() < self.options.calls_max {
+            self.queued.push_back(call);
+        } else {
+            self.answer(call.waits, Err(Unanswered::Overloaded));
         }
         self.send_queued();
     }
@@ -382,9 +383,10 @@ impl<W> Link<W> {
             }
             State::Connecting { until } if *until <= now => self.close(Closed::Silent, now),
             State::Open(_) if self.session.as_ref().is_some_and(|s| s.due() <= now) => {
-                match self.session.as_ref().is_some_and(Session::is_waiting) {
-                    true => self.close(Closed::Silent, now),
-                    false => self.log_in(now),
+                if self.session.as_ref().is_some_and(Session::is_waiting) {
+                    self.close(Closed::Silent, now)
+                } else {
+                    self.log_in(now)
                 }
             }
             _ => {}

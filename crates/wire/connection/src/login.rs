@@ -91,9 +91,10 @@ impl Session {
 
     /// When the next exchange must start, or when the current one times out.
     pub fn due(&self) -> Instant {
-        match self.under_way {
-            true => self.waits_until.unwrap_or(Instant::NEVER),
-            false => self.again_at,
+        if self.under_way {
+            self.waits_until.unwrap_or(Instant::NEVER)
+        } else {
+            self.again_at
         }
     }
 

@@ -31,9 +31,10 @@ pub fn read(schema: &Schema, r: &mut Reader, version: i16) -> Result<Value, Deco
     let mut values = Vec::with_capacity(schema.fields.len());
     for field in schema.fields {
         let here = field.is_in(version) && field.tag_in(version).is_none();
-        values.push(match here {
-            true => read_field(field, r, version, flex && field.flexible)?,
-            false => Value::Absent,
+        values.push(if here {
+            read_field(field, r, version, flex && field.flexible)?
+        } else {
+            Value::Absent
         });
     }
     if flex {

@@ -135,13 +135,15 @@ impl Batch {
     /// Compares the checksum with the bytes.
     pub fn check_crc(&self) -> Result<(), BatchError> {
         let stored = self.header.crc();
-        let computed = match self.header.is_old() {
-            true => old::computed_crc(&self.bytes),
-            false => self.header.computed_crc(&self.bytes[HEADER_BYTES..]),
+        let computed = if self.header.is_old() {
+            old::computed_crc(&self.bytes)
+        } else {
+            self.header.computed_crc(&self.bytes[HEADER_BYTES..])
         };
-        match stored == computed {
-            true => Ok(()),
-            false => Err(BatchError::Crc { stored, computed }),
+        if stored == computed {
+            Ok(())
+        } else {
+            Err(BatchError::Crc { stored, computed })
         }
     }
 

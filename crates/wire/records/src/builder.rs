@@ -231,9 +231,10 @@ impl BatchBuilder {
         self.encoder
             .write_all(out)
             .expect("compressing in memory does not fail");
-        match self.encoder.written() < i32::MAX as usize {
-            true => Ok(()),
-            false => Err(BuildError::TooLarge),
+        if self.encoder.written() < i32::MAX as usize {
+            Ok(())
+        } else {
+            Err(BuildError::TooLarge)
         }
     }
 

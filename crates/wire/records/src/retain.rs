@@ -59,9 +59,10 @@ pub fn retain_records(
 
 /// Old messages have no leader epoch, and a batch of format 2 needs one: Apache Kafka's followers fail on −1.
 fn kept_epoch(header: &BatchHeader) -> Epoch {
-    match header.is_old() {
-        true => Epoch::ZERO,
-        false => header.leader_epoch(),
+    if header.is_old() {
+        Epoch::ZERO
+    } else {
+        header.leader_epoch()
     }
 }
 

@@ -37,9 +37,10 @@ pub(crate) fn rewrite(
         }
     }
     let rewritten = builder.build();
-    match rewritten.len() > max {
-        true => Err(Rejected::too_large(rewritten.len(), max)),
-        false => Ok(rewritten),
+    if rewritten.len() > max {
+        Err(Rejected::too_large(rewritten.len(), max))
+    } else {
+        Ok(rewritten)
     }
 }
 

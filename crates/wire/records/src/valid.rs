@@ -79,9 +79,10 @@ impl ValidBatch {
 
     /// The whole batch in one piece. It is copied only if its header has changed.
     pub fn to_bytes(&self) -> Bytes {
-        match self.header.is_old() || self.bytes[..HEADER_BYTES] == self.header.as_bytes()[..] {
-            true => self.bytes.clone(),
-            false => self.parts().concat().into(),
+        if self.header.is_old() || self.bytes[..HEADER_BYTES] == self.header.as_bytes()[..] {
+            self.bytes.clone()
+        } else {
+            self.parts().concat().into()
         }
     }
 
@@ -110,8 +111,9 @@ pub fn check_replicated(records: Bytes) -> Result<Vec<ValidBatch>, BatchError> {
 fn check_order(batch: &Batch, last: i64) -> Result<(), BatchError> {
     let header = batch.header();
     let (base, end) = (header.base_offset().0, header.last_offset().0);
-    match base > last && end >= base {
-        true => Ok(()),
-        false => Err(BatchError::OffsetOrder { last, next: base }),
+    if base > last && end >= base {
+        Ok(())
+    } else {
+        Err(BatchError::OffsetOrder { last, next: base })
     }
 }

@@ -71,9 +71,10 @@ pub struct RecordHead {
 pub(crate) fn walk_length(source: &mut impl RecordSource, max: u32) -> Result<u32, RecordError> {
     let length = source.varint()?;
     let length = u32::try_from(length).map_err(|_| RecordError::Malformed("a negative length"))?;
-    match length > max {
-        true => Err(RecordError::TooLarge { bytes: length, max }),
-        false => Ok(length),
+    if length > max {
+        Err(RecordError::TooLarge { bytes: length, max })
+    } else {
+        Ok(length)
     }
 }
 

@@ -84,9 +84,10 @@ fn missing() -> String {
         .collect();
     let apis = ApiKey::ALL.iter().filter(|api| !served.contains(api));
     let apis: Vec<&str> = apis.map(|api| api.name()).collect();
-    let apis = match apis.is_empty() {
-        true => String::new(),
-        false => format!("- **APIs**: {}.\n", apis.join(", ")),
+    let apis = if apis.is_empty() {
+        String::new()
+    } else {
+        format!("- **APIs**: {}.\n", apis.join(", "))
     };
     format!(
         "{MISSING}{apis}- **Tools**: {}.\n- **Configuration keys** that refuse the start when they are set to other than their default: {}.\n",

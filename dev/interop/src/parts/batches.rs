@@ -55,9 +55,10 @@ fn send(mut out: impl Write) -> std::io::Result<()> {
 
 fn options(prng: &mut Prng) -> CheckOptions {
     let codec = Compression::ALL[prng.below(5) as usize];
-    let timestamp_type = match prng.chance(1, 3) {
-        true => TimestampType::LogAppendTime,
-        false => TimestampType::CreateTime,
+    let timestamp_type = if prng.chance(1, 3) {
+        TimestampType::LogAppendTime
+    } else {
+        TimestampType::CreateTime
     };
     let bound = |prng: &mut Prng| [i64::MAX, 1000, 100][prng.below(3) as usize];
     CheckOptions {
@@ -322,9 +323,10 @@ fn read_record(bytes: &mut Bytes, record: &Record) -> Result<(), String> {
         .headers
         .iter()
         .all(|header| take(bytes).as_ref() == Some(&header.key) && take(bytes) == header.value);
-    match same && headers {
-        true => Ok(()),
-        false => Err(format!("the record at offset {} differs", record.offset)),
+    if same && headers {
+        Ok(())
+    } else {
+        Err(format!("the record at offset {} differs", record.offset))
     }
 }
 

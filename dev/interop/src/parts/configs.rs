@@ -70,9 +70,10 @@ impl Questions {
     fn finish(mut self) -> Result<(), String> {
         self.out.flush().map_err(|e| format!("to java: {e}"))?;
         drop(self.out);
-        match self.child.wait().map_err(|e| e.to_string())?.success() {
-            true => Ok(()),
-            false => Err("Apache Kafka answers differently: see above".into()),
+        if self.child.wait().map_err(|e| e.to_string())?.success() {
+            Ok(())
+        } else {
+            Err("Apache Kafka answers differently: see above".into())
         }
     }
 }

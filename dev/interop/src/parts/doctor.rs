@@ -67,9 +67,10 @@ fn keys_of_ours(cluster: &Cluster) -> Result<(), String> {
             "segment.ms=66666 ",
             "retention.on.full=true ",
         ];
-        match all.iter().all(|key| shown.contains(key)) {
-            true => Ok(Some(())),
-            false => Err(shown),
+        if all.iter().all(|key| shown.contains(key)) {
+            Ok(Some(()))
+        } else {
+            Err(shown)
         }
     })?;
     println!("  {OURS} at a topic, and Apache Kafka's controller changes its other keys");
@@ -81,9 +82,10 @@ fn troubles(cluster: &mut Cluster) -> Result<(), String> {
     let says = |cluster: &Cluster, text: &str| {
         cluster.until(&format!("the doctor says {text:?}"), || {
             let said = doctor(&server)?;
-            match said.contains(text) {
-                true => Ok(Some(said)),
-                false => Err(said),
+            if said.contains(text) {
+                Ok(Some(said))
+            } else {
+                Err(said)
             }
         })
     };

@@ -73,11 +73,12 @@ impl Examples {
     fn says(&self, program: &str, words: &[&str], wanted: &str) -> Result<(), String> {
         let output = self.command(program, words).output();
         let said = text(output.map_err(|e| e.to_string())?);
-        match said.contains(wanted) {
-            true => Ok(()),
-            false => Err(format!(
+        if said.contains(wanted) {
+            Ok(())
+        } else {
+            Err(format!(
                 "{program} {words:?} does not say {wanted:?} but:\n{said}"
-            )),
+            ))
         }
     }
 
@@ -221,9 +222,10 @@ impl Examples {
         command.args(["kafka-topics", "--bootstrap-server", &bootstrap]);
         command.args(["--create", "--partitions", "1", "--topic", topic]);
         let output = command.args(more).output().map_err(|e| e.to_string())?;
-        match output.status.success() {
-            true => Ok(()),
-            false => Err(text(output)),
+        if output.status.success() {
+            Ok(())
+        } else {
+            Err(text(output))
         }
     }
 }

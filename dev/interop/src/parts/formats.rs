@@ -78,9 +78,10 @@ fn write_old(root: &Path) -> Result<PathBuf, String> {
     let at = format!("127.0.0.1:{port}");
     let words: Vec<&str> = [&at[..]].into_iter().chain(TOPICS).collect();
     let writer = java::start("OldRecords", OLD_CLIENTS, &words)?.wait();
-    match writer.map_err(|e| e.to_string())?.success() {
-        true => broker.end(End::Clean)?,
-        false => return Err(format!("nothing written: {}", broker.said())),
+    if writer.map_err(|e| e.to_string())?.success() {
+        broker.end(End::Clean)?;
+    } else {
+        return Err(format!("nothing written: {}", broker.said()));
     }
     Ok(data)
 }
@@ -257,9 +258,10 @@ fn compacted_alike(cluster: &Cluster) -> Result<(), String> {
                 differ.push(format!("{dir}: {ours} and {theirs} records, {first:?}"));
             }
         }
-        match differ.is_empty() {
-            true => Ok(Some(())),
-            false => Err(differ.join("\n")),
+        if differ.is_empty() {
+            Ok(Some(()))
+        } else {
+            Err(differ.join("\n"))
         }
     })?;
     println!("  compacted alike");

@@ -299,9 +299,10 @@ pub fn forget_data(root: &Path) -> Result<(), String> {
     ] {
         let entries = fs::read_dir(root.join(dir)).map_err(|error| format!("{dir}: {error}"))?;
         for path in entries.flatten().map(|entry| entry.path()) {
-            let removed = match path.is_dir() {
-                true => fs::remove_dir_all(&path),
-                false => fs::remove_file(&path),
+            let removed = if path.is_dir() {
+                fs::remove_dir_all(&path)
+            } else {
+                fs::remove_file(&path)
             };
             removed.map_err(|error| format!("{}: {error}", path.display()))?;
         }

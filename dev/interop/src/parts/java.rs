@@ -28,12 +28,13 @@ pub fn needed() -> Result<(), String> {
     let programs = [("javac", "-version", "a JDK 17"), ("mvn", "-v", "Maven")];
     let missing = programs.iter().filter(|(name, flag, _)| !runs(name, flag));
     let missing: Vec<&str> = missing.map(|(_, _, what)| *what).collect();
-    match missing.is_empty() {
-        true => Ok(()),
-        false => Err(format!(
+    if missing.is_empty() {
+        Ok(())
+    } else {
+        Err(format!(
             "interop needs {} on the path",
             missing.join(" and ")
-        )),
+        ))
     }
 }
 
@@ -60,9 +61,10 @@ pub fn script(arguments: &[&str]) -> Result<String, String> {
         .output()
         .map_err(|e| format!("{}: {e}", script.display()))?;
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    match output.status.success() {
-        true => Ok(said),
-        false => Err(format!("apache-kafka {}: {said}", arguments.join(" "))),
+    if output.status.success() {
+        Ok(said)
+    } else {
+        Err(format!("apache-kafka {}: {said}", arguments.join(" ")))
     }
 }
 
@@ -99,9 +101,10 @@ pub fn compare(
     let pipe = child.stdin.take().ok_or("no pipe to java")?;
     let sent = send(BufWriter::new(pipe)).map_err(|e| format!("to java: {e}"));
     let status = child.wait().map_err(|e| e.to_string())?;
-    match status.success() {
-        true => sent,
-        false => Err(format!("{otherwise}: see above")),
+    if status.success() {
+        sent
+    } else {
+        Err(format!("{otherwise}: see above"))
     }
 }
 

@@ -141,11 +141,12 @@ impl Kcat {
 
     fn says(&mut self, wanted: &str, words: &[&str], typed: &str) -> Result<(), String> {
         let said = self.run(words, typed)?;
-        match said.contains(wanted) {
-            true => Ok(()),
-            false => Err(format!(
+        if said.contains(wanted) {
+            Ok(())
+        } else {
+            Err(format!(
                 "kcat {words:?} does not say {wanted:?} but:\n{said}"
-            )),
+            ))
         }
     }
 
@@ -166,9 +167,10 @@ impl Kcat {
         drop(pipe);
         let output = child.wait_with_output().map_err(|e| e.to_string())?;
         let err = String::from_utf8_lossy(&output.stderr);
-        match output.status.success() {
-            true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            false => Err(format!("kcat {words:?}: {}: {err}", output.status)),
+        if output.status.success() {
+            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        } else {
+            Err(format!("kcat {words:?}: {}: {err}", output.status))
         }
     }
 }

@@ -197,12 +197,13 @@ impl Life {
         self.compared += 1;
         self.recent.push(command.to_string());
         let recent = self.recent.len().saturating_sub(20);
-        match ours.trim_end() == kafkas {
-            true => Ok(()),
-            false => Err(format!(
+        if ours.trim_end() == kafkas {
+            Ok(())
+        } else {
+            Err(format!(
                 "after {:?}\n  ours:   {ours}\n  kafkas: {kafkas}",
                 &self.recent[recent..]
-            )),
+            ))
         }
     }
 
@@ -245,9 +246,10 @@ impl Life {
         let expected = kafka.answer(&command)?;
         let answer = self.ours.answer(&command, None)?;
         // Kafka gives up where the first segment with so late a record has it below the log's start.
-        match expected == "none" && self.ours.starts_inside_a_segment() {
-            true => Ok(()),
-            false => self.same(&command, &answer, &expected),
+        if expected == "none" && self.ours.starts_inside_a_segment() {
+            Ok(())
+        } else {
+            self.same(&command, &answer, &expected)
         }
     }
 
@@ -298,9 +300,10 @@ impl Life {
         let (size, ours) = answer.split_once(' ').unwrap_or((&answer, ""));
         let (their_size, theirs) = expected.split_once(' ').unwrap_or((&expected, ""));
         let is_theirs = |txn: &str| txn.is_empty() || theirs.split(',').any(|other| txn == other);
-        match size == their_size && ours.split(',').all(is_theirs) {
-            true => Ok(()),
-            false => self.same(&command, &answer, &expected),
+        if size == their_size && ours.split(',').all(is_theirs) {
+            Ok(())
+        } else {
+            self.same(&command, &answer, &expected)
         }
     }
 
@@ -318,9 +321,10 @@ impl Life {
             self.cleanings.to = to;
             self.cleanings.count += 1;
         }
-        match self.prng.chance(1, 2) {
-            true => self.stop_and_swap(kafka),
-            false => Ok(()),
+        if self.prng.chance(1, 2) {
+            self.stop_and_swap(kafka)
+        } else {
+            Ok(())
         }
     }
 
@@ -349,9 +353,10 @@ impl Life {
 
     fn append_plain(&mut self, kafka: &mut Kafka) -> Result<(), String> {
         // What a cleaner compresses anew two libraries make different bytes of.
-        let codec = match self.prng.chance(1, 4) && !self.keyed {
-            true => Compression::Zstd,
-            false => Compression::None,
+        let codec = if self.prng.chance(1, 4) && !self.keyed {
+            Compression::Zstd
+        } else {
+            Compression::None
         };
         let batch = self.fill(BatchBuilder::new(codec));
         self.append(kafka, "CLIENT", batch).map(drop)
@@ -405,9 +410,10 @@ impl Life {
             return Ok(());
         };
         producer.open = false;
-        let kind = match commit {
-            true => ControlType::Commit,
-            false => ControlType::Abort,
+        let kind = if commit {
+            ControlType::Commit
+        } else {
+            ControlType::Abort
         };
         let mut builder = BatchBuilder::new(Compression::None)
             .producer(*id, producer.epoch, -1)
@@ -519,9 +525,10 @@ fn files(dir: &Path, end: i64) -> Result<BTreeMap<String, Bytes>, String> {
         let entry = entry.map_err(|e| e.to_string())?;
         let bytes = std::fs::read(entry.path()).map_err(|e| e.to_string())?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        match name == "leader-epoch-checkpoint" {
-            true => files.insert(name, epochs_with_records(&bytes, end).into()),
-            false => files.insert(name, bytes.into()),
+        if name == "leader-epoch-checkpoint" {
+            files.insert(name, epochs_with_records(&bytes, end).into())
+        } else {
+            files.insert(name, bytes.into())
         };
     }
     // Until there is an epoch Kafka has an empty file, and we none or one that says so.

@@ -239,12 +239,13 @@ fn load(bootstrap: &str) -> Result<(), String> {
 fn tool(name: &str, args: &[&str]) -> Result<(), String> {
     let output = Command::new(milena()?).arg(name).args(args).output();
     let output = output.map_err(|error| format!("{name}: {error}"))?;
-    match output.status.success() {
-        true => Ok(()),
-        false => Err(format!(
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(format!(
             "{name}: {}",
             String::from_utf8_lossy(&output.stderr)
-        )),
+        ))
     }
 }
 
@@ -278,8 +279,9 @@ fn in_order(series: &str) -> String {
         .iter()
         .map(|(key, value)| format!("{key}=\"{value}\""));
     let labels = labels.collect::<Vec<_>>().join(",");
-    match labels.is_empty() {
-        true => name_of(series).to_owned(),
-        false => format!("{}{{{labels}}}", name_of(series)),
+    if labels.is_empty() {
+        name_of(series).to_owned()
+    } else {
+        format!("{}{{{labels}}}", name_of(series))
     }
 }

@@ -69,13 +69,14 @@ fn moved(
 }
 
 fn same(topic: &str, there: &[String], written: &[String]) -> Result<(), String> {
-    match there == written {
-        true => Ok(()),
-        false => Err(format!(
+    if there == written {
+        Ok(())
+    } else {
+        Err(format!(
             "{topic}: {} lines were written, {} others are there",
             written.len(),
             there.len()
-        )),
+        ))
     }
 }
 

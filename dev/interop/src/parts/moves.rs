@@ -104,12 +104,13 @@ fn fill(cluster: &Cluster) -> Result<(), String> {
     let ends = tool("kafka-get-offsets", &words)?;
     let ends = ends.lines().filter_map(|line| line.rsplit(':').next());
     let there: usize = ends.filter_map(|end| end.parse::<usize>().ok()).sum();
-    match there == OLD_RECORDS {
-        true => Ok(()),
-        false => Err(format!(
+    if there == OLD_RECORDS {
+        Ok(())
+    } else {
+        Err(format!(
             "{there} of {OLD_RECORDS} records are there before the first move: {}{}",
             written.err, written.out
-        )),
+        ))
     }
 }
 
@@ -206,9 +207,10 @@ fn reassign(
         let said = run("--verify")?;
         let here = places(&described(cluster)?)?;
         let done = said.matches("completed successfully").count() == target.len();
-        match done && here == *target {
-            true => Ok(Some(())),
-            false => Err(format!("{said}\n{here:?}")),
+        if done && here == *target {
+            Ok(Some(()))
+        } else {
+            Err(format!("{said}\n{here:?}"))
         }
     })
 }
@@ -229,9 +231,10 @@ fn described_alike(
             ));
         }
     }
-    match places(&ours)? == *expected {
-        true => Ok(()),
-        false => Err(format!("replicas are elsewhere: {ours}")),
+    if places(&ours)? == *expected {
+        Ok(())
+    } else {
+        Err(format!("replicas are elsewhere: {ours}"))
     }
 }
 
@@ -276,14 +279,15 @@ fn all_is_there(cluster: &Cluster, acked: &[u64]) -> Result<(), String> {
     let out = tool("kafka-console-consumer", &words)?;
     let mut read: Vec<u64> = out.lines().filter_map(|line| line.parse().ok()).collect();
     read.sort_unstable();
-    match read == acked && out.lines().count() == OLD_RECORDS + acked.len() {
-        true => Ok(()),
-        false => Err(format!(
+    if read == acked && out.lines().count() == OLD_RECORDS + acked.len() {
+        Ok(())
+    } else {
+        Err(format!(
             "{} of {} numbers are there, and {} lines of {count}",
             read.len(),
             acked.len(),
             out.lines().count()
-        )),
+        ))
     }
 }
 
@@ -326,9 +330,10 @@ impl Writer {
             }
         }
         acked.sort_unstable();
-        match acked.is_empty() {
-            true => Err("nothing was written meanwhile".to_owned()),
-            false => Ok(acked),
+        if acked.is_empty() {
+            Err("nothing was written meanwhile".to_owned())
+        } else {
+            Ok(acked)
         }
     }
 }

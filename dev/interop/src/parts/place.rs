@@ -111,12 +111,13 @@ impl Place {
             .args(words)
             .output();
         let output = output.map_err(|e| e.to_string())?;
-        match output.status.success() {
-            true => Ok(()),
-            false => Err(format!(
+        if output.status.success() {
+            Ok(())
+        } else {
+            Err(format!(
                 "milena kafka-storage format: {}",
                 String::from_utf8_lossy(&output.stderr)
-            )),
+            ))
         }
     }
 }

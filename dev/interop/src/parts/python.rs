@@ -25,8 +25,9 @@ pub fn with(name: &str, requirements: &Path, module: &str) -> Result<PathBuf, St
 /// Runs a command that has to succeed.
 pub fn run(command: &mut Command) -> Result<(), String> {
     let status = command.status().map_err(|e| format!("{command:?}: {e}"))?;
-    match status.success() {
-        true => Ok(()),
-        false => Err(format!("{command:?}: {status}")),
+    if status.success() {
+        Ok(())
+    } else {
+        Err(format!("{command:?}: {status}"))
     }
 }

@@ -107,9 +107,10 @@ fn told(place: &Place, port: u16, tools: &mut ToolHost, python: &Path) -> Result
     let mut command = Command::new(python);
     command.arg(script).arg(address).args(LOGINS.as_flattened());
     let output = command.output().map_err(|e| format!("{command:?}: {e}"))?;
-    match output.status.success() {
-        true => Ok(all + &String::from_utf8_lossy(&output.stdout)),
-        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+    if output.status.success() {
+        Ok(all + &String::from_utf8_lossy(&output.stdout))
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).into_owned())
     }
 }
 

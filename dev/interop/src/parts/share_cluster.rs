@@ -93,9 +93,10 @@ impl Storm {
         }
         let status = self.child.wait().map_err(|e| e.to_string())?;
         let wanted = format!("storm: {RECORDS} []");
-        match status.success() && said.trim() == wanted {
-            true => Ok(()),
-            false => Err(format!("{}: {status}, {said}, not {wanted}", self.topic)),
+        if status.success() && said.trim() == wanted {
+            Ok(())
+        } else {
+            Err(format!("{}: {status}, {said}, not {wanted}", self.topic))
         }
     }
 }

@@ -63,9 +63,10 @@ fn consumers(place: &Place, release: &str, words: &[&str]) -> Result<String, Str
     let child = java::start_answering("ShareFacts", release, &words)?;
     let output = child.wait_with_output().map_err(|e| e.to_string())?;
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    match output.status.success() {
-        true => Ok(said),
-        false => Err(format!("ShareFacts {}: {said}", words.join(" "))),
+    if output.status.success() {
+        Ok(said)
+    } else {
+        Err(format!("ShareFacts {}: {said}", words.join(" ")))
     }
 }
 

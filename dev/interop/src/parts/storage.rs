@@ -64,9 +64,10 @@ impl Place {
 
     fn properties(&self) -> Result<PathBuf, String> {
         let (port, controller_port) = (self.port, self.controller_port);
-        let quorum = match self.is_static {
-            true => format!("controller.quorum.voters=1@127.0.0.1:{controller_port}"),
-            false => format!("controller.quorum.bootstrap.servers=127.0.0.1:{controller_port}"),
+        let quorum = if self.is_static {
+            format!("controller.quorum.voters=1@127.0.0.1:{controller_port}")
+        } else {
+            format!("controller.quorum.bootstrap.servers=127.0.0.1:{controller_port}")
         };
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\n{quorum}\n\

@@ -105,9 +105,10 @@ fn work(of: &Application, makers: &[Maker; 3]) -> Result<String, String> {
             Some(counted) => {
                 let next = of.results * (at as u64 + 1) / 4;
                 if at + 1 < makers.len() && counted.is_ok_and(|counted| counted > next) {
-                    server.end(match makers[at] == makers[at + 1] {
-                        true => End::Killed,
-                        false => End::Clean,
+                    server.end(if makers[at] == makers[at + 1] {
+                        End::Killed
+                    } else {
+                        End::Clean
                     })?;
                     at += 1;
                     server = start(makers[at])?;

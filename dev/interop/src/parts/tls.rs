@@ -260,11 +260,10 @@ pub(super) fn said(mut program: Command, typed: &str) -> Result<String, String> 
         let _ = stdin.write_all(typed.as_bytes());
     }
     let output = child.wait_with_output().map_err(|e| e.to_string())?;
-    match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        false => {
-            let why = String::from_utf8_lossy(&output.stderr);
-            Err(format!("{program:?}: {why}"))
-        }
+    if output.status.success() {
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    } else {
+        let why = String::from_utf8_lossy(&output.stderr);
+        Err(format!("{program:?}: {why}"))
     }
 }

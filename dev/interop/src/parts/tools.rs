@@ -202,11 +202,12 @@ fn same(ours: &Ours, kafka: &mut ToolHost, line: &str) -> Result<(), String> {
     let they = kafka
         .ok(words[0].trim_end_matches(".sh"), &words[1..], "")?
         .out;
-    match in_order(&we) == in_order(&they) {
-        true => Ok(()),
-        false => Err(format!(
+    if in_order(&we) == in_order(&they) {
+        Ok(())
+    } else {
+        Err(format!(
             "{line}\n-- ours says:\n{we}\n-- Kafka's says:\n{they}"
-        )),
+        ))
     }
 }
 
@@ -218,9 +219,10 @@ fn in_order(text: &str) -> Vec<&str> {
 }
 
 fn expect(line: &str, said: &str, wanted: &str) -> Result<(), String> {
-    match said.lines().any(|said| said == wanted) {
-        true => Ok(()),
-        false => Err(format!("{line}\ndoes not say {wanted:?} but:\n{said}")),
+    if said.lines().any(|said| said == wanted) {
+        Ok(())
+    } else {
+        Err(format!("{line}\ndoes not say {wanted:?} but:\n{said}"))
     }
 }
 

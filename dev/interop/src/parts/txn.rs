@@ -49,9 +49,10 @@ impl Clients {
     /// The answer must be this.
     fn expect(&mut self, command: &str, wanted: &str) -> Result<(), String> {
         let said = self.say(command)?;
-        match said == wanted {
-            true => Ok(()),
-            false => Err(format!("{command}: {said:?} instead of {wanted:?}")),
+        if said == wanted {
+            Ok(())
+        } else {
+            Err(format!("{command}: {said:?} instead of {wanted:?}"))
         }
     }
 

@@ -92,8 +92,9 @@ impl Broker {
 fn said_by(program: Child) -> Result<String, String> {
     let output = program.wait_with_output().map_err(|e| e.to_string())?;
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    match output.status.success() {
-        true => Ok(said),
-        false => Err(format!("{} after\n{said}", output.status)),
+    if output.status.success() {
+        Ok(said)
+    } else {
+        Err(format!("{} after\n{said}", output.status))
     }
 }

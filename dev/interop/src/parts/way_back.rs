@@ -94,11 +94,12 @@ fn there_again(nodes: &mut [OldBroker]) -> Result<(), String> {
         ]
         .concat(),
     )?;
-    match said.lines().count() >= 10 {
-        true => nodes.iter_mut().try_for_each(OldBroker::stop),
-        false => Err(format!(
+    if said.lines().count() >= 10 {
+        nodes.iter_mut().try_for_each(OldBroker::stop)
+    } else {
+        Err(format!(
             "records are missing after a second take-over: {said}"
-        )),
+        ))
     }
 }
 
@@ -117,9 +118,10 @@ fn transact(at: &str) -> Result<(), String> {
     let of = ["--throughput", "-1", "--transactional-id", "t"];
     let to = ["--command-property", &bootstrap];
     let said = tool(&[&perf[..], &one, &of, &to].concat())?;
-    match said.contains("1 records sent") {
-        true => Ok(()),
-        false => Err(format!("no transaction: {said}")),
+    if said.contains("1 records sent") {
+        Ok(())
+    } else {
+        Err(format!("no transaction: {said}"))
     }
 }
 

@@ -143,12 +143,13 @@ impl Node {
 pub fn tool(words: &[&str]) -> Result<String, String> {
     let run = Command::new(milena()?).args(words).output();
     let output = run.map_err(|e| format!("{words:?}: {e}"))?;
-    match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        false => Err(format!(
+    if output.status.success() {
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    } else {
+        Err(format!(
             "{words:?}: {}",
             String::from_utf8_lossy(&output.stderr)
-        )),
+        ))
     }
 }
 

@@ -195,9 +195,10 @@ impl Actor for Admin {
         let Some(wish) = self.wishes.pop_front() else {
             return Ok(());
         };
-        match self.is_done(&wish, answer, cx) {
-            true => self.done += 1,
-            false => self.wishes.push_front(wish),
+        if self.is_done(&wish, answer, cx) {
+            self.done += 1;
+        } else {
+            self.wishes.push_front(wish);
         }
         Ok(())
     }

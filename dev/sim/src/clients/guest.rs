@@ -101,16 +101,17 @@ impl Actor for Guest {
         }
         self.checked += 1;
         let is_refused = topic.error_code == ErrorCode::TopicAuthorizationFailed.code();
-        match is_refused == shown.may_see {
-            false => Ok(()),
-            true => broken(
+        if is_refused == shown.may_see {
+            broken(
                 "rights-follow-the-metadata",
                 format!(
                     "n{} answered {} and has {shown:?}",
                     node + 1,
                     topic.error_code
                 ),
-            ),
+            )
+        } else {
+            Ok(())
         }
     }
 

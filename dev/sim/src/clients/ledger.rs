@@ -115,12 +115,13 @@ impl Ledger {
         if now - *since > SESSION {
             (*owner, *since) = (told.member.clone(), now);
         }
-        match *owner == told.member {
-            true => Ok(()),
-            false => broken(
+        if *owner == told.member {
+            Ok(())
+        } else {
+            broken(
                 "one-owner",
                 format!("{id:?} is {owner}'s, and {told:?} got it"),
-            ),
+            )
         }
     }
 
@@ -131,12 +132,13 @@ impl Ledger {
             return Ok(());
         };
         let knows = told.coordinator == owner.coordinator || told.epoch >= owner.epoch;
-        match owner.member != told.member && *since <= asked && knows {
-            false => Ok(()),
-            true => broken(
+        if owner.member != told.member && *since <= asked && knows {
+            broken(
                 "one-owner",
                 format!("{id:?} is kept by {told:?}, and is {owner:?}'s since {since}"),
-            ),
+            )
+        } else {
+            Ok(())
         }
     }
 }

@@ -256,9 +256,10 @@ impl Member {
         };
         let mut ledger = self.ledger.borrow_mut();
         for id in self.owned.keys() {
-            match kept.contains(id) {
-                true => ledger.keeps(&told, *id, asked_at)?,
-                false => ledger.gets(&told, *id, cx.now),
+            if kept.contains(id) {
+                ledger.keeps(&told, *id, asked_at)?
+            } else {
+                ledger.gets(&told, *id, cx.now)
             }
         }
         Ok(())

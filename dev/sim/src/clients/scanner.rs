@@ -173,9 +173,10 @@ impl Actor for Scanner {
         if tag == METADATA_TAG {
             self.view.learn(answer, cx.now);
         } else if self.asked.take_if(|asked| *asked == tag).is_some() {
-            match self.take(answer) {
-                true => self.finish(cx)?,
-                false => self.view.doubt(),
+            if self.take(answer) {
+                self.finish(cx)?
+            } else {
+                self.view.doubt()
             }
         }
         Ok(())

@@ -113,9 +113,10 @@ impl Transactor {
             committed: -1,
             unsure: None,
             ops: Vec::new(),
-            left: match shape.is_hasty {
-                true => transactions * TIMES_MORE,
-                false => transactions,
+            left: if shape.is_hasty {
+                transactions * TIMES_MORE
+            } else {
+                transactions
             },
             next_value: first_value,
             done: 0,
@@ -158,9 +159,10 @@ impl Transactor {
         let steps = explicit(Step::Add).into_iter();
         let steps = steps.chain((0..self.writes.len()).map(Step::Write));
         let steps = steps.chain(explicit(Step::AddOffsets));
-        let commit = match self.is_hasty {
-            true => cx.prng.chance(1, 2),
-            false => cx.prng.chance(4, 5),
+        let commit = if self.is_hasty {
+            cx.prng.chance(1, 2)
+        } else {
+            cx.prng.chance(4, 5)
         };
         self.steps = steps
             .chain([Step::CommitOffset, Step::End { commit }])

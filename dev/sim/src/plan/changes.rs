@@ -25,12 +25,13 @@ pub(super) fn passing_topic(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &m
         let topic = topics[prng.below(1 + u64::from(shape.compacts)) as usize];
         if prng.chance(3, 4) {
             let down = SECOND + prng.below(3 * SECOND);
-            let kind = match prng.chance(1, 2) {
-                true => Kind::Restart { down },
-                false => Kind::Kill {
+            let kind = if prng.chance(1, 2) {
+                Kind::Restart { down }
+            } else {
+                Kind::Kill {
                     down,
                     at_call: None,
-                },
+                }
             };
             let node = prng.below(shape.nodes.len() as u64) as usize;
             add(faults, at - prng.below(SECOND), Pick::Node(node), kind);

@@ -48,9 +48,10 @@ fn compaction(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
             at: prng.below(FAULTY),
             on: Some((Sign::Cleans, prng.below(2) * MILLI)),
             pick: Pick::Seen,
-            kind: match prng.chance(1, 2) {
-                true => Kind::Kill { down, at_call },
-                false => Kind::Power { down, at_call },
+            kind: if prng.chance(1, 2) {
+                Kind::Kill { down, at_call }
+            } else {
+                Kind::Power { down, at_call }
             },
         });
     }
@@ -92,9 +93,10 @@ fn voters(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
             at: prng.below(FAULTY),
             on: None,
             // The first nodes are controllers.
-            pick: match prng.chance(1, 3) {
-                true => Pick::Controller,
-                false => Pick::Node(prng.below(controllers) as usize),
+            pick: if prng.chance(1, 3) {
+                Pick::Controller
+            } else {
+                Pick::Node(prng.below(controllers) as usize)
             },
             kind: Kind::Voter,
         });

@@ -63,9 +63,10 @@ fn sent(process: &mut Process, partition: u32, at: At, report: &mut Report) {
     if before.offset < at.offset {
         return;
     }
-    let kind = match before.op == at.op {
-        true => Kind::InternalNonmonotonicSend,
-        false => Kind::NonmonotonicSend,
+    let kind = if before.op == at.op {
+        Kind::InternalNonmonotonicSend
+    } else {
+        Kind::NonmonotonicSend
     };
     report.found(kind, after(partition, before, at));
 }
@@ -86,17 +87,19 @@ fn polled(
         return;
     }
     if at.offset <= before.offset {
-        let kind = match is_internal {
-            true => Kind::InternalNonmonotonicPoll,
-            false => Kind::NonmonotonicPoll,
+        let kind = if is_internal {
+            Kind::InternalNonmonotonicPoll
+        } else {
+            Kind::NonmonotonicPoll
         };
         return report.found(kind, after(partition, before, at));
     }
     let between = (partition, before.offset + 1)..(partition, at.offset);
     if let Some(((_, left_out), _)) = logs.read.range(between).next() {
-        let kind = match is_internal {
-            true => Kind::InternalPollSkip,
-            false => Kind::PollSkip,
+        let kind = if is_internal {
+            Kind::InternalPollSkip
+        } else {
+            Kind::PollSkip
         };
         let what = after(partition, before, at);
         report.found(kind, format!("{what}: {left_out} is left out"));

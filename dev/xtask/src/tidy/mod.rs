@@ -60,13 +60,14 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
         return ratchet::update(&files);
     }
     let wrong = check(&files)?;
-    match wrong.is_empty() {
-        true => Ok(()),
-        false => Err(format!(
+    if wrong.is_empty() {
+        Ok(())
+    } else {
+        Err(format!(
             "{} lines to mend:\n{}",
             wrong.len(),
             wrong.join("\n")
-        )),
+        ))
     }
 }
 

@@ -196,9 +196,10 @@ impl Consumer {
         group.member_id = joined.member_id.detached();
         group.generation = joined.generation_id;
         group.leader = joined.leader == joined.member_id;
-        let assignments = match group.leader && !joined.skip_assignment {
-            true => self.assign(&joined, &protocol).await?,
-            false => Vec::new(),
+        let assignments = if group.leader && !joined.skip_assignment {
+            self.assign(&joined, &protocol).await?
+        } else {
+            Vec::new()
         };
         let instance_id = self.config.instance_id.clone();
         let group = self.group();
@@ -408,15 +409,14 @@ impl Consumer {
             group_id: group.id.clone(),
             ..Default::default()
         };
-        match connection.version(ApiKey::LeaveGroup) >= Some(3) {
-            true => {
-                request.members = vec![MemberIdentity {
-                    member_id: group.member_id.clone(),
-                    group_instance_id: None,
-                    reason: Some("the consumer is being closed".into()),
-                }];
-            }
-            false => request.member_id = group.member_id.clone(),
+        if connection.version(ApiKey::LeaveGroup) >= Some(3) {
+            request.members = vec![MemberIdentity {
+                member_id: group.member_id.clone(),
+                group_instance_id: None,
+                reason: Some("the consumer is being closed".into()),
+            }];
+        } else {
+            request.member_id = group.member_id.clone();
         }
         let answer = connection.call(&request).await?;
         Error::check(answer.error_code, None)

@@ -162,8 +162,9 @@ fn assignors(read: &Properties) -> Result<Vec<Assignor>, Error> {
         Assignor::from_name(name).ok_or_else(|| invalid(key, name, why))
     };
     let assignors = names.map(known).collect::<Result<Vec<_>, _>>()?;
-    match assignors.is_empty() {
-        false => Ok(assignors),
-        true => Err(invalid(key, text, "at least one assignor is needed")),
+    if assignors.is_empty() {
+        Err(invalid(key, text, "at least one assignor is needed"))
+    } else {
+        Ok(assignors)
     }
 }

@@ -140,9 +140,10 @@ impl Consumer {
             for part in topic.partitions {
                 let tp = asked.iter().find(|((name, partition), _)| {
                     let id = self.client.topic(name).map_or(Uuid::ZERO, |topic| topic.id);
-                    let same = match topic.topic.is_empty() {
-                        true => id == topic.topic_id,
-                        false => *name == topic.topic,
+                    let same = if topic.topic.is_empty() {
+                        id == topic.topic_id
+                    } else {
+                        *name == topic.topic
                     };
                     same && *partition == part.partition_index
                 });

@@ -128,9 +128,10 @@ impl Consumer {
             member_id: group.member_id.clone(),
             member_epoch: group.generation.max(0),
             instance_id: config.instance_id.clone(),
-            rebalance_timeout_ms: match all {
-                true => config.poll_interval_max.as_millis() as i32,
-                false => -1,
+            rebalance_timeout_ms: if all {
+                config.poll_interval_max.as_millis() as i32
+            } else {
+                -1
             },
             subscribed_topic_names: names,
             server_assignor: config.remote_assignor.filter(|_| all),

@@ -212,9 +212,10 @@ impl Consumer {
         let most = most.min(self.config.poll_records_max);
         let mut records = Vec::new();
         while records.len() < most {
-            let until = match records.is_empty() {
-                true => begun + within,
-                false => begun,
+            let until = if records.is_empty() {
+                begun + within
+            } else {
+                begun
             };
             match self.next(until).await? {
                 Some(record) => records.push(record),

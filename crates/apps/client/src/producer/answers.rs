@@ -22,9 +22,12 @@ fn part_of<'a>(
     topic_id: Uuid,
 ) -> Option<&'a PartitionProduceResponse> {
     let mut topics = response.responses.iter();
-    let topic = topics.find(|topic| match topic.name.is_empty() {
-        true => topic.topic_id == topic_id,
-        false => topic.name == *name,
+    let topic = topics.find(|topic| {
+        if topic.name.is_empty() {
+            topic.topic_id == topic_id
+        } else {
+            topic.name == *name
+        }
     })?;
     let mut parts = topic.partition_responses.iter();
     parts.find(|part| part.index == *index)
@@ -91,9 +94,10 @@ impl Producer {
         if code == ErrorCode::MessageTooLarge && self.split(tp, id) {
             return;
         }
-        match self.is_out_of_turn(tp, id, code) {
-            true => self.retry_uncounted(tp, id),
-            false => self.fail(tp, id, error),
+        if self.is_out_of_turn(tp, id, code) {
+            self.retry_uncounted(tp, id)
+        } else {
+            self.fail(tp, id, error)
         }
     }
 

@@ -89,9 +89,10 @@ fn idempotence(
     } else {
         return Ok(true);
     };
-    match asked {
-        true => Err(Error::Config(hindrance.to_string())),
-        false => Ok(false),
+    if asked {
+        Err(Error::Config(hindrance.to_string()))
+    } else {
+        Ok(false)
     }
 }
 

@@ -202,9 +202,10 @@ impl Producer {
 
     /// Sends batches that are due and handles responses, without waiting.
     pub async fn poll(&mut self) -> Result<(), Error> {
-        match self.is_idle() {
-            true => Ok(()),
-            false => self.step(false, Instant::now()).await,
+        if self.is_idle() {
+            Ok(())
+        } else {
+            self.step(false, Instant::now()).await
         }
     }
 
@@ -288,13 +289,14 @@ impl Producer {
             .expect("its metadata is known");
         let partitions = &topic.partitions;
         if let Some(partition) = record.partition {
-            return match partitions.contains_key(&partition) {
-                true => Ok(partition),
-                false => Err(Error::Config(format!(
+            return if partitions.contains_key(&partition) {
+                Ok(partition)
+            } else {
+                Err(Error::Config(format!(
                     "Partition {partition} of topic {} does not exist; it has {}",
                     record.topic,
                     partitions.len()
-                ))),
+                )))
             };
         }
         if let Some(key) = &record.key {

@@ -55,9 +55,10 @@ impl Transactions {
 
     /// The highest version of Produce that fits the cluster's `transaction.version`.
     pub fn produce_version_max(&self) -> i16 {
-        match self.has_version_2 {
-            true => i16::MAX,
-            false => PRODUCE_VERSION_MAX,
+        if self.has_version_2 {
+            i16::MAX
+        } else {
+            PRODUCE_VERSION_MAX
         }
     }
 }

@@ -175,9 +175,10 @@ impl ShareConsumer {
             Err(error) => {
                 self.settle(acks, &|_| Err(error.clone()));
                 self.lost(node, &error);
-                return match error.is_retriable() {
-                    true => Ok(()),
-                    false => Err(error),
+                return if error.is_retriable() {
+                    Ok(())
+                } else {
+                    Err(error)
                 };
             }
         };

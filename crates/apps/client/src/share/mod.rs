@@ -172,10 +172,11 @@ impl ShareConsumer {
     pub async fn commit(&mut self) -> Result<(), Error> {
         self.accept_held();
         while let Some(node) = self.acks.keys().next().copied() {
-            match self.fetching.contains(&node) {
+            if self.fetching.contains(&node) {
                 // A session's requests are numbered, so only one may be in flight.
-                true => self.wait(Instant::now() + Duration::from_secs(1)).await?,
-                false => self.send_acks(node).await,
+                self.wait(Instant::now() + Duration::from_secs(1)).await?
+            } else {
+                self.send_acks(node).await
             }
         }
         Ok(())

@@ -165,16 +165,17 @@ impl Broker {
             0 => CLOSED_PORT,
             _ => self.port.into(),
         };
-        let topic = match self.forgets && !self.gathered.is_empty() {
-            true => MetadataResponseTopic {
+        let topic = if self.forgets && !self.gathered.is_empty() {
+            MetadataResponseTopic {
                 error_code: ErrorCode::UnknownTopicOrPartition.code(),
                 ..Default::default()
-            },
-            false => MetadataResponseTopic {
+            }
+        } else {
+            MetadataResponseTopic {
                 topic_id: Uuid::from_parts(0, 9),
                 partitions: (0..PARTITIONS).map(partition).collect(),
                 ..Default::default()
-            },
+            }
         };
         MetadataResponse {
             brokers: vec![MetadataResponseBroker {

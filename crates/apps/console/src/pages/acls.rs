@@ -159,11 +159,10 @@ fn question(visit: &Visit) -> Markup {
 /// Evaluates the current ACLs with the brokers' authorizer.
 fn verdict(visit: &Visit, acls: &[AccessControlEntryRecord]) -> Result<Markup, Trouble> {
     let who = visit.field("who").to_owned();
-    let principal = match who.contains(':') {
-        true => {
-            Principal::parse(&who).ok_or_else(|| Trouble::wrong("The principal is invalid."))?
-        }
-        false => Principal::user(&who),
+    let principal = if who.contains(':') {
+        Principal::parse(&who).ok_or_else(|| Trouble::wrong("The principal is invalid."))?
+    } else {
+        Principal::user(&who)
     };
     let operation = OPERATIONS
         .into_iter()

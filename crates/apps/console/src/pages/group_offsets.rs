@@ -41,9 +41,10 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
         .map(|(partition, (offset, _))| (partition, offset))
         .collect();
     let to = visit.field("to").to_owned();
-    let plan = match to.is_empty() {
-        true => None,
-        false => Some(plan(&mut visit, &to, &committed).await?),
+    let plan = if to.is_empty() {
+        None
+    } else {
+        Some(plan(&mut visit, &to, &committed).await?)
     };
     if let (Some(_), Some(plan)) = (&visit.form, &plan) {
         return set(&mut visit, &group, plan).await;

@@ -27,9 +27,10 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let shown: Vec<Listed> = all.into_iter().skip(from).take(ROWS_MAX).collect();
     let mut rows = Vec::new();
     for (at, group) in shown.iter().enumerate() {
-        let counted = match at < COUNTED_MAX {
-            true => backlog(&mut visit.client, &group.id).await.ok(),
-            false => None,
+        let counted = if at < COUNTED_MAX {
+            backlog(&mut visit.client, &group.id).await.ok()
+        } else {
+            None
         };
         let totals = counted.map(|own| sums(own.values().flatten()));
         rows.push(row(group, totals));

@@ -90,9 +90,10 @@ fn rows(all: &[EntryData]) -> Markup {
             })
         };
         let mut cells = Vec::from(ENTITIES.map(|(kind, _, _)| html! { (name(kind)) }));
-        let number = match value.value.fract() == 0.0 {
-            true => count(value.value as i64),
-            false => value.value.to_string(),
+        let number = if value.value.fract() == 0.0 {
+            count(value.value as i64)
+        } else {
+            value.value.to_string()
         };
         cells.extend([html! { (number) }, html! { (meaning(&value.key)) }]);
         cells

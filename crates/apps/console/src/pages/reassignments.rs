@@ -37,12 +37,11 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let moves = reassignments::list(&mut visit.client, None).await?;
     visit.client.metadata("listNodes", Some(&[])).await?;
     let before = progress(&mut visit.client, &moves).await;
-    let after = match before.is_empty() {
-        true => Progress::new(),
-        false => {
-            sleep(MEASURED).await;
-            progress(&mut visit.client, &moves).await
-        }
+    let after = if before.is_empty() {
+        Progress::new()
+    } else {
+        sleep(MEASURED).await;
+        progress(&mut visit.client, &moves).await
     };
     let line = visit.tools.text("kafka-reassign-partitions", "--list", &[]);
     Shown::page(

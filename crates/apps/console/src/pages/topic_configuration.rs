@@ -173,9 +173,10 @@ async fn alter(visit: &mut Visit, topic: &str) -> Result<Shown, Trouble> {
         responses.try_for_each(|told| Error::check(told.error_code, told.error_message.as_deref()))
     };
     visit.client.retry("incrementalAlterConfigs", alter).await?;
-    let done = match resets {
-        true => format!("{key} was reset to the default."),
-        false => format!("{key} was set to {value}."),
+    let done = if resets {
+        format!("{key} was reset to the default.")
+    } else {
+        format!("{key} was set to {value}.")
     };
     visit.done(done, &path(&["topics", topic, HERE]))
 }

@@ -52,14 +52,13 @@ async fn delete(visit: &mut Visit, name: &str) -> Result<Shown, Trouble> {
             ..Default::default()
         };
         let name = Str::copy(name);
-        match connection.version(ApiKey::DeleteTopics) >= Some(6) {
-            true => {
-                request.topics = vec![DeleteTopicState {
-                    name: Some(name),
-                    ..Default::default()
-                }]
-            }
-            false => request.topic_names = vec![name],
+        if connection.version(ApiKey::DeleteTopics) >= Some(6) {
+            request.topics = vec![DeleteTopicState {
+                name: Some(name),
+                ..Default::default()
+            }]
+        } else {
+            request.topic_names = vec![name];
         }
         let answer = connection.call(&request).await?;
         let mut responses = answer.responses.iter();

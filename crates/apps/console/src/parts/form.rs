@@ -75,10 +75,11 @@ pub fn confirm(name: &str) -> Markup {
 
 /// Fails unless the user typed the name.
 pub fn check_confirmed(visit: &Visit, name: &str) -> Result<(), Trouble> {
-    match visit.field(CONFIRM) == name.trim() {
-        true => Ok(()),
-        false => Err(Trouble::wrong(format!(
+    if visit.field(CONFIRM) == name.trim() {
+        Ok(())
+    } else {
+        Err(Trouble::wrong(format!(
             "Nothing was deleted. Type {name} to confirm."
-        ))),
+        )))
     }
 }

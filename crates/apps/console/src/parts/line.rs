@@ -32,9 +32,10 @@ impl Tools {
             let bare = name.trim_end_matches('*');
             let own = values.iter().find(|(own, _)| *own == bare);
             let value = own.map_or("", |(_, value)| value);
-            match bare != name && value.contains(',') {
-                true => format!("[{value}]"),
-                false => value.to_owned(),
+            if bare != name && value.contains(',') {
+                format!("[{value}]")
+            } else {
+                value.to_owned()
             }
         };
         format!("{} {}", self.start(tool), fill(rest, &value))

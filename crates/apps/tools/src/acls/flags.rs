@@ -61,9 +61,12 @@ const NOT_OF_A_ROLE: [&str; 3] = ["operation", "deny-principal", "deny-host"];
 /// Kafka's checks, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
     say::help_or_version(options)?;
-    let usage = |wrong: bool, text: &str| match wrong {
-        true => Err(Stop::Usage(text.into())),
-        false => Ok(()),
+    let usage = |wrong: bool, text: &str| {
+        if wrong {
+            Err(Stop::Usage(text.into()))
+        } else {
+            Ok(())
+        }
     };
     let servers = options.count_of(&["bootstrap-server", "bootstrap-controller"]);
     let one = "one of --bootstrap-server or --bootstrap-controller must be specified";

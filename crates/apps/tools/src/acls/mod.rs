@@ -26,9 +26,10 @@ pub fn main(args: Vec<String>) -> i32 {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args).map_err(Stop::Usage)?;
     flags::check(&options)?;
-    let done = match options.has("list") {
-        true => list(&options),
-        false => change(&options),
+    let done = if options.has("list") {
+        list(&options)
+    } else {
+        change(&options)
     };
     // As in Kafka, errors are on standard output, where scripts look for them.
     done.or_else(|stop| match stop {
@@ -68,17 +69,16 @@ fn change(options: &Options) -> Result<i32, Stop> {
         return Err(Stop::Usage(text.into()));
     }
     let client = client(options)?;
-    match adds {
-        true => crate::progress::run(add(client, acls)).map_err(shown)?,
-        false => {
-            let confirmed = acls.into_iter().map(|(pattern, entries)| {
-                let goes = options.has("force") || confirms(&pattern, &entries)?;
-                Ok(goes.then_some((pattern, entries)))
-            });
-            let confirmed: Result<Vec<_>, Stop> = confirmed.collect();
-            let confirmed = confirmed?.into_iter().flatten().collect();
-            crate::progress::run(remove(client, confirmed)).map_err(shown)?;
-        }
+    if adds {
+        crate::progress::run(add(client, acls)).map_err(shown)?;
+    } else {
+        let confirmed = acls.into_iter().map(|(pattern, entries)| {
+            let goes = options.has("force") || confirms(&pattern, &entries)?;
+            Ok(goes.then_some((pattern, entries)))
+        });
+        let confirmed: Result<Vec<_>, Stop> = confirmed.collect();
+        let confirmed = confirmed?.into_iter().flatten().collect();
+        crate::progress::run(remove(client, confirmed)).map_err(shown)?;
     }
     Ok(0)
 }
@@ -133,14 +133,13 @@ async fn add(mut client: Client, acls: Acls) -> Result<(), Error> {
 
 /// Prompts for confirmation. Nothing is removed without it.
 fn confirms(pattern: &Pattern, entries: &BTreeSet<Entry>) -> Result<bool, Stop> {
-    let question: &dyn Display = match entries.is_empty() {
-        true => {
-            &format!("Are you sure you want to delete all ACLs for resource filter `{pattern}`?")
-        }
-        false => &format!(
+    let question: &dyn Display = if entries.is_empty() {
+        &format!("Are you sure you want to delete all ACLs for resource filter `{pattern}`?")
+    } else {
+        &format!(
             "Are you sure you want to remove ACLs: \n {}\n from resource filter `{pattern}`?",
             lines(entries)
-        ),
+        )
     };
     out(format_args!("{question} (y/n)\n"));
     let mut answer = String::new();
@@ -168,9 +167,10 @@ async fn remove(mut client: Client, acls: Acls) -> Result<(), Error> {
                 .map_or(Permission::Any, |entry| entry.permission)
                 .code(),
         };
-        let filters = match entries.is_empty() {
-            true => vec![filter(None)],
-            false => entries.iter().map(|entry| filter(Some(entry))).collect(),
+        let filters = if entries.is_empty() {
+            vec![filter(None)]
+        } else {
+            entries.iter().map(|entry| filter(Some(entry))).collect()
         };
         let request = DeleteAclsRequest { filters };
         let answer = client

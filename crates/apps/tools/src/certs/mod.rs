@@ -185,9 +185,10 @@ fn report(found: &[ListenerCertificates], now: i64) -> i32 {
 
 fn row(listener: &str, certificate: &Certificate, now: i64) -> Vec<String> {
     let left = certificate.ends - now;
-    let left = match left < 0 {
-        true => "expired".into(),
-        false => (left / DAY_SECONDS).to_string(),
+    let left = if left < 0 {
+        "expired".into()
+    } else {
+        (left / DAY_SECONDS).to_string()
     };
     let names: Vec<&str> = certificate.names.iter().map(String::as_str).collect();
     vec![

@@ -47,14 +47,15 @@ pub async fn run(
             resources::alter(client, number, name, set, delete).await?;
         }
     }
-    match name.is_empty() {
-        false => out(format_args!(
+    if name.is_empty() {
+        out(format_args!(
+            "Completed updating default config for {kind} in the cluster.\n"
+        ));
+    } else {
+        out(format_args!(
             "Completed updating config for {} {name}.\n",
             singular(kind)
-        )),
-        true => out(format_args!(
-            "Completed updating default config for {kind} in the cluster.\n"
-        )),
+        ));
     }
     Ok(())
 }
@@ -69,9 +70,10 @@ async fn check_loggers(
     let named = deleted.iter().chain(added.keys());
     let unknown = named.filter(|logger| !known.iter().any(|k| *k.name == ***logger));
     let unknown: Vec<&str> = unknown.map(String::as_str).collect();
-    match unknown.is_empty() {
-        true => Ok(()),
-        false => Err(format!("Invalid broker logger(s): {}", unknown.join(",")).into()),
+    if unknown.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("Invalid broker logger(s): {}", unknown.join(",")).into())
     }
 }
 
@@ -81,12 +83,13 @@ fn check_ip_keys(added: &Added, deleted: &[String]) -> Result<(), String> {
         .map(String::as_str)
         .filter(|key| !IP_QUOTAS.contains(key))
         .collect();
-    match unknown.is_empty() {
-        true => Ok(()),
-        false => Err(format!(
+    if unknown.is_empty() {
+        Ok(())
+    } else {
+        Err(format!(
             "Only connection quota configs can be added for 'ips' using --bootstrap-server. Unexpected config names: {}",
             unknown.join(",")
-        )),
+        ))
     }
 }
 
@@ -133,9 +136,10 @@ pub fn check_client_keys(
         if unexpected.is_empty() {
             continue;
         }
-        let (what, kind) = match of_client {
-            true => ("quota", "clients"),
-            false => ("quota and SCRAM credential", "users"),
+        let (what, kind) = if of_client {
+            ("quota", "clients")
+        } else {
+            ("quota and SCRAM credential", "users")
         };
         return Err(format!(
             "Only {what} configs can be {done} for '{kind}' using --bootstrap-server. Unexpected config names: {list}({})",

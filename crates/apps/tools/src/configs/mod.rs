@@ -90,8 +90,9 @@ async fn execute(
     options: &Options,
     entities: &Entities,
 ) -> Result<(), Failure> {
-    match options.has("alter") {
-        true => alter::run(&mut client, options, entities).await,
-        false => describe::run(&mut client, options, entities).await,
+    if options.has("alter") {
+        alter::run(&mut client, options, entities).await
+    } else {
+        describe::run(&mut client, options, entities).await
     }
 }

@@ -207,12 +207,13 @@ pub fn producer_properties(options: &Options) -> Result<Properties, String> {
     }
     let servers = options.value("bootstrap-server")?.unwrap_or_default();
     properties.insert("bootstrap.servers".into(), servers.into());
-    let codec = match options.has("compression-codec") {
-        true => options
+    let codec = if options.has("compression-codec") {
+        options
             .value("compression-codec")?
             .filter(|c| !c.is_empty())
-            .unwrap_or("gzip"),
-        false => "none",
+            .unwrap_or("gzip")
+    } else {
+        "none"
     };
     properties.insert("compression.type".into(), codec.into());
     let id = properties.entry("client.id".into());

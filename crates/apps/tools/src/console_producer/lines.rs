@@ -77,18 +77,20 @@ impl LineReader {
     pub fn read(&mut self, line: &[u8]) -> Result<Record, String> {
         self.line += 1;
         let mut rest = line;
-        let headers = match self.parse_headers {
-            true => self.cut(
+        let headers = if self.parse_headers {
+            self.cut(
                 &mut rest,
                 line,
                 &self.headers_delimiter,
                 "headers delimiter",
-            )?,
-            false => None,
+            )?
+        } else {
+            None
         };
-        let key = match self.parse_key {
-            true => self.cut(&mut rest, line, &self.key_separator, "key separator")?,
-            false => None,
+        let key = if self.parse_key {
+            self.cut(&mut rest, line, &self.key_separator, "key separator")?
+        } else {
+            None
         };
         let headers = match headers.filter(|text| !self.is_null(text)) {
             Some(text) => self.headers(text)?,
@@ -148,21 +150,23 @@ impl LineReader {
         // A header's name is always text.
         let text = |bytes| String::from_utf8_lossy(bytes);
         let Some((name, value)) = split_once(pair, &self.headers_key_separator) else {
-            return match self.ignore_error {
-                true => Ok((Str::copy(&text(pair)), None)),
-                false => Err(format!(
+            return if self.ignore_error {
+                Ok((Str::copy(&text(pair)), None))
+            } else {
+                Err(format!(
                     "No header key separator found in pair '{}' on line number {}",
                     text(pair),
                     self.line
-                )),
+                ))
             };
         };
-        match self.is_null(name) {
-            true => Err(format!(
+        if self.is_null(name) {
+            Err(format!(
                 "Header keys should not be equal to the null marker '{}' as they can't be null",
                 text(name)
-            )),
-            false => Ok((Str::copy(&text(name)), self.field(value))),
+            ))
+        } else {
+            Ok((Str::copy(&text(name)), self.field(value)))
         }
     }
 }

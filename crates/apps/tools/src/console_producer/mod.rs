@@ -191,14 +191,15 @@ impl Sending {
         let topic = record.topic.clone();
         let sizes = Sizes { key, value };
         if let Err(error) = self.producer.append(record).await {
-            match self.sync || matches!(error, Error::Config(_)) {
-                true => return Err(stop(error)),
-                false => self.report(Failed {
+            if self.sync || matches!(error, Error::Config(_)) {
+                return Err(stop(error));
+            } else {
+                self.report(Failed {
                     topic,
                     sizes,
                     tag: 0,
                     error,
-                }),
+                })
             }
         }
         if self.sync {

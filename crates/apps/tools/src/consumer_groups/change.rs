@@ -54,9 +54,10 @@ pub async fn reset(
         }
         plans.insert(group.clone(), plan);
     }
-    match options.has("export") {
-        true => out(csv::text(&plans, single.is_some()) + "\n"),
-        false => out(reset_offsets::table(&plans)),
+    if options.has("export") {
+        out(csv::text(&plans, single.is_some()) + "\n");
+    } else {
+        out(reset_offsets::table(&plans));
     }
     Ok(!refused && plans.values().any(|plan| !plan.is_empty()))
 }
@@ -96,11 +97,12 @@ async fn scope(client: &mut Client, options: &Options) -> Result<Scope, Failure>
         let partitions = named(client, &options.values("topic")).await?;
         return Ok(Scope::These(partitions));
     }
-    match options.has("from-file") {
-        true => Ok(Scope::File),
-        false => Err(Failure::Usage(
+    if options.has("from-file") {
+        Ok(Scope::File)
+    } else {
+        Err(Failure::Usage(
             "One of the reset scopes should be defined: --all-topics, --topic.".into(),
-        )),
+        ))
     }
 }
 
@@ -119,9 +121,10 @@ pub async fn named(
 fn listed(arguments: &[&str]) -> Result<(Vec<TopicPartition>, Vec<Str>), String> {
     let (mut topic_partitions, mut whole) = (Vec::new(), Vec::new());
     for argument in arguments {
-        match argument.contains(':') {
-            true => topic_partitions.extend(reset_offsets::partitions(argument)?),
-            false => whole.push(Str::copy(argument)),
+        if argument.contains(':') {
+            topic_partitions.extend(reset_offsets::partitions(argument)?)
+        } else {
+            whole.push(Str::copy(argument))
         }
     }
     Ok((topic_partitions, whole))

@@ -147,16 +147,15 @@ async fn execute(
         out(tables::listing(&groups, with_type, with_state));
         return Ok(true);
     }
-    let groups = match options.has("all-groups") {
-        true => {
-            let listed = collect::list(&mut client, &[], &[]).await?;
-            listed.into_iter().map(|group| group.id).collect()
-        }
-        false => options
+    let groups = if options.has("all-groups") {
+        let listed = collect::list(&mut client, &[], &[]).await?;
+        listed.into_iter().map(|group| group.id).collect()
+    } else {
+        options
             .values("group")
             .iter()
             .map(|id| id.to_string())
-            .collect::<Vec<_>>(),
+            .collect::<Vec<_>>()
     };
     if options.has("reset-offsets") {
         return Ok(change::reset(&mut client, options, &groups).await?);

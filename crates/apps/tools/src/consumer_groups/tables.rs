@@ -196,9 +196,10 @@ pub fn assignment(partitions: &BTreeSet<TopicPartition>) -> String {
     let topics = topics
         .iter()
         .map(|(topic, list)| format!("{topic}:{}", list.join(",")));
-    match partitions.is_empty() {
-        true => "-".to_string(),
-        false => topics.collect::<Vec<_>>().join(";"),
+    if partitions.is_empty() {
+        "-".to_string()
+    } else {
+        topics.collect::<Vec<_>>().join(";")
     }
 }
 

@@ -54,9 +54,10 @@ impl Metrics {
         if is_loopback(&at.host) && !is_loopback(&address.host) {
             return Err("metrics.listener is bound to a loopback address".into());
         }
-        let tls = match has_tls {
-            true => Some(milena_client::client_tls(client)?),
-            false => None,
+        let tls = if has_tls {
+            Some(milena_client::client_tls(client)?)
+        } else {
+            None
         };
         let names = REQUESTED.map(|name| format!("name[]={name}")).join("&");
         let path = format!("/metrics?{names}");

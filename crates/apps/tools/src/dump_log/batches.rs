@@ -212,9 +212,10 @@ fn head(path: &Path) -> Result<String, String> {
 fn batch_line(batch: &Batch, position: u64) -> String {
     let header = batch.header();
     let codec = header.compression().map_or("unknown", |codec| codec.name());
-    let head = match header.is_old() {
-        true => format!("offset: {}", header.last_offset().0),
-        false => head_of_current(header),
+    let head = if header.is_old() {
+        format!("offset: {}", header.last_offset().0)
+    } else {
+        head_of_current(header)
     };
     format!(
         "{head} position: {position} {}: {} size: {} magic: {} compresscodec: {codec} crc: {} isvalid: {}\n",

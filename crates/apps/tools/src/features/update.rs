@@ -89,17 +89,19 @@ impl Update {
         match failed {
             Some(why) => {
                 let helper = if self.dry_run { "Can not" } else { "Could not" };
-                let what = match disable {
-                    true => format!("disable {feature}"),
-                    false => format!("{command} {feature} to {level}"),
+                let what = if disable {
+                    format!("disable {feature}")
+                } else {
+                    format!("{command} {feature} to {level}")
                 };
                 format!("{helper} {what}. {why}\n")
             }
             None => {
                 let verb = if self.dry_run { "can be" } else { "was" };
-                let what = match disable {
-                    true => "disabled.".to_owned(),
-                    false => format!("{command}d to {level}."),
+                let what = if disable {
+                    "disabled.".to_owned()
+                } else {
+                    format!("{command}d to {level}.")
                 };
                 format!("{feature} {verb} {what}\n")
             }

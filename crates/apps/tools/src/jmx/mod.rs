@@ -167,9 +167,10 @@ async fn first_look(source: &Source, wanted: &JmxQuery, waits: bool) -> Result<L
 impl JmxQuery {
     fn of(options: &Options) -> Result<JmxQuery, Stop> {
         let names = options.values("object-name");
-        let names: Vec<String> = match names.is_empty() {
-            true => vec!["*:*".into()],
-            false => names.into_iter().map(str::to_owned).collect(),
+        let names: Vec<String> = if names.is_empty() {
+            vec!["*:*".into()]
+        } else {
+            names.into_iter().map(str::to_owned).collect()
         };
         let parse = |name: &String| {
             let wrong =

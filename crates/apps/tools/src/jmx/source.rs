@@ -41,9 +41,10 @@ impl Source {
         let by_tls = options.value("jmx-ssl-enable")? == Some("true");
         let address =
             address(name).ok_or_else(|| format!("{name} does not contain a host and port"))?;
-        let scheme = match by_tls || name.starts_with("https://") {
-            true => "https",
-            false => "http",
+        let scheme = if by_tls || name.starts_with("https://") {
+            "https"
+        } else {
+            "http"
         };
         let mut path = String::new();
         for query in queries {

@@ -216,9 +216,12 @@ impl Leaving {
         let (id, directory) = (self.id, self.directory);
         if !self.dry_run {
             let removed = self.remove_voter(&mut client).await;
-            removed.map_err(|error| match self.unregister {
-                true => self.still_registered("remove KRaft voter", &error),
-                false => say::with_exception(&error),
+            removed.map_err(|error| {
+                if self.unregister {
+                    self.still_registered("remove KRaft voter", &error)
+                } else {
+                    say::with_exception(&error)
+                }
             })?;
         }
         let done = self.done("removing", "Removed");
@@ -253,9 +256,10 @@ impl Leaving {
     }
 
     fn done(&self, doing: &str, done: &str) -> String {
-        match self.dry_run {
-            true => format!("DRY RUN of {doing}"),
-            false => done.to_owned(),
+        if self.dry_run {
+            format!("DRY RUN of {doing}")
+        } else {
+            done.to_owned()
         }
     }
 

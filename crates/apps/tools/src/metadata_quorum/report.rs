@@ -67,9 +67,10 @@ fn replicas(quorum: &DescribeQuorumResponse, replicas: &[ReplicaState]) -> Strin
             .flat_map(|node| &node.listeners)
             .map(|l| format!("\"{}://{}\"", l.name, Address::new(l.host.as_str(), l.port)))
             .collect();
-        let endpoints = match endpoints.is_empty() {
-            true => String::new(),
-            false => format!(", \"endpoints\": [{}]", endpoints.join(", ")),
+        let endpoints = if endpoints.is_empty() {
+            String::new()
+        } else {
+            format!(", \"endpoints\": [{}]", endpoints.join(", "))
         };
         let id = replica.replica_id;
         format!("{{\"id\": {id}, \"directoryId\": {directory}{endpoints}}}")
@@ -125,10 +126,11 @@ fn row(
 }
 
 fn ago(now: i64, at: i64, what: &str) -> Result<String, String> {
-    match at > 0 && at <= now {
-        true => Ok(format!("{} ms ago", now - at)),
-        false => Err(format!(
+    if at > 0 && at <= now {
+        Ok(format!("{} ms ago", now - at))
+    } else {
+        Err(format!(
             "Error while computing relative time, possible drift in system clock.\nCurrent timestamp is {now}, {what} timestamp is {at}"
-        )),
+        ))
     }
 }

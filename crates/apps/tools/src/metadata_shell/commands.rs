@@ -196,9 +196,10 @@ impl Shell {
 
     /// The nodes that match a path with wildcards.
     fn found(&self, path: &str) -> Vec<NodeAtPath<'_>> {
-        let mut parts = match path.starts_with('/') {
-            true => Vec::new(),
-            false => self.directory.clone(),
+        let mut parts = if path.starts_with('/') {
+            Vec::new()
+        } else {
+            self.directory.clone()
         };
         for part in path.split('/') {
             match part {

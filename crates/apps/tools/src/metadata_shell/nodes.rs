@@ -151,9 +151,10 @@ fn configs(image: &Image) -> Node {
             ConfigResource::GROUP => "GROUP",
             _ => "UNKNOWN",
         };
-        match resource.name.is_empty() {
-            true => kind.to_owned(),
-            false => format!("{kind}:{}", resource.name),
+        if resource.name.is_empty() {
+            kind.to_owned()
+        } else {
+            format!("{kind}:{}", resource.name)
         }
     };
     let configs = image.configs.iter().map(|(resource, values)| {

@@ -354,9 +354,10 @@ async fn wait_for_turn(
     let due =
         tokio::time::Instant::from_std(measured.start + Duration::from_secs_f64(at as f64 / rate));
     while tokio::time::Instant::now() < due {
-        match producer.is_idle() {
-            true => tokio::time::sleep_until(due).await,
-            false => producer.step(false, due).await.map_err(stop)?,
+        if producer.is_idle() {
+            tokio::time::sleep_until(due).await;
+        } else {
+            producer.step(false, due).await.map_err(stop)?;
         }
         measured.take(producer);
     }

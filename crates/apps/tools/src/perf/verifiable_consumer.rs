@@ -130,14 +130,13 @@ fn properties(parsed: &Parsed) -> Result<connect::Properties, Stop> {
     let commit = parsed.has("enable-autocommit").to_string();
     let protocol = parsed.value("group-protocol").unwrap_or("classic");
     // Each group protocol rejects the other protocol's keys.
-    let assignor = match protocol.eq_ignore_ascii_case("consumer") {
-        true => parsed
+    let assignor = if protocol.eq_ignore_ascii_case("consumer") {
+        parsed
             .value("group-remote-assignor")
-            .map(|name| ("group.remote.assignor", name)),
-        false => {
-            let class = parsed.value("assignment-strategy").unwrap_or(RANGE);
-            Some(("partition.assignment.strategy", class))
-        }
+            .map(|name| ("group.remote.assignor", name))
+    } else {
+        let class = parsed.value("assignment-strategy").unwrap_or(RANGE);
+        Some(("partition.assignment.strategy", class))
     };
     let given = |flag, default| parsed.value(flag).unwrap_or(default);
     let set = [

@@ -205,18 +205,20 @@ async fn produce(mut producer: Producer, plan: &Plan) -> Result<(), Stop> {
         let due = tokio::time::Instant::from_std(due);
         let one = async {
             while tokio::time::Instant::now() < due {
-                match producer.is_idle() {
-                    true => tokio::time::sleep_until(due).await,
-                    false => producer.step(false, due).await?,
+                if producer.is_idle() {
+                    tokio::time::sleep_until(due).await
+                } else {
+                    producer.step(false, due).await?
                 }
             }
             let appended = producer.append(plan.record(at)).await;
             // Count the record immediately: a signal may interrupt this before its request is written.
             sent = at + 1;
             appended?;
-            match at % 64 == 63 {
-                true => producer.poll().await,
-                false => Ok(()),
+            if at % 64 == 63 {
+                producer.poll().await
+            } else {
+                Ok(())
             }
         };
         let done = tokio::select! {

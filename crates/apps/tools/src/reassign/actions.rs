@@ -129,9 +129,10 @@ impl At {
         let mut found = cluster::replicas(&mut self.client, &topics, false).await?;
         found.retain(|tp, _| of.contains_key(tp));
         let mut missing = of.keys().filter(|p| !found.contains_key(*p)).peekable();
-        match missing.peek().is_some() {
-            true => Err(cluster::unknown(missing)),
-            false => Ok(found),
+        if missing.peek().is_some() {
+            Err(cluster::unknown(missing))
+        } else {
+            Ok(found)
         }
     }
 
@@ -274,10 +275,11 @@ impl At {
             .filter(|(replica, (_, future))| plan.dirs.contains_key(replica) && future.is_some())
             .filter_map(|(replica, (current, _))| Some((replica, current?)))
             .collect();
-        match back.is_empty() {
+        if back.is_empty() {
             // As in Kafka, without a line break.
-            true => out("None of the specified partition moves are active."),
-            false => self.move_dirs(back, timeout_ms).await?,
+            out("None of the specified partition moves are active.");
+        } else {
+            self.move_dirs(back, timeout_ms).await?;
         }
         if !preserve {
             self.clear_throttles(plan).await?;
@@ -330,11 +332,12 @@ fn candidates(
         .map(|(id, rack)| (*id, rack.clone().filter(|_| racks)))
         .collect();
     let with_rack = usable.iter().filter(|(_, rack)| rack.is_some()).count();
-    match with_rack == 0 || with_rack == usable.len() {
-        true => Ok(usable),
-        false => Err(Failure::Operation(
+    if with_rack == 0 || with_rack == usable.len() {
+        Ok(usable)
+    } else {
+        Err(Failure::Operation(
             "Not all brokers have rack information. Add --disable-rack-aware in command line to make replica assignment without rack information."
                 .into(),
-        )),
+        ))
     }
 }

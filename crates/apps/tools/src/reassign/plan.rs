@@ -77,12 +77,13 @@ impl Plan {
                 ));
             }
         }
-        match texts.is_empty() {
-            true => Ok(plan),
-            false => wrong(format!(
+        if texts.is_empty() {
+            Ok(plan)
+        } else {
+            wrong(format!(
                 "Partition replica lists may not contain duplicate entries: {}",
                 texts.join(". ")
-            )),
+            ))
         }
     }
 
@@ -137,12 +138,13 @@ pub fn topics(text: &str) -> Result<Vec<String>, Failure> {
     let topics = rows.map(|row| field(row, "topic", Value::as_str).map(str::to_owned));
     let topics: Vec<String> = topics.collect::<Result<_, _>>()?;
     let twice = duplicates(&topics);
-    match twice.is_empty() {
-        true => Ok(topics),
-        false => Err(Failure::Command(format!(
+    if twice.is_empty() {
+        Ok(topics)
+    } else {
+        Err(Failure::Command(format!(
             "List of topics to reassign contains duplicate entries: [{}]",
             spaced(&twice)
-        ))),
+        )))
     }
 }
 
@@ -154,12 +156,13 @@ pub fn brokers(text: &str) -> Result<Vec<i32>, Failure> {
     };
     let ids: Vec<i32> = text.split(',').map(id).collect::<Result<_, _>>()?;
     let twice = duplicates(&ids);
-    match twice.is_empty() {
-        true => Ok(ids),
-        false => Err(Failure::Command(format!(
+    if twice.is_empty() {
+        Ok(ids)
+    } else {
+        Err(Failure::Command(format!(
             "Broker list contains duplicate entries: [{}]",
             spaced(&twice)
-        ))),
+        )))
     }
 }
 

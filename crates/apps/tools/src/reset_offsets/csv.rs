@@ -27,9 +27,10 @@ pub fn text(plans: &BTreeMap<String, Plan>, single: bool) -> String {
 fn quoted(value: &str) -> String {
     let needed =
         value.chars().count() > UNQUOTED_CHARS_MAX || value.contains([',', '"', '\n', '\r']);
-    match needed {
-        true => format!("\"{}\"", value.replace('"', "\"\"")),
-        false => value.to_string(),
+    if needed {
+        format!("\"{}\"", value.replace('"', "\"\""))
+    } else {
+        value.to_string()
     }
 }
 

@@ -98,9 +98,10 @@ pub fn write(files: &[NewFile]) -> Result<(), String> {
 /// `server.properties` of one of these nodes, whose files are in this folder.
 pub fn server(node: &Node, nodes: &[Node], admin: &Admin, folder: &Path) -> String {
     let (clients, controllers, brokers) = (&node.clients, node.controllers(), node.brokers());
-    let host = match is_loopback(&clients.host) {
-        true => clients.host.as_str(),
-        false => "",
+    let host = if is_loopback(&clients.host) {
+        clients.host.as_str()
+    } else {
+        ""
     };
     let bound = |port| Address::new(host, port);
     let quorum: Vec<String> = nodes.iter().map(|n| n.controllers().to_string()).collect();

@@ -191,20 +191,22 @@ fn host(text: &str) -> Result<&str, String> {
         let known = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
         (1..=63).contains(&label.len()) && (label.chars().all(known) || label == "*")
     };
-    match is_address || text.len() <= 253 && text.split('.').all(is_label) {
-        true => Ok(text),
-        false => Err(format!("{text:?} is neither a host name nor an address")),
+    if is_address || text.len() <= 253 && text.split('.').all(is_label) {
+        Ok(text)
+    } else {
+        Err(format!("{text:?} is neither a host name nor an address"))
     }
 }
 
 /// Checks a username, which becomes part of a JAAS option name and of `super.users`.
 fn user(text: &str) -> Result<String, String> {
     let known = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    match !text.is_empty() && text.chars().all(known) {
-        true => Ok(text.into()),
-        false => Err(format!(
+    if !text.is_empty() && text.chars().all(known) {
+        Ok(text.into())
+    } else {
+        Err(format!(
             "--admin {text:?}: letters, digits, dots, hyphens and underscores are allowed"
-        )),
+        ))
     }
 }
 
@@ -290,9 +292,10 @@ fn one_more(directory: &Path, file: &Path, names: &[String]) -> Result<(), Strin
 fn quoted(path: &Path) -> String {
     let path = path.display().to_string();
     let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+:@,".contains(c);
-    match path.chars().all(plain) {
-        true => path,
-        false => format!("'{}'", path.replace('\'', r"'\''")),
+    if path.chars().all(plain) {
+        path
+    } else {
+        format!("'{}'", path.replace('\'', r"'\''"))
     }
 }
 

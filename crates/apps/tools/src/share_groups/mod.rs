@@ -79,16 +79,15 @@ async fn execute(
         out(tables::listing(&groups, options.has("state")));
         return Ok(true);
     }
-    let groups: BTreeSet<String> = match options.has("all-groups") {
-        true => {
-            let listed = collect::list(client, &[]).await?;
-            listed.into_iter().map(|group| group.id).collect()
-        }
-        false => options
+    let groups: BTreeSet<String> = if options.has("all-groups") {
+        let listed = collect::list(client, &[]).await?;
+        listed.into_iter().map(|group| group.id).collect()
+    } else {
+        options
             .values("group")
             .into_iter()
             .map(str::to_owned)
-            .collect(),
+            .collect()
     };
     if options.has("delete") {
         return delete(client, &groups).await;
@@ -99,9 +98,10 @@ async fn execute(
     }
     let group = options.value("group").map_err(Failure::Usage)?;
     let group = group.unwrap_or_default();
-    match options.has("reset-offsets") {
-        true => reset(client, options, group).await,
-        false => delete_offsets(client, options, group).await,
+    if options.has("reset-offsets") {
+        reset(client, options, group).await
+    } else {
+        delete_offsets(client, options, group).await
     }
 }
 
@@ -138,9 +138,10 @@ async fn describe(
                 "\nShare group '{id}' has no active members.\n"
             ));
         }
-        out(match options.has("members") {
-            true => tables::members(group, verbose),
-            false => tables::state(group, verbose),
+        out(if options.has("members") {
+            tables::members(group, verbose)
+        } else {
+            tables::state(group, verbose)
         });
     }
     Ok(())
@@ -212,9 +213,10 @@ async fn reset(client: &mut Client, options: &Options, group: &str) -> Result<bo
         let offsets = collect::offsets(client, group).await?.into_iter();
         known.extend(offsets.map(|(place, at)| (place, at.start.unwrap_or(-1))));
     }
-    let places: BTreeSet<TopicPartition> = match options.has("topic") {
-        true => named(client, options).await?,
-        false => known.keys().cloned().collect(),
+    let places: BTreeSet<TopicPartition> = if options.has("topic") {
+        named(client, options).await?
+    } else {
+        known.keys().cloned().collect()
     };
     known.retain(|_, start| *start >= 0);
     let strategy = Strategy::of(options, Some(group))?;
@@ -228,9 +230,10 @@ async fn reset(client: &mut Client, options: &Options, group: &str) -> Result<bo
         .then(|| (group.to_owned(), plan))
         .into_iter()
         .collect();
-    out(match options.has("export") {
-        true => csv::text(&plans, true) + "\n",
-        false => reset_offsets::table(&plans),
+    out(if options.has("export") {
+        csv::text(&plans, true) + "\n"
+    } else {
+        reset_offsets::table(&plans)
     });
     Ok(is_done)
 }
@@ -242,9 +245,10 @@ async fn named(
 ) -> Result<BTreeSet<TopicPartition>, Failure> {
     let (mut places, mut whole) = (BTreeSet::new(), Vec::new());
     for argument in options.values("topic") {
-        match argument.contains(':') {
-            true => places.extend(reset_offsets::partitions(argument).map_err(Failure::Usage)?),
-            false => whole.push(Str::copy(argument)),
+        if argument.contains(':') {
+            places.extend(reset_offsets::partitions(argument).map_err(Failure::Usage)?)
+        } else {
+            whole.push(Str::copy(argument))
         }
     }
     places.extend(reset_offsets::of_topics(client, &whole).await?);

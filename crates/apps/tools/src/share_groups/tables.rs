@@ -169,9 +169,10 @@ pub fn members(group: &Group, verbose: bool) -> String {
             member.assigned.len().to_string(),
         ];
         row.extend(verbose.then(|| member.epoch.to_string()));
-        row.push(match member.assigned.is_empty() {
-            true => String::new(),
-            false => assignment(&member.assigned),
+        row.push(if member.assigned.is_empty() {
+            String::new()
+        } else {
+            assignment(&member.assigned)
         });
         row
     };

@@ -67,9 +67,10 @@ pub async fn reset(
         }
         plans.insert(id.clone(), plan);
     }
-    match options.has("export") {
-        true => out(csv::text(&plans, single.is_some()) + "\n"),
-        false => out(tables::plans(&plans)),
+    if options.has("export") {
+        out(csv::text(&plans, single.is_some()) + "\n");
+    } else {
+        out(tables::plans(&plans));
     }
     Ok(done && plans.values().any(|plan| !plan.is_empty()))
 }
@@ -96,11 +97,12 @@ async fn partitions(
         ));
         return Ok(BTreeSet::new());
     }
-    match options.has("from-file") {
-        true => Ok(BTreeSet::new()),
-        false => Err(Failure::Usage(
+    if options.has("from-file") {
+        Ok(BTreeSet::new())
+    } else {
+        Err(Failure::Usage(
             "One of the reset scopes should be defined: --all-input-topics, --input-topic.".into(),
-        )),
+        ))
     }
 }
 

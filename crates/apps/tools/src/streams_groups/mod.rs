@@ -85,16 +85,15 @@ async fn execute(
         out(tables::listing(&groups, options.has("state")));
         return Ok(true);
     }
-    let groups: Vec<String> = match options.has("all-groups") {
-        true => {
-            let listed = collect::list(client, &[]).await?;
-            listed.into_iter().map(|group| group.id).collect()
-        }
-        false => options
+    let groups: Vec<String> = if options.has("all-groups") {
+        let listed = collect::list(client, &[]).await?;
+        listed.into_iter().map(|group| group.id).collect()
+    } else {
+        options
             .values("group")
             .into_iter()
             .map(str::to_owned)
-            .collect(),
+            .collect()
     };
     if options.has("reset-offsets") {
         return change::reset(client, options, &groups).await;
@@ -136,12 +135,11 @@ async fn show(client: &mut Client, options: &Options, group: &Group) -> Result<b
             "\nStreams group '{id}' has no active members.\n"
         ));
     }
-    out(match options.has("members") {
-        true => tables::members(group, verbose),
-        false => {
-            let partitions = collect::progress(client, group).await?;
-            tables::offsets(group, &partitions, verbose)
-        }
+    out(if options.has("members") {
+        tables::members(group, verbose)
+    } else {
+        let partitions = collect::progress(client, group).await?;
+        tables::offsets(group, &partitions, verbose)
     });
     Ok(true)
 }

@@ -40,15 +40,16 @@ fn request(topics: &BTreeMap<Str, Uuid>, by_id: bool) -> DeleteTopicsRequest {
         name: (*id == Uuid::ZERO).then(|| name.clone()),
         topic_id: *id,
     };
-    match by_id {
-        true => DeleteTopicsRequest {
+    if by_id {
+        DeleteTopicsRequest {
             topics: topics.iter().map(state).collect(),
             ..Default::default()
-        },
-        false => DeleteTopicsRequest {
+        }
+    } else {
+        DeleteTopicsRequest {
             topic_names: topics.keys().cloned().collect(),
             ..Default::default()
-        },
+        }
     }
 }
 

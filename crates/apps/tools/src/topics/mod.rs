@@ -97,9 +97,10 @@ fn topic(options: &Options) -> Result<&str, String> {
 
 fn must_exist(found: &[String], options: &Options) -> Result<(), String> {
     let topic = topic(options)?;
-    match topic.is_empty() || !found.is_empty() || options.has("if-exists") {
-        true => Ok(()),
-        false => Err(format!("Topic '{topic}' does not exist as expected")),
+    if topic.is_empty() || !found.is_empty() || options.has("if-exists") {
+        Ok(())
+    } else {
+        Err(format!("Topic '{topic}' does not exist as expected"))
     }
 }
 

@@ -348,9 +348,10 @@ pub(crate) fn producers(found: &[ProducerState]) -> String {
             producer.coordinator_epoch.max(-1).to_string(),
             producer.last_sequence.to_string(),
             producer.last_timestamp.to_string(),
-            match start < 0 {
-                true => "None".into(),
-                false => start.to_string(),
+            if start < 0 {
+                "None".into()
+            } else {
+                start.to_string()
             },
         ]
     });

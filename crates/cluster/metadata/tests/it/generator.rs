@@ -155,9 +155,10 @@ fn partition(prng: &mut Prng, image: &Image) -> Option<MetadataRecord> {
     let topic = pick(prng, &topics)?;
     let partitions: Vec<i32> = topic.partitions.keys().copied().collect();
     if prng.chance(1, 10) {
-        let topic_name = match prng.chance(1, 2) {
-            true => topic.name.clone(),
-            false => Str::EMPTY,
+        let topic_name = if prng.chance(1, 2) {
+            topic.name.clone()
+        } else {
+            Str::EMPTY
         };
         return Some(ClearElrRecord { topic_name }.into());
     }

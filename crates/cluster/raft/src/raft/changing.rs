@@ -399,9 +399,10 @@ impl Raft {
         let own = self.config.voter();
         let mut voters = Vec::new();
         for id in self.control.voters().ids() {
-            let reported = match id == own.key.id {
-                true => Some(&own),
-                false => leader.reported.get(&id),
+            let reported = if id == own.key.id {
+                Some(&own)
+            } else {
+                leader.reported.get(&id)
             };
             let Some(voter) = reported else {
                 return Err(format!(

@@ -53,9 +53,10 @@ impl Raft {
         };
         let describe = |state: &leader::ReplicaState, local: bool| ReplicaState {
             replica_id: state.key.id.0,
-            replica_directory_id: match version >= 2 {
-                true => state.key.directory_or_zero(),
-                false => Uuid::ZERO,
+            replica_directory_id: if version >= 2 {
+                state.key.directory_or_zero()
+            } else {
+                Uuid::ZERO
             },
             log_end_offset: state.end.map_or(-1, |end| end.0),
             last_fetch_timestamp: time_of(local, state.last_fetch, now),

@@ -109,9 +109,10 @@ impl Raft {
         };
         // The leader has lost committed records. What it wrote since then in the same epoch differs from this log, so
         // the whole epoch is truncated.
-        let offset = match offset < self.committed_here() {
-            true => self.start_of(leaders.epoch).min(offset),
-            false => offset,
+        let offset = if offset < self.committed_here() {
+            self.start_of(leaders.epoch).min(offset)
+        } else {
+            offset
         };
         self.cut(offset, now, out)
     }
@@ -145,9 +146,10 @@ impl Raft {
         now: Now,
         out: &mut Vec<Effect>,
     ) -> Result<(), Fault> {
-        match id > self.end() {
-            true => Ok(()),
-            false => self.cut(Offset::ZERO, now, out),
+        if id > self.end() {
+            Ok(())
+        } else {
+            self.cut(Offset::ZERO, now, out)
         }
     }
 

@@ -439,9 +439,10 @@ impl Raft {
 
     pub(super) fn on_vote_response(&mut self, from: BrokerId, granted: bool) {
         if let Role::Prospective(role) | Role::Candidate(role) = &mut self.role {
-            match granted {
-                true => role.granted.insert(from),
-                false => role.rejected.insert(from),
+            if granted {
+                role.granted.insert(from)
+            } else {
+                role.rejected.insert(from)
             };
         }
     }

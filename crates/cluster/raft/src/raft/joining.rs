@@ -52,9 +52,10 @@ impl Raft {
         let dynamic = self.control.kraft_version() > 0;
         let known = self.control.voters().get(self.config.node);
         if self.is_voter() {
-            let news = match dynamic {
-                true => known != Some(&self.config.voter()),
-                false => !role.has_updated,
+            let news = if dynamic {
+                known != Some(&self.config.voter())
+            } else {
+                !role.has_updated
             };
             return news.then(|| self.update_request());
         }

@@ -264,9 +264,10 @@ impl Raft {
         records: Bytes,
         position: Position,
     ) -> FetchResponse {
-        let (leader_id, leader_epoch) = match version >= FETCH_LEADER_FROM {
-            true => self.leader_fields(),
-            false => (-1, -1),
+        let (leader_id, leader_epoch) = if version >= FETCH_LEADER_FROM {
+            self.leader_fields()
+        } else {
+            (-1, -1)
         };
         let mut partition = fetch_response::PartitionData {
             partition_index: 0,
@@ -296,9 +297,10 @@ impl Raft {
             partitions: vec![partition],
             ..Default::default()
         };
-        match version >= TOPIC_IDS_FROM {
-            true => topic.topic_id = Uuid::METADATA_TOPIC,
-            false => topic.topic = METADATA_TOPIC.into(),
+        if version >= TOPIC_IDS_FROM {
+            topic.topic_id = Uuid::METADATA_TOPIC;
+        } else {
+            topic.topic = METADATA_TOPIC.into();
         }
         let endpoint = self
             .leader_peer()

@@ -50,9 +50,10 @@ impl Raft {
             }
             Role::Leader(role) => {
                 let change = role.change.as_ref().map(|change| change.until);
-                let others = match role.needs_others() {
-                    true => role.check_quorum_at.min(role.begin_quorum_at),
-                    false => Instant::NEVER,
+                let others = if role.needs_others() {
+                    role.check_quorum_at.min(role.begin_quorum_at)
+                } else {
+                    Instant::NEVER
                 };
                 others.min(change.unwrap_or(Instant::NEVER))
             }

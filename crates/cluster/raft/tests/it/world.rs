@@ -312,9 +312,10 @@ impl World {
 
     fn set_cut(&mut self, a: i32, b: i32, cut: bool) {
         for link in [(a, b), (b, a)] {
-            match cut {
-                true => self.cut.insert(link),
-                false => self.cut.remove(&link),
+            if cut {
+                self.cut.insert(link)
+            } else {
+                self.cut.remove(&link)
             };
         }
     }
@@ -612,9 +613,10 @@ impl World {
             } => {
                 if self.nodes.get(&to).is_none_or(|node| node.raft.is_none()) {
                     let refuses = self.refuses || self.refused.contains(&from);
-                    let result = Err(match refuses {
-                        true => Unanswered::Refused,
-                        false => Unanswered::Unreachable,
+                    let result = Err(if refuses {
+                        Unanswered::Refused
+                    } else {
+                        Unanswered::Unreachable
                     });
                     self.post(
                         to,

@@ -36,9 +36,10 @@ const LISTENERS: [&str; 3] = [
 
 /// The `config` field of a znode; empty if the znode is empty.
 pub(super) fn values(path: &str, node: &OldNode) -> Result<BTreeMap<String, String>, String> {
-    match node.data.is_empty() {
-        true => Ok(BTreeMap::new()),
-        false => config_values(&node.data).ok_or_else(|| not_understood(path)),
+    if node.data.is_empty() {
+        Ok(BTreeMap::new())
+    } else {
+        config_values(&node.data).ok_or_else(|| not_understood(path))
     }
 }
 

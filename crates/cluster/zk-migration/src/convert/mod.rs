@@ -126,14 +126,15 @@ pub fn metadata(tree: &OldTree, options: &Options) -> Result<MigratedMetadata, V
         found.leave_out("offsets of clients before Kafka 0.9", "group", group);
     }
     found.records.push(unfinished::record());
-    match found.stops.is_empty() {
-        true => Ok(MigratedMetadata {
+    if found.stops.is_empty() {
+        Ok(MigratedMetadata {
             cluster_id,
             brokers: brokers(&found.records),
             records: found.records,
             left_out: found.left_out,
-        }),
-        false => Err(found.stops),
+        })
+    } else {
+        Err(found.stops)
     }
 }
 

@@ -139,9 +139,10 @@ fn begin_reassignment(record: &mut PartitionRecord, wish: &[i32]) {
     };
     let removing = without(&record.replicas, wish);
     let new = without(wish, &record.replicas);
-    record.adding_replicas = match new.is_empty() && !removing.is_empty() {
-        true => without(wish, &record.isr),
-        false => new,
+    record.adding_replicas = if new.is_empty() && !removing.is_empty() {
+        without(wish, &record.isr)
+    } else {
+        new
     };
     record.replicas = [wish, &removing].concat();
     record.removing_replicas = removing;
@@ -162,9 +163,10 @@ fn wishes(tree: &OldTree) -> Result<Wishes, String> {
 }
 
 fn replicas_or_none(value: &Value) -> Option<Replicas> {
-    match value.is_null() {
-        true => Some(Replicas::new()),
-        false => replicas(value),
+    if value.is_null() {
+        Some(Replicas::new())
+    } else {
+        replicas(value)
     }
 }
 

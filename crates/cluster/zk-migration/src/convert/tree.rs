@@ -117,9 +117,10 @@ impl OldTree {
 
 /// Parses the JSON of a znode. An empty znode yields null.
 pub(super) fn parse(path: &str, node: &OldNode) -> Result<Value, String> {
-    match node.data.is_empty() {
-        true => Ok(Value::Null),
-        false => serde_json::from_slice(&node.data).map_err(|_| not_understood(path)),
+    if node.data.is_empty() {
+        Ok(Value::Null)
+    } else {
+        serde_json::from_slice(&node.data).map_err(|_| not_understood(path))
     }
 }
 

@@ -121,9 +121,10 @@ fn acls(image: &Image) -> BTreeMap<String, Vec<Value>> {
         let (Some(kind), Some(operation), Some(permission)) = (kind, operation, permission) else {
             continue;
         };
-        let root = match acl.pattern_type == PatternType::Prefixed.code() {
-            true => PREFIXED_ACLS,
-            false => LITERAL_ACLS,
+        let root = if acl.pattern_type == PatternType::Prefixed.code() {
+            PREFIXED_ACLS
+        } else {
+            LITERAL_ACLS
         };
         let path = format!("{root}/{}/{}", in_java(kind.name()), acl.resource_name);
         found.entry(path).or_default().push(json!({

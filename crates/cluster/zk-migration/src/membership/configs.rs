@@ -100,14 +100,16 @@ pub fn of_brokers(image: &Image) -> BTreeMap<String, ShownConfigs> {
             .iter()
             .filter(|(key, _)| **key != *MIGRATION_UNFINISHED)
         {
-            match broker_key(key).is_some_and(|key| !key.is_sensitive()) {
-                true => _ = told.open.insert(key.clone(), value.clone()),
-                false => _ = told.secret.insert(key.clone()),
+            if broker_key(key).is_some_and(|key| !key.is_sensitive()) {
+                _ = told.open.insert(key.clone(), value.clone());
+            } else {
+                _ = told.secret.insert(key.clone());
             }
         }
-        let name = match resource.name.is_empty() {
-            true => nodes::DEFAULT,
-            false => &resource.name,
+        let name = if resource.name.is_empty() {
+            nodes::DEFAULT
+        } else {
+            &resource.name
         };
         (format!("{}/{name}", nodes::BROKER_CONFIGS), told)
     });

@@ -255,9 +255,10 @@ impl NodeStorage {
         }
         let (config, _) = self.config(member, &entered.controllers).map_err(refused)?;
         let mut request = FormatRequest::new(&config, &member.cluster_id);
-        request.initial_controllers = match entered.is_founder {
-            true => InitialControllers::Standalone,
-            false => InitialControllers::None,
+        request.initial_controllers = if entered.is_founder {
+            InitialControllers::Standalone
+        } else {
+            InitialControllers::None
         };
         request.ignore_formatted = true;
         let users = self.start.scram_users.iter();

@@ -198,9 +198,10 @@ fn put_piece(tree: &mut dyn Tree, nodes: &[&(String, Option<Vec<u8>>)]) -> Resul
             Err(code) => return Err(code),
         }
     }
-    match requests.is_empty() {
-        true => Ok(()),
-        false => tree.ask(Request::Multi(requests)).map(drop),
+    if requests.is_empty() {
+        Ok(())
+    } else {
+        tree.ask(Request::Multi(requests)).map(drop)
     }
 }
 

@@ -207,9 +207,10 @@ impl Register {
             put(tree, nodes::CONTROLLER, &Some(controller))?;
         }
         let mirror = self.mirror.get_or_insert_default();
-        match mirror.step(tree, &image, has_changed)? {
-            true => Ok(NextSync::AtOnce),
-            false => Ok(NextSync::Later),
+        if mirror.step(tree, &image, has_changed)? {
+            Ok(NextSync::AtOnce)
+        } else {
+            Ok(NextSync::Later)
         }
     }
 
@@ -220,9 +221,10 @@ impl Register {
         let mut brokers = image.cluster.brokers.keys();
         let is_alone = brokers.all(|id| *id == self.member.node);
         let is_left = is_alone && !image.configs.is_migration_unfinished();
-        match is_left && self.session != 0 && self.session == tree.session() {
-            true => self.member.leave(tree),
-            false => Ok(()),
+        if is_left && self.session != 0 && self.session == tree.session() {
+            self.member.leave(tree)
+        } else {
+            Ok(())
         }
     }
 }

@@ -24,9 +24,10 @@ use crate::convert::{MigratedMetadata, OldTree, Options, TreeReadError, metadata
 
 impl From<TreeReadError> for MembershipError {
     fn from(unread: TreeReadError) -> MembershipError {
-        match unread.code.is_unheard() {
-            true => MembershipError::Unheard(unread.code),
-            false => MembershipError::Refused(unread.to_string()),
+        if unread.code.is_unheard() {
+            MembershipError::Unheard(unread.code)
+        } else {
+            MembershipError::Refused(unread.to_string())
         }
     }
 }
@@ -95,9 +96,10 @@ fn check_migration(tree: &mut dyn Tree) -> Result<(), MembershipError> {
         .is_some_and(|(data, _)| !data.is_empty());
     let leads = tree.get(nodes::CONTROLLER)?;
     let leads = leads.is_some_and(|(data, _)| nodes::is_kraft_controller(&data));
-    match begun || leads {
-        true => Err(MembershipError::Refused(OWN_MIGRATION.to_owned())),
-        false => Ok(()),
+    if begun || leads {
+        Err(MembershipError::Refused(OWN_MIGRATION.to_owned()))
+    } else {
+        Ok(())
     }
 }
 

@@ -146,9 +146,10 @@ fn effort() -> (u32, u64) {
 /// Checks that one cluster results if a crashed founder restarts before or after another node.
 fn all_agree(zookeeper: &Shared, first: &Machine, comes_back_first: bool, what: &str) {
     let second = Machine::new(2);
-    let order = match comes_back_first {
-        true => [first, &second],
-        false => [&second, first],
+    let order = if comes_back_first {
+        [first, &second]
+    } else {
+        [&second, first]
     };
     // One node may have to wait for the other.
     let mut members = Vec::new();

@@ -132,15 +132,14 @@ fn remove_others(
 ) -> Result<(), Code> {
     for name in tree.children(folder, false)? {
         let path = format!("{folder}/{name}");
-        match is_told(&path) {
-            true => {
-                if !has_data(&path) {
-                    // The data is obsolete, for example a deleted user's password, but the children must be kept.
-                    put(tree, &path, &None)?;
-                }
-                remove_others(tree, &path, is_told, has_data)?;
+        if is_told(&path) {
+            if !has_data(&path) {
+                // The data is obsolete, for example a deleted user's password, but the children must be kept.
+                put(tree, &path, &None)?;
             }
-            false => remove(tree, &path)?,
+            remove_others(tree, &path, is_told, has_data)?;
+        } else {
+            remove(tree, &path)?
         }
     }
     Ok(())

@@ -121,9 +121,10 @@ impl ZooKeeperStart {
         properties: &Properties,
     ) -> Result<Option<(ZooKeeperStart, Vec<Warning>)>, ConfigError> {
         let roles = properties.get("process.roles");
-        match roles.is_some_and(|roles| !roles.trim().is_empty()) {
-            true => Ok(None),
-            false => ZooKeeperStart::named(properties),
+        if roles.is_some_and(|roles| !roles.trim().is_empty()) {
+            Ok(None)
+        } else {
+            ZooKeeperStart::named(properties)
         }
     }
 
@@ -236,9 +237,10 @@ impl ZooKeeperStart {
         let mut keys = self.keys.clone();
         let listeners = self.listeners();
         let takes = |name: &str| listeners.split(',').any(|l| named(l, name));
-        let controller = match takes(CONTROLLER_LISTENERS[0]) {
-            true => CONTROLLER_LISTENERS[1],
-            false => CONTROLLER_LISTENERS[0],
+        let controller = if takes(CONTROLLER_LISTENERS[0]) {
+            CONTROLLER_LISTENERS[1]
+        } else {
+            CONTROLLER_LISTENERS[0]
         };
         let bind = self.bind_host().unwrap_or_default();
         let (bind, host) = (in_address(&bind), in_address(&place.host));
@@ -397,12 +399,13 @@ fn drop_old_keys(keys: &mut BTreeMap<String, String>) -> Vec<Warning> {
             !followed.contains(&&**key) && !passed_over.iter().any(|old| key.starts_with(old))
         })
         .collect();
-    match gone.is_empty() {
-        true => Vec::new(),
-        false => vec![Warning(format!(
+    if gone.is_empty() {
+        Vec::new()
+    } else {
+        vec![Warning(format!(
             "obsolete keys are ignored: {}",
             gone.join(", ")
-        ))],
+        ))]
     }
 }
 
@@ -443,9 +446,10 @@ fn is_every_address(host: &str) -> bool {
 }
 
 fn in_address(host: &str) -> String {
-    match host.contains(':') {
-        true => format!("[{host}]"),
-        false => host.to_owned(),
+    if host.contains(':') {
+        format!("[{host}]")
+    } else {
+        host.to_owned()
     }
 }
 

@@ -200,9 +200,10 @@ impl ZooKeeper {
 
     fn versioned(&mut self, path: &str, version: i32) -> Result<&mut Node, Code> {
         let node = self.nodes.get_mut(path).ok_or(Code::NoNode)?;
-        match version == ANY_VERSION || version == node.stat.version {
-            true => Ok(node),
-            false => Err(Code::BadVersion),
+        if version == ANY_VERSION || version == node.stat.version {
+            Ok(node)
+        } else {
+            Err(Code::BadVersion)
         }
     }
 

@@ -88,9 +88,10 @@ fn answered(
             partition_index: partition.partition_index,
             ..Default::default()
         };
-        match exists {
-            true => answered,
-            false => answered.failed(ErrorCode::UnknownTopicOrPartition),
+        if exists {
+            answered
+        } else {
+            answered.failed(ErrorCode::UnknownTopicOrPartition)
         }
     });
     AlterShareGroupOffsetsResponseTopic {

@@ -55,9 +55,10 @@ where
             Some(group) => group,
             None if id.is_empty() => D::missing(id, ErrorCode::InvalidGroupId, None),
             None => {
-                let why = match committed.groups.contains(&id) {
-                    true => format!("Group {id} is not a {kind} group."),
-                    false => format!("Group {id} not found."),
+                let why = if committed.groups.contains(&id) {
+                    format!("Group {id} is not a {kind} group.")
+                } else {
+                    format!("Group {id} not found.")
                 };
                 D::missing(id, ErrorCode::GroupIdNotFound, Some(why.into()))
             }
@@ -68,9 +69,10 @@ where
 
     fn refused(self, error: ErrorCode) -> D {
         // An empty group id is invalid in every describe API.
-        let error = match self.id.is_empty() {
-            true => ErrorCode::InvalidGroupId,
-            false => error,
+        let error = if self.id.is_empty() {
+            ErrorCode::InvalidGroupId
+        } else {
+            error
         };
         D::missing(self.id, error, None)
     }

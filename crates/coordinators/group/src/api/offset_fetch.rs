@@ -47,9 +47,10 @@ impl Request<GroupShard> for OffsetFetchRequest {
             let groups = groups.into_iter().zip(held).collect();
             answer(groups, version, &*topics)
         };
-        match has_all {
-            true => front.ask_each_large(to, questions, answer, now),
-            false => front.ask_each(to, questions, answer, now),
+        if has_all {
+            front.ask_each_large(to, questions, answer, now)
+        } else {
+            front.ask_each(to, questions, answer, now)
         }
     }
 }
@@ -75,9 +76,10 @@ impl Question<GroupShard> for Fetch {
     ) -> Option<Write> {
         let id = &self.group.group_id;
         let committed = turn.committed(shard);
-        let group = match self.require_stable {
-            true => shard.groups.get(id).map(Group::kind),
-            false => shard.committed_group(id, &committed),
+        let group = if self.require_stable {
+            shard.groups.get(id).map(Group::kind)
+        } else {
+            shard.committed_group(id, &committed)
         };
         if let Some(Err(error)) = group.map(|group| group.validate_offset_fetch(&self.group)) {
             turn.reply(ticket, Err(error));
@@ -231,9 +233,10 @@ fn answer(
         return OffsetFetchResponse::default();
     };
     OffsetFetchResponse {
-        error_code: match version >= GROUP_ERROR_FROM {
-            true => group.error_code,
-            false => 0,
+        error_code: if version >= GROUP_ERROR_FROM {
+            group.error_code
+        } else {
+            0
         },
         topics: group.topics.into_iter().map(old).collect(),
         ..Default::default()

@@ -52,9 +52,12 @@ fn what_is_wrong(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str>
         _ if !joins && request.topology.is_some() => {
             Some("Topology can only be provided when (re-)joining.")
         }
-        _ => what_is_wrong_with_tasks(request).or_else(|| match joins {
-            true => what_is_missing(request),
-            false => None,
+        _ => what_is_wrong_with_tasks(request).or_else(|| {
+            if joins {
+                what_is_missing(request)
+            } else {
+                None
+            }
         }),
     }
 }

@@ -55,9 +55,10 @@ impl Request<GroupShard> for TxnOffsetCommitRequest {
 
 /// Converts the request to an OffsetCommit and its version.
 fn plain(request: TxnOffsetCommitRequest, version: i16) -> (OffsetCommitRequest, i16) {
-    let version = match version >= TOPIC_IDS_FROM {
-        true => WITH_TOPIC_IDS,
-        false => WITH_TOPIC_NAMES,
+    let version = if version >= TOPIC_IDS_FROM {
+        WITH_TOPIC_IDS
+    } else {
+        WITH_TOPIC_NAMES
     };
     let plain = OffsetCommitRequest {
         group_id: request.group_id,

@@ -253,9 +253,10 @@ impl Loads {
 
     fn next_most(&mut self, sizes: &[usize]) -> Option<usize> {
         if self.next_most < self.most_start as i64 {
-            match self.most_end <= self.most_start && self.most_start > 0 {
-                true => self.most_size = self.size(self.most_start - 1, sizes),
-                false => self.most_size -= 1,
+            if self.most_end <= self.most_start && self.most_start > 0 {
+                self.most_size = self.size(self.most_start - 1, sizes);
+            } else {
+                self.most_size -= 1;
             }
             while self.most_start > 0 && self.size(self.most_start - 1, sizes) == self.most_size {
                 self.most_start -= 1;

@@ -102,9 +102,10 @@ impl<'a> Builder<'a> {
             self.free
                 .extend(go.iter().map(|&partition| (topic, partition)));
             let kept = kept.get_or_insert_with(|| Partitions::clone(old));
-            match stay.is_empty() {
-                true => _ = kept.remove(&topic),
-                false => _ = kept.insert(topic, stay.iter().copied().collect()),
+            if stay.is_empty() {
+                _ = kept.remove(&topic);
+            } else {
+                _ = kept.insert(topic, stay.iter().copied().collect());
             }
         }
         kept.map_or_else(|| old.clone(), Arc::new)

@@ -248,9 +248,10 @@ impl ClassicGroup {
                 Some(_) => {}
             }
         }
-        match self.has_member(member_id) {
-            true => Ok(()),
-            false => Err(ErrorCode::UnknownMemberId),
+        if self.has_member(member_id) {
+            Ok(())
+        } else {
+            Err(ErrorCode::UnknownMemberId)
         }
     }
 
@@ -292,9 +293,10 @@ impl ClassicGroup {
             return Ok(());
         }
         self.validate_member(member_id, instance_id)?;
-        match generation == self.generation {
-            true => Ok(()),
-            false => Err(ErrorCode::IllegalGeneration),
+        if generation == self.generation {
+            Ok(())
+        } else {
+            Err(ErrorCode::IllegalGeneration)
         }
     }
 
@@ -339,9 +341,10 @@ impl ClassicGroup {
         let names: BTreeSet<&Str> = protocols.iter().map(|protocol| &protocol.name).collect();
         for name in names {
             let count = self.supported.entry(name.clone()).or_default();
-            match present {
-                true => *count += 1,
-                false => *count = count.saturating_sub(1),
+            if present {
+                *count += 1;
+            } else {
+                *count = count.saturating_sub(1);
             }
             if *count == 0 {
                 self.supported.remove(name);
@@ -497,9 +500,10 @@ impl ClassicGroup {
         self.generation = self.generation.wrapping_add(1).max(0);
         self.rebalances.note(turn.now.mono);
         self.choose_protocol();
-        let state = match self.members.is_empty() {
-            true => ClassicState::Empty,
-            false => ClassicState::CompletingRebalance,
+        let state = if self.members.is_empty() {
+            ClassicState::Empty
+        } else {
+            ClassicState::CompletingRebalance
         };
         self.transition(state, turn);
         self.pending_sync.clear();
@@ -507,9 +511,10 @@ impl ClassicGroup {
 
     /// The JoinGroup response for the current generation. Only the leader receives the member list.
     pub(crate) fn joined(&self, member_id: &Str) -> JoinGroupResponse {
-        let members = match self.is_leader(member_id) {
-            true => self.generation_members(),
-            false => Vec::new(),
+        let members = if self.is_leader(member_id) {
+            self.generation_members()
+        } else {
+            Vec::new()
         };
         JoinGroupResponse {
             generation_id: self.generation,
@@ -638,17 +643,19 @@ impl GroupKind for ClassicGroup {
     }
 
     fn validate_delete(&self) -> Result<(), ErrorCode> {
-        match self.is_empty() {
-            true => Ok(()),
-            false => Err(ErrorCode::NonEmptyGroup),
+        if self.is_empty() {
+            Ok(())
+        } else {
+            Err(ErrorCode::NonEmptyGroup)
         }
     }
 
     /// Offsets of a group with members can be deleted only if their subscriptions are known.
     fn validate_offset_delete(&self) -> Result<(), ErrorCode> {
-        match self.state == ClassicState::Empty || self.uses_consumer_protocol() {
-            true => Ok(()),
-            false => Err(ErrorCode::NonEmptyGroup),
+        if self.state == ClassicState::Empty || self.uses_consumer_protocol() {
+            Ok(())
+        } else {
+            Err(ErrorCode::NonEmptyGroup)
         }
     }
 

@@ -28,9 +28,10 @@ impl ClassicGroup {
             joining.refuse(member_id, ErrorCode::InconsistentGroupProtocol, turn);
             return None;
         }
-        match member_id.is_empty() {
-            true => self.join_new(joining, turn),
-            false => self.join_known(joining, turn),
+        if member_id.is_empty() {
+            self.join_new(joining, turn)
+        } else {
+            self.join_known(joining, turn)
         }
     }
 

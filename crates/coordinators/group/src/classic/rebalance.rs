@@ -76,9 +76,10 @@ impl ClassicGroup {
     pub(crate) fn maybe_complete_join(&mut self, turn: &mut Turn<'_>) -> Option<Write> {
         let preparing = self.state == ClassicState::PreparingRebalance;
         let first = self.previous_state == ClassicState::Empty;
-        match preparing && !first && self.has_all_members_joined() {
-            true => self.complete_join(turn),
-            false => None,
+        if preparing && !first && self.has_all_members_joined() {
+            self.complete_join(turn)
+        } else {
+            None
         }
     }
 
@@ -228,9 +229,10 @@ impl ClassicGroup {
     }
 
     fn complete_if_joined(&mut self, turn: &mut Turn<'_>) -> Option<Write> {
-        match self.state == ClassicState::PreparingRebalance && self.has_all_members_joined() {
-            true => self.complete_join(turn),
-            false => None,
+        if self.state == ClassicState::PreparingRebalance && self.has_all_members_joined() {
+            self.complete_join(turn)
+        } else {
+            None
         }
     }
 

@@ -31,10 +31,7 @@ pub(crate) fn from_current(topics: Vec<current::TopicPartitions>, member_epoch: 
     for topic in topics {
         let epochs = topic.assignment_epochs.unwrap_or_default();
         let whole = epochs.len() == topic.partitions.len();
-        let epoch = |i: usize| match whole {
-            true => epochs[i],
-            false => default,
-        };
+        let epoch = |i: usize| if whole { epochs[i] } else { default };
         let partitions = topic.partitions.iter().enumerate();
         let partitions: BTreeMap<i32, i32> = partitions.map(|(i, &p)| (p, epoch(i))).collect();
         if !partitions.is_empty() {

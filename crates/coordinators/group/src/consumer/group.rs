@@ -140,9 +140,10 @@ impl ConsumerGroup {
             return ConsumerState::Assigning;
         }
         let target = self.assignment_epoch;
-        match self.members().all(|member| member.is_reconciled_to(target)) {
-            true => ConsumerState::Stable,
-            false => ConsumerState::Reconciling,
+        if self.members().all(|member| member.is_reconciled_to(target)) {
+            ConsumerState::Stable
+        } else {
+            ConsumerState::Reconciling
         }
     }
 
@@ -410,9 +411,10 @@ impl ConsumerGroup {
             let Some(classic) = member.and_then(|member| member.classic.as_ref()) else {
                 continue;
             };
-            self.classic_members = match present {
-                true => self.classic_members + 1,
-                false => self.classic_members.saturating_sub(1),
+            self.classic_members = if present {
+                self.classic_members + 1
+            } else {
+                self.classic_members.saturating_sub(1)
             };
             let names: BTreeSet<&Str> = classic
                 .supported_protocols
@@ -540,9 +542,10 @@ fn count(counts: &mut Counts, name: Option<&Str>, present: bool) {
         return;
     };
     let now = counts.get(name).copied().unwrap_or(0);
-    let now = match present {
-        true => now + 1,
-        false => now.saturating_sub(1),
+    let now = if present {
+        now + 1
+    } else {
+        now.saturating_sub(1)
     };
     match now {
         0 => counts.remove(name),
@@ -553,9 +556,10 @@ fn count(counts: &mut Counts, name: Option<&Str>, present: bool) {
 pub(crate) fn count_names(topics: &mut Subscriptions, names: &BTreeSet<Str>, present: bool) {
     for name in names {
         change(topics, name, |subscribers| {
-            subscribers.names = match present {
-                true => subscribers.names + 1,
-                false => subscribers.names.saturating_sub(1),
+            subscribers.names = if present {
+                subscribers.names + 1
+            } else {
+                subscribers.names.saturating_sub(1)
             }
         });
     }
@@ -564,9 +568,10 @@ pub(crate) fn count_names(topics: &mut Subscriptions, names: &BTreeSet<Str>, pre
 pub(crate) fn count_regex(topics: &mut Subscriptions, names: &BTreeSet<Str>, present: bool) {
     for name in names {
         change(topics, name, |subscribers| {
-            subscribers.regexes = match present {
-                true => subscribers.regexes + 1,
-                false => subscribers.regexes.saturating_sub(1),
+            subscribers.regexes = if present {
+                subscribers.regexes + 1
+            } else {
+                subscribers.regexes.saturating_sub(1)
             }
         });
     }
@@ -575,8 +580,9 @@ pub(crate) fn count_regex(topics: &mut Subscriptions, names: &BTreeSet<Str>, pre
 fn change(topics: &mut Subscriptions, name: &Str, change: impl FnOnce(&mut Subscribers)) {
     let mut subscribers = topics.get(name).copied().unwrap_or_default();
     change(&mut subscribers);
-    match subscribers == Subscribers::default() {
-        true => topics.remove(name),
-        false => topics.insert(name.clone(), subscribers),
+    if subscribers == Subscribers::default() {
+        topics.remove(name)
+    } else {
+        topics.insert(name.clone(), subscribers)
     };
 }

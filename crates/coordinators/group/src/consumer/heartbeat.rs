@@ -57,9 +57,10 @@ impl ConsumerGroups {
         let joins = request.member_epoch == JOIN_EPOCH;
         let instance_id = request.instance_id.as_ref();
         self.check_room(&change.group, &request.member_id, instance_id)?;
-        let member_id = match request.member_id.is_empty() {
-            true => Str::from(Uuid::random(turn.prng).to_string()),
-            false => request.member_id.detached(),
+        let member_id = if request.member_id.is_empty() {
+            Str::from(Uuid::random(turn.prng).to_string())
+        } else {
+            request.member_id.detached()
         };
         let reported = request.topic_partitions.as_deref();
         let old = match instance_id {
@@ -141,18 +142,20 @@ impl ConsumerGroups {
         }
         let topics_changed = old.topics != new.topics;
         let regex = self.update_regexes(change, old, new, turn.now)?;
-        let bump = match new.uses_classic_protocol() {
-            true => regex.changed,
-            false => regex.resolved || self.preference_changed(&group, old, new),
+        let bump = if new.uses_classic_protocol() {
+            regex.changed
+        } else {
+            regex.resolved || self.preference_changed(&group, old, new)
         };
         let bump = bump || topics_changed;
         let (epoch, homogeneous) = self.update_epoch(change, old, new, bump, turn);
         Ok(Noted {
             epoch,
             homogeneous,
-            subscription_changed: match new.uses_classic_protocol() {
-                true => bump,
-                false => topics_changed || regex.changed,
+            subscription_changed: if new.uses_classic_protocol() {
+                bump
+            } else {
+                topics_changed || regex.changed
             },
         })
     }
@@ -287,9 +290,10 @@ impl ConsumerGroups {
         change.records.push(group.record(record));
         if !next.uses_classic_protocol() {
             let timer = Timer::Rebalance(group.id.clone(), next.id.clone());
-            match next.state == MemberState::UnrevokedPartitions {
-                true => turn.schedule(timer, after_ms(turn.now, next.rebalance_timeout_ms)),
-                false => turn.cancel(&timer),
+            if next.state == MemberState::UnrevokedPartitions {
+                turn.schedule(timer, after_ms(turn.now, next.rebalance_timeout_ms))
+            } else {
+                turn.cancel(&timer)
             }
         }
         Ok(next)
@@ -334,9 +338,10 @@ fn told(
     };
     let topics = request.subscribed_topic_names.as_ref().map(|names| {
         let names: BTreeSet<Str> = names.iter().map(Str::detached).collect();
-        match names == *old.topics {
-            true => old.topics.clone(),
-            false => Arc::new(names),
+        if names == *old.topics {
+            old.topics.clone()
+        } else {
+            Arc::new(names)
         }
     });
     ConsumerMember {

@@ -29,9 +29,10 @@ impl Committer<'_> {
 }
 
 fn stale(member: &ConsumerMember) -> ErrorCode {
-    match member.uses_classic_protocol() {
-        true => ErrorCode::IllegalGeneration,
-        false => ErrorCode::StaleMemberEpoch,
+    if member.uses_classic_protocol() {
+        ErrorCode::IllegalGeneration
+    } else {
+        ErrorCode::StaleMemberEpoch
     }
 }
 
@@ -85,9 +86,10 @@ impl GroupKind for ConsumerGroup {
     }
 
     fn validate_delete(&self) -> Result<(), ErrorCode> {
-        match self.is_empty() {
-            true => Ok(()),
-            false => Err(ErrorCode::NonEmptyGroup),
+        if self.is_empty() {
+            Ok(())
+        } else {
+            Err(ErrorCode::NonEmptyGroup)
         }
     }
 
@@ -113,9 +115,10 @@ impl GroupKind for ConsumerGroup {
         }
         let member = member_id.and_then(|id| self.member(id));
         let member = member.ok_or(ErrorCode::UnknownMemberId)?;
-        match epoch == member.epoch {
-            true => Ok(()),
-            false => Err(stale(member)),
+        if epoch == member.epoch {
+            Ok(())
+        } else {
+            Err(stale(member))
         }
     }
 

@@ -37,9 +37,10 @@ impl Reconciling<'_> {
             MemberState::UnrevokedPartitions => overlaps(self.reported, &member.pending_revocation),
             MemberState::UnreleasedPartitions => false,
             MemberState::Unknown => {
-                return match self.reported.is_some_and(<[_]>::is_empty) {
-                    true => Ok(self.next(member, self.target_epoch)),
-                    false => Err(ErrorCode::FencedMemberEpoch),
+                return if self.reported.is_some_and(<[_]>::is_empty) {
+                    Ok(self.next(member, self.target_epoch))
+                } else {
+                    Err(ErrorCode::FencedMemberEpoch)
                 };
             }
         };
@@ -74,17 +75,18 @@ impl Reconciling<'_> {
             pending.entry(topic).or_default().extend(partitions);
         }
         let next = member.clone().at_epoch(member.epoch);
-        match overlaps(self.reported, &pending) {
-            true => ConsumerMember {
+        if overlaps(self.reported, &pending) {
+            ConsumerMember {
                 state: MemberState::UnrevokedPartitions,
                 assigned: Arc::new(kept),
                 pending_revocation: Arc::new(pending),
                 ..next
-            },
-            false => ConsumerMember {
+            }
+        } else {
+            ConsumerMember {
                 assigned: Arc::new(kept),
                 ..next
-            },
+            }
         }
     }
 
@@ -114,9 +116,10 @@ impl Reconciling<'_> {
         }
         let unreleased = self.take_free(member, &subscribed, &mut kept);
         ConsumerMember {
-            state: match unreleased {
-                true => MemberState::UnreleasedPartitions,
-                false => MemberState::Stable,
+            state: if unreleased {
+                MemberState::UnreleasedPartitions
+            } else {
+                MemberState::Stable
             },
             assigned: Arc::new(kept),
             pending_revocation: Arc::default(),
@@ -147,12 +150,11 @@ impl Reconciling<'_> {
                 }
                 let taken = self.group.partition_epoch(topic, partition).is_some();
                 let own = pending.is_some_and(|pending| pending.contains_key(&partition));
-                match taken && !own {
-                    true => unreleased = true,
-                    false => {
-                        let kept = kept.entry(topic).or_default();
-                        kept.insert(partition, self.target_epoch);
-                    }
+                if taken && !own {
+                    unreleased = true;
+                } else {
+                    let kept = kept.entry(topic).or_default();
+                    kept.insert(partition, self.target_epoch);
                 }
             }
         }

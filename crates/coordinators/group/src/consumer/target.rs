@@ -101,10 +101,7 @@ impl Targeting<'_> {
         let gone = previous.filter(|id| **id != member.id);
         let stay = group.in_order().filter(|of| Some(&of.id) != gone);
         let mut all: Vec<&ConsumerMember> = stay
-            .map(|of| match of.id == member.id {
-                true => member,
-                false => &**of,
-            })
+            .map(|of| if of.id == member.id { member } else { &**of })
             .collect();
         if group.member(&member.id).is_none() {
             all.push(member);
@@ -119,9 +116,10 @@ impl Targeting<'_> {
         of: &ConsumerMember,
         changed: &ConsumerMember,
     ) -> Option<&'a Arc<Partitions>> {
-        match of.id == changed.id {
-            true => members.target,
-            false => self.group.targets.get(&of.id),
+        if of.id == changed.id {
+            members.target
+        } else {
+            self.group.targets.get(&of.id)
         }
     }
 }

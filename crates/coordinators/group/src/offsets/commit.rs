@@ -41,9 +41,10 @@ pub(crate) fn commit(
             }
             partitions.push(OffsetCommitResponsePartition {
                 partition_index: partition.partition_index,
-                error_code: match too_large {
-                    true => ErrorCode::OffsetMetadataTooLarge.code(),
-                    false => 0,
+                error_code: if too_large {
+                    ErrorCode::OffsetMetadataTooLarge.code()
+                } else {
+                    0
                 },
             });
         }

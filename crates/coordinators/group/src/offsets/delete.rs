@@ -23,9 +23,10 @@ impl Offsets {
     ) -> Vec<OffsetDeleteResponseTopic> {
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
-            let error = match group.is_subscribed_to(&topic.name) {
-                true => ErrorCode::GroupSubscribedToTopic,
-                false => ErrorCode::None,
+            let error = if group.is_subscribed_to(&topic.name) {
+                ErrorCode::GroupSubscribedToTopic
+            } else {
+                ErrorCode::None
             };
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {

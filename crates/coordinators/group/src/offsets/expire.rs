@@ -24,12 +24,11 @@ impl Offsets {
             let expired = since.is_some_and(is_expired)
                 && !group.is_subscribed_to(&key.topic)
                 && !self.open.contains(key);
-            match expired {
-                true => {
-                    reached("a committed offset expires");
-                    records.push(GroupRecord::offset_tombstone(key.clone()));
-                }
-                false => left = true,
+            if expired {
+                reached("a committed offset expires");
+                records.push(GroupRecord::offset_tombstone(key.clone()));
+            } else {
+                left = true;
             }
         }
         !left

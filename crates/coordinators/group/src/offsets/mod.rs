@@ -177,9 +177,10 @@ impl Offsets {
         }
         for (key, offset) in offsets {
             let newer = |there: &CommittedOffset| there.record_offset >= offset.record_offset;
-            match self.table.get(&key).is_some_and(newer) {
-                true => reached("an offset was committed since by somebody without a transaction"),
-                false => _ = self.table.0.insert(key, offset),
+            if self.table.get(&key).is_some_and(newer) {
+                reached("an offset was committed since by somebody without a transaction")
+            } else {
+                _ = self.table.0.insert(key, offset);
             }
         }
     }

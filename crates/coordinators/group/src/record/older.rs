@@ -69,9 +69,10 @@ impl SeenVersions {
         let is_since_2_1 = self.offset.max(self.group) > OLDEST;
         ValueVersions {
             offset: if is_since_2_1 { 3 } else { OLDEST },
-            group: match is_since_2_1 {
-                true => self.group.clamp(2, 3),
-                false => OLDEST,
+            group: if is_since_2_1 {
+                self.group.clamp(2, 3)
+            } else {
+                OLDEST
             },
             offset_retention_ms,
         }

@@ -241,10 +241,7 @@ fn with_epochs(list: TaskIds, member_epoch: i32) -> Vec<(Task, i32)> {
     let whole = epochs.len() == list.partitions.len();
     let partitions = list.partitions.into_iter().enumerate();
     let with_epoch = partitions.map(|(i, partition)| {
-        let epoch = match whole {
-            true => epochs[i],
-            false => member_epoch,
-        };
+        let epoch = if whole { epochs[i] } else { member_epoch };
         ((id.clone(), partition), epoch)
     });
     with_epoch.collect()

@@ -58,9 +58,10 @@ impl GroupShard {
         }
         let change = self.consumer_group_for(&request.group_id, false);
         let mut change = change.map_err(refused)?;
-        let member_id = match unknown {
-            true => Str::from(Uuid::random(turn.prng).to_string()),
-            false => request.member_id.detached(),
+        let member_id = if unknown {
+            Str::from(Uuid::random(turn.prng).to_string())
+        } else {
+            request.member_id.detached()
         };
         self.consumer
             .check_room(&change.group, &member_id, instance_id)
@@ -273,9 +274,10 @@ fn member_of(
             -1 => old.rebalance_timeout_ms,
             timeout => timeout,
         },
-        topics: match subscription.topics == *old.topics {
-            true => old.topics.clone(),
-            false => Arc::new(subscription.topics),
+        topics: if subscription.topics == *old.topics {
+            old.topics.clone()
+        } else {
+            Arc::new(subscription.topics)
         },
         regex: Some(Str::EMPTY),
         client_id: joining.context.client_id.detached(),
@@ -313,9 +315,10 @@ fn classic_member<'a>(
     if member.id != *member_id {
         return Err(ErrorCode::FencedInstanceId);
     }
-    match member.uses_classic_protocol() {
-        true => Ok(member),
-        false => Err(ErrorCode::UnknownMemberId),
+    if member.uses_classic_protocol() {
+        Ok(member)
+    } else {
+        Err(ErrorCode::UnknownMemberId)
     }
 }
 
@@ -329,9 +332,10 @@ fn leaving_member<'a>(
     };
     let member = group.static_member(instance_id);
     let member = member.ok_or(ErrorCode::UnknownMemberId)?;
-    match identity.member_id.is_empty() || identity.member_id == member.id {
-        true => Ok(member),
-        false => Err(ErrorCode::FencedInstanceId),
+    if identity.member_id.is_empty() || identity.member_id == member.id {
+        Ok(member)
+    } else {
+        Err(ErrorCode::FencedInstanceId)
     }
 }
 

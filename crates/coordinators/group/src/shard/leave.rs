@@ -94,17 +94,16 @@ impl GroupShard {
         let group = self.consumer_group(group_id)?;
         let member = group.member(member_id)?;
         let holds = member.state == MemberState::UnrevokedPartitions && member.epoch >= 0;
-        match holds {
-            true => {
-                reached("a member does not give back its partitions in time");
-                self.member_timer(
-                    group_id,
-                    member_id,
-                    "it did not release its revoked partitions in time",
-                    turn,
-                )
-            }
-            false => None,
+        if holds {
+            reached("a member does not give back its partitions in time");
+            self.member_timer(
+                group_id,
+                member_id,
+                "it did not release its revoked partitions in time",
+                turn,
+            )
+        } else {
+            None
         }
     }
 }

@@ -307,9 +307,10 @@ impl GroupShard {
         // Remove the group from the maps first, so that it is updated in place if there is no other reference.
         self.groups.remove(&id);
         self.leave_maps_of_kinds(&id);
-        match replay(Arc::make_mut(&mut group)) {
-            true => self.put_group(id, of_kind(group)),
-            false => _ = self.remove_group(&id),
+        if replay(Arc::make_mut(&mut group)) {
+            self.put_group(id, of_kind(group))
+        } else {
+            _ = self.remove_group(&id);
         }
     }
 

@@ -143,10 +143,7 @@ impl ShareGroup {
     }
 
     pub(crate) fn state(&self) -> &'static str {
-        match self.is_empty() {
-            true => "Empty",
-            false => "Stable",
-        }
+        if self.is_empty() { "Empty" } else { "Stable" }
     }
 
     // Records.

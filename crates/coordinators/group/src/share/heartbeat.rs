@@ -44,17 +44,14 @@ impl ShareGroups {
         let wait_ms = settings.assignment_interval_ms;
         let due = group.assignment_epoch < epoch
             && may_assign(group.assignment_timestamp, wait_ms, turn.now);
-        let (target_epoch, target) = match due {
-            true => {
-                let with = (&new, &subscriptions);
-                let topics = &*self.topics;
-                let own = target::assign(group, with, epoch, topics, turn.now, &mut records);
-                (epoch, own)
-            }
-            false => {
-                let target = group.targets.get(&new.id).cloned();
-                (group.assignment_epoch, target.unwrap_or_default())
-            }
+        let (target_epoch, target) = if due {
+            let with = (&new, &subscriptions);
+            let topics = &*self.topics;
+            let own = target::assign(group, with, epoch, topics, turn.now, &mut records);
+            (epoch, own)
+        } else {
+            let target = group.targets.get(&new.id).cloned();
+            (group.assignment_epoch, target.unwrap_or_default())
         };
         if new.epoch() != target_epoch || epoch != group.epoch {
             self.take_target(group, &mut new, target_epoch, target, &mut records);
@@ -69,9 +66,10 @@ impl ShareGroups {
         let answer = ShareGroupHeartbeatResponse {
             member_id: Some(new.id.clone()),
             member_epoch: new.epoch(),
-            heartbeat_interval_ms: match new.epoch() < epoch || self.is_initializing(&group.id) {
-                true => interval_ms.min(SOON_MS),
-                false => interval_ms,
+            heartbeat_interval_ms: if new.epoch() < epoch || self.is_initializing(&group.id) {
+                interval_ms.min(SOON_MS)
+            } else {
+                interval_ms
             },
             assignment: tell.then(|| to_heartbeat(&new.assigned.partitions)),
             ..Default::default()
@@ -163,17 +161,17 @@ impl ShareGroups {
             let name = self.topics.name(id);
             name.is_some_and(|name| member.topics.contains(&name))
         };
-        let partitions = match target.keys().all(|id| wants(*id)) {
-            true => target,
-            false => {
-                let mut wanted = Partitions::clone(&target);
-                wanted.retain(|id, _| wants(*id));
-                Arc::new(wanted)
-            }
+        let partitions = if target.keys().all(|id| wants(*id)) {
+            target
+        } else {
+            let mut wanted = Partitions::clone(&target);
+            wanted.retain(|id, _| wants(*id));
+            Arc::new(wanted)
         };
-        let previous_epoch = match epoch == member.epoch() {
-            true => member.assigned.previous_epoch,
-            false => member.epoch(),
+        let previous_epoch = if epoch == member.epoch() {
+            member.assigned.previous_epoch
+        } else {
+            member.epoch()
         };
         let assigned = ShareAssignment {
             epoch,

@@ -39,9 +39,10 @@ impl GroupKind for ShareGroup {
     }
 
     fn validate_delete(&self) -> Result<(), ErrorCode> {
-        match self.is_empty() {
-            true => Ok(()),
-            false => Err(ErrorCode::NonEmptyGroup),
+        if self.is_empty() {
+            Ok(())
+        } else {
+            Err(ErrorCode::NonEmptyGroup)
         }
     }
 

@@ -89,9 +89,10 @@ impl ShareGroups {
         let wish = |id: &Uuid| StateOperation::Initialize {
             state_epoch: epoch,
             // Partitions that were added to a topic are read from their beginning.
-            start_offset: match topics.initialized.contains_key(id) {
-                true => 0,
-                false => -1,
+            start_offset: if topics.initialized.contains_key(id) {
+                0
+            } else {
+                -1
             },
         };
         let partitions = each(&missing).map(|of| (of, wish(&of.topic_id))).collect();

@@ -23,10 +23,7 @@ pub(super) fn assign(
 ) -> Arc<Partitions> {
     let mut members: Vec<&ShareMember> = group
         .in_order()
-        .map(|of| match of.id == member.id {
-            true => member,
-            false => &**of,
-        })
+        .map(|of| if of.id == member.id { member } else { &**of })
         .collect();
     if !group.members.contains_key(&member.id) {
         members.push(member);

@@ -199,9 +199,10 @@ impl Assigning {
         });
         self.processes[process].tasks.insert(task.clone());
         let target = &mut self.targets[member];
-        match is_active {
-            true => target.active.insert(task),
-            false => target.standby.insert(task),
+        if is_active {
+            target.active.insert(task)
+        } else {
+            target.standby.insert(task)
         };
         let count = self.counts[member];
         if is_active {

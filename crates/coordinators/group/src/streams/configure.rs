@@ -132,16 +132,15 @@ impl<'a> Configuring<'a> {
         let sources = self.subtopologies.iter().flat_map(|s| &s.source_topics);
         let is_missing = |topic: &&Str| self.topics.partitions(topic).is_none();
         let missing: BTreeSet<&Str> = sources.filter(is_missing).collect();
-        match missing.is_empty() {
-            true => Ok(()),
-            false => {
-                let missing: Vec<&Str> = missing.into_iter().collect();
-                let why = format!(
-                    "Source topics {} are missing.",
-                    some_of(missing.iter().copied())
-                );
-                Err(Wrong::Topics(StatusCode::MissingSourceTopics.with(why)))
-            }
+        if missing.is_empty() {
+            Ok(())
+        } else {
+            let missing: Vec<&Str> = missing.into_iter().collect();
+            let why = format!(
+                "Source topics {} are missing.",
+                some_of(missing.iter().copied())
+            );
+            Err(Wrong::Topics(StatusCode::MissingSourceTopics.with(why)))
         }
     }
 

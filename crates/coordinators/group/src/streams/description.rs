@@ -89,9 +89,10 @@ impl StreamsGroups {
             ..topology.record.clone()
         };
         let bytes = record.encode().map_err(|_| too_large())?.len();
-        match bytes <= self.config.batch_bytes_max {
-            true => Ok(group.record(StreamsRecord::Topology(Some(record)))),
-            false => Err(too_large()),
+        if bytes <= self.config.batch_bytes_max {
+            Ok(group.record(StreamsRecord::Topology(Some(record))))
+        } else {
+            Err(too_large())
         }
     }
 }
@@ -106,12 +107,13 @@ fn check(description: &sent::TopologyDescription) -> Result<(), Refusal> {
     let fits = |store: &sent::TopologyDescriptionGlobalStore| {
         (store.source.node_type, store.processor.node_type) == (SOURCE, PROCESSOR)
     };
-    match stores.all(fits) {
-        true => Ok(()),
-        false => refuse(
+    if stores.all(fits) {
+        Ok(())
+    } else {
+        refuse(
             ErrorCode::InvalidRequest,
             "Global store must be composed of a source and a processor node.",
-        ),
+        )
     }
 }
 

@@ -445,9 +445,10 @@ impl Beat<'_> {
         let record = StreamsRecord::Current(next.id.clone(), Some(next.to_current()));
         self.change.records.push(group.record(record));
         let timer = Timer::Rebalance(group.id.clone(), next.id.clone());
-        match next.state == MemberState::UnrevokedTasks {
-            true => turn.schedule(timer, after_ms(turn.now, next.rebalance_timeout_ms)),
-            false => turn.cancel(&timer),
+        if next.state == MemberState::UnrevokedTasks {
+            turn.schedule(timer, after_ms(turn.now, next.rebalance_timeout_ms));
+        } else {
+            turn.cancel(&timer);
         }
         self.new = next;
         Ok(())

@@ -67,9 +67,10 @@ impl GroupKind for StreamsGroup {
     }
 
     fn validate_delete(&self) -> Result<(), ErrorCode> {
-        match self.is_empty() {
-            true => Ok(()),
-            false => Err(ErrorCode::NonEmptyGroup),
+        if self.is_empty() {
+            Ok(())
+        } else {
+            Err(ErrorCode::NonEmptyGroup)
         }
     }
 

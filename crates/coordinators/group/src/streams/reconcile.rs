@@ -110,11 +110,13 @@ impl Reconciling<'_> {
             }
             // The member has completed the revocation from its last epoch.
             MemberState::UnrevokedTasks => self.next(member, member.epoch + 1),
-            MemberState::Unknown => match self.reported.is_some_and(|reported| reported.is_empty())
-            {
-                true => self.next(member, self.target_epoch),
-                false => return Err(ErrorCode::FencedMemberEpoch),
-            },
+            MemberState::Unknown => {
+                if self.reported.is_some_and(|reported| reported.is_empty()) {
+                    self.next(member, self.target_epoch)
+                } else {
+                    return Err(ErrorCode::FencedMemberEpoch);
+                }
+            }
         })
     }
 

@@ -29,9 +29,10 @@ pub(crate) fn topic_hash(id: Uuid, name: &str, racks: &[Vec<Str>]) -> u64 {
 /// Combines topic hashes, which must be sorted by topic name. Returns 0 if there are none.
 pub(crate) fn group_hash(topics: impl Iterator<Item = u64>) -> i64 {
     let bytes: Vec<u8> = topics.flat_map(u64::to_le_bytes).collect();
-    match bytes.is_empty() {
-        true => 0,
-        false => xxh3_64(&bytes) as i64,
+    if bytes.is_empty() {
+        0
+    } else {
+        xxh3_64(&bytes) as i64
     }
 }
 

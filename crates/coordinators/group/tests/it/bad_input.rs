@@ -60,9 +60,10 @@ fn random_requests_get_a_response_in_their_version() {
             let (_, mut seen) = world.request(version, "c", request);
             while let Some(Seen::Task(task)) = seen.pop_if(|seen| matches!(seen, Seen::Task(_))) {
                 let fails = nonsense.prng.chance(1, 4);
-                let result = match fails {
-                    true => Err(ErrorCode::CoordinatorNotAvailable),
-                    false => Ok(None),
+                let result = if fails {
+                    Err(ErrorCode::CoordinatorNotAvailable)
+                } else {
+                    Ok(None)
                 };
                 let results = task.partitions.iter().map(|(of, _)| (*of, result));
                 seen.extend(world.states_told(StateTaskResults {
@@ -151,9 +152,10 @@ impl Nonsense<'_> {
     }
 
     fn member(&mut self) -> Str {
-        match self.members.is_empty() || self.prng.chance(1, 4) {
-            true => self.text(),
-            false => self.prng.pick(&self.members).clone(),
+        if self.members.is_empty() || self.prng.chance(1, 4) {
+            self.text()
+        } else {
+            self.prng.pick(&self.members).clone()
         }
     }
 
@@ -243,17 +245,21 @@ impl Nonsense<'_> {
 
     /// Usually a separate group, because a group of another type is never converted.
     fn share_group(&mut self) -> Str {
-        match self.prng.chance(1, 5) {
-            true => self.text(),
-            false => "s".into(),
+        if self.prng.chance(1, 5) {
+            self.text()
+        } else {
+            "s".into()
         }
     }
 
     fn share(&mut self) -> (i16, GroupRequest) {
         let group_id = self.share_group();
-        let names = |n: &mut Self| match n.prng.chance(3, 4) {
-            true => "t".into(),
-            false => n.text(),
+        let names = |n: &mut Self| {
+            if n.prng.chance(3, 4) {
+                "t".into()
+            } else {
+                n.text()
+            }
         };
         let request: GroupRequest = match self.prng.below(8) {
             0 => ShareGroupDescribeRequest {
@@ -309,9 +315,10 @@ impl Nonsense<'_> {
 
     /// About half of the generated topologies are inconsistent.
     fn streams(&mut self) -> (i16, GroupRequest) {
-        let group_id = match self.prng.chance(1, 5) {
-            true => self.text(),
-            false => "w".into(),
+        let group_id = if self.prng.chance(1, 5) {
+            self.text()
+        } else {
+            "w".into()
         };
         let joins = self.prng.chance(1, 2);
         let request: GroupRequest = match self.prng.below(8) {
@@ -363,9 +370,12 @@ impl Nonsense<'_> {
     }
 
     fn topology(&mut self) -> streams::Topology {
-        let topic = |n: &mut Self| match n.prng.chance(3, 4) {
-            true => ["t", "u", "r"][n.prng.below(3) as usize].into(),
-            false => n.text(),
+        let topic = |n: &mut Self| {
+            if n.prng.chance(3, 4) {
+                ["t", "u", "r"][n.prng.below(3) as usize].into()
+            } else {
+                n.text()
+            }
         };
         let info = |n: &mut Self| streams::TopicInfo {
             name: topic(n),
@@ -410,9 +420,12 @@ impl Nonsense<'_> {
 
     fn consumer_heartbeat(&mut self) -> ConsumerGroupHeartbeatRequest {
         let joins = self.prng.chance(1, 2);
-        let names = |n: &mut Self| match n.prng.chance(1, 2) {
-            true => "t".into(),
-            false => n.text(),
+        let names = |n: &mut Self| {
+            if n.prng.chance(1, 2) {
+                "t".into()
+            } else {
+                n.text()
+            }
         };
         ConsumerGroupHeartbeatRequest {
             group_id: self.text(),
@@ -424,14 +437,15 @@ impl Nonsense<'_> {
             subscribed_topic_names: self.prng.chance(1, 2).then(|| self.list(names)),
             subscribed_topic_regex: self.prng.chance(1, 3).then(|| self.text()),
             server_assignor: self.prng.chance(1, 4).then(|| "range".into()),
-            topic_partitions: match joins {
-                true => Some(Vec::new()),
-                false => self.prng.chance(1, 2).then(|| {
+            topic_partitions: if joins {
+                Some(Vec::new())
+            } else {
+                self.prng.chance(1, 2).then(|| {
                     self.list(|n| TopicPartitions {
                         topic_id: Uuid::from_parts(0, n.prng.below(3)),
                         partitions: n.list(Self::number),
                     })
-                }),
+                })
             },
         }
     }

@@ -133,9 +133,10 @@ pub fn assignment_text(assignment: &Bytes) -> Option<String> {
 
 fn place(id: Uuid, partition: i32) -> String {
     let bits = u128::from_be_bytes(id.0);
-    match bits <= 1_000 {
-        true => format!("{bits}-{partition}"),
-        false => format!("{id}-{partition}"),
+    if bits <= 1_000 {
+        format!("{bits}-{partition}")
+    } else {
+        format!("{id}-{partition}")
     }
 }
 

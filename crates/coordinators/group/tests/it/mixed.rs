@@ -119,9 +119,10 @@ impl Mixed {
             self.made,
             Client {
                 classic,
-                id: match classic {
-                    true => Str::EMPTY,
-                    false => Str::from(format!("n{}", self.made)),
+                id: if classic {
+                    Str::EMPTY
+                } else {
+                    Str::from(format!("n{}", self.made))
                 },
                 generation: 0,
                 owned: BTreeSet::new(),
@@ -143,27 +144,24 @@ impl Mixed {
             return;
         }
         let id = client.id.clone();
-        let seen = match client.classic {
-            true => {
-                let request = LeaveGroupRequest {
-                    group_id: "g".into(),
-                    members: vec![MemberIdentity {
-                        member_id: id,
-                        ..Default::default()
-                    }],
-                    ..Default::default()
-                };
-                self.world.request(5, "c", request).1
-            }
-            false => {
-                let request = ConsumerGroupHeartbeatRequest {
-                    group_id: "g".into(),
+        let seen = if client.classic {
+            let request = LeaveGroupRequest {
+                group_id: "g".into(),
+                members: vec![MemberIdentity {
                     member_id: id,
-                    member_epoch: -1,
                     ..Default::default()
-                };
-                self.world.request(1, "c", request).1
-            }
+                }],
+                ..Default::default()
+            };
+            self.world.request(5, "c", request).1
+        } else {
+            let request = ConsumerGroupHeartbeatRequest {
+                group_id: "g".into(),
+                member_id: id,
+                member_epoch: -1,
+                ..Default::default()
+            };
+            self.world.request(1, "c", request).1
         };
         self.kill(at);
         self.learn(seen);
@@ -344,9 +342,10 @@ fn beat(client: &Client) -> ConsumerGroupHeartbeatRequest {
         member_epoch: client.generation,
         rebalance_timeout_ms: 6_000,
         subscribed_topic_names: Some(vec!["t".into()]),
-        topic_partitions: Some(match client.owned.is_empty() {
-            true => Vec::new(),
-            false => vec![owned],
+        topic_partitions: Some(if client.owned.is_empty() {
+            Vec::new()
+        } else {
+            vec![owned]
         }),
         ..Default::default()
     }

@@ -104,9 +104,10 @@ fn answer(c: &Command, asked: &StateTask) -> StateTaskResults {
             lag: 7,
         };
         let failed = format!("{}-{}", topic(of.topic_id), of.partition) == failed;
-        let result = match failed {
-            true => Err(ErrorCode::CoordinatorNotAvailable),
-            false => Ok((*wish == StateOperation::Look).then_some(look)),
+        let result = if failed {
+            Err(ErrorCode::CoordinatorNotAvailable)
+        } else {
+            Ok((*wish == StateOperation::Look).then_some(look))
         };
         (*of, result)
     };
@@ -247,9 +248,10 @@ fn heartbeat(r: &milena_protocol::ShareGroupHeartbeatResponse) -> String {
         topics.collect::<Vec<_>>().join("+")
     });
     let assigned = assigned.map_or(String::new(), |all| format!(" assigned={all}"));
-    let soon = match (1..5_000).contains(&r.heartbeat_interval_ms) {
-        true => " soon",
-        false => "",
+    let soon = if (1..5_000).contains(&r.heartbeat_interval_ms) {
+        " soon"
+    } else {
+        ""
     };
     format!("epoch={}{assigned}{soon}", r.member_epoch)
 }

@@ -260,9 +260,10 @@ mod tests {
                 let first = prng.below(30) as usize;
                 let last = first + prng.below(9) as usize;
                 let adds = prng.chance(2, 3);
-                match adds {
-                    true => set.add(first as i64, last as i64),
-                    false => set.remove(first as i64, last as i64),
+                if adds {
+                    set.add(first as i64, last as i64);
+                } else {
+                    set.remove(first as i64, last as i64);
                 }
                 each[first..=last].fill(adds);
             }

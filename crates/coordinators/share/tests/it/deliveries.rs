@@ -186,9 +186,10 @@ impl World {
             story.held.is_none_or(|(_, until)| until <= seconds),
             "{offset} is with two members"
         );
-        match story.same_leader {
-            true => assert_eq!(count, story.told + 1, "{offset}"),
-            false => assert!((1..=story.told + 1).contains(&count), "{offset}: {count}"),
+        if story.same_leader {
+            assert_eq!(count, story.told + 1, "{offset}");
+        } else {
+            assert!((1..=story.told + 1).contains(&count), "{offset}: {count}");
         }
         assert!(count <= self.rules.deliveries_max);
         *story = Story {

@@ -187,8 +187,8 @@ fn add_partitions(
 ) -> (i16, TxnRequest) {
     let version = c.find("v").unwrap_or(5);
     let topics = topics(c);
-    let request = match version >= 4 {
-        true => AddPartitionsToTxnRequest {
+    let request = if version >= 4 {
+        AddPartitionsToTxnRequest {
             transactions: vec![AddPartitionsToTxnTransaction {
                 transactional_id: id,
                 producer_id,
@@ -197,14 +197,15 @@ fn add_partitions(
                 topics,
             }],
             ..Default::default()
-        },
-        false => AddPartitionsToTxnRequest {
+        }
+    } else {
+        AddPartitionsToTxnRequest {
             v3_and_below_transactional_id: id,
             v3_and_below_producer_id: producer_id,
             v3_and_below_producer_epoch: producer_epoch,
             v3_and_below_topics: topics,
             ..Default::default()
-        },
+        }
     };
     (version, request.into())
 }

@@ -162,9 +162,12 @@ impl Machine {
             _ if name.is_empty() => self.layers.describe_broker_defaults(),
             _ => self.layers.describe_broker(),
         };
-        let shown = |entry: &&ConfigEntry| match wanted.is_empty() {
-            true => entry.source != milena_config::ConfigSource::Default,
-            false => wanted.contains(&entry.name.as_str()),
+        let shown = |entry: &&ConfigEntry| {
+            if wanted.is_empty() {
+                entry.source != milena_config::ConfigSource::Default
+            } else {
+                wanted.contains(&entry.name.as_str())
+            }
         };
         entries.iter().filter(shown).map(line).collect()
     }

@@ -51,9 +51,10 @@ fn every_name_in_the_code_is_a_key_of_its_type() {
 fn each_source(dir: &Path, look: &mut impl FnMut(&str)) {
     for entry in dir.read_dir().unwrap() {
         let path = entry.unwrap().path();
-        match path.is_dir() {
-            true => each_source(&path, look),
-            false => look(&std::fs::read_to_string(&path).unwrap()),
+        if path.is_dir() {
+            each_source(&path, look)
+        } else {
+            look(&std::fs::read_to_string(&path).unwrap())
         }
     }
 }

@@ -218,9 +218,10 @@ impl SimFileData {
             }
         }
         let old = self.durable.len;
-        let len = match cut_is_lost {
-            true => old,
-            false => length_left(old, self.now.len, kept_end, keep, prng),
+        let len = if cut_is_lost {
+            old
+        } else {
+            length_left(old, self.now.len, kept_end, keep, prng)
         };
         self.durable.set_len(len);
         self.now = self.durable.clone();

@@ -30,16 +30,18 @@ impl fmt::Debug for SimFile {
 impl SimFile {
     fn state(&self) -> io::Result<MutexGuard<'_, MachineState>> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        match state.boot == self.boot {
-            true => Ok(state),
-            false => Err(powerless()),
+        if state.boot == self.boot {
+            Ok(state)
+        } else {
+            Err(powerless())
         }
     }
 
     fn state_for_writing(&self) -> io::Result<MutexGuard<'_, MachineState>> {
-        match self.writable {
-            true => self.state(),
-            false => Err(ErrorKind::PermissionDenied.into()),
+        if self.writable {
+            self.state()
+        } else {
+            Err(ErrorKind::PermissionDenied.into())
         }
     }
 
@@ -119,9 +121,10 @@ impl File for SimFile {
     }
 
     fn read_exact_at(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
-        match self.read_at(buf, position)? == buf.len() {
-            true => Ok(()),
-            false => Err(at(Op::Read, &self.path)(ErrorKind::UnexpectedEof.into())),
+        if self.read_at(buf, position)? == buf.len() {
+            Ok(())
+        } else {
+            Err(at(Op::Read, &self.path)(ErrorKind::UnexpectedEof.into()))
         }
     }
 

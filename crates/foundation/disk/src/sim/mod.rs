@@ -321,9 +321,10 @@ fn open_node(state: &mut MachineState, path: &Path, mode: OpenMode) -> io::Resul
         (Ok(id), _) => {
             state.look(Op::Open, path)?;
             let read_only = state.tree.file(id)?.read_only;
-            match read_only && mode != OpenMode::Read {
-                true => Err(ErrorKind::PermissionDenied.into()),
-                false => Ok((id, boot)),
+            if read_only && mode != OpenMode::Read {
+                Err(ErrorKind::PermissionDenied.into())
+            } else {
+                Ok((id, boot))
             }
         }
         (Err(e), OpenMode::Create | OpenMode::CreateNew) if e.kind() == ErrorKind::NotFound => {
@@ -359,9 +360,10 @@ fn make_dirs(state: &mut MachineState, path: &Path) -> io::Result<()> {
 fn remove_tree(state: &mut MachineState, path: &Path) -> io::Result<()> {
     for entry in state.tree.list(path)? {
         let path = path.join(&entry.name);
-        match entry.is_dir {
-            true => remove_tree(state, &path)?,
-            false => state.change_whole(Op::RemoveDir, &path, |state| state.tree.unlink(&path))?,
+        if entry.is_dir {
+            remove_tree(state, &path)?
+        } else {
+            state.change_whole(Op::RemoveDir, &path, |state| state.tree.unlink(&path))?
         }
     }
     state.change_whole(Op::RemoveDir, path, |state| state.tree.unlink(path))
@@ -382,8 +384,9 @@ fn lock_node(state: &mut MachineState, path: &Path) -> io::Result<u64> {
         }
     };
     state.tree.file(id)?;
-    match state.locked.insert(id) {
-        true => Ok(id),
-        false => Err(ErrorKind::WouldBlock.into()),
+    if state.locked.insert(id) {
+        Ok(id)
+    } else {
+        Err(ErrorKind::WouldBlock.into())
     }
 }

@@ -139,9 +139,10 @@ impl Tree {
         let (source, old_name) = self.parent_of(from)?;
         let (target, new_name) = self.parent_of(to)?;
         if to.starts_with(from) {
-            return match to == from {
-                true => Ok(()),
-                false => Err(ErrorKind::InvalidInput.into()),
+            return if to == from {
+                Ok(())
+            } else {
+                Err(ErrorKind::InvalidInput.into())
             };
         }
         if let Some(&replaced) = self.dir(target)?.now.get(new_name) {
@@ -325,8 +326,9 @@ fn names(path: &Path) -> io::Result<Vec<&str>> {
             }
         }
     }
-    match path.is_absolute() {
-        true => Ok(names),
-        false => Err(ErrorKind::InvalidInput.into()),
+    if path.is_absolute() {
+        Ok(names)
+    } else {
+        Err(ErrorKind::InvalidInput.into())
     }
 }

@@ -47,12 +47,11 @@ pub fn transactional(world: &World, process: u32, mut prng: Prng) {
         let mut is_good = true;
         for _ in 0..1 + prng.below(5) {
             let partition = prng.below(PARTITIONS as u64) as u32;
-            is_good = match prng.chance(1, 3) {
-                true => {
-                    steps.extend(positions.poll(&mut producer.line, world, &[partition]));
-                    true
-                }
-                false => producer.send_in_transaction(world, partition, &mut prng, &mut steps),
+            is_good = if prng.chance(1, 3) {
+                steps.extend(positions.poll(&mut producer.line, world, &[partition]));
+                true
+            } else {
+                producer.send_in_transaction(world, partition, &mut prng, &mut steps)
             };
             if !is_good {
                 break;
@@ -242,9 +241,10 @@ impl<'a> Producer<'a> {
             self.id = answer.producer_id;
             self.sequences.clear();
         }
-        match committed {
-            true => Outcome::Ok,
-            false => Outcome::Failed,
+        if committed {
+            Outcome::Ok
+        } else {
+            Outcome::Failed
         }
     }
 

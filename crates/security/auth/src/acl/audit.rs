@@ -106,11 +106,10 @@ fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for letter in text.chars() {
         let is_plain = !letter.is_control() && !matches!(letter, '\\' | '\u{2028}'..='\u{202e}');
-        match is_plain {
-            true => out.push(letter),
-            false => {
-                let _ = write!(out, "{}", letter.escape_default());
-            }
+        if is_plain {
+            out.push(letter)
+        } else {
+            let _ = write!(out, "{}", letter.escape_default());
         }
     }
     out

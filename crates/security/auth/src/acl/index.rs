@@ -156,9 +156,10 @@ impl AclIndex {
         for names in self.names_of(principal, kind) {
             let grants = names.about(name).flat_map(|grants| grants.iter());
             for grant in grants.filter(|grant| grant.is_about(operation, host)) {
-                match grant.allows {
-                    true => allowed = Some(grant.id),
-                    false => return Rule::Denied(grant.id),
+                if grant.allows {
+                    allowed = Some(grant.id);
+                } else {
+                    return Rule::Denied(grant.id);
                 }
             }
         }

@@ -60,9 +60,10 @@ impl<T: Clone + Default> Names<T> {
                 let wanted = rest?;
                 let (found, value) = self.prefixed.get_prev(wanted)?;
                 let shared = shared(wanted, found);
-                rest = match shared == found.as_str() {
-                    true => shorter(shared),
-                    false => Some(shared),
+                rest = if shared == found.as_str() {
+                    shorter(shared)
+                } else {
+                    Some(shared)
                 };
                 if shared.len() == found.len() {
                     return Some(value);

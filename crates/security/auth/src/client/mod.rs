@@ -291,9 +291,10 @@ fn kind(mechanism: &str, entry: &Entry, fetches: bool) -> Result<Kind, JaasError
 }
 
 fn bearer(entry: &Entry, fetches: bool) -> Result<Kind, JaasError> {
-    let prefix = match fetches {
-        true => "extension_",
-        false => "unsecuredLoginExtension_",
+    let prefix = if fetches {
+        "extension_"
+    } else {
+        "unsecuredLoginExtension_"
     };
     let extensions = entry.options_of(prefix);
     let extensions: Arc<[_]> = extensions

@@ -100,9 +100,10 @@ fn check(message: &str, server_signature: &[u8]) -> Result<(), String> {
         ));
     }
     let value = message.strip_prefix("v=").and_then(scram::decode);
-    match value.is_some_and(|value| same(&value, server_signature)) {
-        true => Ok(()),
-        false => Err("the server failed to prove that it knows the password".into()),
+    if value.is_some_and(|value| same(&value, server_signature)) {
+        Ok(())
+    } else {
+        Err("the server failed to prove that it knows the password".into())
     }
 }
 

@@ -70,9 +70,12 @@ impl TicketRenewer {
                 .is_ok_and(|lasts| *lasts < known + REPLACED_MARGIN)
         {
             let renewed = self.kerberos.tickets(&self.own, true);
-            lasts = renewed.and_then(|lasts| match lasts > known {
-                true => Ok(lasts),
-                false => Err(KerberosError::NotRenewable),
+            lasts = renewed.and_then(|lasts| {
+                if lasts > known {
+                    Ok(lasts)
+                } else {
+                    Err(KerberosError::NotRenewable)
+                }
             });
         }
         let mut state = self.state();

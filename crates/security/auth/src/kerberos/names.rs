@@ -83,9 +83,10 @@ impl ShortNames {
         default_realm: Result<String, KerberosError>,
     ) -> Result<ShortNames, SaslConfigError> {
         let is_default = |rule: &String| rule.starts_with("DEFAULT");
-        let default_realm = match rules.iter().all(is_default) {
-            true => default_realm?,
-            false => default_realm.unwrap_or_default(),
+        let default_realm = if rules.iter().all(is_default) {
+            default_realm?
+        } else {
+            default_realm.unwrap_or_default()
         };
         let rules = rules.iter().map(|rule| Rule::parse(rule, &default_realm));
         rules.collect::<Result<_, _>>().map(ShortNames)

@@ -111,9 +111,10 @@ impl KeySet {
             return Err(SignatureError::UnknownKey);
         }
         let (signed, signature) = (token.signed.as_bytes(), &token.signature);
-        match fitting.any(|key| key.public.has_signed(&algorithm, signed, signature)) {
-            true => Ok(()),
-            false => Err(SignatureError::Signature),
+        if fitting.any(|key| key.public.has_signed(&algorithm, signed, signature)) {
+            Ok(())
+        } else {
+            Err(SignatureError::Signature)
         }
     }
 }

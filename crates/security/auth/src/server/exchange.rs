@@ -66,10 +66,11 @@ impl Failure {
 
 /// Kafka does not allow a client to act as another user.
 pub fn check_authorization_id(asked: &str, name: &str) -> Result<(), Failure> {
-    match asked.is_empty() || asked == name {
-        true => Ok(()),
-        false => Err(Failure::told(
+    if asked.is_empty() || asked == name {
+        Ok(())
+    } else {
+        Err(Failure::told(
             "Authentication failed: Client requested an authorization id that is different from username",
-        )),
+        ))
     }
 }

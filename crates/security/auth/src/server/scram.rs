@@ -79,9 +79,10 @@ impl ScramExchange {
         let first = ClientFirst::parse(message);
         let first =
             first.ok_or_else(|| Failure::quiet("the client's first message is malformed"))?;
-        let credential = match first.by_token {
-            true => self.of_token(&first.name, known)?,
-            false => self.of_user(&first.name, known)?,
+        let credential = if first.by_token {
+            self.of_token(&first.name, known)?
+        } else {
+            self.of_user(&first.name, known)?
         };
         check_authorization_id(first.authorization_id, &first.name)?;
         let nonce = format!("{}{}", first.nonce, known.logins.nonces.draw());

@@ -50,9 +50,10 @@ const PIECES_OF_JAAS: [&str; 14] = [
 fn message(prng: &mut Prng, pieces: &[&str]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for _ in 0..prng.below(12) {
-        match prng.chance(1, 8) {
-            true => bytes.extend(prng.bytes(200)),
-            false => bytes.extend_from_slice(prng.pick(pieces).as_bytes()),
+        if prng.chance(1, 8) {
+            bytes.extend(prng.bytes(200))
+        } else {
+            bytes.extend_from_slice(prng.pick(pieces).as_bytes())
         }
     }
     bytes

@@ -52,9 +52,12 @@ fn client_rights(
         return Err(answer(topics, |_| code));
     }
     // Only a coordinator may write to an internal topic, regardless of the client's ACLs.
-    let right = |name: &str| match is_internal(name) {
-        true => Err(ErrorCode::TopicAuthorizationFailed),
-        false => caller.need(Operation::Write, Resource::Topic(name)),
+    let right = |name: &str| {
+        if is_internal(name) {
+            Err(ErrorCode::TopicAuthorizationFailed)
+        } else {
+            caller.need(Operation::Write, Resource::Topic(name))
+        }
     };
     if topics.iter().all(|topic| right(&topic.name).is_ok()) {
         return Ok(());

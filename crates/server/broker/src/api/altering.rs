@@ -110,9 +110,10 @@ pub(super) fn alter<Q: Alteration>(
     };
     for asked in asked {
         let (kind, name) = Q::resource(&asked);
-        let decided = match twice.contains(&(kind, name.clone())) {
-            true => Some(refuse("Each resource must appear at most once.")),
-            false => request.decide(&asked, &broker.view, from),
+        let decided = if twice.contains(&(kind, name.clone())) {
+            Some(refuse("Each resource must appear at most once."))
+        } else {
+            request.decide(&asked, &broker.view, from)
         };
         match decided {
             Some(Ok(())) => answered.push(Q::answer(&asked, ErrorCode::None.code(), None)),
@@ -176,12 +177,13 @@ fn check_entries<'a>(entries: impl Iterator<Item = (&'a str, bool)>) -> Result<(
             without_value.push(name);
         }
     }
-    match without_value.is_empty() {
-        true => Ok(()),
-        false => refuse(format!(
+    if without_value.is_empty() {
+        Ok(())
+    } else {
+        refuse(format!(
             "Null value not supported for : {}",
             without_value.join(",")
-        )),
+        ))
     }
 }
 
@@ -275,9 +277,10 @@ fn check_security(
     let new = alter::apply(current, changes);
     let (layers, _) = view.layers().with_dynamic(&default, &new);
     let config = layers.current();
-    let checked = match is_about(".ssl.") {
-        true => view.check_certificates(config),
-        false => Ok(()),
+    let checked = if is_about(".ssl.") {
+        view.check_certificates(config)
+    } else {
+        Ok(())
     };
     checked
         .and_then(|()| view.check_logins(config))

@@ -35,9 +35,10 @@ pub(super) fn handle(
 
 /// Requires `CREATE` on the cluster or on this topic.
 pub(super) fn creation_right(caller: &Caller, topic: &str) -> Result<(), ErrorCode> {
-    match caller.may(Operation::Create, Resource::Cluster) {
-        true => Ok(()),
-        false => caller.need(Operation::Create, Resource::Topic(topic)),
+    if caller.may(Operation::Create, Resource::Cluster) {
+        Ok(())
+    } else {
+        caller.need(Operation::Create, Resource::Topic(topic))
     }
 }
 

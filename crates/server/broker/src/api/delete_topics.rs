@@ -32,9 +32,10 @@ fn rights(caller: &Caller, image: &Image, request: &mut ControllerRequest, amend
             Some(_) => Operation::Delete,
             None => Operation::Describe,
         };
-        match caller.may(Operation::Delete, Resource::Cluster) {
-            true => Ok(()),
-            false => caller.need(operation, Resource::Topic(name)),
+        if caller.may(Operation::Delete, Resource::Cluster) {
+            Ok(())
+        } else {
+            caller.need(operation, Resource::Topic(name))
         }
     };
     refuse_some_of(

@@ -79,9 +79,10 @@ pub(super) fn handle(
     }
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations =
-            match caller.may(Operation::Describe, Resource::Cluster) {
-                true => caller.operations(Resource::Cluster),
-                false => 0,
+            if caller.may(Operation::Describe, Resource::Cluster) {
+                caller.operations(Resource::Cluster)
+            } else {
+                0
             };
     }
     caller.answer(&response)

@@ -150,9 +150,8 @@ fn loggers(view: &View, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
 }
 
 fn row(entry: ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
-    let synonyms = match request.include_synonyms {
-        false => Vec::new(),
-        true => entry
+    let synonyms = if request.include_synonyms {
+        entry
             .synonyms
             .into_iter()
             .map(|synonym| DescribeConfigsSynonym {
@@ -160,7 +159,9 @@ fn row(entry: ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigsR
                 value: synonym.value.map(Str::from),
                 source: synonym.source.id(),
             })
-            .collect(),
+            .collect()
+    } else {
+        Vec::new()
     };
     let documentation = entry
         .documentation

@@ -83,13 +83,14 @@ fn is_cursor_good(request: &DescribeTopicPartitionsRequest) -> bool {
 }
 
 fn names(image: &Image, wanted: &[TopicRequest], first: &Str) -> Vec<Str> {
-    let mut names: Vec<Str> = match wanted.is_empty() {
-        true => image
+    let mut names: Vec<Str> = if wanted.is_empty() {
+        image
             .topics
             .by_name()
             .map(|topic| topic.name.clone())
-            .collect(),
-        false => wanted.iter().map(|topic| topic.name.clone()).collect(),
+            .collect()
+    } else {
+        wanted.iter().map(|topic| topic.name.clone()).collect()
     };
     names.sort();
     names.dedup();
@@ -110,9 +111,10 @@ impl Page<'_> {
     /// Returns false if the page is full.
     fn add(&mut self, name: &Str, from: i32) -> bool {
         let Some(topic) = self.image.topics.named(name) else {
-            let code = match topics::is_legal(name) {
-                true => ErrorCode::UnknownTopicOrPartition,
-                false => ErrorCode::InvalidTopicException,
+            let code = if topics::is_legal(name) {
+                ErrorCode::UnknownTopicOrPartition
+            } else {
+                ErrorCode::InvalidTopicException
             };
             self.topics.push(TopicRow {
                 topic_authorized_operations: self.caller.operations(Resource::Topic(name)),

@@ -78,9 +78,10 @@ impl Parked for Search {
 }
 
 fn keys<'a>(caller: &Caller, request: &'a FindCoordinatorRequest) -> &'a [Str] {
-    match caller.version() >= 4 {
-        true => &request.coordinator_keys,
-        false => std::slice::from_ref(&request.key),
+    if caller.version() >= 4 {
+        &request.coordinator_keys
+    } else {
+        std::slice::from_ref(&request.key)
     }
 }
 

@@ -33,12 +33,13 @@ pub(super) fn handle(
     if named.is_none() {
         let may_write = caller.may(Operation::IdempotentWrite, Resource::Cluster)
             || caller.need(Operation::Write, Resource::SomeTopic).is_ok();
-        match may_write {
-            true => broker
+        if may_write {
+            broker
                 .waiting
                 .producer_ids
-                .answer_with_fresh(caller.to, out),
-            false => return refuse(ErrorCode::ClusterAuthorizationFailed),
+                .answer_with_fresh(caller.to, out);
+        } else {
+            return refuse(ErrorCode::ClusterAuthorizationFailed);
         }
         return Reply::Parked;
     }

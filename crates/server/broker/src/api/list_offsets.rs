@@ -84,9 +84,10 @@ fn lookup(timestamp: i64, version: i16) -> Result<Lookup, ErrorCode> {
         0.. => (Lookup::Timestamp(milena_base::Timestamp(timestamp)), 0),
         _ => return Err(ErrorCode::UnsupportedVersion),
     };
-    match version >= since {
-        true => Ok(lookup),
-        false => Err(ErrorCode::UnsupportedVersion),
+    if version >= since {
+        Ok(lookup)
+    } else {
+        Err(ErrorCode::UnsupportedVersion)
     }
 }
 

@@ -181,9 +181,10 @@ impl View<'_> {
         MetadataResponseTopic {
             error_code: code.code(),
             topic_authorized_operations: operations,
-            name: match by_id && self.caller.version() >= 12 {
-                true => None,
-                false => Some(topic.name.clone().unwrap_or_default()),
+            name: if by_id && self.caller.version() >= 12 {
+                None
+            } else {
+                Some(topic.name.clone().unwrap_or_default())
             },
             topic_id: topic.topic_id,
             is_internal: topic.name.as_deref().is_some_and(topics::is_internal),
@@ -206,9 +207,10 @@ impl View<'_> {
     }
 
     fn operations_on(&self, topic: &str) -> i32 {
-        match self.operations {
-            true => self.caller.operations(Resource::Topic(topic)),
-            false => OPERATIONS_UNASKED,
+        if self.operations {
+            self.caller.operations(Resource::Topic(topic))
+        } else {
+            OPERATIONS_UNASKED
         }
     }
 

@@ -66,9 +66,10 @@ pub(super) fn handle(
         ..ProduceResponse::default()
     };
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
-    match produce.held.is_empty() {
-        true => produce.finish(response, timeout, out),
-        false => produce.hold(response, timeout, out),
+    if produce.held.is_empty() {
+        produce.finish(response, timeout, out)
+    } else {
+        produce.hold(response, timeout, out)
     }
 }
 
@@ -234,9 +235,10 @@ impl From<Refusal> for Outcome {
 impl<'a> Produce<'a> {
     fn finish(self, response: ProduceResponse, timeout: Duration, out: &mut Outbox) -> Reply {
         if self.acks == 0 {
-            return match self.failed {
-                true => Reply::Close("a produce with acks=0 failed".into()),
-                false => Reply::Silent(self.caller.to.mutes()),
+            return if self.failed {
+                Reply::Close("a produce with acks=0 failed".into())
+            } else {
+                Reply::Silent(self.caller.to.mutes())
             };
         }
         if self.pending.is_empty() {

@@ -52,13 +52,14 @@ pub(super) fn handle(
 }
 
 fn refuse_state(caller: &Caller) -> Reply {
-    let why = match caller
+    let why = if caller
         .session
         .as_ref()
         .is_some_and(|session| session.has_login())
     {
-        true => "SaslAuthenticate request received after successful authentication",
-        false => "This listener does not authenticate: leave out SaslAuthenticate",
+        "SaslAuthenticate request received after successful authentication"
+    } else {
+        "This listener does not authenticate: leave out SaslAuthenticate"
     };
     caller.answer(&SaslAuthenticateResponse {
         error_code: ErrorCode::IllegalSaslState.code(),

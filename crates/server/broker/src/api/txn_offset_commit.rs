@@ -48,10 +48,11 @@ pub(super) fn handle(
     let support = Support::of_offset_commit(caller.version());
     let index = broker.view.offsets_partition(&request.group_id);
     let verifies = broker.view.verifies(support);
-    let verification = match verifies {
-        true => begin(broker, &request, index),
+    let verification = if verifies {
+        begin(broker, &request, index)
+    } else {
         // The group coordinator rejects a partition that is not hosted here.
-        false => Ok(Verification::NotNeeded),
+        Ok(Verification::NotNeeded)
     };
     let (transactional_id, producer_id, producer_epoch) = (
         request.transactional_id.detached(),
@@ -70,9 +71,10 @@ pub(super) fn handle(
         }))),
         Ok(Verification::NotNeeded) | Err(_) => out.post(GroupsEvent::TxnOffsetCommit {
             asked,
-            txn_check: match verifies {
-                true => TransactionCheck::AlreadyOpen,
-                false => TransactionCheck::NotNeeded,
+            txn_check: if verifies {
+                TransactionCheck::AlreadyOpen
+            } else {
+                TransactionCheck::NotNeeded
             },
         }),
     }

@@ -152,9 +152,10 @@ pub(super) fn topic_right(
     if caller.authorizer.is_none() {
         return Ok(());
     }
-    let name = match name.is_empty() {
-        true => view.topic_name(id),
-        false => Some(name.clone()),
+    let name = if name.is_empty() {
+        view.topic_name(id)
+    } else {
+        Some(name.clone())
     };
     name.map_or(Ok(()), |name| {
         caller.need(operation, Resource::Topic(&name))

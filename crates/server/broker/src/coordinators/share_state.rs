@@ -105,16 +105,18 @@ impl ShareStateDuties {
             return call.give_up(ErrorCode::CoordinatorNotAvailable, out);
         }
         let Some(leader) = self.coordinator_of(&*call, now, out) else {
-            return match now.mono < until {
-                true => self.again.push((now.mono + AGAIN_AFTER, (call, until))),
-                false => call.give_up(ErrorCode::CoordinatorNotAvailable, out),
+            return if now.mono < until {
+                self.again.push((now.mono + AGAIN_AFTER, (call, until)))
+            } else {
+                call.give_up(ErrorCode::CoordinatorNotAvailable, out)
             };
         };
         self.last += 1;
         let number = self.last;
-        match leader == self.broker.view.node() {
-            true => call.ask(front, number, now),
-            false => out.call(call.call(leader, now.mono + PATIENCE, number)),
+        if leader == self.broker.view.node() {
+            call.ask(front, number, now);
+        } else {
+            out.call(call.call(leader, now.mono + PATIENCE, number));
         }
         self.asked.insert(number, (call, until));
     }

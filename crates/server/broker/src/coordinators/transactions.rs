@@ -250,9 +250,10 @@ impl Duties for TxnDuties {
         match event {
             TxnEvent::Start(request) => {
                 let has_room = self.starting.len() < WAITING_MAX;
-                match has_room && !self.are_ids_at_hand(out) {
-                    true => self.starting.push_back(request),
-                    false => request.ask(front, now),
+                if has_room && !self.are_ids_at_hand(out) {
+                    self.starting.push_back(request)
+                } else {
+                    request.ask(front, now)
                 }
             }
             TxnEvent::Ask(question) => {

@@ -15,9 +15,10 @@ impl LetterCounts {
     pub fn lost(&self, group: &Str, records: u64) {
         let mut all = self.0.lock().expect("no panic while held");
         let has_room = all.len() < GROUPS_MAX || all.contains_key(group);
-        let name = match has_room {
-            true => group.detached(),
-            false => Str::EMPTY,
+        let name = if has_room {
+            group.detached()
+        } else {
+            Str::EMPTY
         };
         *all.entry(name).or_default() += records;
     }

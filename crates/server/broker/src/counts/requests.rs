@@ -193,13 +193,14 @@ impl RequestCounts {
     /// Request counts by version. The Fetch total includes both consumer and follower fetches.
     pub(crate) fn versions(&self, name: &str, kind: &OfKind) -> Vec<(i32, u64)> {
         let fetches = [CONSUMER_FETCH, FOLLOWER_FETCH];
-        let parts: Vec<&OfKind> = match name == ApiKey::Fetch.name() {
-            true => fetches
+        let parts: Vec<&OfKind> = if name == ApiKey::Fetch.name() {
+            fetches
                 .iter()
                 .filter_map(|index| self.kinds[*index].get())
                 .map(|kind| &**kind)
-                .collect(),
-            false => vec![kind],
+                .collect()
+        } else {
+            vec![kind]
         };
         let count = |version: usize| -> u64 {
             let stripes = parts.iter().flat_map(|kind| &kind.stripes);

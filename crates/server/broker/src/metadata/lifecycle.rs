@@ -172,9 +172,10 @@ impl Lifecycle {
             return;
         }
         self.again = false;
-        let interval = match self.stopping {
-            true => registration.heartbeat_interval.min(LEAVING_INTERVAL),
-            false => registration.heartbeat_interval,
+        let interval = if self.stopping {
+            registration.heartbeat_interval.min(LEAVING_INTERVAL)
+        } else {
+            registration.heartbeat_interval
         };
         self.next_beat = now.mono + interval;
         let request = BrokerHeartbeatRequest {
@@ -202,9 +203,10 @@ impl Lifecycle {
             return;
         }
         if answer.error_code != 0 {
-            match answer.error_code == ErrorCode::DuplicateBrokerRegistration.code() {
-                true => self.meet_former_self(),
-                false => self.complain("registration", answer.error_code),
+            if answer.error_code == ErrorCode::DuplicateBrokerRegistration.code() {
+                self.meet_former_self();
+            } else {
+                self.complain("registration", answer.error_code);
             }
             self.next_beat = now.mono + self.interval();
             return;
@@ -309,9 +311,10 @@ impl Lifecycle {
     fn register_controller(&mut self, now: Now, out: &mut Outbox) {
         if let Some(controller) = &mut self.controller {
             controller.register(out);
-            self.controller_again = match controller.is_wanting() {
-                true => now.mono + CONTROLLER_AGAIN_AFTER,
-                false => Instant::NEVER,
+            self.controller_again = if controller.is_wanting() {
+                now.mono + CONTROLLER_AGAIN_AFTER
+            } else {
+                Instant::NEVER
             };
         }
     }
@@ -540,9 +543,10 @@ mod tests {
                 ..BrokerRegistrationResponse::default()
             }));
             let lacks_records = LifecycleEvent::LogsLackRecords(second);
-            let (first, then) = match comes_early {
-                true => (lacks_records, registered),
-                false => (registered, lacks_records),
+            let (first, then) = if comes_early {
+                (lacks_records, registered)
+            } else {
+                (registered, lacks_records)
             };
             life.step(first, now, &mut out);
             life.step(then, now, &mut out);

@@ -201,21 +201,18 @@ impl Publisher {
         }
         let _begun = self.broker.partitions.begin_in(&hosted);
         self.mend_directory(id, &hosted, assigned, out);
-        match assignment.leader == self.me() {
-            true => {
-                // The ISR may have shrunk, which can complete parked produce requests.
-                if hosted.partition.lead(&assignment, now) {
-                    self.broker.waiting.high_watermark_moved(id, &hosted, out);
-                }
+        if assignment.leader == self.me() {
+            // The ISR may have shrunk, which can complete parked produce requests.
+            if hosted.partition.lead(&assignment, now) {
+                self.broker.waiting.high_watermark_moved(id, &hosted, out);
             }
-            false => {
-                let begins = assignment.leader_epoch > hosted.partition.role().leader_epoch;
-                hosted.partition.follow(&assignment);
-                if begins && planted(Plant::Kip101) {
-                    let partition = &hosted.partition;
-                    let position = FetchPosition::of(&partition.reader(), assignment.leader_epoch);
-                    let _ = partition.truncate_to(position, partition.high_watermark(), now);
-                }
+        } else {
+            let begins = assignment.leader_epoch > hosted.partition.role().leader_epoch;
+            hosted.partition.follow(&assignment);
+            if begins && planted(Plant::Kip101) {
+                let partition = &hosted.partition;
+                let position = FetchPosition::of(&partition.reader(), assignment.leader_epoch);
+                let _ = partition.truncate_to(position, partition.high_watermark(), now);
             }
         }
     }
@@ -308,9 +305,10 @@ impl Publisher {
             if image.topics.get(id.topic_id).is_none() {
                 continue;
             }
-            match self.broker.partitions.is_silent(&hosted) {
-                true => self.unopened.leave(id, now),
-                false => self.configure(image, id, &hosted, out),
+            if self.broker.partitions.is_silent(&hosted) {
+                self.unopened.leave(id, now)
+            } else {
+                self.configure(image, id, &hosted, out)
             }
         }
     }

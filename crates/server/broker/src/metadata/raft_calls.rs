@@ -82,9 +82,10 @@ impl RaftCalls {
             _ => Unheard::Unreachable,
         });
         if matches!(result, Err(Unheard::Refused | Unheard::Unreachable)) {
-            match is_told {
-                true => self.elsewhere.insert(peer),
-                false => self.elsewhere.remove(&peer),
+            if is_told {
+                self.elsewhere.insert(peer)
+            } else {
+                self.elsewhere.remove(&peer)
             };
         }
         Some(Event::Response {

@@ -93,9 +93,10 @@ impl ToController {
             let Some(waiting) = self.waiting.pop_front() else {
                 return;
             };
-            match waiting.not_before <= now.mono {
-                true => self.send(waiting.ask, &active, now, out),
-                false => self.waiting.push_back(waiting),
+            if waiting.not_before <= now.mono {
+                self.send(waiting.ask, &active, now, out)
+            } else {
+                self.waiting.push_back(waiting)
             }
         }
     }
@@ -214,12 +215,11 @@ impl ToController {
             return;
         }
         for waiting in std::mem::take(&mut self.waiting) {
-            match due(&waiting) {
-                true => {
-                    let code = ErrorCode::RequestTimedOut;
-                    waiting.ask.refuse(code, out);
-                }
-                false => self.waiting.push_back(waiting),
+            if due(&waiting) {
+                let code = ErrorCode::RequestTimedOut;
+                waiting.ask.refuse(code, out);
+            } else {
+                self.waiting.push_back(waiting)
             }
         }
     }
@@ -317,9 +317,12 @@ impl Mailbox for ToController {
 
     fn deadline(&self) -> Instant {
         let known = self.active.is_some();
-        let due = self.waiting.iter().map(|waiting| match known {
-            true => waiting.not_before.min(waiting.ask.deadline),
-            false => waiting.ask.deadline,
+        let due = self.waiting.iter().map(|waiting| {
+            if known {
+                waiting.not_before.min(waiting.ask.deadline)
+            } else {
+                waiting.ask.deadline
+            }
         });
         due.min().unwrap_or(Instant::NEVER)
     }

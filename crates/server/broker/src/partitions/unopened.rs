@@ -95,9 +95,11 @@ impl Partitions {
         let Some(slot) = self.unopened.slot(id) else {
             return self.hosted_open(id); // another thread may have opened it just now
         };
-        match self.dirs.were_clean() {
-            true => self.open_slot(id, &slot),
-            false => milena_disk::wait(|| self.open_slot(id, &slot)), // its tail is recovered first
+        if self.dirs.were_clean() {
+            self.open_slot(id, &slot)
+        } else {
+            // its tail is recovered first
+            milena_disk::wait(|| self.open_slot(id, &slot))
         }
     }
 
@@ -130,9 +132,11 @@ impl Partitions {
         let mut opened = opened.ok()?;
         opened.log.assign_topic_id(id.topic_id).ok()?;
         let hosted = self.take_up(id, name, unopened.dir, opened, &unopened.settings);
-        match unopened.assignment.leader == self.view.node() {
-            true => _ = hosted.partition.lead(&unopened.assignment, now), // no request can be waiting for it yet
-            false => hosted.partition.follow(&unopened.assignment),
+        if unopened.assignment.leader == self.view.node() {
+            // no request can be waiting for it yet
+            _ = hosted.partition.lead(&unopened.assignment, now);
+        } else {
+            hosted.partition.follow(&unopened.assignment);
         }
         Some(hosted)
     }

@@ -204,9 +204,10 @@ impl InSync {
         let (moved, again) = hosted.partition.on_isr_answer(&proposal, &answer);
         // Wake waiters even if the high watermark did not move, because a produce may have been waiting for removed
         // replicas.
-        match moved {
-            true => self.broker.waiting.high_watermark_moved(id, hosted, out),
-            false => self.broker.waiting.wake(id, out),
+        if moved {
+            self.broker.waiting.high_watermark_moved(id, hosted, out);
+        } else {
+            self.broker.waiting.wake(id, out);
         }
         if again {
             self.again(BTreeMap::from([(id, proposal)]), now);

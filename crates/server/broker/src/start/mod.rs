@@ -340,9 +340,10 @@ fn listeners(config: &NodeConfig, bound: &Bound) -> Vec<ListenerSettings> {
             let told = told.unwrap_or(endpoint);
             ListenerSettings {
                 name: endpoint.listener.clone(),
-                kind: match listener.controller {
-                    true => ListenerKind::Controller,
-                    false => ListenerKind::Broker,
+                kind: if listener.controller {
+                    ListenerKind::Controller
+                } else {
+                    ListenerKind::Broker
                 },
                 bind_host: endpoint.host.clone(),
                 bind_port: *port,
@@ -483,11 +484,10 @@ fn raft_config(config: &NodeConfig, settings: &Settings, owned: &Owned) -> RaftC
 /// Kafka's default linger is skipped. Records that arrive during a flush are batched anyway, and a single topic
 /// creation then waits only for the disk.
 fn append_linger(config: &NodeConfig) -> Duration {
-    match config.has_default("controller.quorum.append.linger.ms") {
-        true => Duration::ZERO,
-        false => {
-            Duration::from_millis(config.int("controller.quorum.append.linger.ms").max(0) as u64)
-        }
+    if config.has_default("controller.quorum.append.linger.ms") {
+        Duration::ZERO
+    } else {
+        Duration::from_millis(config.int("controller.quorum.append.linger.ms").max(0) as u64)
     }
 }
 

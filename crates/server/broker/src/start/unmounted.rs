@@ -132,9 +132,10 @@ fn holds_partitions(dir: &LogDir) -> bool {
 
 fn format_command(config: &NodeConfig, locked: &[LogDir]) -> String {
     let cluster = locked.iter().find_map(|dir| dir.meta()?.cluster_id.clone());
-    let voters = match config.is_controller() && config.voters().is_empty() {
-        true => " --no-initial-controllers",
-        false => "",
+    let voters = if config.is_controller() && config.voters().is_empty() {
+        " --no-initial-controllers"
+    } else {
+        ""
     };
     format!(
         "kafka-storage.sh format --ignore-formatted{voters} -t {} -c CONFIG",

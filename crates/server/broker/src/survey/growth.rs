@@ -61,9 +61,10 @@ impl Growth {
             from: at,
             until: at,
         };
-        match after.end == offset + 1 {
-            true => self.0[next].from = at,
-            false => self.0.insert(next, seen(offset + 1)),
+        if after.end == offset + 1 {
+            self.0[next].from = at;
+        } else {
+            self.0.insert(next, seen(offset + 1));
         }
         match before {
             Some(before) if before.end == offset => self.0[next - 1].until = at,

@@ -60,9 +60,10 @@ impl Cleaner {
         let layers = broker.view.layers();
         let is_enabled = layers.current().boolean("log.cleaner.enable");
         Cleaner {
-            next_look: match is_enabled {
-                true => now.mono + layers.current().millis("log.cleaner.backoff.ms"),
-                false => Instant::NEVER,
+            next_look: if is_enabled {
+                now.mono + layers.current().millis("log.cleaner.backoff.ms")
+            } else {
+                Instant::NEVER
             },
             broker,
             prng,
@@ -229,9 +230,10 @@ impl Cleaner {
             && job.hosted.future().is_none()
             && job.hosted.rules().check.compacted;
         job.steps += 1;
-        let stepped = match is_wanted {
-            true => job.cleaning.step(),
-            false => Err(CleanError::Gone),
+        let stepped = if is_wanted {
+            job.cleaning.step()
+        } else {
+            Err(CleanError::Gone)
         };
         match stepped {
             Ok(CleanStep::Worked { bytes }) => {
@@ -403,9 +405,10 @@ impl Mailbox for Cleaner {
     }
 
     fn deadline(&self) -> Instant {
-        match self.jobs.is_empty() {
-            true => self.next_look,
-            false => self.next_look.min(self.next_step),
+        if self.jobs.is_empty() {
+            self.next_look
+        } else {
+            self.next_look.min(self.next_step)
         }
     }
 

@@ -198,9 +198,10 @@ impl Housekeeper {
         for (dir, new) in by_dir {
             let log_dir = &self.broker.partitions.dirs.get(dir).log_dir;
             let together = new.len() > NEW_LOGS_ALONE_MAX && log_dir.can_sync_file_system();
-            let named = match together {
-                true => name_together(log_dir, &new),
-                false => on_each(&new, Log::write_topic_id),
+            let named = if together {
+                name_together(log_dir, &new)
+            } else {
+                on_each(&new, Log::write_topic_id)
             };
             if let Err(fault) = named {
                 self.broker.partitions.on_fault(fault, out);
@@ -385,9 +386,10 @@ fn tell_retained(hosted: &Hosted, done: &Retained) {
 
 fn flush_work(log: &mut Log, now: Now) -> (Vec<PathBuf>, Result<Option<Flush>, Fault>) {
     let due = log.take_due_deletions(now.mono);
-    let flush = match log.is_flush_due_by_time(now.mono) {
-        true => log.start_flush(),
-        false => Ok(None),
+    let flush = if log.is_flush_due_by_time(now.mono) {
+        log.start_flush()
+    } else {
+        Ok(None)
     };
     (due, flush)
 }

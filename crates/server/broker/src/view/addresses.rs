@@ -70,15 +70,17 @@ impl View {
         };
         let is_here = caller.is_local;
         if broker.id == self.settings.node.0 {
-            return Some(match is_here {
-                true => ("localhost".into(), own.bind_port),
-                false => told,
+            return Some(if is_here {
+                ("localhost".into(), own.bind_port)
+            } else {
+                told
             });
         }
         let is_same = told.0 == *own.advertised_host && told.1 == own.advertised_port;
-        Some(match is_here || is_same {
-            true => (inner.host.clone(), inner.port),
-            false => told,
+        Some(if is_here || is_same {
+            (inner.host.clone(), inner.port)
+        } else {
+            told
         })
     }
 }

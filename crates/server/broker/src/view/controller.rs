@@ -31,18 +31,20 @@ impl View {
     /// channel. A request that may not be forwarded always stays local.
     pub(crate) fn route(&self, ask: Box<Ask>) -> Post {
         let here = self.active_controller() == self.node().0;
-        match here || !ask.travels {
-            true => Post::Quorum(QuorumEvent::Ask(ask)),
-            false => Post::ToController(ToControllerEvent::Ask(ask)),
+        if here || !ask.travels {
+            Post::Quorum(QuorumEvent::Ask(ask))
+        } else {
+            Post::ToController(ToControllerEvent::Ask(ask))
         }
     }
 
     /// The SASL login for connecting to a host in a lane, or `None` if none is required.
     pub fn login_to(&self, host: &str, lane: Lane, now: Now) -> Option<Box<dyn Login>> {
         let logins = &self.settings.peer_logins;
-        let logins = match lane.leads_to_controllers() {
-            true => logins.to_controllers(),
-            false => logins.to_brokers(),
+        let logins = if lane.leads_to_controllers() {
+            logins.to_controllers()
+        } else {
+            logins.to_brokers()
         };
         Some(logins?.begin(host, now))
     }

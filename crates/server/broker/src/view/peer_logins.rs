@@ -49,10 +49,7 @@ impl PeerLogins {
         let controllers = config.controller_listener_names().first();
         let controllers = controllers.map(|name| make(name, TO_CONTROLLERS));
         let reaches_brokers = config.is_broker() || brokers.is_ok();
-        let brokers = match reaches_brokers {
-            true => brokers?,
-            false => None,
-        };
+        let brokers = if reaches_brokers { brokers? } else { None };
         Ok(PeerLogins {
             random,
             kerberos: kerberos.clone(),

@@ -136,9 +136,10 @@ pub struct Settings {
 impl Settings {
     /// Highest version of an API that is served.
     pub(crate) fn max_version(&self, api: ApiKey) -> i16 {
-        match self.unstable_apis {
-            true => api.max_version_unstable(),
-            false => api.max_version(),
+        if self.unstable_apis {
+            api.max_version_unstable()
+        } else {
+            api.max_version()
         }
     }
 }

@@ -72,9 +72,10 @@ impl Waiting {
             dir.pace.is_slow() && !dir.is_offline()
         };
         request.topic_data.iter().find_map(|topic| {
-            let id = match incoming.version >= 13 {
-                true => topic.topic_id,
-                false => self.partitions.view.topic_id(&topic.name)?,
+            let id = if incoming.version >= 13 {
+                topic.topic_id
+            } else {
+                self.partitions.view.topic_id(&topic.name)?
             };
             let partitions = topic.partition_data.iter();
             let ids = partitions.map(|data| TopicIdPartition::new(id, data.index));

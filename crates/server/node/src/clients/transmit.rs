@@ -156,9 +156,10 @@ impl Transmit {
             slice.position += bytes.len() as u64;
             slice.length -= bytes.len() as u32;
         }
-        match self.parts[place].is_empty() {
-            true => self.parts[place] = Part::Bytes(bytes),
-            false => self.parts.insert(place, Part::Bytes(bytes)),
+        if self.parts[place].is_empty() {
+            self.parts[place] = Part::Bytes(bytes);
+        } else {
+            self.parts.insert(place, Part::Bytes(bytes))
         }
     }
 
@@ -243,9 +244,10 @@ impl Transmit {
 }
 
 fn check_valid(slice: &FileSlice) -> io::Result<()> {
-    match slice.still_valid() {
-        true => Ok(()),
-        false => Err(io::ErrorKind::ConnectionAborted.into()),
+    if slice.still_valid() {
+        Ok(())
+    } else {
+        Err(io::ErrorKind::ConnectionAborted.into())
     }
 }
 

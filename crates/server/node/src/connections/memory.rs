@@ -53,9 +53,10 @@ impl Claim {
             self.held = None;
         }
         let is_small = bytes as usize <= READ_AHEAD_BYTES;
-        match self.held.is_some() || is_small || input.has_frame() {
-            true => 0,
-            false => bytes,
+        if self.held.is_some() || is_small || input.has_frame() {
+            0
+        } else {
+            bytes
         }
     }
 

@@ -43,9 +43,10 @@ impl LastMinute {
 /// The idle fraction of `threads` threads, from 0 to 1, given their total busy time.
 pub fn idle(busy: Duration, time: Duration, threads: usize) -> f64 {
     let whole = time.as_secs_f64() * threads as f64;
-    match whole > 0.0 {
-        true => (1.0 - busy.as_secs_f64() / whole).clamp(0.0, 1.0),
-        false => 1.0,
+    if whole > 0.0 {
+        (1.0 - busy.as_secs_f64() / whole).clamp(0.0, 1.0)
+    } else {
+        1.0
     }
 }
 

@@ -115,10 +115,13 @@ impl Site {
         }
         match request.path() {
             "/live" => Response::text(200, "live"),
-            "/ready" => match metrics::is_ready(&self.edge.broker) {
-                true => Response::text(200, "ready"),
-                false => Response::text(503, "not ready"),
-            },
+            "/ready" => {
+                if metrics::is_ready(&self.edge.broker) {
+                    Response::text(200, "ready")
+                } else {
+                    Response::text(503, "not ready")
+                }
+            }
             "/metrics" => self.metrics(&request).await,
             _ => Response::text(404, "The pages are /metrics, /live and /ready."),
         }
@@ -141,9 +144,10 @@ impl Site {
         let Ok(turn) = timeout(TURN_MAX, self.turn.clone().acquire_owned()).await else {
             return Response::text(503, "Another scrape is in progress.");
         };
-        let content_type = match beans.is_empty() {
-            true => CONTENT_TYPE,
-            false => "application/x-ndjson",
+        let content_type = if beans.is_empty() {
+            CONTENT_TYPE
+        } else {
+            "application/x-ndjson"
         };
         let (edge, hides_names) = (self.edge.clone(), self.hides_names);
         let body = Body::written(move |out| {

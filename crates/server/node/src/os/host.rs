@@ -21,13 +21,14 @@ pub fn name() -> String {
 pub fn advertised(config: &NodeConfig) -> String {
     let brokers = config.advertised_broker_listeners();
     let controllers = config.advertised_controller_listeners();
-    match brokers
+    if brokers
         .iter()
         .chain(&controllers)
         .any(|told| told.host.is_empty())
     {
-        true => full_name(),
-        false => name(),
+        full_name()
+    } else {
+        name()
     }
 }
 
@@ -43,9 +44,10 @@ pub fn full_name() -> String {
             return short;
         };
         // `/etc/hosts` often lists the machine's name as an alias of `localhost`.
-        match canonical.starts_with(&format!("{short}.")) {
-            true => canonical,
-            false => short,
+        if canonical.starts_with(&format!("{short}.")) {
+            canonical
+        } else {
+            short
         }
     };
     FULL.get_or_init(look_up).clone()

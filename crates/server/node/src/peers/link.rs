@@ -176,9 +176,10 @@ impl Task {
     fn log_end(&mut self, why: &dyn std::fmt::Display) {
         let (host, port, lane) = &self.target;
         let peer = format_args!("{host}:{port} ({lane:?})");
-        match std::mem::replace(&mut self.is_logged, true) {
-            true => debug!(peer, "connection ended: {why}"),
-            false => info!(peer, "no connection: {why}"),
+        if std::mem::replace(&mut self.is_logged, true) {
+            debug!(peer, "connection ended: {why}")
+        } else {
+            info!(peer, "no connection: {why}")
         }
     }
 }

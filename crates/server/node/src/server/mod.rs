@@ -309,9 +309,12 @@ impl Node {
         let addresses = listeners.iter();
         Ready {
             addresses: addresses
-                .map(|l| match l.tells_arrival {
-                    true => ("localhost".to_owned(), l.bind_port),
-                    false => (l.advertised_host.clone(), l.advertised_port),
+                .map(|l| {
+                    if l.tells_arrival {
+                        ("localhost".to_owned(), l.bind_port)
+                    } else {
+                        (l.advertised_host.clone(), l.advertised_port)
+                    }
                 })
                 .collect(),
             bound: listeners

@@ -189,9 +189,10 @@ pub fn watch(edge: Arc<Edge>, network: Arc<NetworkThreads>, runtime: Handle) -> 
             // Mark slow directories first, so that the requests that are unblocked next avoid them.
             let is_awaited = paces.look(edge.clock.now(), &mut out);
             let is_busy = network.look(&runtime).is_busy;
-            idle_looks = match is_busy || is_awaited {
-                true => 0,
-                false => idle_looks + 1,
+            idle_looks = if is_busy || is_awaited {
+                0
+            } else {
+                idle_looks + 1
             };
             edge.deliver(&mut out);
             edge.replace_lost_threads();

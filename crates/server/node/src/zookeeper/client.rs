@@ -100,9 +100,10 @@ impl Client {
     /// Creates the chroot path, as Kafka's brokers do.
     pub fn make_chroot(&mut self) -> Result<(), Code> {
         let chroot = self.session.set_chroot(String::new());
-        let made = match chroot.is_empty() {
-            true => Ok(()),
-            false => self.make(&chroot),
+        let made = if chroot.is_empty() {
+            Ok(())
+        } else {
+            self.make(&chroot)
         };
         self.session.set_chroot(chroot);
         made

@@ -176,9 +176,10 @@ impl Entrance {
             .enter(&mut self.client, replaces_left, &mut self.prng, now)?;
         if let Some(taken) = self.home.taken_over.take() {
             let seconds = self.clock.now().mono.since(now.mono).as_secs_f64();
-            let left_out = match taken.left_out.is_empty() {
-                true => String::new(),
-                false => format!("; not taken: {}", taken.left_out),
+            let left_out = if taken.left_out.is_empty() {
+                String::new()
+            } else {
+                format!("; not taken: {}", taken.left_out)
             };
             info!(
                 "taken over in {seconds:.1} s: {}{left_out}. ZooKeeper is no longer needed, and is kept informed",

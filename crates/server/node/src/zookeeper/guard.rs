@@ -44,12 +44,13 @@ impl Guard {
         };
         let is_known = guard.logins.is_some()
             || guard.tls.is_some() && keys.get("ssl.keystore.location").is_some();
-        match guard.sets_rights && !is_known {
-            true => Err(format!(
+        if guard.sets_rights && !is_known {
+            Err(format!(
                 "zookeeper.set.acl=true needs to know who this is: a section {SECTION} in the JAAS file that \
                  -Djava.security.auth.login.config in {OPTIONS} names, or zookeeper.ssl.keystore.location"
-            )),
-            false => Ok(guard),
+            ))
+        } else {
+            Ok(guard)
         }
     }
 

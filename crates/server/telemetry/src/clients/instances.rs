@@ -76,9 +76,10 @@ impl Instances {
         client: &Client<'_>,
         now: Instant,
     ) -> Result<Interest, ErrorCode> {
-        let id = match asked.is_zero() {
-            true => Uuid::random(&mut self.prng),
-            false => asked,
+        let id = if asked.is_zero() {
+            Uuid::random(&mut self.prng)
+        } else {
+            asked
         };
         let instance = self.instance(id, client, now);
         // A client whose subscription was rejected as outdated may request a new one immediately.
@@ -206,9 +207,10 @@ fn check(
     if Compression::from_id(push.compression.into()).is_none() {
         return Err(ErrorCode::UnsupportedCompressionType);
     }
-    match push.metrics.len() > bytes_max {
-        true => Err(ErrorCode::TelemetryTooLarge),
-        false => Ok(()),
+    if push.metrics.len() > bytes_max {
+        Err(ErrorCode::TelemetryTooLarge)
+    } else {
+        Ok(())
     }
 }
 

@@ -38,10 +38,7 @@ pub fn label(name: &str) -> String {
 }
 
 fn plain(c: char) -> char {
-    match c.is_ascii_alphanumeric() {
-        true => c,
-        false => '_',
-    }
+    if c.is_ascii_alphanumeric() { c } else { '_' }
 }
 
 pub fn client_id<'a>(client: &Client<'a>) -> &'a str {

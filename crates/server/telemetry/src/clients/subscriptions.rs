@@ -86,8 +86,9 @@ pub fn wanted(all: &[Subscription], instance: Uuid, client: &Client<'_>) -> (Vec
         metrics.extend(subscription.metrics.iter().cloned());
         interval_ms = interval_ms.min(subscription.interval_ms);
     }
-    match metrics.iter().any(|name| name == ALL) {
-        true => (vec![ALL.to_owned()], interval_ms),
-        false => (as_set(metrics), interval_ms),
+    if metrics.iter().any(|name| name == ALL) {
+        (vec![ALL.to_owned()], interval_ms)
+    } else {
+        (as_set(metrics), interval_ms)
     }
 }

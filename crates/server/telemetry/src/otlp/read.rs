@@ -151,9 +151,10 @@ fn is_delta(message: &[u8]) -> Result<bool, Malformed> {
 }
 
 fn told(value: f64, is_delta: bool) -> Number {
-    match is_delta {
-        true => Number::Grew(value),
-        false => Number::Is(value),
+    if is_delta {
+        Number::Grew(value)
+    } else {
+        Number::Is(value)
     }
 }
 

@@ -81,9 +81,10 @@ impl Log {
         let first_dirty = checkpoint.filter(fits).unwrap_or(start);
         let segments = self.shared.segments.load_full();
         let (_, closed) = segments.split_last().expect("a log has a segment");
-        let dirty = match first_dirty < self.active.base() {
-            true => &closed[floor(closed, first_dirty)..],
-            false => &[],
+        let dirty = if first_dirty < self.active.base() {
+            &closed[floor(closed, first_dirty)..]
+        } else {
+            &[]
         };
         let too_young = self.first_too_young(dirty, now)?;
         let stable = self.reader().last_stable_offset(high_watermark);
@@ -93,9 +94,10 @@ impl Log {
             .fold(Offset::MAX, Offset::min)
             .max(first_dirty);
         // The segment that holds the offset.
-        let first_uncleanable = match uncleanable >= self.active.base() {
-            true => self.active.base(),
-            false => segments[floor(&segments, uncleanable)].base(),
+        let first_uncleanable = if uncleanable >= self.active.base() {
+            self.active.base()
+        } else {
+            segments[floor(&segments, uncleanable)].base()
         };
         let bytes = |segments: &mut dyn Iterator<Item = &Arc<Segment>>| {
             segments.map(|segment| u64::from(segment.size())).sum()
@@ -147,9 +149,10 @@ impl Log {
     /// Prepares a flush of the closed segments that may not be durable, for example after a crash. They are cleaned
     /// only after that.
     pub fn start_flush_of_closed(&mut self) -> Result<Option<Flush>, Fault> {
-        match self.recovery_point() < self.active.base() {
-            true => self.start_flush_upto(self.active.base()),
-            false => Ok(None),
+        if self.recovery_point() < self.active.base() {
+            self.start_flush_upto(self.active.base())
+        } else {
+            Ok(None)
         }
     }
 }

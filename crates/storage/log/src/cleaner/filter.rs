@@ -81,11 +81,12 @@ impl CleaningRules {
         if selected.kept == records && !new_horizon && !header.is_old() {
             return Ok(KeptPart::WholeBatch);
         }
-        let horizon = match new_horizon {
-            true => Some(Timestamp(
+        let horizon = if new_horizon {
+            Some(Timestamp(
                 self.now.0.saturating_add(self.delete_retention_ms),
-            )),
-            false => header.delete_horizon(),
+            ))
+        } else {
+            header.delete_horizon()
         };
         let left = retain_records(batch, &selected.keep, horizon, Limits::default());
         left.map(KeptPart::SomeRecords).map_err(invalid)
@@ -161,8 +162,9 @@ struct SelectedRecords {
 }
 
 fn without_records(header: &BatchHeader, kept: bool) -> KeptPart {
-    match kept {
-        true => KeptPart::SomeRecords(emptied(header)),
-        false => KeptPart::Nothing,
+    if kept {
+        KeptPart::SomeRecords(emptied(header))
+    } else {
+        KeptPart::Nothing
     }
 }

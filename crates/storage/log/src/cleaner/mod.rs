@@ -260,9 +260,10 @@ impl Cleaning {
         match std::mem::replace(&mut self.phase, Phase::Over) {
             Phase::Mapping(mut mapping) => {
                 let is_mapped = self.map_next(&mut mapping)?;
-                self.phase = match is_mapped {
-                    true => self.begin_copying(),
-                    false => Phase::Mapping(mapping),
+                self.phase = if is_mapped {
+                    self.begin_copying()
+                } else {
+                    Phase::Mapping(mapping)
                 };
                 Ok(None)
             }
@@ -321,9 +322,10 @@ impl Cleaning {
             return Ok(false);
         }
         mapping.segments.start += 1;
-        let next = match mapping.segments.is_empty() {
-            true => self.first_uncleanable,
-            false => self.view[mapping.segments.start].base(),
+        let next = if mapping.segments.is_empty() {
+            self.first_uncleanable
+        } else {
+            self.view[mapping.segments.start].base()
         };
         self.map.set_latest(next + -1);
         Ok(mapping.segments.is_empty())

@@ -131,9 +131,11 @@ impl Log {
     fn make_room_before_start(&mut self, base: Offset, now: Now) -> Result<(), Fault> {
         reached("the first batch of a copy begins before the log start");
         let has_room = self.active.size() == 0 && self.active.base() <= base;
-        match has_room {
-            true => Ok(()), // an earlier append has failed after this
-            false => self.restart_at(base, self.log_start(), now),
+        if has_room {
+            // an earlier append has failed after this
+            Ok(())
+        } else {
+            self.restart_at(base, self.log_start(), now)
         }
     }
 
@@ -167,9 +169,10 @@ impl Log {
             let header = batch.header();
             let batch_parts = batch.parts();
             let start = header.base_offset().max(self.log_start());
-            match header.is_old() {
-                true => self.forget_epochs(),
-                false => self.assign_epoch_of(header.leader_epoch(), start),
+            if header.is_old() {
+                self.forget_epochs();
+            } else {
+                self.assign_epoch_of(header.leader_epoch(), start);
             }
             appended.push(AppendedBatch {
                 size: batch.len() as u32,
@@ -272,9 +275,10 @@ impl Log {
         let roll = self
             .appender
             .should_roll(&self.active, &self.options, batch, now.wall);
-        match self.guard(roll)? {
-            true => self.roll_at(batch.base_offset, now),
-            false => Ok(None),
+        if self.guard(roll)? {
+            self.roll_at(batch.base_offset, now)
+        } else {
+            Ok(None)
         }
     }
 
@@ -374,9 +378,10 @@ impl Log {
 /// An offset that is not behind the first record, for the name of a segment that begins with this batch. The first
 /// offset of a compressed message of format 0 or 1 is not known, but it is near the last one (as in Kafka).
 fn lowest_offset(header: &BatchHeader) -> Offset {
-    match header.is_old() {
-        true => header.last_offset() - i64::from(i32::MAX),
-        false => header.base_offset(),
+    if header.is_old() {
+        header.last_offset() - i64::from(i32::MAX)
+    } else {
+        header.base_offset()
     }
 }
 
@@ -385,9 +390,10 @@ pub(crate) fn producer_batch(header: &BatchHeader, records: &[u8]) -> Option<Pro
     if !header.has_producer_id() {
         return None;
     }
-    let marker = match header.is_control() {
-        true => Some(marker::parse(records)?),
-        false => None,
+    let marker = if header.is_control() {
+        Some(marker::parse(records)?)
+    } else {
+        None
     };
     Some(ProducerBatch {
         producer_id: header.producer_id(),

@@ -100,12 +100,11 @@ impl Log {
             let mut from_future = None;
             self.drop_while(&mut done, now, high_watermark, why, |segment, _| {
                 let newest = segment.age_timestamp()?;
-                let time = match newest > now.wall {
-                    true => {
-                        from_future = Some((segment.base(), newest));
-                        segment.written_at()?
-                    }
-                    false => newest,
+                let time = if newest > now.wall {
+                    from_future = Some((segment.base(), newest));
+                    segment.written_at()?
+                } else {
+                    newest
                 };
                 Ok(now.wall.0 - time.0 > ms_max)
             })?;

@@ -62,21 +62,21 @@ impl Log {
 
     /// Allows gaps up to `offset`, unless they are allowed already. Without the file, all gaps are.
     pub(crate) fn allow_gaps(&mut self, offset: Offset) -> Result<(), Fault> {
-        match self.gaps_allowed_to.is_some_and(|upto| upto < offset) {
-            true => self.write_gaps_allowed_to(offset),
-            false => Ok(()),
+        if self.gaps_allowed_to.is_some_and(|upto| upto < offset) {
+            self.write_gaps_allowed_to(offset)
+        } else {
+            Ok(())
         }
     }
 
     /// The offset up to which gaps are allowed once a new segment begins at `base`. The records of the active segment
     /// were appended one after another, so there is no gap after its base offset.
     pub(crate) fn gaps_allowed_before(&self, base: Offset) -> Offset {
-        match base > self.log_end() {
-            true => base,
-            false => {
-                let active = self.active.base();
-                self.gaps_allowed_to.map_or(active, |upto| upto.min(active))
-            }
+        if base > self.log_end() {
+            base
+        } else {
+            let active = self.active.base();
+            self.gaps_allowed_to.map_or(active, |upto| upto.min(active))
         }
     }
 }

@@ -215,12 +215,12 @@ impl LogLoader<'_> {
             self.snapshots
                 .remove_outside(&self.env, start, Offset(i64::MAX))?;
         }
-        let unflushed_from = match self.hints.clean {
-            true => self.segments.len(),
-            false => self
-                .segments
+        let unflushed_from = if self.hints.clean {
+            self.segments.len()
+        } else {
+            self.segments
                 .partition_point(|segment| segment.base() <= self.hints.recovery_point)
-                .saturating_sub(1),
+                .saturating_sub(1)
         };
         let mut index = 0;
         while index < self.segments.len() {
@@ -385,9 +385,10 @@ impl LogLoader<'_> {
         }
         let start = self.hints.log_start;
         // Without records, only the file names hold a base offset other than 0, so the files are created immediately.
-        let segment = match start == Offset::ZERO && !self.options.preallocate {
-            true => Segment::plan(&self.env, start),
-            false => Segment::create(&self.env, start, self.options)?,
+        let segment = if start == Offset::ZERO && !self.options.preallocate {
+            Segment::plan(&self.env, start)
+        } else {
+            Segment::create(&self.env, start, self.options)?
         };
         segment.close_files();
         self.segments.push(Arc::new(segment));
@@ -435,9 +436,10 @@ impl LogLoader<'_> {
         }
         self.snapshots.remove_strays(&self.env, &bases)?;
         let producers = self.producers_at_end(start, next)?;
-        let recovery_point = match self.hints.clean {
-            true => next,
-            false => self.hints.recovery_point.min(next).max(start),
+        let recovery_point = if self.hints.clean {
+            next
+        } else {
+            self.hints.recovery_point.min(next).max(start)
         };
         let first_unstable = producers.first_unstable_offset();
         let first_unstable = first_unstable.map_or(Offset::NONE, |first| first.max(start));

@@ -22,15 +22,14 @@ pub(crate) fn producer_batch_of(
     if batch.producer_id < 0 {
         return Ok(None);
     }
-    let marker = match batch.is_control() {
-        true => {
-            let bytes = read_batch(&*segment.log_file()?, batch)?;
-            let Some(marker) = marker::parse(&bytes[HEADER_BYTES..]) else {
-                return Ok(None);
-            };
-            Some(marker)
-        }
-        false => None,
+    let marker = if batch.is_control() {
+        let bytes = read_batch(&*segment.log_file()?, batch)?;
+        let Some(marker) = marker::parse(&bytes[HEADER_BYTES..]) else {
+            return Ok(None);
+        };
+        Some(marker)
+    } else {
+        None
     };
     Ok(Some(ProducerBatch {
         producer_id: batch.producer_id,

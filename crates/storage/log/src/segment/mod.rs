@@ -68,9 +68,10 @@ impl Env {
 
     /// Makes new and removed names in a directory durable.
     pub(crate) fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        match planted(Plant::Kafka3968) {
-            false => self.disk.sync_dir(dir),
-            true => Ok(()),
+        if planted(Plant::Kafka3968) {
+            Ok(())
+        } else {
+            self.disk.sync_dir(dir)
         }
     }
 }
@@ -298,9 +299,10 @@ impl Segment {
 
     fn path_in(&self, dir: &Path, kind: FileKind) -> PathBuf {
         let path = kind.path(dir, self.base);
-        match self.is_cleaned.load(Ordering::Acquire) {
-            true => suffixed(&path, CLEANED),
-            false => path,
+        if self.is_cleaned.load(Ordering::Acquire) {
+            suffixed(&path, CLEANED)
+        } else {
+            path
         }
     }
 

@@ -242,9 +242,10 @@ impl OffsetIndex {
     pub(crate) fn rewind(&self, count: u32, file: &dyn File) -> io::Result<()> {
         let written = self.written.load(Ordering::Relaxed);
         self.set_count(count.min(written));
-        match written > count {
-            true => file.set_len(self.len_bytes()),
-            false => Ok(()),
+        if written > count {
+            file.set_len(self.len_bytes())
+        } else {
+            Ok(())
         }
     }
 

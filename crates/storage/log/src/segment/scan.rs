@@ -108,9 +108,10 @@ impl BatchView {
             base_offset: offset,
             last_offset: offset,
             leader_epoch: Epoch::NONE,
-            max_timestamp: match has_timestamp {
-                true => Timestamp(i64_at(head, 18)),
-                false => Timestamp::NONE,
+            max_timestamp: if has_timestamp {
+                Timestamp(i64_at(head, 18))
+            } else {
+                Timestamp::NONE
             },
             // A crash may have left only the 17 bytes before them.
             attributes: head.get(17).map_or(0, |byte| i16::from(*byte)) & CODEC_MASK,
@@ -250,9 +251,10 @@ impl<W: AsMut<[u8]> + AsRef<[u8]>> Scan<W> {
         while at < end {
             let length = (end - at).min(capacity) as usize;
             let bytes = self.bytes(at, length)?;
-            match legacy {
-                true => old_crc.update(bytes),
-                false => crc = milena_records::crc32c_append(crc, bytes),
+            if legacy {
+                old_crc.update(bytes);
+            } else {
+                crc = milena_records::crc32c_append(crc, bytes);
             }
             at += length as u64;
         }

@@ -143,9 +143,10 @@ pub fn producer_batch(id: i64, epoch: i16, sequence: i32, count: usize, txn: boo
 }
 
 pub fn marker(id: i64, epoch: i16, commit: bool) -> ValidBatch {
-    let kind = match commit {
-        true => ControlType::Commit,
-        false => ControlType::Abort,
+    let kind = if commit {
+        ControlType::Commit
+    } else {
+        ControlType::Abort
     };
     let mut builder = BatchBuilder::new(Compression::None)
         .producer(id, epoch, -1)

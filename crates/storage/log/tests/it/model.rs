@@ -200,9 +200,10 @@ impl Pair {
     }
 
     fn append_plain(&mut self) {
-        let codec = match self.prng.chance(1, 3) {
-            true => Compression::Lz4,
-            false => Compression::None,
+        let codec = if self.prng.chance(1, 3) {
+            Compression::Lz4
+        } else {
+            Compression::None
         };
         let (batch, stored) = self.build(BatchBuilder::new(codec));
         self.store(batch, stored, AppendOrigin::Client);

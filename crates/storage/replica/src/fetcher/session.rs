@@ -64,21 +64,22 @@ impl Session {
         let full = self.epoch == 0;
         let changed = std::mem::take(&mut self.changed);
         let forgotten = std::mem::take(&mut self.forgotten);
-        let wanted: Vec<_> = match full {
-            true => self
-                .wanted
+        let wanted: Vec<_> = if full {
+            self.wanted
                 .iter()
                 .map(|(id, position)| (*id, *position))
-                .collect(),
-            false => changed.iter().map(|id| (*id, self.wanted[id])).collect(),
+                .collect()
+        } else {
+            changed.iter().map(|id| (*id, self.wanted[id])).collect()
         };
         Some(NextFetch {
             session_id: self.id,
             session_epoch: self.epoch,
             wanted,
-            forgotten: match full {
-                true => Vec::new(),
-                false => forgotten.into_iter().collect(),
+            forgotten: if full {
+                Vec::new()
+            } else {
+                forgotten.into_iter().collect()
             },
         })
     }

@@ -428,10 +428,7 @@ impl Machine {
 }
 
 fn said(what: &str, so: bool) -> String {
-    match so {
-        true => what.to_string(),
-        false => String::new(),
-    }
+    if so { what.to_string() } else { String::new() }
 }
 
 fn done(result: Result<(), AppendRefused>) -> String {

@@ -228,9 +228,10 @@ impl World {
             };
             self.nodes.get_mut(&broker).unwrap().reply = Some(reply);
         } else {
-            let reply = match lost {
-                true => Reply::Lost,
-                false => node.reply.take().unwrap(),
+            let reply = if lost {
+                Reply::Lost
+            } else {
+                node.reply.take().unwrap()
             };
             node.reply = None;
             let order = node.order.take().unwrap();
@@ -567,9 +568,10 @@ fn take_fetch(
             (leader_epoch, done.is_ok(), 0)
         }
     };
-    let settled = match done {
-        true => ActionOutcome::Done { lag: 1 },
-        false => ActionOutcome::Again,
+    let settled = if done {
+        ActionOutcome::Done { lag: 1 }
+    } else {
+        ActionOutcome::Again
     };
     fetcher.on_action_done(id(), epoch, settled, now.mono);
     cut

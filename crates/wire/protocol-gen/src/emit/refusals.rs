@@ -70,11 +70,12 @@ fn with_code(response: &Message, r: &Struct, named: &str) -> String {
     let is_message = |f: &Field| {
         f.name == "ErrorMessage" && is_option(f) && (f.ignorable || f.versions == response.versions)
     };
-    match r.fields.iter().any(is_message) {
-        true => format!(
+    if r.fields.iter().any(is_message) {
+        format!(
             "{{ let mut r = {refusal}; if let Some(text) = denial(error) {{ r.error_message = Some(Str::from_static(text)); }} r }}"
-        ),
-        false => refusal,
+        )
+    } else {
+        refusal
     }
 }
 
@@ -153,22 +154,19 @@ pub fn answer(out: &mut String, message: &Message, s: &Struct) {
     if message.kind != Kind::Response || !can_fail(message, s) {
         return;
     }
-    let body = match s.fields.iter().any(|field| field.name == CODE) {
-        true => {
-            let naming = s.fields.iter().filter(|f| NAMING.contains(&&*f.name));
-            let kept = naming.map(|f| format!("{0}: self.{0}, ", names::field(&f.name)));
-            let kept: String = kept.collect();
-            format!("Self {{ {kept}error_code: error.code(), ..Default::default() }}")
-        }
-        false => {
-            let lists = s.fields.iter().filter(|f| has_code(message, f));
-            let each = lists.map(|f| {
-                let list = names::field(&f.name);
-                format!("s.{list} = s.{list}.into_iter().map(|e| e.failed(error)).collect(); ")
-            });
-            let each: String = each.collect();
-            format!("let mut s = self; {each}s")
-        }
+    let body = if s.fields.iter().any(|field| field.name == CODE) {
+        let naming = s.fields.iter().filter(|f| NAMING.contains(&&*f.name));
+        let kept = naming.map(|f| format!("{0}: self.{0}, ", names::field(&f.name)));
+        let kept: String = kept.collect();
+        format!("Self {{ {kept}error_code: error.code(), ..Default::default() }}")
+    } else {
+        let lists = s.fields.iter().filter(|f| has_code(message, f));
+        let each = lists.map(|f| {
+            let list = names::field(&f.name);
+            format!("s.{list} = s.{list}.into_iter().map(|e| e.failed(error)).collect(); ")
+        });
+        let each: String = each.collect();
+        format!("let mut s = self; {each}s")
     };
     line(
         out,

@@ -78,9 +78,10 @@ fn ty(ty: &Type) -> String {
 pub fn message(out: &mut String, message: &Message) {
     let name = &message.name;
     let mut fields = message.structs[0].fields.iter();
-    let throttle = match fields.any(|field| field.name == "ThrottleTimeMs") {
-        true => "fn set_throttle_time_ms(&mut self, ms: i32) { self.throttle_time_ms = ms; }",
-        false => "",
+    let throttle = if fields.any(|field| field.name == "ThrottleTimeMs") {
+        "fn set_throttle_time_ms(&mut self, ms: i32) { self.throttle_time_ms = ms; }"
+    } else {
+        ""
     };
     line(
         out,

@@ -31,9 +31,10 @@ pub(super) struct Unlz4<'a> {
 impl<'a> Unlz4<'a> {
     pub(super) fn new(compressed: &'a [u8]) -> io::Result<Unlz4<'a>> {
         let (reader, is_intact) = Unlz4::open(compressed)?;
-        match is_intact {
-            true => Ok(reader),
-            false => Err(corrupt("invalid LZ4 frame header checksum")),
+        if is_intact {
+            Ok(reader)
+        } else {
+            Err(corrupt("invalid LZ4 frame header checksum"))
         }
     }
 

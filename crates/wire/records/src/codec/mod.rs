@@ -226,9 +226,10 @@ pub fn decompress(
     Decoder::new(compression, compressed)
         .and_then(|decoder| decoder.take(max as u64 + 1).read_to_end(&mut out))
         .map_err(DecodeLimitError::Corrupt)?;
-    match out.len() > max {
-        true => Err(DecodeLimitError::TooLarge { max }),
-        false => Ok(out),
+    if out.len() > max {
+        Err(DecodeLimitError::TooLarge { max })
+    } else {
+        Ok(out)
     }
 }
 

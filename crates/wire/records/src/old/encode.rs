@@ -24,9 +24,10 @@ pub fn encode_messages(
     let is_wrapped = codec.compression != Compression::None;
     let mut inner = Vec::new();
     for record in records {
-        let base = match magic > 0 && is_wrapped {
-            true => first.offset.0,
-            false => 0,
+        let base = if magic > 0 && is_wrapped {
+            first.offset.0
+        } else {
+            0
         };
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         let attributes = attributes_of(magic, Compression::None, timestamps);

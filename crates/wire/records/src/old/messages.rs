@@ -123,9 +123,10 @@ impl<'a> OldMessages<'a> {
         let was_first = std::mem::take(is_first);
         let inner = next_message(stream, self.limits.record_bytes_max)?;
         let Some((inner_offset, body)) = inner else {
-            return match was_first {
-                true => Err(RecordError::Malformed("no messages in a compressed one")),
-                false => Ok(None),
+            return if was_first {
+                Err(RecordError::Malformed("no messages in a compressed one"))
+            } else {
+                Ok(None)
             };
         };
         let (magic, attributes) = (body[MAGIC_AT - CRC_AT] as i8, body[MAGIC_AT - CRC_AT + 1]);
@@ -210,9 +211,10 @@ fn base_of_inner(wrapper: i64, stream: &mut StreamSource) -> Result<i64, RecordE
             Err(error) => return Err(error),
         }
     }
-    match last <= wrapper {
-        true => Ok(wrapper.wrapping_sub(last)),
-        false => Err(RecordError::Malformed("an offset below its inner ones")),
+    if last <= wrapper {
+        Ok(wrapper.wrapping_sub(last))
+    } else {
+        Err(RecordError::Malformed("an offset below its inner ones"))
     }
 }
 
@@ -228,9 +230,10 @@ fn next_head(stream: &mut StreamSource) -> Result<Option<(i64, usize)>, RecordEr
     }
     let [offset @ .., l0, l1, l2, l3] = head;
     let length = i32::from_be_bytes([l0, l1, l2, l3]);
-    match length < LENGTH_MIN {
-        true => Err(RecordError::Malformed("a length that is too small")),
-        false => Ok(Some((i64::from_be_bytes(offset), length as usize))),
+    if length < LENGTH_MIN {
+        Err(RecordError::Malformed("a length that is too small"))
+    } else {
+        Ok(Some((i64::from_be_bytes(offset), length as usize)))
     }
 }
 

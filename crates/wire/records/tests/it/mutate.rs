@@ -42,9 +42,10 @@ fn case(seed: u64) -> Bytes {
     for _ in 0..=prng.below(4) {
         mutate(&mut bytes, &mut prng);
     }
-    match prng.chance(7, 8) {
-        true => resealed(bytes),
-        false => bytes.into(),
+    if prng.chance(7, 8) {
+        resealed(bytes)
+    } else {
+        bytes.into()
     }
 }
 

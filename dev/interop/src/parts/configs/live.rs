@@ -27,9 +27,10 @@ pub(super) fn run() -> Result<(), String> {
         .env("KAFKA_EXTRA", extra)
         .output()
         .map_err(|e| format!("{}: {e}", script.display()))?;
-    let result = match started.status.success() {
-        true => converse(&dir, String::from_utf8_lossy(&started.stdout).trim()),
-        false => Err(String::from_utf8_lossy(&started.stderr).into_owned()),
+    let result = if started.status.success() {
+        converse(&dir, String::from_utf8_lossy(&started.stdout).trim())
+    } else {
+        Err(String::from_utf8_lossy(&started.stderr).into_owned())
     };
     let stopped = Command::new(&script).arg("stop").arg(&dir).status();
     let _ = std::fs::remove_dir_all(&dir);

@@ -178,8 +178,9 @@ fn tool(words: &[&str]) -> Result<(), String> {
     let command = command.args(words).stdin(Stdio::null());
     let output = command.output().map_err(|e| format!("{words:?}: {e}"))?;
     let said = String::from_utf8_lossy(&output.stderr);
-    match output.status.success() {
-        true => Ok(()),
-        false => Err(format!("{}: {}\n{said}", words.join(" "), output.status)),
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(format!("{}: {}\n{said}", words.join(" "), output.status))
     }
 }

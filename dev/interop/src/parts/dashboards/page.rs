@@ -28,9 +28,10 @@ pub fn get(port: u16) -> Result<Page, String> {
     stream.read_to_string(&mut answer).map_err(said)?;
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
     let status = head.lines().next().unwrap_or_default();
-    match status.contains(" 200 ") {
-        true => parse(body),
-        false => Err(format!("/metrics on port {port}: {status}")),
+    if status.contains(" 200 ") {
+        parse(body)
+    } else {
+        Err(format!("/metrics on port {port}: {status}"))
     }
 }
 

@@ -49,20 +49,19 @@ pub fn run() -> Result<(), String> {
         }
         thread::sleep(Duration::from_secs(2));
     };
-    match missing.is_empty() {
-        true => {
-            let asked = asked(&list).count();
-            println!("  {asked} metrics of four dashboards are there");
-            for (name, why) in NOT_OURS {
-                println!("  {name}… is left out: {why}");
-            }
-            Ok(())
+    if missing.is_empty() {
+        let asked = asked(&list).count();
+        println!("  {asked} metrics of four dashboards are there");
+        for (name, why) in NOT_OURS {
+            println!("  {name}… is left out: {why}");
         }
-        false => Err(format!(
+        Ok(())
+    } else {
+        Err(format!(
             "these panels are empty:\n{}\n-- the nodes said:\n{}",
             missing.join("\n"),
             nodes.said()
-        )),
+        ))
     }
 }
 

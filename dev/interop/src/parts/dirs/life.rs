@@ -308,12 +308,13 @@ impl Story<'_> {
         }
         let out = self.tool("kafka-console-consumer", &words, "")?;
         let lines = sorted(&out);
-        match lines.len() as i64 == count {
-            true => Ok(lines),
-            false => Err(format!(
+        if lines.len() as i64 == count {
+            Ok(lines)
+        } else {
+            Err(format!(
                 "a consumer read {} records; offsets say {count}",
                 lines.len()
-            )),
+            ))
         }
     }
 

@@ -69,9 +69,10 @@ struct History {
 impl History {
     fn new(seed: u64) -> History {
         let mut prng = Prng::new(seed);
-        let first = match prng.chance(2, 3) {
-            true => Assignor::Uniform,
-            false => Assignor::Range,
+        let first = if prng.chance(2, 3) {
+            Assignor::Uniform
+        } else {
+            Assignor::Range
         };
         let topics = (0..1 + prng.below(6)).map(|_| {
             let partitions = 1 + prng.below(24) as i32;
@@ -222,9 +223,10 @@ impl History {
         }
         topics.sort();
         topics.dedup();
-        let assignor = match self.mixed_assignors && self.prng.chance(1, 2) {
-            true => Some(["uniform", "range"][self.prng.below(2) as usize]),
-            false => None,
+        let assignor = if self.mixed_assignors && self.prng.chance(1, 2) {
+            Some(["uniform", "range"][self.prng.below(2) as usize])
+        } else {
+            None
         };
         let member = &self.members[at];
         let request = ConsumerGroupHeartbeatRequest {
@@ -243,9 +245,10 @@ impl History {
             member.id,
             member.instance.as_deref().unwrap_or("-"),
             assignor.unwrap_or("-"),
-            match topics.is_empty() {
-                true => "-".to_string(),
-                false => topics.join(","),
+            if topics.is_empty() {
+                "-".to_string()
+            } else {
+                topics.join(",")
             }
         );
         let epochs = self.driver.epochs;

@@ -100,9 +100,10 @@ impl History {
         if !self.alike {
             topics.retain(|_| self.prng.chance(2, 3));
         }
-        match topics.is_empty() {
-            true => self.topics.keys().take(1).cloned().collect(),
-            false => topics,
+        if topics.is_empty() {
+            self.topics.keys().take(1).cloned().collect()
+        } else {
+            topics
         }
     }
 

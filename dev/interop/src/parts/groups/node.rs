@@ -100,12 +100,13 @@ impl Node {
             .output()
             .map_err(|e| e.to_string())?;
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        match output.status.success() {
-            true => Ok(said),
-            false => Err(format!(
+        if output.status.success() {
+            Ok(said)
+        } else {
+            Err(format!(
                 "{words:?}: {said}{}",
                 String::from_utf8_lossy(&output.stderr)
-            )),
+            ))
         }
     }
 }

@@ -57,8 +57,9 @@ fn taken_over(node: &Node, client: &mut Client, records: u64) -> Result<(), Stri
         "moving",
         "--state",
     ])?;
-    match described.contains("Stable") {
-        true => Ok(()),
-        false => Err(format!("the group is described as\n{described}")),
+    if described.contains("Stable") {
+        Ok(())
+    } else {
+        Err(format!("the group is described as\n{described}"))
     }
 }

@@ -102,12 +102,11 @@ impl Realm {
     fn command(&self, program: &str, words: &[&str]) -> Result<(), String> {
         let output = self.with_files(program).args(words).output();
         let output = output.map_err(|error| format!("{program}: {error}"))?;
-        match output.status.success() {
-            true => Ok(()),
-            false => {
-                let why = String::from_utf8_lossy(&output.stderr);
-                Err(format!("{program} {words:?}: {why}"))
-            }
+        if output.status.success() {
+            Ok(())
+        } else {
+            let why = String::from_utf8_lossy(&output.stderr);
+            Err(format!("{program} {words:?}: {why}"))
         }
     }
 }

@@ -301,9 +301,10 @@ impl Ours {
             .reader()
             .read(offset, bytes, log.log_end(), true)
             .map_err(unread)?;
-        Ok(match slice.is_empty() {
-            true => "nothing".into(),
-            false => format!("{} {}", slice.first_offset, slice.len()),
+        Ok(if slice.is_empty() {
+            "nothing".into()
+        } else {
+            format!("{} {}", slice.first_offset, slice.len())
         })
     }
 
@@ -328,9 +329,10 @@ impl Ours {
         let reader = self.log()?.reader();
         let stable = reader.last_stable_offset(reader.log_end());
         let slice = reader.read(offset, bytes, stable, true).map_err(unread)?;
-        let found = match slice.is_empty() {
-            true => Vec::new(),
-            false => reader.aborted_in_slice(offset, &slice).map_err(unread)?,
+        let found = if slice.is_empty() {
+            Vec::new()
+        } else {
+            reader.aborted_in_slice(offset, &slice).map_err(unread)?
         };
         let list: Vec<String> = found
             .iter()

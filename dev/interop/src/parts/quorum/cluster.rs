@@ -217,13 +217,15 @@ impl Cluster {
             Maker::Kafka => "controller.quorum.election.timeout.ms=5000",
         };
         let joins = node.maker == Maker::Kafka && node.roles == Roles::Controller;
-        let joins = match joins && !self.is_static {
-            true => "controller.quorum.auto.join.enable=true\n",
-            false => "",
+        let joins = if joins && !self.is_static {
+            "controller.quorum.auto.join.enable=true\n"
+        } else {
+            ""
         };
-        let second = match self.has_second {
-            true => format!(",{}", self.second(node.id).display()),
-            false => String::new(),
+        let second = if self.has_second {
+            format!(",{}", self.second(node.id).display())
+        } else {
+            String::new()
         };
         format!(
             "process.roles={}\nnode.id={}\nlisteners={}\nlog.dirs={}{second}\n{quorum}\n{elections}\n{joins}{COMMON}{more}",
@@ -279,9 +281,10 @@ impl Cluster {
         let status = Command::new("kill")
             .args([&flag, &pid.to_string()])
             .status();
-        match status.is_ok_and(|status| status.success()) {
-            true => Ok(()),
-            false => Err(format!("node {id} can't be sent {signal}")),
+        if status.is_ok_and(|status| status.success()) {
+            Ok(())
+        } else {
+            Err(format!("node {id} can't be sent {signal}"))
         }
     }
 
@@ -367,9 +370,10 @@ impl Cluster {
             let voters = replicas.iter().filter(|replica| replica.votes);
             let mut voters: Vec<u16> = voters.map(|replica| replica.id).collect();
             voters.sort_unstable();
-            match voters == ids {
-                true => Ok(Some(())),
-                false => Err(format!("{replicas:?}")),
+            if voters == ids {
+                Ok(Some(()))
+            } else {
+                Err(format!("{replicas:?}"))
             }
         })
     }
@@ -398,9 +402,10 @@ impl Cluster {
             there.sort_unstable();
             there.dedup();
             let all = ids.iter().all(|id| there.contains(id));
-            match all {
-                true => Ok(Some(())),
-                false => Err(format!("{replicas:?}")),
+            if all {
+                Ok(Some(()))
+            } else {
+                Err(format!("{replicas:?}"))
             }
         })
     }
@@ -415,10 +420,7 @@ impl Cluster {
             let id = |line: &str| line.split_whitespace().next()?.parse().ok();
             let mut alive: Vec<u16> = rows.filter_map(id).collect();
             alive.sort_unstable();
-            match alive == ids {
-                true => Ok(Some(())),
-                false => Err(out),
-            }
+            if alive == ids { Ok(Some(())) } else { Err(out) }
         })
     }
 
@@ -488,9 +490,10 @@ impl Cluster {
                 let right = rows
                     .iter()
                     .all(|row| (leader.is_empty() || row.0 == leader) && row.1 == isr);
-                match right && !rows.is_empty() {
-                    true => Ok(Some(())),
-                    false => Err(format!("{rows:?}")),
+                if right && !rows.is_empty() {
+                    Ok(Some(()))
+                } else {
+                    Err(format!("{rows:?}"))
                 }
             },
         )
@@ -525,12 +528,13 @@ pub fn said(name: &str, words: &[&str], input: &str) -> Result<Said, String> {
     let output = child.wait_with_output().map_err(|e| e.to_string())?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let (out, err) = (text(&output.stdout), text(&output.stderr));
-    match output.status.success() && sent.is_ok() {
-        true => Ok(Said {
+    if output.status.success() && sent.is_ok() {
+        Ok(Said {
             status: 0,
             out,
             err,
-        }),
-        false => Err(format!("{name} {words:?}: {err}{out}")),
+        })
+    } else {
+        Err(format!("{name} {words:?}: {err}{out}"))
     }
 }

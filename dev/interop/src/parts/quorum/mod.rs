@@ -336,11 +336,12 @@ fn produce_and_consume(
     ];
     let out = tool("kafka-console-consumer", &words)?;
     let found = out.lines().filter(|line| line.starts_with(word)).count();
-    match found == RECORDS {
-        true => Ok(()),
-        false => Err(format!(
+    if found == RECORDS {
+        Ok(())
+    } else {
+        Err(format!(
             "{RECORDS} records written to {topic}, {found} read:\n{out}"
-        )),
+        ))
     }
 }
 

@@ -56,9 +56,10 @@ fn copy(from: &Path, to: &Path) -> Result<(), String> {
         std::fs::remove_dir_all(to).map_err(|e| e.to_string())?;
     }
     let copied = Command::new("cp").arg("-a").args([from, to]).status();
-    match copied.is_ok_and(|status| status.success()) {
-        true => Ok(()),
-        false => Err(format!("{} can't be copied", from.display())),
+    if copied.is_ok_and(|status| status.success()) {
+        Ok(())
+    } else {
+        Err(format!("{} can't be copied", from.display()))
     }
 }
 

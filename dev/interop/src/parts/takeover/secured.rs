@@ -109,9 +109,10 @@ fn give_back(node: &OldBroker, options: &str) -> Result<(), String> {
     back.args(["kafka-storage", "back-to-zookeeper", "-c", &file]);
     let said = with_options(back, options).output();
     let said = said.map_err(|e| e.to_string())?;
-    match said.status.success() {
-        true => Ok(()),
-        false => Err(format!("back-to-zookeeper: {said:?}")),
+    if said.status.success() {
+        Ok(())
+    } else {
+        Err(format!("back-to-zookeeper: {said:?}"))
     }
 }
 

@@ -81,8 +81,9 @@ fn transactions(cluster: &Cluster) -> Result<[usize; 2], String> {
     }
     let last = 10 * (IDS - 1) + 1;
     eventually(&mut clients, "offsets group milenas", &last.to_string())?;
-    match by.contains(&0) {
-        true => Err(format!("one broker coordinates everything: {by:?}")),
-        false => Ok(by),
+    if by.contains(&0) {
+        Err(format!("one broker coordinates everything: {by:?}"))
+    } else {
+        Ok(by)
     }
 }

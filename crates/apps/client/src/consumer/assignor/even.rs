@@ -92,11 +92,11 @@ impl EvenAssignment<'_> {
                     continue;
                 };
                 self.give(tp, at);
-                match self.assigned[at].len() == self.quota {
-                    true => self
-                        .members_at_quota
-                        .push_back(self.members_below_quota.remove(next)),
-                    false => next += 1,
+                if self.assigned[at].len() == self.quota {
+                    self.members_at_quota
+                        .push_back(self.members_below_quota.remove(next));
+                } else {
+                    next += 1;
                 }
                 if next == self.members_below_quota.len() {
                     next = 0;

@@ -103,9 +103,10 @@ pub fn assign(
         return empty(members);
     }
     let input = AssignorInput::new(members, partitions, claim);
-    let assigned = match input.have_same_topics() {
-        true => even::assign(&input).0,
-        false => uneven::assign(&input),
+    let assigned = if input.have_same_topics() {
+        even::assign(&input).0
+    } else {
+        uneven::assign(&input)
     };
     input.by_member_id(assigned)
 }
@@ -116,15 +117,14 @@ pub fn assign_cooperative(members: &[Member], partitions: &BTreeMap<Str, i32>) -
         return empty(members);
     }
     let input = AssignorInput::new(members, partitions, Member::current_claim);
-    let mut assigned = match input.have_same_topics() {
-        true => {
-            let (mut assigned, moving) = even::assign(&input);
-            for (tp, to) in moving {
-                assigned[to].remove(&tp);
-            }
-            return input.by_member_id(assigned);
+    let mut assigned = if input.have_same_topics() {
+        let (mut assigned, moving) = even::assign(&input);
+        for (tp, to) in moving {
+            assigned[to].remove(&tp);
         }
-        false => uneven::assign(&input),
+        return input.by_member_id(assigned);
+    } else {
+        uneven::assign(&input)
     };
     let lost = input.members.iter().zip(&assigned);
     let lost = lost.flat_map(|(member, its)| member.owned.difference(its).cloned());

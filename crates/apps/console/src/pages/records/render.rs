@@ -96,10 +96,13 @@ fn text(content: &[u8], form: Form) -> String {
         Form::Hex => hex(content),
         Form::Text => plain(),
         Form::Json => indented(content).unwrap_or_else(plain),
-        Form::Any => match is_text(cut, content.len() > cut.len()) {
-            true => indented(content).unwrap_or_else(plain),
-            false => hex(content),
-        },
+        Form::Any => {
+            if is_text(cut, content.len() > cut.len()) {
+                indented(content).unwrap_or_else(plain)
+            } else {
+                hex(content)
+            }
+        }
     }
 }
 

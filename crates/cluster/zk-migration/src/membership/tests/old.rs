@@ -136,9 +136,10 @@ fn one_node_migrates_the_cluster_and_the_others_join() {
 fn check_after_death(zookeeper: &Shared, first: &Machine, comes_back_first: bool, what: &str) {
     let second = old_machine(2);
     let before = files(&second);
-    let order = match comes_back_first {
-        true => [first, &second],
-        false => [&second, first],
+    let order = if comes_back_first {
+        [first, &second]
+    } else {
+        [&second, first]
     };
     let mut members = Vec::new();
     for _ in 0..4 {
@@ -309,9 +310,12 @@ fn obstacles_are_reported_and_nothing_is_modified() {
     old_machine(1)
         .boot(&mut visitor)
         .expect("nothing is in its way");
-    let forbidden = move |asked: u32, _: &Shared| match asked >= 7 {
-        true => Err(Code::NoAuth),
-        false => Ok(()),
+    let forbidden = move |asked: u32, _: &Shared| {
+        if asked >= 7 {
+            Err(Code::NoAuth)
+        } else {
+            Ok(())
+        }
     };
     let word = "not authorized to read";
     check_refused(&old_zookeeper(), &old_machine(1), Box::new(forbidden), word);

@@ -159,10 +159,7 @@ impl Parser<'_> {
             '[' => Node::Class(self.class()?),
             '^' => Node::Begin,
             '$' => Node::End,
-            '.' => Node::Class(match self.newline {
-                true => u128::MAX,
-                false => !bit('\n'),
-            }),
+            '.' => Node::Class(if self.newline { u128::MAX } else { !bit('\n') }),
             '\\' => return self.escape(nodes),
             c => Node::Class(self.literal(c)),
         };
@@ -171,9 +168,10 @@ impl Parser<'_> {
     }
 
     fn literal(&self, c: char) -> u128 {
-        match self.fold {
-            true => folded(bit(c) | beyond_ascii(c)),
-            false => bit(c),
+        if self.fold {
+            folded(bit(c) | beyond_ascii(c))
+        } else {
+            bit(c)
         }
     }
 
@@ -210,9 +208,10 @@ impl Parser<'_> {
         if name.is_empty() {
             return Err("invalid named capture".into());
         }
-        match self.names.insert(name) {
-            true => Ok(()),
-            false => Err("duplicate capture group name".into()),
+        if self.names.insert(name) {
+            Ok(())
+        } else {
+            Err("duplicate capture group name".into())
         }
     }
 
@@ -301,10 +300,7 @@ impl Parser<'_> {
             None => (c == 'P', name.as_str()),
         };
         let mask = unicode(name).ok_or("invalid character class range")?;
-        let mask = match self.fold {
-            true => folded(mask),
-            false => mask,
-        };
+        let mask = if self.fold { folded(mask) } else { mask };
         Ok(Some(if negated { !mask } else { mask }))
     }
 
@@ -402,13 +398,12 @@ impl Parser<'_> {
             return Err("invalid character class range".into());
         }
         let mask = (low..=high.min('\x7f')).map(bit).fold(0, |a, b| a | b);
-        Ok(match self.fold {
-            true => {
-                let kelvin = (low..=high).contains(&'\u{212a}').then_some(bit('k'));
-                let long_s = (low..=high).contains(&'\u{17f}').then_some(bit('s'));
-                folded(mask | kelvin.unwrap_or(0) | long_s.unwrap_or(0))
-            }
-            false => mask,
+        Ok(if self.fold {
+            let kelvin = (low..=high).contains(&'\u{212a}').then_some(bit('k'));
+            let long_s = (low..=high).contains(&'\u{17f}').then_some(bit('s'));
+            folded(mask | kelvin.unwrap_or(0) | long_s.unwrap_or(0))
+        } else {
+            mask
         })
     }
 
@@ -461,10 +456,7 @@ fn number(chars: &mut Peekable<Chars<'_>>) -> Option<u32> {
 }
 
 fn bit(c: char) -> u128 {
-    match c.is_ascii() {
-        true => 1 << (c as u32),
-        false => 0,
-    }
+    if c.is_ascii() { 1 << (c as u32) } else { 0 }
 }
 
 /// The two non-ASCII characters that case-fold to ASCII.

@@ -135,9 +135,10 @@ impl Calls {
         let Some(asked) = self.asked.remove(&answer.tag) else {
             return Vec::new();
         };
-        let said = match asked.is_empty() {
-            true => ends(answer),
-            false => dates(answer, &asked),
+        let said = if asked.is_empty() {
+            ends(answer)
+        } else {
+            dates(answer, &asked)
         };
         said.unwrap_or_default()
     }

@@ -69,9 +69,10 @@ impl Surveyor {
     pub(crate) fn new(broker: Broker) -> Surveyor {
         let layers = broker.view.layers();
         let console = layers.current().text("console.listener");
-        let (history_until, next) = match console.is_some_and(|at| !at.trim().is_empty()) {
-            true => (Instant::NEVER, Instant::ZERO + SURVEY_EVERY),
-            false => (Instant::ZERO, Instant::NEVER),
+        let (history_until, next) = if console.is_some_and(|at| !at.trim().is_empty()) {
+            (Instant::NEVER, Instant::ZERO + SURVEY_EVERY)
+        } else {
+            (Instant::ZERO, Instant::NEVER)
         };
         drop(layers);
         Surveyor {

@@ -33,9 +33,10 @@ impl Unopened {
     }
 
     pub(super) fn again_at(&self) -> Instant {
-        match self.ids.is_empty() && self.left.is_empty() {
-            true => Instant::NEVER,
-            false => self.again_at,
+        if self.ids.is_empty() && self.left.is_empty() {
+            Instant::NEVER
+        } else {
+            self.again_at
         }
     }
 }

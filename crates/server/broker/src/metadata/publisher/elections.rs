@@ -17,9 +17,10 @@ impl Publisher {
             if !new.has_leader() || old.isr.contains(&new.leader) {
                 continue;
             }
-            match old.elr.contains(&new.leader) {
-                true => view.counts.elections.eligible.one(),
-                false => view.counts.elections.unclean.one(),
+            if old.elr.contains(&new.leader) {
+                view.counts.elections.eligible.one()
+            } else {
+                view.counts.elections.unclean.one()
             }
         }
     }

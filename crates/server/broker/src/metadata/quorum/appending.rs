@@ -40,9 +40,10 @@ impl Quorum {
             self.controller.set_kraft_version(self.raft.kraft_version());
         }
         let changes = self.note_changes(&decision, ask.as_deref());
-        let records_max = match decision.atomic {
-            true => usize::MAX,
-            false => RECORDS_PER_BATCH_MAX,
+        let records_max = if decision.atomic {
+            usize::MAX
+        } else {
+            RECORDS_PER_BATCH_MAX
         };
         for records in decision
             .records
@@ -77,9 +78,10 @@ impl Quorum {
             .map(|(record, version)| record.encode(*version))
             .collect();
         let values = values.map_err(|error| Fault::corrupt(error.to_string()))?;
-        let batches = match atomic {
-            true => Some(std::iter::once(0..values.len()).collect()),
-            false => batches_of(&values),
+        let batches = if atomic {
+            Some(std::iter::once(0..values.len()).collect())
+        } else {
+            batches_of(&values)
         };
         let Some(batches) = batches else {
             return Ok(Err(Undone::TooLarge));

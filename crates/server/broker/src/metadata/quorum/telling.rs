@@ -27,9 +27,10 @@ impl Quorum {
 
     pub(super) fn tell_committed(&mut self, committed: Offset) {
         while let Some((_, line)) = self.told.pop_front_if(|(until, _)| *until <= committed) {
-            match line.warns {
-                true => warn!("{}", line.text),
-                false => info!("{}", line.text),
+            if line.warns {
+                warn!("{}", line.text)
+            } else {
+                info!("{}", line.text)
             }
         }
     }

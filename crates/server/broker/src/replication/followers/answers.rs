@@ -234,9 +234,10 @@ fn settle(
         Err(AppendRefused::Fault(fault)) => {
             let may_pass = fault.may_pass();
             partitions.on_fault(fault, out);
-            match may_pass {
-                true => ActionOutcome::Again,
-                false => ActionOutcome::Failed,
+            if may_pass {
+                ActionOutcome::Again
+            } else {
+                ActionOutcome::Failed
             }
         }
     }

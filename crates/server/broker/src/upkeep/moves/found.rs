@@ -33,14 +33,15 @@ impl Moves {
             return; // its replica's directory is offline
         };
         let hints = partitions.dirs.get(dir).log_dir.hints(name);
-        let hints = match hints.clean {
-            true => hints,
+        let hints = if hints.clean {
+            hints
+        } else {
             // The checkpoint may refer to an earlier replica in this directory.
-            false => OpenHints {
+            OpenHints {
                 clean: false,
                 recovery_point: Offset::ZERO,
                 log_start: Offset::ZERO,
-            },
+            }
         };
         let mut log = match self.open(id, &hosted, &path, hints, now) {
             Ok(log) => log,

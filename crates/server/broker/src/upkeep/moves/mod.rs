@@ -187,9 +187,10 @@ impl Moves {
         match copied {
             Ok(bytes) => {
                 partitions.throttles.moves.record(bytes as usize, now);
-                match bytes < NEAR_BYTES {
-                    true => self.when_near(id, moving, now, out),
-                    false => Stepped::Next(now.mono),
+                if bytes < NEAR_BYTES {
+                    self.when_near(id, moving, now, out)
+                } else {
+                    Stepped::Next(now.mono)
                 }
             }
             Err(why) => self.failed(moving, why, now, out),
@@ -212,9 +213,10 @@ impl Moves {
             CopyError::Fault(fault) => {
                 let may_pass = fault.may_pass();
                 self.partitions.on_fault(fault, out);
-                match may_pass {
-                    true => Stepped::Next(again),
-                    false => Stepped::Interrupted,
+                if may_pass {
+                    Stepped::Next(again)
+                } else {
+                    Stepped::Interrupted
                 }
             }
         }

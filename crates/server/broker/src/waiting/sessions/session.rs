@@ -32,9 +32,10 @@ impl FetchKey {
         image: &'a Image,
     ) -> Result<(TopicIdPartition, &'a str), ErrorCode> {
         let by_name = !self.topic.is_empty();
-        let found = match by_name {
-            true => image.topics.named(&self.topic),
-            false => image.topics.get(self.topic_id),
+        let found = if by_name {
+            image.topics.named(&self.topic)
+        } else {
+            image.topics.get(self.topic_id)
         };
         match found {
             Some(topic) => Ok((
@@ -203,9 +204,10 @@ impl Session {
             return;
         };
         let rests = looked.at_rest && entry.changes == *changes && !entry.told.lacks(&looked.data);
-        match rests {
-            true => drop(self.ready.remove(&entry.place)),
-            false => drop(self.ready.insert(entry.place, entry.key.clone())),
+        if rests {
+            drop(self.ready.remove(&entry.place))
+        } else {
+            drop(self.ready.insert(entry.place, entry.key.clone()))
         }
     }
 

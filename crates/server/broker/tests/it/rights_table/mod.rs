@@ -177,9 +177,10 @@ fn verdict(answer: &Json) -> String {
     let mut found = Vec::new();
     look(answer, "", &mut found);
     found.dedup();
-    match found.is_empty() {
-        true => "allowed".into(),
-        false => found.join(", "),
+    if found.is_empty() {
+        "allowed".into()
+    } else {
+        found.join(", ")
     }
 }
 

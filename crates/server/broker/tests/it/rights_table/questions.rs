@@ -106,9 +106,10 @@ fn prepare<N: Node>(table: &mut Table<'_, N>) {
 
 fn batch(transactional: bool) -> Records {
     let builder = BatchBuilder::new(Codec::NONE);
-    let mut builder = match transactional {
-        true => builder.producer(0, 0, 0).transactional(true),
-        false => builder,
+    let mut builder = if transactional {
+        builder.producer(0, 0, 0).transactional(true)
+    } else {
+        builder
     };
     let record = NewRecord {
         timestamp: Timestamp(1_795_440_000_000),

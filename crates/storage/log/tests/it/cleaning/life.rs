@@ -199,9 +199,10 @@ impl Life {
 
     pub fn reopen(&mut self) {
         // The checkpoint may be older than the last flush.
-        let recovery_point = match self.prng.chance(1, 2) {
-            true => self.flushed,
-            false => Offset(self.prng.below(self.flushed.0 as u64 + 1) as i64),
+        let recovery_point = if self.prng.chance(1, 2) {
+            self.flushed
+        } else {
+            Offset(self.prng.below(self.flushed.0 as u64 + 1) as i64)
         };
         self.log = self.home.open_after_crash(recovery_point, Offset::ZERO).0;
         self.log.on_high_watermark(self.log.log_end());
@@ -251,9 +252,10 @@ impl Life {
         let mut records = Vec::new();
         for _ in 0..count {
             // Some keys are written often, others very rarely.
-            let key = match self.prng.chance(1, 8) {
-                true => KEYS + self.prng.below(60),
-                false => self.prng.below(KEYS),
+            let key = if self.prng.chance(1, 8) {
+                KEYS + self.prng.below(60)
+            } else {
+                self.prng.below(KEYS)
             };
             let key = format!("key-{key}").into_bytes();
             let value = (!self.prng.chance(1, 4)).then(|| {

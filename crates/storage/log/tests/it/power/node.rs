@@ -284,9 +284,10 @@ pub fn build(
 
 /// The marker that ends a transaction.
 pub fn marker(now: Timestamp, id: i64, epoch: i16, commit: bool) -> ValidBatch {
-    let kind = match commit {
-        true => ControlType::Commit,
-        false => ControlType::Abort,
+    let kind = if commit {
+        ControlType::Commit
+    } else {
+        ControlType::Abort
     };
     let mut builder = BatchBuilder::new(Compression::None)
         .producer(id, epoch, -1)

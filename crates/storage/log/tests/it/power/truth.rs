@@ -75,10 +75,7 @@ impl Truth {
 
     /// The offset below which no record can be missing.
     fn end_promised(&self, cut: bool) -> Offset {
-        match cut {
-            true => self.flushed,
-            false => self.taken,
-        }
+        if cut { self.flushed } else { self.taken }
     }
 
     /// Number of records that have to survive.
