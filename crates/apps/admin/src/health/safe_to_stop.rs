@@ -39,6 +39,9 @@ pub fn safe_to_stop(snapshot: &Snapshot, node: i32, report: &mut Report) {
             report.not_checked("disks", error);
         }
         replication::incomplete_topics(snapshot, report);
+    }
+    // DescribeCluster omits a running broker that lacks the client's listener, but that broker is still in the ISR.
+    if broker.is_none_or(|broker| !broker.is_fenced) {
         partitions(snapshot, node, report);
     }
 }

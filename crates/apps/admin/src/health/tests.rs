@@ -251,6 +251,16 @@ fn a_node_is_safe_to_stop_only_if_partitions_and_quorum_survive() {
 }
 
 #[test]
+fn the_partitions_of_a_broker_without_the_clients_listener_are_checked() {
+    let mut snapshot = cluster(3);
+    snapshot.brokers.remove(&3);
+    assert!(stopping(&snapshot, 3).is_healthy(), "only a controller");
+    add_topic(&mut snapshot, "t", ALL, &[3], "1");
+    let expected = ["1 partition (t-0) has no other in-sync replica"];
+    assert_findings(&stopping(&snapshot, 3), &expected);
+}
+
+#[test]
 fn long_lists_are_abbreviated() {
     assert_eq!(abbreviated([1, 2, 3, 4]), "1, 2, 3, 4");
     assert_eq!(abbreviated(1..=9), "1, 2, 3 and 6 more");
