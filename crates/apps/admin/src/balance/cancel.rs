@@ -20,7 +20,7 @@ const ROUNDS_MAX: usize = 30;
 pub struct Cancelled {
     /// The partitions whose move was cancelled. Moves that had finished are not reverted.
     pub partitions: BTreeSet<TopicPartition>,
-    /// The moves that the controller refused to cancel. They keep their throttle.
+    /// The moves that are unsafe to cancel, or that the controller refused to cancel. They keep their throttle.
     pub refused: BTreeMap<TopicPartition, Error>,
     /// Sentences for the operator.
     pub notes: Vec<String>,
@@ -78,12 +78,18 @@ async fn cancel_round(
     from: Option<i32>,
     cancelled: &mut Cancelled,
 ) -> Result<bool, Failure> {
-    let ours = state.our_reassignments().into_iter();
-    let targets: BTreeMap<TopicPartition, Option<Vec<i32>>> = ours
-        .filter(|(_, ongoing)| from.is_none_or(|broker| ongoing.removing.contains(&broker)))
-        .filter(|(partition, _)| !cancelled.refused.contains_key(*partition))
-        .map(|(partition, _)| (partition.clone(), None))
-        .collect();
+    let mut targets: BTreeMap<TopicPartition, Option<Vec<i32>>> = BTreeMap::new();
+    for (partition, ongoing) in state.our_reassignments() {
+        let is_selected = from.is_none_or(|broker| ongoing.removing.contains(&broker));
+        if !is_selected || cancelled.refused.contains_key(partition) {
+            continue;
+        }
+        if let Err(error) = check_revert(state, partition, &ongoing.adding) {
+            cancelled.refused.insert(partition.clone(), error);
+        } else {
+            targets.insert(partition.clone(), None);
+        }
+    }
     let dirs = if from.is_none() {
         original_dirs(state)
     } else {
@@ -105,6 +111,35 @@ async fn cancel_round(
         .partitions
         .extend(reverted.into_iter().map(|(_, topic, index)| (topic, index)));
     Ok(true)
+}
+
+/// A cancellation drops the new replicas even if they are in sync. The controller does not check `min.insync.replicas`
+/// for that, and it elects an unclean leader if the topic allows it.
+pub(super) fn check_revert(
+    state: &State,
+    key: &TopicPartition,
+    adding: &[i32],
+) -> Result<(), Error> {
+    let (Some(topic), Some(partition)) = (
+        state.snapshot.topics.get(&key.0),
+        state.snapshot.partition(key),
+    ) else {
+        return Ok(());
+    };
+    let original = |ids: &[i32]| ids.iter().filter(|id| !adding.contains(id)).count();
+    let minimum = topic.min_insync_replicas()?;
+    let required = minimum
+        .min(original(&partition.replicas))
+        .min(partition.isr.len());
+    if original(&partition.isr) < required.max(1) {
+        let message =
+            "Too few of the original replicas are in sync. Cancel again when they have caught up.";
+        return Err(Error::refused(
+            ErrorCode::InvalidReplicaAssignment,
+            Some(message),
+        ));
+    }
+    Ok(())
 }
 
 /// A move between directories is cancelled by moving the replica to the directory that it is still in.

@@ -9,6 +9,7 @@ use milena_client::{Client, Error, Target};
 use milena_protocol::{AlterPartitionReassignmentsRequest, Request};
 use tokio::time::Instant;
 
+use super::cancel::check_revert;
 use super::marks::{self, Marks, Owner};
 use super::proposal::{self, DirMove, Goal, propose};
 use super::status::{Obstacle, Sizes, Transfer};
@@ -170,7 +171,7 @@ impl Execution {
     ) -> Result<bool, Failure> {
         self.check_cancelled(state)?;
         self.adopt(state);
-        self.abandon_moves_to_drained_broker(client).await?;
+        self.abandon_moves_to_drained_broker(client, state).await?;
         let sizes = Sizes::of(state);
         let misled = self.follow(state, &sizes, report)?;
         self.follow_dirs(state, &sizes, report)?;
@@ -224,7 +225,11 @@ impl Execution {
     }
 
     /// Such a move is wasted, and it never ends if the broker is dead.
-    async fn abandon_moves_to_drained_broker(&mut self, client: &mut Client) -> Result<(), Error> {
+    async fn abandon_moves_to_drained_broker(
+        &mut self,
+        client: &mut Client,
+        state: &State,
+    ) -> Result<(), Error> {
         let Some(broker) = self.goal.drained_broker() else {
             return Ok(());
         };
@@ -232,7 +237,8 @@ impl Execution {
         let wasted = self
             .started
             .iter()
-            .filter(|(_, started)| started.destination.adding.contains(&broker));
+            .filter(|(_, started)| started.destination.adding.contains(&broker))
+            .filter(|(key, started)| check_revert(state, key, &started.destination.adding).is_ok());
         let targets: BTreeMap<_, _> = wasted
             .map(|(partition, _)| (partition.clone(), None))
             .collect();

@@ -304,6 +304,23 @@ fn a_broker_with_a_replica_that_the_metadata_does_not_show_is_not_safe_to_stop()
     assert!(!is_safe(&snapshot));
 }
 
+#[test]
+fn a_move_is_not_cancelled_if_the_partition_depends_on_its_new_replicas() {
+    let is_allowed = |isr: &[i32], adding: &[i32]| {
+        let mut snapshot = cluster(4, &[&[3, 4, 1, 2]]);
+        partition(&mut snapshot, 0).isr = isr.to_vec();
+        super::cancel::check_revert(&state(&snapshot), &("t".to_owned(), 0), adding).is_ok()
+    };
+    assert!(is_allowed(&[1, 2, 3], &[3, 4]));
+    assert!(is_allowed(&[1], &[3, 4]), "no in-sync replica is dropped");
+    assert!(
+        is_allowed(&[1, 2], &[2, 3, 4]),
+        "the factor caps the minimum"
+    );
+    assert!(!is_allowed(&[1, 3], &[3, 4]));
+    assert!(!is_allowed(&[3], &[3, 4]));
+}
+
 fn decision(snapshot: &Snapshot, mode: Mode, stable_for: Duration) -> Decision {
     let settings = Settings {
         mode,
