@@ -22,7 +22,7 @@ use crate::throttles::DIR_RATE;
 const CORDON: &str = "cordoned.log.dirs";
 /// The level of `metadata.version` 4.3-IV0.
 const CORDONS_SINCE: i16 = 30;
-/// A voter that has not fetched for this long does not count towards a majority.
+/// A voter that has not caught up with the leader for this long does not count towards a majority.
 const VOTER_SILENCE_MS_MAX: i64 = 10_000;
 /// The controller learns of a cordon with the next heartbeat, and can place a new topic on the broker until then.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(3);
@@ -141,13 +141,14 @@ fn check_quorum(state: &State, node: i32) -> Result<(), Failure> {
         .max()
         .unwrap_or(0);
     let is_running = |voter: &&ReplicaState| {
-        let is_fenced = state
+        // A node that has just died is not fenced yet, and its last fetch is still recent.
+        let is_down = state
             .snapshot
             .brokers
             .get(&voter.replica_id)
-            .is_some_and(|broker| broker.is_fenced);
+            .is_some_and(|broker| broker.is_fenced || broker.reached.is_err());
         voter.replica_id == quorum.leader
-            || !is_fenced && now - voter.last_fetch_timestamp <= VOTER_SILENCE_MS_MAX
+            || !is_down && now - voter.last_caught_up_timestamp <= VOTER_SILENCE_MS_MAX
     };
     let remaining = quorum
         .voters

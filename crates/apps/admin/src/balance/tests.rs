@@ -83,6 +83,7 @@ fn voters(ids: &[i32]) -> Quorum {
     let voter = |id: &i32| ReplicaState {
         replica_id: *id,
         last_fetch_timestamp: 100_000,
+        last_caught_up_timestamp: 100_000,
         ..Default::default()
     };
     Quorum {
@@ -278,7 +279,10 @@ fn an_impossible_decommission_is_refused() {
     dirs(&mut snapshot, 3)[0].usable_bytes = Some(GIB);
     assert!(refusal(&snapshot, 2).contains("no broker has room"));
     snapshot.quorum = Ok(voters(&[1, 2, 3]));
-    snapshot.quorum.as_mut().unwrap().voters[2].last_fetch_timestamp = 0;
+    let mut just_died = snapshot.clone();
+    just_died.brokers.get_mut(&3).unwrap().reached = Err(Error::NotKnown("refused".into()));
+    assert!(refusal(&just_died, 2).contains("no majority"));
+    snapshot.quorum.as_mut().unwrap().voters[2].last_caught_up_timestamp = 0;
     assert!(refusal(&snapshot, 2).contains("no majority"));
     assert!(
         decommission::check(&state(&snapshot), 3, None).is_ok(),
