@@ -40,6 +40,8 @@ pub struct Standing {
     pub is_voter: bool,
     /// A topic in the log directories that this principal cannot see, and whose replicas are therefore not counted.
     pub hidden_topic: Option<String>,
+    /// The broker is running but did not list its log directories, so its cordon and hidden topics are unknown.
+    pub is_unchecked: bool,
 }
 
 impl Standing {
@@ -63,6 +65,7 @@ impl Standing {
             replicas: state.partitions_on(broker).count() + added,
             is_voter: voter(quorum(state)?, broker).is_some(),
             hidden_topic: hidden_topic(state, broker),
+            is_unchecked: log_dirs_error(state, broker).is_some(),
         })
     }
 
@@ -71,6 +74,7 @@ impl Standing {
         let state = match (self.is_registered, self.is_running, self.is_cordoned) {
             (false, ..) => "is not registered",
             (true, false, _) => "is not running",
+            (true, true, false) if self.is_unchecked => "did not list its log directories",
             (true, true, false) => "is running and not cordoned",
             (true, true, true) => "is cordoned",
         };
@@ -93,8 +97,14 @@ impl Standing {
     }
 
     pub fn is_safe_to_stop(&self) -> bool {
-        self.replicas == 0 && !self.is_voter && self.hidden_topic.is_none()
+        self.replicas == 0 && !self.is_voter && self.hidden_topic.is_none() && !self.is_unchecked
     }
+}
+
+/// Why the log directories of a running broker could not be fetched.
+fn log_dirs_error(state: &State, broker: i32) -> Option<&Error> {
+    let broker = state.snapshot.brokers.get(&broker)?;
+    broker.log_dirs.as_ref().err().filter(|_| !broker.is_fenced)
 }
 
 /// If the broker cannot list its replicas, any hidden topic on another broker could have one there too.
@@ -306,6 +316,13 @@ impl Removal {
             } else {
                 Err(Failure::HiddenTopic(topic))
             };
+        }
+        // A broker that has just died causes a transient failure until it is fenced.
+        if let Some(error) = log_dirs_error(state, id)
+            && !self.done.contains(&Step::Announce)
+        {
+            let what = format!("the log directories of broker {id}");
+            return Err(Failure::incomplete(what, error));
         }
         self.finish(client, standing.is_running, report).await
     }

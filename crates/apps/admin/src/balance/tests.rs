@@ -304,6 +304,10 @@ fn a_broker_with_a_replica_that_the_metadata_does_not_show_is_not_safe_to_stop()
         ..Default::default()
     });
     assert!(!is_safe(&hidden));
+    hidden.brokers.get_mut(&3).unwrap().log_dirs = Err(Error::NotKnown("timeout".into()));
+    assert!(!is_safe(&hidden), "its replicas are unknown");
+    fence(&mut hidden, 3);
+    assert!(is_safe(&hidden), "it has stopped");
     reassign(&mut snapshot, 3);
     assert!(!is_safe(&snapshot));
 }
