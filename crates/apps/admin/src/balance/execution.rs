@@ -535,6 +535,7 @@ impl Execution {
                 self.queued_dirs.push_back(moved);
             } else if state.snapshot.is_live(*broker)
                 && !state.ongoing.contains_key(&(topic.clone(), *index))
+                && !has_future_copy(state, &moved.replica)
             {
                 selected.push(moved);
             }
@@ -594,6 +595,16 @@ fn reassignment(moved: &Move) -> Reassignment {
         adding: moved.added().map(|id| id.0).collect(),
         removing,
     }
+}
+
+/// Whether a replica is moving between log directories. Another request would replace that move.
+pub(super) fn has_future_copy(state: &State, replica: &Replica) -> bool {
+    let broker = state.snapshot.brokers.get(&replica.0);
+    let dirs = broker.and_then(|broker| broker.log_dirs.as_ref().ok());
+    let mut stored = dirs.into_iter().flatten().flat_map(|dir| &dir.replicas);
+    stored.any(|copy| {
+        copy.is_future && copy.partition.0 == replica.1 && copy.partition.1 == replica.2
+    })
 }
 
 /// The free space of a broker, or the maximum if it is unknown.

@@ -329,6 +329,15 @@ fn a_move_is_not_cancelled_if_the_partition_depends_on_its_new_replicas() {
     assert!(!is_allowed(&[3], &[3, 4]));
 }
 
+#[test]
+fn a_move_between_directories_is_noticed_without_a_mark() {
+    let mut snapshot = cluster(2, &[&[1, 2]]);
+    dirs(&mut snapshot, 1)[0].replicas[0].is_future = true;
+    let state = state(&snapshot);
+    assert!(execution::has_future_copy(&state, &(1, "t".to_owned(), 0)));
+    assert!(!execution::has_future_copy(&state, &(2, "t".to_owned(), 0)));
+}
+
 fn decision(snapshot: &Snapshot, mode: Mode, stable_for: Duration) -> Decision {
     let settings = Settings {
         mode,
