@@ -22,7 +22,7 @@ use crate::throttles::DIR_RATE;
 const CORDON: &str = "cordoned.log.dirs";
 /// The level of `metadata.version` 4.3-IV0.
 const CORDONS_SINCE: i16 = 30;
-/// A voter that has not fetched for this long does not count towards a majority.
+/// A voter that has not caught up with the leader for this long does not count towards a majority.
 const VOTER_SILENCE_MS_MAX: i64 = 10_000;
 /// The controller learns of a cordon with the next heartbeat, and can place a new topic on the broker until then.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(3);
@@ -40,6 +40,8 @@ pub struct Standing {
     pub is_voter: bool,
     /// A topic in the log directories that this principal cannot see, and whose replicas are therefore not counted.
     pub hidden_topic: Option<String>,
+    /// The broker is running but did not list its log directories, so its cordon and hidden topics are unknown.
+    pub is_unchecked: bool,
 }
 
 impl Standing {
@@ -63,6 +65,7 @@ impl Standing {
             replicas: state.partitions_on(broker).count() + added,
             is_voter: voter(quorum(state)?, broker).is_some(),
             hidden_topic: hidden_topic(state, broker),
+            is_unchecked: log_dirs_error(state, broker).is_some(),
         })
     }
 
@@ -71,6 +74,7 @@ impl Standing {
         let state = match (self.is_registered, self.is_running, self.is_cordoned) {
             (false, ..) => "is not registered",
             (true, false, _) => "is not running",
+            (true, true, false) if self.is_unchecked => "did not list its log directories",
             (true, true, false) => "is running and not cordoned",
             (true, true, true) => "is cordoned",
         };
@@ -93,8 +97,14 @@ impl Standing {
     }
 
     pub fn is_safe_to_stop(&self) -> bool {
-        self.replicas == 0 && !self.is_voter && self.hidden_topic.is_none()
+        self.replicas == 0 && !self.is_voter && self.hidden_topic.is_none() && !self.is_unchecked
     }
+}
+
+/// Why the log directories of a running broker could not be fetched.
+fn log_dirs_error(state: &State, broker: i32) -> Option<&Error> {
+    let broker = state.snapshot.brokers.get(&broker)?;
+    broker.log_dirs.as_ref().err().filter(|_| !broker.is_fenced)
 }
 
 /// If the broker cannot list its replicas, any hidden topic on another broker could have one there too.
@@ -141,13 +151,14 @@ fn check_quorum(state: &State, node: i32) -> Result<(), Failure> {
         .max()
         .unwrap_or(0);
     let is_running = |voter: &&ReplicaState| {
-        let is_fenced = state
+        // A node that has just died is not fenced yet, and its last fetch is still recent.
+        let is_down = state
             .snapshot
             .brokers
             .get(&voter.replica_id)
-            .is_some_and(|broker| broker.is_fenced);
+            .is_some_and(|broker| broker.is_fenced || broker.reached.is_err());
         voter.replica_id == quorum.leader
-            || !is_fenced && now - voter.last_fetch_timestamp <= VOTER_SILENCE_MS_MAX
+            || !is_down && now - voter.last_caught_up_timestamp <= VOTER_SILENCE_MS_MAX
     };
     let remaining = quorum
         .voters
@@ -305,6 +316,13 @@ impl Removal {
             } else {
                 Err(Failure::HiddenTopic(topic))
             };
+        }
+        // A broker that has just died causes a transient failure until it is fenced.
+        if let Some(error) = log_dirs_error(state, id)
+            && !self.done.contains(&Step::Announce)
+        {
+            let what = format!("the log directories of broker {id}");
+            return Err(Failure::incomplete(what, error));
         }
         self.finish(client, standing.is_running, report).await
     }

@@ -9,6 +9,7 @@ use milena_client::{Client, Error, Target};
 use milena_protocol::{AlterPartitionReassignmentsRequest, Request};
 use tokio::time::Instant;
 
+use super::cancel::check_revert;
 use super::marks::{self, Marks, Owner};
 use super::proposal::{self, DirMove, Goal, propose};
 use super::status::{Obstacle, Sizes, Transfer};
@@ -170,7 +171,7 @@ impl Execution {
     ) -> Result<bool, Failure> {
         self.check_cancelled(state)?;
         self.adopt(state);
-        self.abandon_moves_to_drained_broker(client).await?;
+        self.abandon_moves_to_drained_broker(client, state).await?;
         let sizes = Sizes::of(state);
         let misled = self.follow(state, &sizes, report)?;
         self.follow_dirs(state, &sizes, report)?;
@@ -224,7 +225,11 @@ impl Execution {
     }
 
     /// Such a move is wasted, and it never ends if the broker is dead.
-    async fn abandon_moves_to_drained_broker(&mut self, client: &mut Client) -> Result<(), Error> {
+    async fn abandon_moves_to_drained_broker(
+        &mut self,
+        client: &mut Client,
+        state: &State,
+    ) -> Result<(), Error> {
         let Some(broker) = self.goal.drained_broker() else {
             return Ok(());
         };
@@ -232,7 +237,8 @@ impl Execution {
         let wasted = self
             .started
             .iter()
-            .filter(|(_, started)| started.destination.adding.contains(&broker));
+            .filter(|(_, started)| started.destination.adding.contains(&broker))
+            .filter(|(key, started)| check_revert(state, key, &started.destination.adding).is_ok());
         let targets: BTreeMap<_, _> = wasted
             .map(|(partition, _)| (partition.clone(), None))
             .collect();
@@ -529,6 +535,7 @@ impl Execution {
                 self.queued_dirs.push_back(moved);
             } else if state.snapshot.is_live(*broker)
                 && !state.ongoing.contains_key(&(topic.clone(), *index))
+                && !has_future_copy(state, &moved.replica)
             {
                 selected.push(moved);
             }
@@ -588,6 +595,16 @@ fn reassignment(moved: &Move) -> Reassignment {
         adding: moved.added().map(|id| id.0).collect(),
         removing,
     }
+}
+
+/// Whether a replica is moving between log directories. Another request would replace that move.
+pub(super) fn has_future_copy(state: &State, replica: &Replica) -> bool {
+    let broker = state.snapshot.brokers.get(&replica.0);
+    let dirs = broker.and_then(|broker| broker.log_dirs.as_ref().ok());
+    let mut stored = dirs.into_iter().flatten().flat_map(|dir| &dir.replicas);
+    stored.any(|copy| {
+        copy.is_future && copy.partition.0 == replica.1 && copy.partition.1 == replica.2
+    })
 }
 
 /// The free space of a broker, or the maximum if it is unknown.

@@ -83,6 +83,7 @@ fn voters(ids: &[i32]) -> Quorum {
     let voter = |id: &i32| ReplicaState {
         replica_id: *id,
         last_fetch_timestamp: 100_000,
+        last_caught_up_timestamp: 100_000,
         ..Default::default()
     };
     Quorum {
@@ -278,7 +279,10 @@ fn an_impossible_decommission_is_refused() {
     dirs(&mut snapshot, 3)[0].usable_bytes = Some(GIB);
     assert!(refusal(&snapshot, 2).contains("no broker has room"));
     snapshot.quorum = Ok(voters(&[1, 2, 3]));
-    snapshot.quorum.as_mut().unwrap().voters[2].last_fetch_timestamp = 0;
+    let mut just_died = snapshot.clone();
+    just_died.brokers.get_mut(&3).unwrap().reached = Err(Error::NotKnown("refused".into()));
+    assert!(refusal(&just_died, 2).contains("no majority"));
+    snapshot.quorum.as_mut().unwrap().voters[2].last_caught_up_timestamp = 0;
     assert!(refusal(&snapshot, 2).contains("no majority"));
     assert!(
         decommission::check(&state(&snapshot), 3, None).is_ok(),
@@ -300,8 +304,38 @@ fn a_broker_with_a_replica_that_the_metadata_does_not_show_is_not_safe_to_stop()
         ..Default::default()
     });
     assert!(!is_safe(&hidden));
+    hidden.brokers.get_mut(&3).unwrap().log_dirs = Err(Error::NotKnown("timeout".into()));
+    assert!(!is_safe(&hidden), "its replicas are unknown");
+    fence(&mut hidden, 3);
+    assert!(is_safe(&hidden), "it has stopped");
     reassign(&mut snapshot, 3);
     assert!(!is_safe(&snapshot));
+}
+
+#[test]
+fn a_move_is_not_cancelled_if_the_partition_depends_on_its_new_replicas() {
+    let is_allowed = |isr: &[i32], adding: &[i32]| {
+        let mut snapshot = cluster(4, &[&[3, 4, 1, 2]]);
+        partition(&mut snapshot, 0).isr = isr.to_vec();
+        super::cancel::check_revert(&state(&snapshot), &("t".to_owned(), 0), adding).is_ok()
+    };
+    assert!(is_allowed(&[1, 2, 3], &[3, 4]));
+    assert!(is_allowed(&[1], &[3, 4]), "no in-sync replica is dropped");
+    assert!(
+        is_allowed(&[1, 2], &[2, 3, 4]),
+        "the factor caps the minimum"
+    );
+    assert!(!is_allowed(&[1, 3], &[3, 4]));
+    assert!(!is_allowed(&[3], &[3, 4]));
+}
+
+#[test]
+fn a_move_between_directories_is_noticed_without_a_mark() {
+    let mut snapshot = cluster(2, &[&[1, 2]]);
+    dirs(&mut snapshot, 1)[0].replicas[0].is_future = true;
+    let state = state(&snapshot);
+    assert!(execution::has_future_copy(&state, &(1, "t".to_owned(), 0)));
+    assert!(!execution::has_future_copy(&state, &(2, "t".to_owned(), 0)));
 }
 
 fn decision(snapshot: &Snapshot, mode: Mode, stable_for: Duration) -> Decision {
