@@ -19,6 +19,8 @@ use crate::names::{self, DirectoryKind};
 const LOCK: &str = ".lock";
 /// Kafka keeps the indexes of remote segments in this directory.
 const REMOTE_INDEX_CACHE: &str = "remote-log-index-cache";
+/// The root of an ext4 volume has this directory.
+const LOST_AND_FOUND: &str = "lost+found";
 /// The largest checkpoint file, with about a million partitions.
 const CHECKPOINT_BYTES_MAX: u64 = 512 << 20;
 
@@ -277,7 +279,7 @@ impl LogDir {
     fn try_partitions(&self) -> io::Result<Vec<PartitionDir>> {
         let mut partitions = Vec::new();
         for entry in self.disk.list(&self.path)? {
-            if !entry.is_dir || entry.name == REMOTE_INDEX_CACHE {
+            if !entry.is_dir || entry.name == REMOTE_INDEX_CACHE || entry.name == LOST_AND_FOUND {
                 continue;
             }
             let Some((partition, kind)) = names::parse_directory(&entry.name) else {
