@@ -29,6 +29,10 @@ const CONTROLLER_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// A broker that leaves looks so often whether it may: what it waits for is on other nodes.
 const LEAVING_INTERVAL: Duration = Duration::from_millis(500);
 
+/// A stopping broker gives up the controlled shutdown if no heartbeat succeeds for this long. If all nodes are stopped
+/// together, the last one has no quorum, and further waiting would only run into a container's SIGKILL.
+const LEAVING_RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// The state of this broker's registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LifeState {
@@ -96,6 +100,8 @@ pub struct Lifecycle {
     register_until: Instant,
     /// The same where it serves nobody by then.
     serve_until: Instant,
+    /// When a stopping broker no longer waits for a heartbeat response.
+    leave_until: Instant,
     ended: bool,
 }
 
@@ -132,6 +138,7 @@ impl Lifecycle {
             controller_again: Instant::NEVER,
             met_former_self: false,
             next_incarnation: None,
+            leave_until: Instant::NEVER,
             ended: false,
         }
     }
@@ -248,7 +255,7 @@ impl Lifecycle {
         out: &mut Outbox,
     ) {
         self.in_flight = false;
-        if self.epoch < 0 {
+        if self.epoch < 0 || self.state == LifeState::Gone {
             return;
         }
         if answer.error_code != 0 {
@@ -265,9 +272,12 @@ impl Lifecycle {
         }
         if self.stopping && answer.should_shut_down {
             self.state = LifeState::Gone;
-            self.next_beat = Instant::NEVER;
+            (self.next_beat, self.leave_until) = (Instant::NEVER, Instant::NEVER);
             out.post(Post::Left);
             return;
+        }
+        if self.state == LifeState::Leaving {
+            self.leave_until = now.mono + LEAVING_RESPONSE_TIMEOUT;
         }
         self.state = match (self.stopping, answer.is_caught_up, answer.is_fenced) {
             (true, _, _) => LifeState::Leaving,
@@ -304,6 +314,7 @@ impl Lifecycle {
             self.state = LifeState::Gone;
             return out.post(Post::Left);
         }
+        self.leave_until = now.mono + LEAVING_RESPONSE_TIMEOUT;
         self.beat(now, out);
     }
 
@@ -429,6 +440,12 @@ impl Mailbox for Lifecycle {
                 out.post(Post::Halt(why.into()));
             }
         }
+        if self.leave_until <= now.mono {
+            warn!("no controller responds: the node stops while it may still lead partitions");
+            self.state = LifeState::Gone;
+            (self.next_beat, self.leave_until) = (Instant::NEVER, Instant::NEVER);
+            out.post(Post::Left);
+        }
         if self.controller_again <= now.mono {
             self.controller_again = Instant::NEVER;
             self.register_controller(now, out);
@@ -449,6 +466,7 @@ impl Mailbox for Lifecycle {
             .min(self.controller_again)
             .min(self.register_until)
             .min(self.serve_until)
+            .min(self.leave_until)
             .min(self.dirs_told_until)
     }
 
@@ -545,6 +563,30 @@ mod tests {
             // The controller knows of epoch 9, and not of the marker's 5 any more.
             assert_eq!(registered_as(&mut out), (second, 5));
         }
+    }
+
+    #[test]
+    fn a_stopping_broker_waits_only_while_a_controller_responds() {
+        let (mut life, mut out, now) = (lifecycle(), Outbox::default(), Now::default());
+        let has_left = |out: &Outbox| out.posts.iter().any(|post| matches!(post, Post::Left));
+        life.step(LifecycleEvent::ControllerReady, now, &mut out);
+        let registered = BrokerRegistrationResponse {
+            broker_epoch: 9,
+            ..BrokerRegistrationResponse::default()
+        };
+        life.step(
+            LifecycleEvent::Registered(Box::new(registered)),
+            now,
+            &mut out,
+        );
+        life.step(LifecycleEvent::Stop, now, &mut out);
+        let not_yet = LifecycleEvent::HeartbeatAnswered(Box::default());
+        life.step(not_yet, Now::from_millis(1_000, 0), &mut out);
+        life.tick(Now::from_millis(3_999, 0), &mut out);
+        assert!(!has_left(&out));
+        assert!(life.deadline() <= Now::from_millis(4_000, 0).mono);
+        life.tick(Now::from_millis(4_000, 0), &mut out);
+        assert!(has_left(&out));
     }
 
     #[test]

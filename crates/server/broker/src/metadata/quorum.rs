@@ -35,8 +35,9 @@ use watching::Watch;
 
 /// Committed batches are read in pieces of this size.
 const READ_BYTES: usize = 1024 * 1024;
-/// How long a stop waits for another voter to take over.
-const STOP_MAX: Duration = Duration::from_secs(5);
+/// How long a stop waits for another voter to take over. Running voters need one round trip, and the others may have
+/// been stopped at the same time.
+const STOP_MAX: Duration = Duration::from_secs(1);
 /// Events that may go before a flush that is wanted: one fsync serves them all.
 const EVENTS_BEFORE_FLUSH_MAX: u32 = 64;
 /// Unclean elections that may wait for brokers' answers.
