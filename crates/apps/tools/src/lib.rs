@@ -23,6 +23,7 @@ mod delete_records;
 pub mod doctor;
 mod dump_log;
 mod exceptions;
+mod failed_records;
 mod features;
 mod filter;
 mod from_zookeeper;

@@ -64,6 +64,29 @@ fn every_record_of_a_batch_that_is_too_large_arrives() {
 }
 
 #[test]
+fn one_reason_is_printed_once_with_a_count() {
+    let home = Home::new();
+    let node = home.start();
+    create(&node, "t");
+    let console = typed(&node, "t", &format!("{:01000}\n", 0).repeat(300));
+    let args = "--topic t --throughput -1 --num-records 300 --record-size 1000";
+    let args: Vec<&str> = args.split(' ').collect();
+    let (status, _, errors) = tool(&node, "kafka-producer-perf-test", &args);
+    for (status, errors) in [console, (status, errors)] {
+        assert_eq!(status, 1, "{errors}");
+        assert_eq!(
+            errors.matches("RecordTooLargeException").count(),
+            1,
+            "{errors}"
+        );
+        assert!(
+            errors.ends_with("\n300 records were not written\n"),
+            "{errors}"
+        );
+    }
+}
+
+#[test]
 fn a_lost_record_ends_a_tool_with_1() {
     let home = Home::new();
     let node = home.start();

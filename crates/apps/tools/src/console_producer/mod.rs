@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout_at};
 
 use self::lines::{LineCutter, LineReader};
 use crate::connect;
+use crate::failed_records::FailedRecords;
 use crate::options::Options;
 use crate::say::{self, Stop, out};
 
@@ -42,7 +43,8 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         let sending = Sending {
             producer: Producer::new(client, producer),
             sync,
-            lost: 0,
+            failed: FailedRecords::default(),
+            is_interactive: std::io::stdin().is_terminal(),
         };
         produce(sending, reader).await
     })
@@ -94,8 +96,9 @@ struct Sending {
     producer: Producer,
     /// Whether to wait for the response to each record.
     sync: bool,
-    /// The number of records that were not written.
-    lost: u64,
+    failed: FailedRecords,
+    /// A user who types records sees an error for each one that fails.
+    is_interactive: bool,
 }
 
 /// Reads lines and sends them as records. At the end, or after an invalid line, it waits for all responses.
@@ -134,10 +137,7 @@ async fn produce(mut sending: Sending, mut reader: LineReader) -> Result<i32, St
     }
     sending.producer.flush().await.map_err(stop)?;
     sending.report_failed();
-    match sending.lost {
-        0 => ended,
-        lost => ended.and(Err(Stop::Message(say::lost(lost)))),
-    }
+    ended.and(sending.failed.result()).map(|()| 0)
 }
 
 fn stop(error: Error) -> Stop {
@@ -203,8 +203,11 @@ impl Sending {
 
     /// Reports a record that was not written.
     fn report(&mut self, failed: Failed) {
-        self.lost += 1;
         let Failed { topic, error, .. } = failed;
+        let reason = say::with_exception(&error);
+        if !self.failed.add(&reason) && !self.is_interactive {
+            return;
+        }
         let bytes = |size: Option<usize>| size.map_or("null".to_string(), |n| format!("{n} bytes"));
         let (key, value) = (bytes(failed.sizes.key), bytes(failed.sizes.value));
         say::log(
@@ -214,7 +217,7 @@ impl Sending {
             ),
             LOGGER,
         );
-        say::err(format_args!("{}\n", say::with_exception(&error)));
+        say::err(format_args!("{reason}\n"));
         if error.code() == Some(ErrorCode::UnknownTopicOrPartition) {
             say::err(format_args!(
                 "Create the topic first, or let the brokers do it (auto.create.topics.enable).\n"

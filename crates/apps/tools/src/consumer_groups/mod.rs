@@ -44,10 +44,10 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let done = connect::admin(&properties)
         .map_err(Trouble::from)
         .and_then(|client| crate::progress::run(execute(client, &options, filters)));
-    // As in Kafka, the message is on standard output and the exit status is 0. The exception is a change that failed: a
-    // script must not continue as if it had succeeded.
+    // As in Kafka, the message is on standard output and the exit status is 0. The exceptions are a change that failed
+    // and a refused offsets file, even in a dry run: a script must not continue as if it had succeeded.
     let changes = options.has("reset-offsets") && options.has("execute")
-        || options.count_of(&["delete", "delete-offsets"]) > 0;
+        || options.count_of(&["delete", "delete-offsets", "from-file"]) > 0;
     let failed = |message: String, thrown: String| {
         out(format_args!(
             "\nError: Executing consumer group command failed due to {message}\n"

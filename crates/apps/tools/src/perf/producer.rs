@@ -11,6 +11,7 @@ use super::figures::Stats;
 use super::records::Records;
 use super::{flat, stop};
 use crate::connect;
+use crate::failed_records::FailedRecords;
 use crate::say::{self, Stop, out};
 use crate::subcommands::{Arg, Command, Parsed, Tool, arg};
 
@@ -206,14 +207,11 @@ fn run(args: &[String]) -> Result<(), Stop> {
     let client = Client::new(client, connect::seed()).with_notice(connect::warn);
     milena_client::run(async move {
         let producer = Producer::new(client, config).with_receipts();
-        let (metrics, lost) = measure(producer, plan).await?;
+        let (metrics, failed) = measure(producer, plan).await?;
         if parsed.has("print-metrics") {
             say::metrics(&metrics, &id);
         }
-        match lost {
-            0 => Ok(()),
-            lost => Err(Stop::Message(say::lost(lost))),
-        }
+        failed.result()
     })
 }
 
@@ -234,14 +232,15 @@ struct Measured {
     all: Stats,
     steady: Option<Stats>,
     start: Instant,
-    /// The number of records that were not written.
-    lost: u64,
+    failed: FailedRecords,
 }
 
 impl Measured {
     fn lose(&mut self, error: &Error) {
-        self.lost += 1;
-        say::err(format_args!("{}\n", say::with_exception(error)));
+        let reason = say::with_exception(error);
+        if self.failed.add(&reason) {
+            say::err(format_args!("{reason}\n"));
+        }
     }
 
     /// Counts the records that were acknowledged since the last call. A record's tag is its send time, in microseconds
@@ -269,8 +268,11 @@ impl Measured {
     }
 }
 
-/// The producer's metrics, and how many records were lost.
-async fn measure(mut producer: Producer, mut plan: Plan) -> Result<(Vec<Metric>, u64), Stop> {
+/// The producer's metrics, and the records that failed.
+async fn measure(
+    mut producer: Producer,
+    mut plan: Plan,
+) -> Result<(Vec<Metric>, FailedRecords), Stop> {
     let transactional = producer.is_transactional();
     if transactional {
         producer.init_transactions().await.map_err(stop)?;
@@ -281,7 +283,7 @@ async fn measure(mut producer: Producer, mut plan: Plan) -> Result<(Vec<Metric>,
         all: Stats::new(plan.records, plan.interval, false, start),
         steady: None,
         start,
-        lost: 0,
+        failed: FailedRecords::default(),
     };
     if plan.warmup > 0 {
         out(format_args!(
@@ -337,7 +339,7 @@ async fn measure(mut producer: Producer, mut plan: Plan) -> Result<(Vec<Metric>,
     if let Some(steady) = &mut measured.steady {
         out(steady.summary(now));
     }
-    Ok((producer.metrics(), measured.lost))
+    Ok((producer.metrics(), measured.failed))
 }
 
 /// Waits until `--throughput` allows record number `at`. Batches are sent meanwhile.

@@ -36,7 +36,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     // As Kafka's tool: said on standard output, and the status is still 0. Except where something was to be changed: a
     // script would go on as if it had been.
     let changes = options.has("reset-offsets") && options.has("execute")
-        || options.count_of(&["delete", "delete-offsets"]) > 0;
+        || options.count_of(&["delete", "delete-offsets", "from-file"]) > 0;
     match done {
         Ok(done) => Ok(i32::from(changes && !done)),
         Err(Failure::Usage(message)) => Err(Stop::Usage(message)),
