@@ -5,6 +5,7 @@
 
 mod container;
 mod install;
+mod local;
 mod log;
 mod server;
 
@@ -53,6 +54,8 @@ fn main() -> ExitCode {
         "doctor" => own(milena_tools::doctor::main, &args),
         "secure" => own(milena_tools::secure::main, &args),
         "install-tools" => install::start(&args),
+        local::cluster_node::COMMAND => local::cluster_node::start(&args),
+        flag if local::is_flag(flag) => server::start([vec![name.into()], args].concat()),
         CUB => container::cub::start(&args),
         tool if milena_tools::NAMES.contains(&tool) => {
             ExitCode::from(run_tool(tool, args).clamp(0, 255) as u8)
@@ -105,6 +108,9 @@ fn version() -> String {
 fn help() -> String {
     let mut text = format!(
         "{}\n\n  milena                                       a broker with defaults: localhost:9092, data in ./{}\n  \
+         milena --port PORT --data DIR                the same on other ports, with its data in DIR\n  \
+         milena --nodes 3                             a local cluster; also accepts --port, --data and --override\n  \
+         milena cluster-node DIR ID                   restart one node of a local cluster\n  \
          milena {SERVER_START} server.properties [--override key=value]…\n  \
          milena doctor                                find problems of a node or a cluster, and how to fix them\n  \
          milena secure                                certificates, an admin and configurations for a secure cluster\n  \

@@ -17,6 +17,7 @@ use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
 use milena_tools::settings;
 use tracing::{info, warn};
 
+use crate::local;
 use crate::log::Log;
 
 /// Where a broker without a properties file keeps its data, under the current directory.
@@ -33,7 +34,7 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
     let wanted = match parse(args) {
         Ok(Some(wanted)) => wanted,
         Ok(None) => {
-            milena_tools::out(format_args!("{USAGE}\n"));
+            milena_tools::out(format_args!("{USAGE}\n{}\n", local::USAGE));
             return ExitCode::SUCCESS;
         }
         Err(why) => {
@@ -41,6 +42,9 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    if let Some(nodes) = wanted.local.nodes {
+        return local::cluster::start(nodes, &wanted.local, &wanted.overrides);
+    }
     let log = Log::begin();
     warn_of_jmx();
     for ignored in settings::system_properties().ignored {
@@ -76,18 +80,21 @@ fn warn_of_jmx() {
 struct ServerArguments {
     file: Option<PathBuf>,
     overrides: Vec<String>,
+    local: local::Options,
 }
 
 fn parse(args: Vec<OsString>) -> Result<Option<ServerArguments>, String> {
     let mut wanted = ServerArguments {
         file: None,
         overrides: Vec::new(),
+        local: local::Options::default(),
     };
     let mut args = args.into_iter();
     while let Some(arg) = args.next() {
         let text = arg.to_string_lossy().into_owned();
         match text.as_str() {
             "--help" | "-h" => return Ok(None),
+            flag if wanted.local.accept(flag, &mut args)? => {}
             "--override" => {
                 let value = args.next().ok_or("--override wants key=value")?;
                 wanted.overrides.push(value.to_string_lossy().into_owned());
@@ -103,13 +110,16 @@ fn parse(args: Vec<OsString>) -> Result<Option<ServerArguments>, String> {
             _ => wanted.file = Some(PathBuf::from(arg)),
         }
     }
+    if wanted.file.is_some() {
+        wanted.local.refuse_with_file()?;
+    }
     Ok(Some(wanted))
 }
 
 fn run(wanted: ServerArguments, log: Log) -> Result<(), String> {
     let mut properties = match &wanted.file {
         Some(path) => settings::read(path)?,
-        None => defaults()?,
+        None => wanted.local.default_broker(&wanted.overrides)?,
     };
     for text in &wanted.overrides {
         properties
@@ -140,6 +150,7 @@ fn run(wanted: ServerArguments, log: Log) -> Result<(), String> {
     }
     if wanted.file.is_none() {
         format_if_new(&config)?;
+        return serve(config, unresolved, None, log).map_err(local::with_port_hint);
     }
     serve(config, unresolved, None, log)
 }
@@ -158,7 +169,7 @@ fn serve(
     let ready = move |ready: &Ready| {
         let console = start_console(&own, ready);
         let url = console.as_ref().map(|console| &*console.url);
-        announce(&ready_line(ready, &data, url));
+        announce(&ready_line(&own, ready, &data, url));
         // The other end lives until the node has stopped.
         let _ = keep.send(console);
     };
@@ -187,15 +198,6 @@ fn read_logins(path: &Path) -> Result<JaasFile, String> {
     file.map_err(|why| format!("java.security.auth.login.config={}: {why}", path.display()))
 }
 
-fn defaults() -> Result<Properties, String> {
-    let mut properties =
-        Properties::parse(DEFAULTS.as_bytes()).map_err(|error| error.to_string())?;
-    let here = std::env::current_dir().map_err(|error| error.to_string())?;
-    let data = here.join(DEFAULT_DATA_DIR);
-    properties.set("log.dirs", data.display().to_string());
-    Ok(properties)
-}
-
 /// Formats the default data directory on its first use: a cluster of this node alone.
 fn format_if_new(config: &NodeConfig) -> Result<(), String> {
     let dir = &config.log_dirs()[0];
@@ -213,15 +215,21 @@ fn format_if_new(config: &NodeConfig) -> Result<(), String> {
     Ok(())
 }
 
-fn ready_line(ready: &Ready, data: &str, console: Option<&str>) -> String {
-    let (host, port) = &ready.addresses[0];
+fn ready_line(config: &NodeConfig, ready: &Ready, data: &str, console: Option<&str>) -> String {
+    let for_clients = config.listeners().iter().position(|l| !l.controller);
+    let (tool, arguments) = match for_clients {
+        Some(_) => ("kafka-topics", "--create --topic test --bootstrap-server"),
+        // A node that is only a controller has no client listener.
+        None => ("kafka-cluster", "cluster-id --bootstrap-controller"),
+    };
+    let (host, port) = &ready.addresses[for_clients.unwrap_or(0)];
     let address = milena_client::Address::new(host, *port);
     let millis = ready.after.as_millis();
     let console = console.map(|url| format!(" Console: {url}"));
     let console = console.unwrap_or_default();
     format!(
         "Milena serves on {address} after {millis} ms, data in {data}. Try: \
-         {} --create --topic test --bootstrap-server {address}{console}",
-        milena_tools::command("kafka-topics")
+         {} {arguments} {address}{console}",
+        milena_tools::command(tool)
     )
 }

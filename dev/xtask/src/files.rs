@@ -3,7 +3,13 @@
 use std::path::{Path, PathBuf};
 
 /// Folders that are not the project's text.
-const SKIPPED: &[&str] = &["target", ".git", "milena-data", "node_modules"];
+const SKIPPED: &[&str] = &[
+    "target",
+    ".git",
+    "milena-data",
+    "milena-cluster",
+    "node_modules",
+];
 /// Endings of files that are text of ours.
 const TEXT: &[&str] = &[
     "rs", "toml", "md", "sh", "java", "py", "go", "tsv", "txt", "yml", "",

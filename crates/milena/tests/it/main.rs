@@ -17,6 +17,7 @@ mod consumer_groups;
 mod controllers;
 mod doctor;
 mod fetching;
+mod first_run;
 mod history;
 mod keys;
 mod librdkafka;

@@ -1,0 +1,215 @@
+//! Servers without a properties file: the default broker (`--port`, `--data`) and the local cluster (`--nodes`).
+
+pub mod cluster;
+mod cluster_files;
+pub mod cluster_node;
+mod ports;
+
+use std::ffi::OsString;
+use std::io;
+use std::path::PathBuf;
+
+use milena_config::Properties;
+
+use self::ports::Ports;
+use crate::server::{DEFAULT_DATA_DIR, DEFAULTS};
+
+pub const USAGE: &str = "Without a properties file: [--port PORT] [--data DIR] [--nodes N]";
+const FLAGS: [&str; 3] = ["--port", "--data", "--nodes"];
+const NODES_MAX: u16 = 9;
+
+/// Whether a first argument starts a server without a properties file.
+pub fn is_flag(argument: &str) -> bool {
+    let name = argument.split('=').next().unwrap_or_default();
+    FLAGS.contains(&name) || name == "--override"
+}
+
+/// The values of `--port`, `--data` and `--nodes`.
+#[derive(Default, PartialEq)]
+pub struct Options {
+    ports: Option<Ports>,
+    data: Option<PathBuf>,
+    pub nodes: Option<u16>,
+}
+
+impl Options {
+    /// Reads `argument` and its value. Returns false if it is not one of these flags.
+    pub fn accept(
+        &mut self,
+        argument: &str,
+        rest: &mut impl Iterator<Item = OsString>,
+    ) -> Result<bool, String> {
+        let (flag, value) = match argument.split_once('=') {
+            Some((flag, value)) => (flag, Some(value.into())),
+            None => (argument, None),
+        };
+        if !FLAGS.contains(&flag) {
+            return Ok(false);
+        }
+        let value = value.or_else(|| rest.next()?.into_string().ok());
+        let value = value.filter(|value| !value.is_empty() && !value.starts_with("--"));
+        let value = value.ok_or_else(|| format!("{flag} requires a value"))?;
+        match flag {
+            "--port" => self.ports = Some(Ports::parse(&value)?),
+            "--data" => self.data = Some(value.into()),
+            _ => {
+                let nodes = value.parse().ok().filter(|n| (1..=NODES_MAX).contains(n));
+                let invalid = || format!("--nodes must be from 1 to {NODES_MAX}, not {value}");
+                self.nodes = Some(nodes.ok_or_else(invalid)?);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Fails if any of these flags was given, because a properties file has its own listeners and directories.
+    pub fn refuse_with_file(&self) -> Result<(), String> {
+        if *self == Options::default() {
+            return Ok(());
+        }
+        Err("--port, --data and --nodes cannot be combined with a properties file".into())
+    }
+
+    /// The absolute path of the data directory.
+    fn data_dir(&self, default: &str) -> Result<PathBuf, String> {
+        let dir = self.data.clone().unwrap_or_else(|| default.into());
+        let dir =
+            std::path::absolute(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+        if dir.to_string_lossy().contains(',') {
+            return Err(format!(
+                "the data directory {} contains a comma, which log.dirs cannot express; choose another with --data DIR",
+                dir.display()
+            ));
+        }
+        Ok(dir)
+    }
+
+    /// The properties of the default broker, before `overrides` are applied.
+    pub fn default_broker(&self, overrides: &[String]) -> Result<Properties, String> {
+        let dir = self.data_dir(DEFAULT_DATA_DIR)?;
+        if dir.join(cluster_files::MANIFEST).exists() {
+            let dir = dir.display();
+            return Err(format!(
+                "{dir} contains a local cluster; start it with --nodes"
+            ));
+        }
+        let mut properties = defaults()?;
+        properties.set("log.dirs", dir.display().to_string());
+        let ports = self.ports.unwrap_or_default();
+        properties.set("console.listener", ports.console());
+        properties.set("metrics.listener", ports.metrics(1));
+        let (client, controller) = (ports.client(1), ports.single_controller());
+        let own = format!("PLAINTEXT://{client},CONTROLLER://{controller}");
+        let overrides = parse_overrides(overrides)?;
+        let listeners = overrides.get("listeners").unwrap_or(&own);
+        properties.set("listeners", listeners);
+        properties.set("advertised.listeners", listeners);
+        let mut entries = listeners.split(',');
+        let address = entries.find_map(|entry| entry.trim().strip_prefix("CONTROLLER://"));
+        let address = address.filter(|address| !address.ends_with(":0"));
+        let address = match address.unwrap_or(&controller) {
+            port if port.starts_with(':') => format!("localhost{port}"),
+            address => address.replace("0.0.0.0:", "localhost:"),
+        };
+        properties.set("controller.quorum.bootstrap.servers", address);
+        if listeners == own {
+            return Ok(properties);
+        }
+        // The node derives the advertised addresses from the listeners, which may be wildcard addresses.
+        let kept = properties
+            .iter()
+            .filter(|(key, _)| *key != "advertised.listeners");
+        Ok(kept.collect())
+    }
+}
+
+fn defaults() -> Result<Properties, String> {
+    Properties::parse(DEFAULTS.as_bytes()).map_err(|error| error.to_string())
+}
+
+fn parse_overrides(overrides: &[String]) -> Result<Properties, String> {
+    let mut properties = Properties::default();
+    for text in overrides {
+        properties
+            .set_override(text)
+            .map_err(|error| error.to_string())?;
+    }
+    Ok(properties)
+}
+
+/// Adds the remedy to an error that reports a port in use.
+pub fn with_port_hint(error: String) -> String {
+    if error.contains(&io::Error::from(rustix::io::Errno::ADDRINUSE).to_string()) {
+        format!("{error}. Choose other ports with --port PORT.")
+    } else {
+        error
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_config::NodeConfig;
+
+    use super::*;
+
+    fn parse(line: &str) -> Result<Options, String> {
+        let mut options = Options::default();
+        let mut args = line.split(' ').map(OsString::from);
+        while let Some(arg) = args.next() {
+            assert!(options.accept(&arg.to_string_lossy(), &mut args)?);
+        }
+        Ok(options)
+    }
+
+    #[test]
+    fn without_flags_the_broker_has_the_packaged_defaults() {
+        let properties = Options::default().default_broker(&[]).unwrap();
+        for (key, value) in defaults().unwrap().iter() {
+            assert_eq!(properties.get(key), Some(value), "{key}");
+        }
+    }
+
+    #[test]
+    fn the_port_flag_moves_every_port() {
+        let properties = parse("--port=9192").unwrap().default_broker(&[]).unwrap();
+        let listeners = "PLAINTEXT://localhost:9192,CONTROLLER://localhost:9193";
+        for (key, value) in [
+            ("listeners", listeners),
+            ("advertised.listeners", listeners),
+            ("controller.quorum.bootstrap.servers", "localhost:9193"),
+            ("console.listener", "localhost:9180"),
+            ("metrics.listener", "localhost:9504"),
+        ] {
+            assert_eq!(properties.get(key), Some(value), "{key}");
+        }
+    }
+
+    #[test]
+    fn overridden_listeners_leave_no_default_port_behind() {
+        for host in ["localhost", "", "0.0.0.0"] {
+            let listeners = format!("listeners=PLAINTEXT://{host}:7000,CONTROLLER://{host}:7001");
+            let properties = Options::default().default_broker(&[listeners]).unwrap();
+            let (config, _) = NodeConfig::from_properties(&properties).unwrap();
+            assert_eq!(config.advertised_broker_listeners()[0].port, 7000);
+            assert_eq!(config.bootstrap_servers(), [("localhost".to_owned(), 7001)]);
+        }
+    }
+
+    #[test]
+    fn invalid_values_name_their_flag() {
+        for line in [
+            "--port 0",
+            "--port 65535",
+            "--port x",
+            "--nodes 0",
+            "--nodes 10",
+            "--data",
+            "--data --port",
+        ] {
+            let error = parse(line).err().expect(line);
+            assert!(
+                error.starts_with(line.split(' ').next().unwrap()),
+                "{error}"
+            );
+        }
+    }
+}
