@@ -172,6 +172,7 @@ impl ClusterDir {
         if node <= controllers {
             let _ = write!(listeners, ",CONTROLLER://{}", ports.controller(node));
             properties.set("process.roles", "broker,controller");
+            properties.set("default.replication.factor", replicas.to_string());
         }
         properties.set("node.id", node.to_string());
         properties.set("advertised.listeners", &listeners);
@@ -192,7 +193,6 @@ impl ClusterDir {
         properties.set("metrics.listener", ports.metrics(node));
         properties.set("balancer.mode", "on-join");
         for prefix in [
-            "default",
             "offsets.topic",
             "transaction.state.log",
             "share.coordinator.state.topic",
