@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 mod balancer;
+mod local;
 mod log;
 #[cfg_attr(not(feature = "schema-registry"), path = "no_registry.rs")]
 mod registry;
@@ -65,6 +66,8 @@ fn main() -> ExitCode {
         "recover-quorum" => own(milena_tools::recover_quorum::main, &args),
         "secure" => own(milena_tools::secure::main, &args),
         "install-tools" => install::start(&args, server::DEFAULTS),
+        local::cluster_node::COMMAND => local::cluster_node::start(&args),
+        flag if local::is_flag(flag) => server::start([vec![name.into()], args].concat()),
         CUB => cub::start(BINARY, &args),
         tool if milena_tools::NAMES.contains(&tool) => {
             ExitCode::from(run_tool(tool, args).clamp(0, 255) as u8)
@@ -117,6 +120,9 @@ fn version() -> String {
 fn help() -> String {
     let mut text = format!(
         "{}\n\n  milena                                       a broker with defaults: localhost:9092, data in ./{}\n  \
+         milena --port PORT --data DIR                the same on other ports, with its data in DIR\n  \
+         milena --nodes 3                             a local cluster; also accepts --port, --data and --override\n  \
+         milena cluster-node DIR ID                   restart one node of a local cluster\n  \
          milena {SERVER_START} server.properties [--override key=value]…\n  \
          milena --schema-registry                     the default broker, with a schema registry on localhost:8081\n  \
          milena schema-registry                       a schema registry for any Kafka cluster\n  \

@@ -18,7 +18,16 @@ const TOPICS: usize = 10_000;
 /// Topics of one request: more do not fit into one batch of metadata.
 const AT_ONCE: usize = 1000;
 
+/// The short case for CI: every page, without the large cluster.
+pub fn run_short() -> Result<(), String> {
+    browse(false)
+}
+
 pub fn run() -> Result<(), String> {
+    browse(true)
+}
+
+fn browse(with_many_topics: bool) -> Result<(), String> {
     let driver = Command::new("chromedriver").arg("--version").output();
     driver.map_err(|e| {
         format!("chromedriver is missing ({e}); it is Debian's package chromium-driver")
@@ -42,10 +51,10 @@ pub fn run() -> Result<(), String> {
             .arg(format!("http://localhost:{port}"));
         python::run(visit.arg(&pictures))
     };
-    let visited = visit("pages").and_then(|()| {
-        make_topics(&place.bootstrap())?;
-        visit("many")
-    });
+    let mut visited = visit("pages");
+    if with_many_topics {
+        visited = visited.and_then(|()| make_topics(&place.bootstrap())).and_then(|()| visit("many"));
+    }
     visited.map_err(|why| format!("{why}\n-- the broker said:\n{}", server.said()))?;
     server.end(End::Clean)?;
     println!("  pictures are in {}", pictures.display());

@@ -21,6 +21,11 @@ authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:node;User:CN=node1,O=Example
 ";
 
+/// The short case for CI: one cluster, under a Milena controller.
+pub fn run_short() -> Result<(), String> {
+    one_cluster(java::KAFKA, Maker::Milena, tls::certificates()?.path())
+}
+
 pub fn run() -> Result<(), String> {
     let dir = tls::certificates()?;
     for release in ["4.3.1", java::KAFKA] {

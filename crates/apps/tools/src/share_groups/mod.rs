@@ -36,7 +36,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     // As in Kafka, the message is on standard output and the exit status is 0. The exception is a change that failed: a
     // script must not continue as if it had succeeded.
     let changes = options.has("reset-offsets") && options.has("execute")
-        || options.count_of(&["delete", "delete-offsets"]) > 0;
+        || options.count_of(&["delete", "delete-offsets", "from-file"]) > 0;
     match done {
         Ok(done) => Ok(i32::from(changes && !done)),
         Err(Failure::Usage(message)) => Err(Stop::Usage(message)),

@@ -27,6 +27,10 @@ const CONTROLLER_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// The heartbeat interval during controlled shutdown, which waits for other nodes.
 const LEAVING_INTERVAL: Duration = Duration::from_millis(500);
 
+/// A stopping broker gives up the controlled shutdown if no heartbeat succeeds for this long. If all nodes are stopped
+/// together, the last one has no quorum, and further waiting would only run into a container's SIGKILL.
+const LEAVING_RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// The state of this broker's registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LifecycleState {
@@ -94,6 +98,8 @@ pub struct Lifecycle {
     register_until: Instant,
     /// The node halts if it is not serving clients by this time.
     serve_until: Instant,
+    /// When a stopping broker no longer waits for a heartbeat response.
+    leave_until: Instant,
     ended: bool,
 }
 
@@ -130,6 +136,7 @@ impl Lifecycle {
             controller_again: Instant::NEVER,
             met_former_self: false,
             next_incarnation: None,
+            leave_until: Instant::NEVER,
             ended: false,
         }
     }
@@ -248,7 +255,7 @@ impl Lifecycle {
         out: &mut Outbox,
     ) {
         self.in_flight = false;
-        if self.epoch < 0 {
+        if self.epoch < 0 || self.state == LifecycleState::Gone {
             return;
         }
         if answer.error_code != 0 {
@@ -265,9 +272,12 @@ impl Lifecycle {
         }
         if self.stopping && answer.should_shut_down {
             self.state = LifecycleState::Gone;
-            self.next_beat = Instant::NEVER;
+            (self.next_beat, self.leave_until) = (Instant::NEVER, Instant::NEVER);
             out.post(Post::Left);
             return;
+        }
+        if self.state == LifecycleState::Leaving {
+            self.leave_until = now.mono + LEAVING_RESPONSE_TIMEOUT;
         }
         self.state = match (self.stopping, answer.is_caught_up, answer.is_fenced) {
             (true, _, _) => LifecycleState::Leaving,
@@ -305,6 +315,7 @@ impl Lifecycle {
             self.state = LifecycleState::Gone;
             return out.post(Post::Left);
         }
+        self.leave_until = now.mono + LEAVING_RESPONSE_TIMEOUT;
         self.beat(now, out);
     }
 
@@ -436,6 +447,12 @@ impl Mailbox for Lifecycle {
                 out.post(Post::Halt(why.into()));
             }
         }
+        if self.leave_until <= now.mono {
+            warn!("no controller responds: the node stops while it may still lead partitions");
+            self.state = LifecycleState::Gone;
+            (self.next_beat, self.leave_until) = (Instant::NEVER, Instant::NEVER);
+            out.post(Post::Left);
+        }
         if self.controller_again <= now.mono {
             self.controller_again = Instant::NEVER;
             self.register_controller(now, out);
@@ -456,6 +473,7 @@ impl Mailbox for Lifecycle {
             .min(self.controller_again)
             .min(self.register_until)
             .min(self.serve_until)
+            .min(self.leave_until)
             .min(self.dirs_told_until)
     }
 
@@ -554,6 +572,30 @@ mod tests {
             // The controller now has epoch 9 instead of the marker's epoch 5.
             assert_eq!(registered_as(&mut out), (second, 5));
         }
+    }
+
+    #[test]
+    fn a_stopping_broker_waits_only_while_a_controller_responds() {
+        let (mut life, mut out, now) = (lifecycle(), Outbox::default(), Now::default());
+        let has_left = |out: &Outbox| out.posts.iter().any(|post| matches!(post, Post::Left));
+        life.step(LifecycleEvent::ControllerReady, now, &mut out);
+        let registered = BrokerRegistrationResponse {
+            broker_epoch: 9,
+            ..BrokerRegistrationResponse::default()
+        };
+        life.step(
+            LifecycleEvent::Registered(Box::new(registered)),
+            now,
+            &mut out,
+        );
+        life.step(LifecycleEvent::Stop, now, &mut out);
+        let not_yet = LifecycleEvent::HeartbeatAnswered(Box::default());
+        life.step(not_yet, Now::from_millis(1_000, 0), &mut out);
+        life.tick(Now::from_millis(3_999, 0), &mut out);
+        assert!(!has_left(&out));
+        assert!(life.deadline() <= Now::from_millis(4_000, 0).mono);
+        life.tick(Now::from_millis(4_000, 0), &mut out);
+        assert!(has_left(&out));
     }
 
     #[test]
