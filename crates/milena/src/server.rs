@@ -27,7 +27,8 @@ pub const DEFAULT_DATA_DIR: &str = "milena-data";
 pub const DEFAULTS: &str = include_str!("default.properties");
 /// The error for an empty argument, as from an unset script variable. That must not start a new cluster in the current
 /// directory.
-const EMPTY_NAME: &str = "the name of the properties file is empty; without an argument a broker with defaults is started";
+const EMPTY_NAME: &str =
+    "the name of the properties file is empty; omit the argument to start a default broker";
 const DEFAULT_REGISTRY: &str = "schema.registry.listener=localhost:8081";
 const USAGE: &str = "USAGE: kafka-server-start [-daemon] [server.properties] [--schema-registry] [--override key=value]*";
 
@@ -194,11 +195,11 @@ fn start_apps(config: &NodeConfig, ready: &Ready) -> (Option<Console>, Option<re
     let own: Vec<Own> = own.collect();
     let registry = registry::start(config, &own, ready);
     let registry =
-        registry.inspect_err(|why| tracing::error!("there is no schema registry: {why}"));
+        registry.inspect_err(|why| tracing::error!("cannot start the schema registry: {why}"));
     let registry = registry.ok().flatten();
     let schemas = registry.as_ref().map(registry::source);
     let console = Console::start(config, &own, ready.broker.clone(), schemas).transpose();
-    let console = console.inspect_err(|why| warn!("there is no console: {why}"));
+    let console = console.inspect_err(|why| warn!("cannot start the console: {why}"));
     (console.ok().flatten(), registry)
 }
 
@@ -224,7 +225,8 @@ fn format_if_new(config: &NodeConfig) -> Result<(), String> {
     if dir.join("meta.properties").exists() {
         return Ok(());
     }
-    let seed = milena_node::seed().map_err(|error| format!("no randomness: {error}"))?;
+    let seed =
+        milena_node::seed().map_err(|error| format!("cannot generate random bytes: {error}"))?;
     let mut prng = Prng::new(seed);
     let mut request = FormatRequest::new(config, Uuid::random(&mut prng).to_string());
     request.initial_controllers = InitialControllers::Standalone;

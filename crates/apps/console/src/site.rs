@@ -120,7 +120,7 @@ impl Site {
     pub fn enter(&self, request: &Request, session: Arc<Session>, to: &str) -> Response {
         match self.sessions.begin(session) {
             Ok(id) => Response::see_other(to).with("set-cookie", &self.cookie(request, &id, "")),
-            Err(error) => Response::text(500, format!("no randomness: {error}")),
+            Err(error) => Response::text(500, format!("cannot generate random bytes: {error}")),
         }
     }
 

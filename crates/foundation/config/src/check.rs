@@ -17,7 +17,7 @@ pub struct Allowed {
 #[derive(Clone, Debug, PartialEq)]
 enum Rule {
     Any,
-    /// The bounds as the table has them. Both are allowed.
+    /// An inclusive range, with the bounds as written in the table of keys.
     Range {
         min: Option<&'static str>,
         max: Option<&'static str>,

@@ -73,7 +73,7 @@ pub enum Importance {
 /// How a key can change while the node is running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Update {
-    /// Only in the properties file.
+    /// Can be set only in the properties file.
     ReadOnly,
     /// For a single broker.
     PerBroker,

@@ -73,7 +73,7 @@ async fn log_in(
         }
     };
     Session::new(user, config, true)
-        .map_err(|error| Trouble::new(500, format!("no randomness: {error}")))
+        .map_err(|error| Trouble::new(500, format!("cannot generate random bytes: {error}")))
 }
 
 fn page(site: &Site, why: Option<&Trouble>) -> Response {

@@ -72,7 +72,8 @@ fn fence(
             Some((cluster, _)) if cluster.state == State::Formatted => return Ok(()),
             Some((cluster, _)) => {
                 return Err(MembershipError::Refused(format!(
-                    "a node of Milena has taken cluster {} over by itself. Start this one as it was, and it joins",
+                    "a Milena node has already migrated cluster {} automatically. Start this node with its old \
+                     properties file to join it",
                     cluster.id
                 )));
             }

@@ -108,7 +108,7 @@ pub fn enter(
             }
         } else if let Some(id) = old_cluster(tree)? {
             return Err(MembershipError::Waits(format!(
-                "it belongs to a cluster of Apache Kafka{id}, and there is no data of that cluster here. Start \
+                "it belongs to a cluster of Apache Kafka{id}, and this node has no data of that cluster. Start \
                  Milena on the directories of its brokers first. To create a new cluster alongside it, use a \
                  separate path, as in zookeeper.connect=HOST:2181/milena"
             )));
@@ -223,11 +223,12 @@ pub(super) fn join(
     }
     let controllers = read_running(tree)?;
     if controllers.is_empty() {
-        let why = format!("it belongs to cluster {id}, and none of that cluster's nodes runs");
+        let why =
+            format!("it belongs to cluster {id}, and none of that cluster's nodes is running");
         return Err(match cluster.state {
             State::Left => MembershipError::Left(why),
             _ => MembershipError::Waits(format!(
-                "{why}. If their disks are lost, zookeeper.forget.cluster={id} founds a new one"
+                "{why}. If their disks are lost, set zookeeper.forget.cluster={id} to create a new cluster"
             )),
         });
     }
@@ -352,7 +353,7 @@ impl Member {
                 {
                     let founder = cluster.founder_id;
                     return Err(MembershipError::Waits(format!(
-                        "broker {founder} takes it over"
+                        "broker {founder} is migrating the cluster"
                     )));
                 }
                 Some((cluster, version)) => mark(tree, cluster, version, State::Running)?,
@@ -404,7 +405,7 @@ impl Member {
             requests.push(match tree.get(path)? {
                 Some((_, stat)) if stat.owner != 0 => {
                     return Err(MembershipError::Waits(
-                        "it still has a controller of Apache Kafka".into(),
+                        "an Apache Kafka controller is still registered".into(),
                     ));
                 }
                 Some((_, stat)) => set(path, data, stat.version),

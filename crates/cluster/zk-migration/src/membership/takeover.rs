@@ -67,8 +67,9 @@ pub(super) fn cluster_of(
         return Ok(id);
     }
     Err(MembershipError::Refused(format!(
-        "its cluster {id} lacks {} of the {} topics on this disk, for example {}. Nothing was changed. Name the old broker's \
-         ZooKeeper and path in zookeeper.connect; if these topics were deleted, add the line cluster.id={id} to meta.properties",
+        "its cluster {id} lacks {} of the {} topics on this disk, for example {}. Nothing was changed. Set \
+         zookeeper.connect to the old broker's ZooKeeper and path; if these topics were deleted, add the line \
+         cluster.id={id} to meta.properties",
         unknown.len(),
         here.len(),
         unknown[0]

@@ -54,7 +54,8 @@ impl TreeMetadata {
 
 fn not_told() -> MembershipError {
     MembershipError::Refused(
-        "this node has no metadata to give back: begin with a node that has served".into(),
+        "this node has no metadata to write back to ZooKeeper: start the rollback on a node that has run in the \
+         cluster".into(),
     )
 }
 
@@ -70,14 +71,14 @@ pub fn tell_last(
     check_cluster(tree, cluster_id)?;
     if read_cluster(tree)?.is_none() {
         return Err(MembershipError::Refused(
-            "it does not know that Milena has this cluster".into(),
+            "it has no record of this cluster's migration to Milena".into(),
         ));
     }
     let running = tree.children(nodes::RUNNING, false)?;
     if !running.is_empty() {
         return Err(MembershipError::Waits(format!(
-            "nodes of Milena still run: {}. Stop them all first. A killed node is unregistered when its session \
-             expires",
+            "Milena nodes are still running: {}. Stop them all first. A killed node is unregistered when its \
+             session expires",
             running.join(", ")
         )));
     }

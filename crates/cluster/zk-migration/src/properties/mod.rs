@@ -158,7 +158,7 @@ impl ZooKeeperStart {
         };
         let node: i32 = number(properties, key, -1, &mut problems);
         if node < 0 && set("broker.id.generation.enable") == Some("false") {
-            let why = "without broker.id.generation.enable a broker needs an id of 0 or more";
+            let why = "if broker.id.generation.enable is false, a broker needs an id of 0 or more";
             problems.push(problem(key, &node.to_string(), why));
         }
         if !problems.is_empty() {

@@ -117,7 +117,8 @@ impl Deliveries {
         rules: &DeliveryRules,
         now: Now,
     ) -> Acquisition {
-        // Decided first: if there was no room, `hold_back` has ignored the records beyond the window.
+        // Check this before locks expire and free capacity: if the partition was full, `hold_back` has ignored the
+        // records beyond the in-flight window.
         let has_room = self.room(rules) > 0;
         self.expire(rules, now);
         let mut acquisition = Acquisition {

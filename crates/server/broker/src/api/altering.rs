@@ -233,7 +233,7 @@ pub(super) fn alter_loggers(view: &View, resource: &Altered, dry: bool) -> Resul
     }
     match view.loggers() {
         Some(loggers) => loggers.alter(resource, dry),
-        None => refuse("This process has no log whose levels could be set."),
+        None => refuse("This process does not support changing log levels."),
     }
 }
 

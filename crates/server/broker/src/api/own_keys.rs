@@ -302,7 +302,9 @@ pub(super) fn leave_out(view: &View, caller: &Caller, request: &mut AlterConfigs
         }
         refused.push(Replaced {
             error_code: ErrorCode::InvalidConfig.code(),
-            error_message: Some(format!("{key} is changed by IncrementalAlterConfigs only").into()),
+            error_message: Some(
+                format!("{key} can only be changed with IncrementalAlterConfigs").into(),
+            ),
             resource_type: kind,
             resource_name: name.clone(),
         });

@@ -36,7 +36,7 @@ pub(super) fn handle(
         }),
         // Raw SASL frames cannot carry an error, so the connection is just closed.
         Answer::Refused(why) if is_raw => {
-            let why = format!("its login was refused: {why}");
+            let why = format!("authentication failed: {why}");
             answer_late(broker, caller, Reply::Close(why), out)
         }
         Answer::Refused(why) => {
@@ -58,7 +58,7 @@ fn refuse_state(caller: &Caller) -> Reply {
         .is_some_and(|session| session.has_login())
     {
         true => "SaslAuthenticate request received after successful authentication",
-        false => "This listener does not authenticate: leave out SaslAuthenticate",
+        false => "This listener does not use SASL: do not send SaslAuthenticate",
     };
     caller.answer(&SaslAuthenticateResponse {
         error_code: ErrorCode::IllegalSaslState.code(),

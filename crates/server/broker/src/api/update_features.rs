@@ -28,7 +28,8 @@ pub(super) fn handle(
     let may = caller.need(Operation::Alter, Resource::Cluster).is_ok();
     if let (true, Some(feature)) = (may, kept_back(broker, &request)) {
         let why = format!(
-            "{feature} stays 0 while the cluster can go back to ZooKeeper: kafka-cluster.sh finalize-migration"
+            "{feature} must stay 0 until the migration from ZooKeeper is finalized: run kafka-cluster.sh \
+             finalize-migration"
         );
         return caller.answer(&UpdateFeaturesResponse {
             error_code: ErrorCode::InvalidUpdateVersion.code(),

@@ -17,9 +17,9 @@ const ALL_TIMED: u64 = 250;
 const ONE_OF: u64 = 8;
 /// Connections are spread over stripes to reduce contention between cores.
 const STRIPES: usize = 4;
-/// Exceeds the number of versions of any API.
+/// An upper bound on the number of versions of any API.
 const VERSIONS: usize = 31;
-/// Exceeds the number of APIs.
+/// An upper bound on the number of APIs.
 const KINDS: usize = 128;
 const CONSUMER_FETCH: usize = KINDS - 2;
 const FOLLOWER_FETCH: usize = KINDS - 1;

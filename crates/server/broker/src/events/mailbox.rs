@@ -37,7 +37,7 @@ pub trait Mailbox {
 
 macro_rules! posts {
     ($($field:ident: $mailbox:ty { post: $post:ident($event:ty), $($rest:tt)* })*) => {
-        /// An effect for the edge to carry out: an event for a mailbox, or one of the variants after those.
+        /// An effect that the runtime (`node` or `sim`) carries out: an event for a mailbox, or another action.
         #[derive(Debug)]
         pub enum Post {
             $($post($event),)*

@@ -109,7 +109,7 @@ impl Partitions {
         let left = closed.and_then(|()| dir.log_dir.write_clean_shutdown(epoch));
         if let Err(fault) = left {
             reached("a clean stop leaves a directory unclean");
-            warn!("log directory is left unclean: {fault}");
+            warn!("the log directory was not shut down cleanly: {fault}");
         }
     }
 

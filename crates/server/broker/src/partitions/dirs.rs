@@ -281,7 +281,8 @@ impl Dirs {
         if times.is_power_of_two() {
             warn!(
                 times,
-                "{fault}; the request is refused and may be repeated. Allow the process more open files and memory"
+                "{fault}; the request is rejected and can be retried. Raise the process's limits on open files and \
+                 memory"
             );
         }
     }

@@ -137,17 +137,18 @@ impl PaceWatch {
         let before = dir.pace.stage.swap(stage, Ordering::AcqRel);
         if before < SILENT && stage == SILENT {
             warn!(
-                "log directory {path} does not answer for {} s: what is written there waits, other directories are served; look at its device",
+                "log directory {path} has not responded for {} s: writes to it are blocked, while other directories \
+                 are still served; check its device",
                 SILENT_AFTER.as_secs()
             );
         }
         if before == SILENT && stage < SILENT {
             let then = if dir.is_offline() {
-                "; it stays offline until the next start"
+                "; it stays offline until the next restart"
             } else {
                 ""
             };
-            info!("log directory {path} answers again{then}");
+            info!("log directory {path} is responding again{then}");
             if std::mem::take(&mut self.gave_way) {
                 out.post(LifecycleEvent::GivesWay(false));
             }
@@ -182,7 +183,9 @@ impl PaceWatch {
             return self.partitions.take_offline(&Fault::new(path, why), out);
         }
         if !std::mem::replace(&mut self.gave_way, true) {
-            warn!("no log directory answers: other brokers lead until one does");
+            warn!(
+                "all log directories are unresponsive: other brokers lead the partitions until one recovers"
+            );
             out.post(LifecycleEvent::GivesWay(true));
         }
     }

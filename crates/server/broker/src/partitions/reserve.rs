@@ -75,7 +75,7 @@ impl Reserve {
         drop(kept);
         if len != self.bytes && self.bytes > 0 && !self.restore(ROOM_MIN) {
             // Space that a previous process released is still needed for data other than records.
-            self.note_full("there is none for log.dir.reserve.bytes");
+            self.note_full("cannot allocate the reserve (log.dir.reserve.bytes)");
         }
     }
 
@@ -127,7 +127,8 @@ impl Reserve {
     fn note_full(&self, why: impl Display) {
         if !self.is_full.swap(true, Ordering::AcqRel) {
             error!(
-                "no space in {}: {why}. Records are refused there until there is room; reads, deletes and changes of metadata go on",
+                "no space in {}: {why}. Records are rejected until space is freed; reads, deletions and metadata \
+                 changes continue",
                 self.dir.display()
             );
         }
@@ -189,7 +190,7 @@ impl Reserve {
         self.wanted.store(0, Ordering::Release);
         if self.is_full.swap(false, Ordering::AcqRel) {
             let dir = self.dir.display();
-            info!("there is room again in {dir}: records are taken");
+            info!("space is available again in {dir}: accepting records");
         }
         true
     }

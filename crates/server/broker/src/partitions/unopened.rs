@@ -126,7 +126,8 @@ impl Partitions {
         }
         let options = self.view.log_options(&unopened.settings, id);
         let opened = self.dirs.open(unopened.dir, name, options, now);
-        let opened = opened.inspect_err(|fault| warn!(partition = %name, "not opened: {fault}"));
+        let opened =
+            opened.inspect_err(|fault| warn!(partition = %name, "failed to open the log: {fault}"));
         let mut opened = opened.ok()?;
         opened.log.assign_topic_id(id.topic_id).ok()?;
         let hosted = self.take_up(id, name, unopened.dir, opened, &unopened.settings);

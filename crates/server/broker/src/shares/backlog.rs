@@ -34,7 +34,7 @@ pub(crate) struct Dated {
 /// Ready, locked, delayed and dead records.
 pub(crate) type BacklogCounts = [Dated; 4];
 
-/// Receives the result.
+/// The callback that receives the computed backlog.
 pub(crate) type Then = Box<dyn FnOnce(Result<BacklogCounts, ErrorCode>, &mut Outbox) + Send>;
 
 impl Shares {

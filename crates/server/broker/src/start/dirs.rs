@@ -134,15 +134,15 @@ fn check(config: &NodeConfig, disk: &dyn Disk, locked: &[LogDir]) -> Result<Stri
         let is_old = meta.version == 0 && meta.directory_id.is_none();
         if is_old && !holds_metadata(disk, config.metadata_log_dir()) {
             return refuse(format!(
-                "{} belongs to a broker with ZooKeeper. Start it with that broker's properties file, or take its \
-                 cluster over with kafka-storage.sh format --from-zookeeper",
+                "{} belongs to a ZooKeeper-based broker. Start with that broker's properties file, or migrate its \
+                 cluster with kafka-storage.sh format --from-zookeeper",
                 dir.path().display()
             ));
         }
         let other = meta.directory_id.and_then(|id| ids.insert(id, dir.path()));
         if let Some(other) = other {
             return refuse(format!(
-                "{} and {} have the same directory.id: one is a copy of the other; leave the copy out of log.dirs",
+                "{} and {} have the same directory.id: one is a copy of the other; remove the copy from log.dirs",
                 other.display(),
                 dir.path().display()
             ));
@@ -240,7 +240,7 @@ fn name_dir(
         node_id: Some(node),
         directory_id: Some(id),
     };
-    info!("{} gets the directory.id {id}", dir.path().display());
+    info!("assigned {} the directory.id {id}", dir.path().display());
     let written = dir.write_meta(meta, now.wall);
     written.map_err(|fault| StartError(format!("meta.properties can't be written: {fault}")))
 }

@@ -129,7 +129,8 @@ pub fn start(
         .map_err(|fault| StartError(format!("the quorum can't be opened: {fault}")))?;
     if lacks_users && raft.voters().len() > 1 {
         return refuse(
-            "controllers log in to one another by SCRAM, and there is no user on this disk: format it with --add-scram",
+            "controllers authenticate to each other with SCRAM, but the metadata on this disk has no SCRAM user: \
+             format it with --add-scram",
         );
     }
     let parts = QuorumParts {
@@ -167,7 +168,7 @@ fn open_metadata_log(
     let dir = metadata_log::metadata_partition_dir(log_dir);
     if let Err(error) = disk.keep_private(&dir) {
         tracing::warn!(
-            "other users of this machine may read the metadata log, which can have passwords: {error}"
+            "other users of this machine can read the metadata log, which may contain passwords: {error}"
         );
     }
     if opened.recovered_bytes > 0 {

@@ -68,8 +68,8 @@ pub(super) fn check_alone(
     match image.cluster.brokers.keys().find(|id| **id != me) {
         None => Ok(()),
         Some(other) => refuse(format!(
-            "listeners has 0.0.0.0, and broker {other} is in the cluster, too: set advertised.listeners to an \
-             address at which others can reach this node"
+            "listeners contains 0.0.0.0, and broker {other} is also in the cluster: set advertised.listeners to an \
+             address at which clients and other brokers can reach this node"
         )),
     }
 }
@@ -116,7 +116,7 @@ impl Missing {
         let example = self.example.filter(|_| self.ids.len() > failed)?;
         reached("an empty log directory where partitions lay");
         Some(format!(
-            "{} partitions of this node lie in no directory that is here ({example} is one)",
+            "{} partitions of this node are in no directory that is available (for example {example})",
             self.count
         ))
     }

@@ -92,7 +92,7 @@ fn refusal(topic: &CreatableTopicResult) -> String {
         _ => String::new(),
     };
     format!(
-        "The internal topic {} can't be made: {text}{remedy}",
+        "The internal topic {} cannot be created: {text}{remedy}",
         topic.name
     )
 }

@@ -146,7 +146,7 @@ fn logins(
         Ok(logins)
     });
     logins.map(|logins| logins.map(Arc::new)).map_err(|why| {
-        format!("this node can't log in to listener {listener} of others by {mechanism_key}={mechanism}: {why}")
+        format!("this node cannot authenticate to listener {listener} of other nodes with {mechanism_key}={mechanism}: {why}")
     })
 }
 

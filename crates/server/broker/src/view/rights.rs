@@ -72,8 +72,8 @@ impl View {
                 }
             }
             None if is_first && !image.security.acls.is_empty() => warn!(
-                "the metadata has {} ACLs, and without authorizer.class.name nothing enforces them: every client \
-                 may do everything",
+                "the metadata has {} ACLs, but they are not enforced because authorizer.class.name is not set: \
+                 every request is allowed",
                 image.security.acls.len()
             ),
             None => {}

@@ -228,7 +228,7 @@ impl Task {
                 self.edge.broker.view.listener_name(listener),
                 LOGIN_MAX.as_secs(),
             );
-            warn!(%peer, listener, count, "connection closed: it did not log in within {seconds} s");
+            warn!(%peer, listener, count, "connection closed: the client did not authenticate within {seconds} s");
         }
         Duration::ZERO
     }

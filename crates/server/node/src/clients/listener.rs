@@ -66,7 +66,9 @@ fn bind_all(port: u16) -> io::Result<std::net::TcpListener> {
 pub async fn accept(listener: std::net::TcpListener, index: usize, edge: Arc<Edge>) {
     let listener = match TcpListener::from_std(listener) {
         Ok(listener) => listener,
-        Err(error) => return edge.post(Post::Halt(format!("a listener can't be used: {error}"))),
+        Err(error) => {
+            return edge.post(Post::Halt(format!("failed to set up a listener: {error}")));
+        }
     };
     // Host names in max.connections.per.ip.overrides are looked up before the first connection comes.
     edge.host_names
@@ -100,7 +102,7 @@ async fn start(stream: TcpStream, address: SocketAddr, listener: usize, edge: &A
         Err(NotAdmitted::Files) => {
             return log_accept_error(
                 edge,
-                "this process may not have more open files (ulimit -n)",
+                "the process has reached its limit of open files (ulimit -n)",
             );
         }
         Err(_) => {
@@ -192,7 +194,7 @@ async fn serve_accepted(
 /// Rejects a connection whose address exceeds its rate. It is closed after a delay, so that the client does not
 /// reconnect immediately.
 fn refuse_after(pause: Duration, stream: TcpStream, peer: SocketAddr, edge: &Edge) {
-    debug!(%peer, ?pause, "connection refused: its address opens too many connections in a second");
+    debug!(%peer, ?pause, "connection refused: the client's address exceeds its connection creation rate");
     if let Some(ticket) = edge.admission.refuse() {
         tokio::spawn(async move {
             tokio::time::sleep(pause).await;

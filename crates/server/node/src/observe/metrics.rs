@@ -134,7 +134,7 @@ impl Site {
         let Some(beans) = beans else {
             return Response::text(
                 400,
-                "An mbean[] is domain:key=value,key=value, also with * and ?.",
+                "mbean[] must have the form domain:key=value,key=value; * and ? are wildcards.",
             );
         };
         let only = request.query().all("name[]").map(str::to_owned).collect();

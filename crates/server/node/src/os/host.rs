@@ -38,7 +38,8 @@ pub fn full_name() -> String {
         let short = name();
         let Some(canonical) = canonical(short.clone()) else {
             warn!(
-                "this machine's name {short} has no address, so clients and other nodes may not find it: name a host in advertised.listeners"
+                "this machine's name {short} does not resolve, so clients and other nodes may be unable to connect: \
+                 set a host in advertised.listeners"
             );
             return short;
         };

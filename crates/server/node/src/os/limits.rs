@@ -13,7 +13,7 @@ pub fn raise_open_files() -> Option<u64> {
     match setrlimit(Resource::Nofile, raised) {
         Ok(()) => limit.maximum,
         Err(error) => {
-            warn!(%error, "the limit of open files stays at {:?}", limit.current);
+            warn!(%error, "failed to raise the limit of open files; it remains {:?}", limit.current);
             limit.current
         }
     }

@@ -178,7 +178,7 @@ impl Task {
         let peer = format_args!("{host}:{port} ({lane:?})");
         match std::mem::replace(&mut self.is_logged, true) {
             true => debug!(peer, "connection ended: {why}"),
-            false => info!(peer, "no connection: {why}"),
+            false => info!(peer, "failed to connect: {why}"),
         }
     }
 }
@@ -190,7 +190,7 @@ async fn told(
     match login {
         Some(told) => told
             .await
-            .unwrap_or_else(|_| Err("no thread is left for the login".into())),
+            .unwrap_or_else(|_| Err("cannot start a thread for authentication".into())),
         None => std::future::pending().await,
     }
 }
@@ -250,7 +250,7 @@ impl Open {
                     let read = read?;
                     *received += read;
                     if read == 0 {
-                        let why = "it closed the connection";
+                        let why = "the peer closed the connection";
                         return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
                     }
                     link.received(clock.now().mono);

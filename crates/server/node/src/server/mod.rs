@@ -156,7 +156,7 @@ fn bind(
             let is_taken = error.kind() == std::io::ErrorKind::AddrInUse;
             let remedy = standing.filter(|_| is_taken).map(|it| it.remedy(port));
             ServerError(format!(
-                "listener {} can't listen on {host}:{port}: {error}{}",
+                "listener {} cannot bind to {host}:{port}: {error}{}",
                 endpoint.listener,
                 remedy.unwrap_or_default()
             ))
@@ -180,7 +180,7 @@ struct Node {
 }
 
 fn no_thread(error: std::io::Error) -> ServerError {
-    ServerError(format!("threads can't be started: {error}"))
+    ServerError(format!("cannot start threads: {error}"))
 }
 
 fn limits(config: &NodeConfig) -> Limits {
@@ -242,7 +242,7 @@ impl Node {
         network.spawn(excess::watch(self.edge.clone()));
         let peers = self.start_peers(&network, listeners)?;
         let halted = network.runtime.block_on(self.until_left(ready, stop))?;
-        let stopping = Stopping::begin("connections to end");
+        let stopping = Stopping::begin("connections to close");
         self.edge.broker.partitions.begin_stop();
         self.edge.connections.close_all();
         network.stop(Duration::from_secs(1));
@@ -250,7 +250,7 @@ impl Node {
             self.edge.stop_peers();
             // In-memory state may be corrupt, so nothing more is written to disk.
             return Err(ServerError(
-                "the node stopped because it could not go on".into(),
+                "the node stopped because of a fatal error".into(),
             ));
         }
         self.close(peers, &stopping);
@@ -329,7 +329,9 @@ impl Node {
         if !self.asks_to_leave {
             return false;
         }
-        let _told = Stopping::begin("the controller to give this broker's partitions to others");
+        let _told = Stopping::begin(
+            "the controller to move this broker's partition leaderships to other brokers",
+        );
         self.edge.post(LifecycleEvent::Stop.into());
         let left = tokio::time::timeout(LEAVE_TIMEOUT, async {
             loop {
@@ -348,9 +350,9 @@ impl Node {
 
     /// Stops the mailboxes in order and writes the clean shutdown markers.
     fn close(self, peers: JoinHandle<()>, stopping: &Stopping) {
-        stopping.wait_for("requests and copies that are under way");
+        stopping.wait_for("requests and replication in progress to finish");
         self.mailboxes.stop(&self.edge);
-        stopping.wait_for("the log directories' devices: all logs are written");
+        stopping.wait_for("all logs to be flushed to disk");
         let partitions = &self.edge.broker.partitions;
         partitions.close(self.edge.clock.now());
         stopping.wait_for("another controller to take over the quorum");

@@ -338,7 +338,7 @@ impl<T: TlsConfig> Current<T> {
                 None => {}
                 Some(0) => warn!(
                     listener,
-                    "the certificate of {subject} expired on {end}: clients refuse it"
+                    "the certificate of {subject} expired on {end}: clients will reject it"
                 ),
                 Some(days) => warn!(
                     listener,

@@ -48,7 +48,7 @@ pub async fn accept(
         Ok(Err((stream, refused))) => (stream, refused),
         Err(_) => {
             let why = format!(
-                "it did not finish its TLS handshake within {} s",
+                "the peer did not finish the TLS handshake within {} s",
                 LOGIN_MAX.as_secs()
             );
             return Err(Refused::Because(why));
@@ -122,38 +122,39 @@ pub fn reason(error: &io::Error) -> String {
     let Some(inner) = inner else {
         return match error.kind() {
             io::ErrorKind::UnexpectedEof => {
-                "it closed the connection during the TLS handshake".into()
+                "the peer closed the connection during the TLS handshake".into()
             }
             _ => error.to_string(),
         };
     };
     match inner {
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            "it does not speak TLS: its security.protocol must be that of this listener".into()
+            "it does not speak TLS: its security.protocol must match this listener's".into()
         }
         Error::NoCertificatesPresented => {
             "it sent no certificate, and this listener requires one".into()
         }
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
-            "its certificate is signed by no authority in the trust store of this node".into()
+            "the peer's certificate is not signed by a CA in this node's trust store".into()
         }
         Error::InvalidCertificate(CertificateError::Other(cause)) => {
-            format!("its certificate is rejected: {cause}")
+            format!("the peer's certificate is rejected: {cause}")
         }
         Error::InvalidCertificate(CertificateError::NotValidForName)
         | Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. }) => {
-            "its certificate is for another host name than the one that this node connects to"
-                .into()
+            "the peer's certificate does not match the host name that this node connects to".into()
         }
         Error::AlertReceived(
             AlertDescription::UnknownCA
             | AlertDescription::CertificateUnknown
             | AlertDescription::BadCertificate,
-        ) => "it does not trust the certificate of this node".into(),
+        ) => "the peer does not trust the certificate of this node".into(),
         Error::AlertReceived(AlertDescription::CertificateRequired) => {
-            "it requires a certificate, and this node has none".into()
+            "the peer requires a certificate, and this node has none".into()
         }
-        Error::PeerIncompatible(why) => format!("the two ends have no TLS in common: {why:?}"),
+        Error::PeerIncompatible(why) => {
+            format!("the peer and this node have no TLS version or algorithm in common: {why:?}")
+        }
         other => other.to_string(),
     }
 }

@@ -247,7 +247,7 @@ impl Client {
                 let now = self.now();
                 self.session.prove(message.as_deref(), now);
             }
-            Err(why) => self.lose(&format!("no login: {why}")),
+            Err(why) => self.lose(&format!("authentication failed: {why}")),
         }
     }
 

@@ -44,7 +44,7 @@ fn end_on_signals() -> std::io::Result<Sender<()>> {
             _ = term.recv() => {}
             _ = int.recv() => {}
         }
-        info!("stopped before it was in a cluster");
+        info!("stopped before joining a cluster");
         std::process::exit(0);
     };
     thread::tasks("signals", Vec::<Ready<()>>::new(), listen)?;
@@ -63,8 +63,8 @@ pub(super) fn address(start: &ZooKeeperStart) -> Result<Address, String> {
 /// Returns a message with the problem and its fix.
 pub fn enter(start: ZooKeeperStart) -> Result<(NodeConfig, Standing), String> {
     let address = address(&start)?;
-    let seed = limits::seed().map_err(|error| format!("no randomness: {error}"))?;
-    let ends = end_on_signals().map_err(|error| format!("no threads: {error}"))?;
+    let seed = limits::seed().map_err(|error| format!("cannot generate random bytes: {error}"))?;
+    let ends = end_on_signals().map_err(|error| format!("cannot start threads: {error}"))?;
     let (clock, mut prng) = (Clock::start(), Prng::new(seed));
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let home = NodeStorage::open(disk, start.clone(), controller_port, &mut prng)?;
@@ -120,7 +120,7 @@ impl Entrance {
             }
         });
         let controllers = heard.unwrap_or_else(|why| {
-            warn!("no ZooKeeper: {why}. The node starts by what is on its disk");
+            warn!("cannot reach ZooKeeper: {why}. The node starts from the metadata on its disk");
             Ok(Addresses::new())
         })?;
         Ok((member, controllers))
@@ -134,7 +134,8 @@ impl Entrance {
         let within = self.start.connection_timeout;
         self.client.connect(within, usize::MAX).map_err(|why| {
             format!(
-                "no ZooKeeper: {why}. A new node needs one; it was waited for {} s (zookeeper.connection.timeout.ms)",
+                "cannot reach ZooKeeper: {why}. A new node requires it; timed out after {} s \
+                 (zookeeper.connection.timeout.ms)",
                 within.as_secs()
             )
         })?;
@@ -145,7 +146,7 @@ impl Entrance {
             let why = match self.try_to_come_in(begun) {
                 Ok(entered) => {
                     let (cluster, node) = (&entered.0.cluster_id, entered.0.node);
-                    info!(cluster, node, "this node belongs to a cluster now");
+                    info!(cluster, node, "this node joined the cluster");
                     return Ok(entered);
                 }
                 Err(MembershipError::Refused(why)) => return Err(self.at_zookeeper(&why)),
@@ -178,10 +179,10 @@ impl Entrance {
             let seconds = self.clock.now().mono.since(now.mono).as_secs_f64();
             let left_out = match taken.left_out.is_empty() {
                 true => String::new(),
-                false => format!("; not taken: {}", taken.left_out),
+                false => format!("; not migrated: {}", taken.left_out),
             };
             info!(
-                "taken over in {seconds:.1} s: {}{left_out}. ZooKeeper is no longer needed, and is kept informed",
+                "taken over in {seconds:.1} s: {}{left_out}. ZooKeeper is no longer required, but is kept up to date",
                 taken.counts()
             );
         }

@@ -46,7 +46,7 @@ impl Guard {
             || guard.tls.is_some() && keys.get("ssl.keystore.location").is_some();
         match guard.sets_rights && !is_known {
             true => Err(format!(
-                "zookeeper.set.acl=true needs to know who this is: a section {SECTION} in the JAAS file that \
+                "zookeeper.set.acl=true requires credentials: a section {SECTION} in the JAAS file that \
                  -Djava.security.auth.login.config in {OPTIONS} names, or zookeeper.ssl.keystore.location"
             )),
             false => Ok(guard),
@@ -129,7 +129,8 @@ fn logins(
         return Ok(None);
     };
     let service = keys.get("sasl.client.username").unwrap_or(SERVICE);
-    let random = limits::random().map_err(|error| format!("no randomness: {error}"))?;
+    let random =
+        limits::random().map_err(|error| format!("cannot generate random bytes: {error}"))?;
     let logins = ZooKeeperLogins::new(line, service, random, &milena_kerberos::system());
     logins
         .map(Some)

@@ -49,11 +49,11 @@ impl Standing {
         });
         match other {
             Some((id, _)) => format!(
-                ". The controller of broker {id} has it: give it another one by zookeeper.controller.port in that broker's properties \
-                 file, and start that broker again"
+                ". The controller of broker {id} uses this port: set another zookeeper.controller.port in that \
+                 broker's properties file, and restart that broker"
             ),
             None if port == own.port => {
-                ". It is for this node's controller: zookeeper.controller.port names another one"
+                ". This node's controller needs this port: set zookeeper.controller.port to use another one"
                     .into()
             }
             None => String::new(),
@@ -121,9 +121,11 @@ fn say(client: &Client, visit: &Result<NextSync, MembershipError>, is_heard: &mu
     let address = client.address();
     match (visit, *is_heard) {
         (Err(why), true) => {
-            warn!("ZooKeeper at {address}: {why}. The node goes on; only new nodes can't join");
+            warn!(
+                "ZooKeeper at {address}: {why}. The node keeps running, but new nodes cannot join"
+            );
         }
-        (Ok(_), false) => info!("ZooKeeper at {address} answers again"),
+        (Ok(_), false) => info!("ZooKeeper at {address} is reachable again"),
         _ => {}
     }
     *is_heard = visit.is_ok();

@@ -33,7 +33,7 @@ struct InZooKeeper {
 ///
 /// Fails if ZooKeeper is unreachable.
 pub fn find_old_cluster(start: ZooKeeperStart) -> Result<Box<dyn OldCluster>, String> {
-    let seed = limits::seed().map_err(|error| format!("no randomness: {error}"))?;
+    let seed = limits::seed().map_err(|error| format!("cannot generate random bytes: {error}"))?;
     let (clock, mut prng) = (Clock::start(), Prng::new(seed));
     let mut client = Client::new(address(&start)?, &start, clock, prng.next_u64());
     let connected = client.connect(start.connection_timeout, usize::MAX);

@@ -90,7 +90,7 @@ impl Log {
         self.start_flush_upto(self.log_end())
     }
 
-    /// Notes a flush that has run. It does not count if the log was truncated meanwhile.
+    /// Records a completed flush. It is ignored if the log was truncated in the meantime.
     pub fn finish_flush(&mut self, flush: &Flush, now: Instant) {
         self.last_flush = now;
         let epochs = &mut self.epochs_version;
@@ -112,8 +112,8 @@ impl Log {
         Ok(())
     }
 
-    /// Notes a flush that has failed. From now on the log accepts no records, except if the flush only lacked files or
-    /// memory. Then the next flush does the work.
+    /// Records a failed flush. The log then rejects appends, unless the flush only ran out of file descriptors or
+    /// memory, in which case the next flush retries it.
     pub fn flush_failed(&mut self, fault: &Fault) {
         if !fault.is_exhausted() {
             self.broken.get_or_insert_with(|| fault.source.to_string());

@@ -206,7 +206,7 @@ impl Moves {
             CopyError::Gone => Stepped::Cancelled,
             CopyError::Unreadable(why) => {
                 let name = &moving.hosted.partition.name;
-                warn!(partition = %name, "it can't be copied to another directory: {why}");
+                warn!(partition = %name, "failed to copy the log to another directory: {why}");
                 Stepped::Cancelled
             }
             CopyError::Fault(fault) => {

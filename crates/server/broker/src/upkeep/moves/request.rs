@@ -125,7 +125,7 @@ impl Moves {
         let made = self.make(id, &hosted, to, now);
         let log = made.map_err(|error| match error {
             CopyError::Fault(fault) => {
-                warn!(partition = %name, "it can't be moved to {path}: {fault}");
+                warn!(partition = %name, "cannot move the log to {path}: {fault}");
                 partitions.on_fault(fault, out);
                 ErrorCode::KafkaStorageError
             }

@@ -29,7 +29,7 @@ pub async fn watch(edge: Arc<Edge>) {
     let settings = match Settings::read(&|name| std::env::var(name).ok(), &node) {
         Ok(Some(settings)) => Arc::new(settings),
         Ok(None) => return,
-        Err(why) => return warn!("no metrics are sent: {why}"),
+        Err(why) => return warn!("the OTLP export is disabled: {why}"),
     };
     info!("metrics are sent to {}", settings.url.authority());
     let client = Client::new(Options {
