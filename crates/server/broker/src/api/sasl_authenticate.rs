@@ -36,7 +36,7 @@ pub(super) fn handle(
         }),
         // Raw SASL frames cannot carry an error, so the connection is just closed.
         Answer::Refused(why) if is_raw => {
-            let why = format!("its login was refused: {why}");
+            let why = format!("authentication failed: {why}");
             answer_late(broker, caller, Reply::Close(why), out)
         }
         Answer::Refused(why) => {
@@ -59,7 +59,7 @@ fn refuse_state(caller: &Caller) -> Reply {
     {
         "SaslAuthenticate request received after successful authentication"
     } else {
-        "This listener does not authenticate: leave out SaslAuthenticate"
+        "This listener does not use SASL: do not send SaslAuthenticate"
     };
     caller.answer(&SaslAuthenticateResponse {
         error_code: ErrorCode::IllegalSaslState.code(),

@@ -179,7 +179,7 @@ impl Task {
         if std::mem::replace(&mut self.is_logged, true) {
             debug!(peer, "connection ended: {why}")
         } else {
-            info!(peer, "no connection: {why}")
+            info!(peer, "failed to connect: {why}")
         }
     }
 }
@@ -191,7 +191,7 @@ async fn told(
     match login {
         Some(told) => told
             .await
-            .unwrap_or_else(|_| Err("no thread is left for the login".into())),
+            .unwrap_or_else(|_| Err("cannot start a thread for authentication".into())),
         None => std::future::pending().await,
     }
 }
@@ -251,7 +251,7 @@ impl Open {
                     let read = read?;
                     *received += read;
                     if read == 0 {
-                        let why = "it closed the connection";
+                        let why = "the peer closed the connection";
                         return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
                     }
                     link.received(clock.now().mono);
