@@ -130,7 +130,7 @@ fn help() -> String {
          milena balance                               spread replicas and leaders evenly over the brokers\n  \
          milena decommission --broker N               drain a broker and remove it from the cluster\n  \
          milena secure                                certificates, an admin and configurations for a secure cluster\n  \
-         milena certs                                 which certificates nodes use, and when they end\n  \
+         milena certs                                 which certificates nodes use, and when they expire\n  \
          milena recover-quorum -c server.properties   make a stopped node the only voter of a lost quorum\n  \
          milena install-tools DIR                     the tools under Kafka's names\n  \
          milena container                             the entry point of an image\n\nCtrl-C or SIGTERM stops a server.\n\nTools, each with its own --help:\n",

@@ -53,7 +53,9 @@ fn browse(with_many_topics: bool) -> Result<(), String> {
     };
     let mut visited = visit("pages");
     if with_many_topics {
-        visited = visited.and_then(|()| make_topics(&place.bootstrap())).and_then(|()| visit("many"));
+        visited = visited
+            .and_then(|()| make_topics(&place.bootstrap()))
+            .and_then(|()| visit("many"));
     }
     visited.map_err(|why| format!("{why}\n-- the broker said:\n{}", server.said()))?;
     server.end(End::Clean)?;

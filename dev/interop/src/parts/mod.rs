@@ -225,8 +225,16 @@ const PARTS: &[(&str, &str, Part)] = &[
         "600 generated certificate chains and host names: Milena's verdicts against the JDK's",
         chains::run,
     ),
-    ("secured-short", "a mixed cluster with TLS, SASL and ACLs together", secured::run_short),
-    ("console-short", "every page of the console in Chromium", console::run_short),
+    (
+        "secured-short",
+        "a mixed cluster with TLS, SASL and ACLs together",
+        secured::run_short,
+    ),
+    (
+        "console-short",
+        "every page of the console in Chromium",
+        console::run_short,
+    ),
     (
         "dashboards",
         "every metric that people's dashboards ask for is in the metrics of three nodes",
@@ -365,7 +373,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
 ];
 
 /// Programs of the system without which a part can't run. The run of all parts leaves it out then, and says so.
-const NEEDED: &[(&str, &str)] = &[("kerberos", "krb5kdc"), ("zookeeper-login", "krb5kdc"), ("console-short", "chromedriver")];
+const NEEDED: &[(&str, &str)] = &[
+    ("kerberos", "krb5kdc"),
+    ("zookeeper-login", "krb5kdc"),
+    ("console-short", "chromedriver"),
+];
 
 fn missing_program(part: &str) -> Option<&'static str> {
     let is_there = |program: &str| {
