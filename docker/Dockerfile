@@ -1,4 +1,4 @@
-# Milena under the names and variables of wurstmeister/kafka, bitnami/kafka, confluentinc/cp-kafka and apache/kafka.
+# A Milena image that supports the paths and variables of wurstmeister/kafka, bitnami/kafka, confluentinc/cp-kafka and apache/kafka.
 #   docker build -t milena -f docker/Dockerfile .
 FROM rust:1.95-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends cmake && rm -rf /var/lib/apt/lists/*
@@ -15,7 +15,7 @@ RUN apt-get update \
 COPY --from=build /source/target/release/milena /usr/bin/milena
 RUN milena install-tools --image /
 ENV PATH=/opt/kafka/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin KAFKA_HOME=/opt/kafka
-# An anonymous volume outlives a container only where the image declares its path: these are the four images' own.
+# An anonymous volume survives a container's recreation only if the image declares its path. These are the four images' paths.
 VOLUME ["/kafka", "/bitnami/kafka", "/var/lib/kafka/data", "/etc/kafka/secrets", "/mnt/shared/config"]
 EXPOSE 9092 9080 9404
 HEALTHCHECK --interval=5s --timeout=5s --start-period=10s --retries=12 CMD ["milena", "container", "health"]

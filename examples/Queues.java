@@ -31,7 +31,7 @@ import org.apache.kafka.common.header.Header;
  * <pre>
  * java -cp 'kafka/libs/*' Queues.java work           twenty jobs in one partition, five workers
  * java -cp 'kafka/libs/*' Queues.java retry          a job that fails comes again later
- * java -cp 'kafka/libs/*' Queues.java dead-letters   a job that nobody can do is read elsewhere, and put back
+ * java -cp 'kafka/libs/*' Queues.java dead-letters   a failed job is read from a dead-letter topic and requeued
  * java -cp 'kafka/libs/*' Queues.java request-reply  three questions, two servers
  * </pre>
  *
@@ -129,10 +129,10 @@ public class Queues {
                 }
             }
         }
-        doAll(1, job -> true); // somebody has asked how many apples
+        doAll(1, job -> true); // the missing quantity is now known
     }
 
-    /** Takes jobs until so many have ended. What can't be done is rejected: nobody in the group gets it again. */
+    /** Processes the given number of jobs. A job that fails is rejected and is not redelivered to the group. */
     static void doAll(int count, Predicate<String> canDo) {
         try (var consumer = worker("java-order-workers", "java-orders")) {
             while (count > 0) {

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Dead letters: a job that nobody can do goes to a topic of its own. There it is read, and put back once it can be done.
+"""Dead letters: a job that cannot be processed goes to a separate topic, from which it is read and requeued.
 
     dead_letters.py                 sends three jobs, of which one can't be done at first
 """
@@ -13,7 +13,7 @@ LETTERS, READERS = "dlq.orders", "order-repair"
 
 
 def do_all(consumer, count, can_do):
-    """Takes jobs until so many have ended. What can't be done is rejected: nobody in the group gets it again."""
+    """Processes the given number of jobs. A job that fails is rejected and is not redelivered to the group."""
     while count > 0:
         for job in consumer.poll(0.2):
             if job.error():
@@ -57,7 +57,7 @@ def main():
     with worker(servers, GROUP, TOPIC) as consumer:
         do_all(consumer, 3, lambda job: not job.startswith(b"?"))
     put_back(servers, 1)
-    with worker(servers, GROUP, TOPIC) as consumer:  # somebody has asked how many apples
+    with worker(servers, GROUP, TOPIC) as consumer:  # the missing quantity is now known
         do_all(consumer, 1, lambda _: True)
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Fire and forget: records are sent and nobody waits for an answer (acks=0).
+"""Fire and forget: the producer sends records without waiting for a response (acks=0).
 
     fire_and_forget.py send 10000              sends numbered records and says what the client was told
     fire_and_forget.py count 10000             reads the topic and says what is there

@@ -120,7 +120,7 @@ class Requester:
             if reply is None or reply.error():
                 continue
             name = headers_of(reply).get("correlation-id", b"").decode()
-            if name in open_ids:  # otherwise: somebody else's, a second one, or too late
+            if name in open_ids:  # ignore other clients' replies, duplicates and late replies
                 open_ids.remove(name)
                 answers[name] = reply.value().decode()
         return [answers.get(name) for name in ids]

@@ -62,7 +62,7 @@ func (c *consumer) heartbeat() time.Duration {
 	return 0
 }
 
-// settledAfter tells whether all have a later epoch than this one, the same, and every partition has somebody.
+// settledAfter reports whether all members share an epoch later than this one and every partition is assigned.
 func settledAfter(epoch int32, group []*consumer, partitions int) bool {
 	first, count := int32(-1), 0
 	for _, c := range group {
@@ -98,7 +98,7 @@ func waitQuiet() {
 }
 
 // rebalance: one group over all partitions of -topics topics; one of -members members leaves. The window is from there until each
-// of the others has the new epoch and every partition is somebody's again.
+// of the others has the new epoch and every partition is assigned again.
 func rebalance(ctx context.Context) map[string]any {
 	findCoordinators(dial(), []string{*topic})
 	names := make([]string, *ntopics)

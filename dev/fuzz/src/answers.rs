@@ -42,7 +42,7 @@ fn logins() -> &'static [Logins] {
             };
             let kerberos: Arc<dyn Kerberos> = Arc::new(OpenRealm);
             let logins = Logins::new(&keys, [3; 32], &kerberos);
-            logins.expect("whole").expect("somebody logs in")
+            logins.expect("whole").expect("a login is configured")
         });
         logins.into_iter().collect()
     })

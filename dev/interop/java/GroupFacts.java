@@ -155,7 +155,7 @@ public final class GroupFacts {
                 while (true) {
                     for (ConsumerRecord<String, String> record : consumer.poll(Duration.ofMillis(200))) {
                         records.incrementAndGet();
-                        // Nobody but the owner reads, and nothing is read twice while offsets are committed.
+                        // Only the owner reads a partition, and no record is read twice while offsets are committed.
                         Integer owner = owners.get(new TopicPartition(record.topic(), record.partition()));
                         if (owner == null || owner != number) {
                             shared.incrementAndGet();

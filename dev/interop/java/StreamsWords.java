@@ -84,7 +84,7 @@ public final class StreamsWords {
         Map<String, Long> last = new TreeMap<>();
         int seen = 0;
         try (var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new LongDeserializer())) {
-            // Without a group, which could have it begin anew.
+            // Use no group, because a rebalance could restart the read.
             consumer.assign(consumer.partitionsFor("counts").stream().map(of -> new TopicPartition(of.topic(), of.partition())).toList());
             for (int quiet = 0; seen < wanted || quiet < 5; ) {
                 var records = consumer.poll(Duration.ofMillis(200));

@@ -165,7 +165,7 @@ public final class Workload {
         while (!read.containsAll(acked) && System.currentTimeMillis() < until) Thread.sleep(50);
     }
 
-    /** Reads both topics once more, from the beginning to the end, by nobody's group. */
+    /** Reads both topics again from beginning to end, without a group. */
     static void report() {
         Map<String, Integer> found = new HashMap<>();
         try (KafkaConsumer<String, String> consumer = consumer(null)) {

@@ -1,4 +1,4 @@
-"""Uses the console in Chromium as somebody would: console.py pages|many URL PICTURES"""
+"""Drives the console in Chromium like a user: console.py pages|many URL PICTURES"""
 import base64
 import json
 import socket

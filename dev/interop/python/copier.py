@@ -43,8 +43,8 @@ def go_back(consumer):
 
 
 def main(bootstrap, topic, group, name):
-    # Where all brokers are away librdkafka 2.16 begins anew with the bootstrap servers, and then asks a coordinator that it
-    # has given up, for ever: with Apache Kafka as with Milena.
+    # If all brokers are down, librdkafka 2.16 returns to the bootstrap servers and then retries a coordinator that it
+    # has discarded, indefinitely. This happens with both Apache Kafka and Milena.
     reached = {"bootstrap.servers": bootstrap, "metadata.recovery.strategy": "none", "log_level": 2}
     consumer = Consumer({
         **reached, "group.id": group, "group.instance.id": name, "session.timeout.ms": 30000,

@@ -65,7 +65,7 @@ def token(name):
     if header["alg"] == "RS256":
         signature = run("openssl", "dgst", "-sha256", "-sign", key + ".key", typed=signed.encode())
     else:
-        # The public key as a shared secret: whoever mixes up the two kinds lets this in.
+        # Use the public key as a shared secret. A verifier that confuses the two key types accepts this token.
         with open(DIR + "/issuer.pub", "rb") as public:
             signature = hmac.new(public.read(), signed.encode(), hashlib.sha256).digest()
     return signed + "." + encode(signature)

@@ -1,7 +1,7 @@
 """Opens connections that never log in, and logs in beside them: silent.py PORT PID CA_FILE
 
-The listener has SASL_SSL, PLAIN and the user alice. Ends with status 1 where the node needs too much memory, lets nobody in, closes no silent
-connection, or closes one that has logged in.
+The listener has SASL_SSL, PLAIN and the user alice. Exits with status 1 if the node uses too much memory, accepts no login, closes no idle
+connection, or closes an authenticated one.
 """
 
 import resource

@@ -44,7 +44,7 @@ const NEVER: &[(&str, &str)] = &[
     ),
     (
         "an offset was committed since by somebody without a transaction",
-        "nobody else commits for the group of a transaction",
+        "no other client commits for the group of a transaction",
     ),
     ("many logs are closed together", FEW),
     ("many new logs get their topic's id together", FEW),

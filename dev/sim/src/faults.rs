@@ -138,7 +138,8 @@ impl World {
             return Some("it is down");
         }
         if matches!(kind, Kind::Blackout { .. }) {
-            return (!self.is_held_elsewhere(node)).then_some("it has what nobody else has");
+            return (!self.is_held_elsewhere(node))
+                .then_some("it holds the only copy of some data");
         }
         let sound = self.nodes.iter().all(|n| n.rot == Rot::Sound);
         let durable = self.plan.shape.flushed && sound;

@@ -279,7 +279,7 @@ impl PartitionChecks {
     /// Checks a produce acknowledgement for these values, starting at offset `base`.
     pub fn acknowledged(&self, id: TopicIdPartition, base: i64, values: &[u64]) -> Check {
         let Some(known) = self.partitions.get(&id) else {
-            return broken("acked-is-committed", "a partition that nobody has");
+            return broken("acked-is-committed", "an unknown partition");
         };
         if let Some(table) = &known.table {
             let mut lost = (base..).zip(values).filter(|(at, n)| !table.has(*at, **n));
@@ -426,7 +426,7 @@ fn lies_nowhere_else(node: &Node, id: TopicIdPartition, hosted: &Hosted) -> Chec
             return broken(
                 "a-replica-lies-once",
                 format!(
-                    "{name} on n{} begins anew, and lies in {}",
+                    "{name} on n{} is recreated, but exists in {}",
                     node.id(),
                     dir.display()
                 ),

@@ -197,7 +197,7 @@ mod tests {
         assert_eq!(check().unwrap(), Vec::<String>::new());
     }
 
-    /// `kafka-configs --broker-logger` refuses a name that this list lacks.
+    /// `kafka-configs --broker-logger` rejects a name that is missing from this list.
     #[test]
     fn every_crate_that_logs_is_a_logger() {
         let loggers = files::read("crates/server/broker/src/view/loggers.rs").unwrap();

@@ -1,5 +1,5 @@
-//! `cargo xtask bench`: Milena beside Apache Kafka under the same load, by `bench/compare`; and what its parts cost, by
-//! criterion.
+//! `cargo xtask bench`: compares Milena with Apache Kafka under the same load using `bench/compare`, or runs the
+//! criterion microbenchmarks.
 
 use std::process::Command;
 
@@ -13,7 +13,7 @@ const NEEDED: &[(&str, &str)] = &[
     ("java", "-version"),
     ("mvn", "-v"),
 ];
-/// So many of them also where no Apache Kafka runs.
+/// The number of those programs that are also needed without Apache Kafka.
 const OWN_NEEDED: usize = 2;
 
 pub fn run(arguments: &[String]) -> Result<(), String> {
@@ -26,7 +26,7 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
     }
 }
 
-/// A benchmark of `microbench`; the `arguments` of `costs` are criterion's.
+/// Runs a benchmark of `microbench`. For `costs`, the `arguments` are passed to criterion.
 fn benchmark(name: &str, arguments: &[String]) -> Result<(), String> {
     let status = cargo()
         .args([
@@ -44,7 +44,7 @@ fn benchmark(name: &str, arguments: &[String]) -> Result<(), String> {
 }
 
 fn compare(arguments: &[String]) -> Result<(), String> {
-    // Another build of Milena wants no JVM.
+    // A comparison with another build of Milena needs no JVM.
     let is_own = arguments.iter().any(|argument| argument == "--against");
     let needed = &NEEDED[..if is_own { OWN_NEEDED } else { NEEDED.len() }];
     if let Some((program, _)) = needed
@@ -56,7 +56,7 @@ fn compare(arguments: &[String]) -> Result<(), String> {
     beside("bench/compare", arguments)
 }
 
-/// Runs a script on the binary as users build it.
+/// Runs a script against a release build.
 fn beside(script: &str, arguments: &[String]) -> Result<(), String> {
     let root = files::root();
     let built = cargo()

@@ -1,4 +1,4 @@
-//! `cargo xtask check`: what should hold before a commit, soonest failure first. `cargo xtask fmt` formats.
+//! `cargo xtask check` runs the pre-commit checks, fastest first. `cargo xtask fmt` formats the code.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -23,7 +23,7 @@ pub fn run(_: &[String]) -> Result<(), String> {
     succeeds("cargo", &tests)
 }
 
-/// Formats every Rust file that git tracks: cargo looks only at those that it finds as modules.
+/// Formats every Rust file that git tracks. `cargo fmt` covers only the files that it finds as modules.
 pub fn format(options: &[String]) -> Result<(), String> {
     let files = lines_of("git", &["ls-files", "*.rs"])?;
     let mut arguments = vec!["--edition", "2024"];
@@ -32,7 +32,7 @@ pub fn format(options: &[String]) -> Result<(), String> {
     succeeds("rustfmt", &arguments)
 }
 
-/// The packages that differ from branch `main`, with what is not committed yet.
+/// The packages that differ from branch `main`, including uncommitted changes.
 fn changed_packages() -> Result<BTreeSet<String>, String> {
     let base = lines_of("git", &["merge-base", "HEAD", "main"]);
     let base = base.ok().and_then(|lines| lines.into_iter().next());

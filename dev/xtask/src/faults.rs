@@ -1,4 +1,4 @@
-//! `cargo xtask faults`: three nodes on this machine under faults from a seed (`crates/milena/tests/it/history/faults.rs`).
+//! `cargo xtask faults`: runs three local nodes under seeded faults (`crates/milena/tests/it/history/faults.rs`).
 
 use crate::long_test::LongTest;
 

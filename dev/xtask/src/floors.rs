@@ -1,11 +1,13 @@
-//! Inside a crate its folders stand on floors, too: each uses only those below it, and a type's methods stand in the type's own
-//! folder. The arrows are read from `crate::` paths and `impl` blocks. What breaks the order stands in a list that may only shrink.
+//! Checks the layering of the folders inside a crate. A folder may use only those on lower floors, and a type's methods
+//! belong in the type's folder. Dependencies are read from `crate::` paths and `impl` blocks. Existing violations are
+//! recorded in a list that may only shrink.
 
 use std::collections::BTreeSet;
 
 use milena_xtask::files::{self, TextFile};
 
-/// For each crate with several folders: these and some top files, from the highest floor down. Blanks part those of one floor.
+/// The folders and some top-level files of each crate with several folders, from the highest floor down. Names on the
+/// same floor are separated by spaces.
 const FLOORS: &[(&str, &[&str])] = &[
     ("auth", &["acl server", "client", "kerberos", "oauth"]),
     (
@@ -112,7 +114,7 @@ impl Source<'_> {
         lines.filter(|line| !line.starts_with("//"))
     }
 
-    /// The first names behind `crate::`, also those within braces.
+    /// The first path segments after `crate::`, including those in braces.
     fn used(&self) -> BTreeSet<String> {
         let code = self.code().collect::<Vec<_>>().join(" ");
         let paths = code.split("crate::").skip(1);
@@ -127,7 +129,7 @@ impl Source<'_> {
         self.code().any(is_it)
     }
 
-    /// The types that get methods here, without a trait.
+    /// The types that have an inherent `impl` block in this file.
     fn extended(&self) -> impl Iterator<Item = &str> {
         let blocks = self.code().filter_map(|line| line.strip_prefix("impl"));
         let own = blocks.filter(|block| !block.contains(" for ") && block.ends_with('{'));
@@ -138,13 +140,13 @@ impl Source<'_> {
     }
 }
 
-/// The name that a text begins with.
+/// Returns the identifier at the start of `text`.
 fn word(text: &str) -> &str {
     let end = text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     &text[..end.unwrap_or(text.len())]
 }
 
-/// `a` of `a::b`, and `a` and `d` of `{a::{b, c}, d}`.
+/// Returns `a` for `a::b`, and `a` and `d` for `{a::{b, c}, d}`.
 fn first_names(path: &str) -> Vec<&str> {
     let (mut names, mut depth) = (vec![word(path)], 0);
     for (at, letter) in path.char_indices() {
@@ -162,7 +164,7 @@ fn sources(files: &[TextFile]) -> Vec<Source<'_>> {
     files.iter().filter_map(Source::of).collect()
 }
 
-/// Every arrow that does not run downwards, as `path folder` or `path impl Type`.
+/// Returns every dependency that does not point downwards, as `path folder` or `path impl Type`.
 fn upwards(files: &[TextFile]) -> BTreeSet<String> {
     let all = sources(files);
     all.iter().flat_map(|one| upwards_of(one, &all)).collect()
@@ -214,7 +216,7 @@ fn listed() -> Result<BTreeSet<String>, String> {
     Ok(arrows.map(str::to_owned).collect())
 }
 
-/// What runs upwards and is not in the list, and entries of the list that no longer do.
+/// Reports upward dependencies that are not in the list, and obsolete entries of the list.
 pub fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
     let (found, listed) = (upwards(files), listed()?);
     let new = found.difference(&listed);
@@ -226,7 +228,7 @@ pub fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
     Ok(new.chain(gone).chain(without_floor(files)).collect())
 }
 
-/// Writes the list anew, for a person to read the diff.
+/// Regenerates the list of exceptions. Review the diff afterwards.
 pub fn update(files: &[TextFile]) -> Result<(), String> {
     let lines = upwards(files).into_iter().map(|arrow| arrow + "\n");
     files::write(LIST, &format!("{HEADER}{}", lines.collect::<String>()))

@@ -1,5 +1,5 @@
-//! `cargo xtask history`: a longer run of the test that checks what random clients of a node with faults did and saw
-//! (`crates/milena/tests/it/history`).
+//! `cargo xtask history`: a longer run of the test that checks the history of random clients against a node under
+//! faults (`crates/milena/tests/it/history`).
 
 use milena_xtask::files;
 use milena_xtask::release::cargo;

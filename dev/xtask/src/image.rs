@@ -1,4 +1,4 @@
-//! `cargo xtask image`: the container image without Docker, by `docker/image`.
+//! `cargo xtask image`: builds the container image without Docker, using `docker/image`.
 
 use std::path::absolute;
 use std::process::Command;

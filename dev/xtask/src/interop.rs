@@ -1,4 +1,4 @@
-//! Tasks that need Milena's own crates. They are programs of crate `interop`, so that the other tasks start without
+//! Tasks that depend on Milena's crates. They are implemented in crate `interop`, so that the other tasks start without
 //! building Milena.
 
 use std::process::Command;

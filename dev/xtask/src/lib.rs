@@ -1,4 +1,4 @@
-//! What `xtask` shares with crate `interop`: the project's own text files, and how its packages are made.
+//! Code that `xtask` shares with crate `interop`: access to the project's text files, and packaging.
 #![forbid(unsafe_code)]
 
 pub mod files;

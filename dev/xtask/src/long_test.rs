@@ -1,5 +1,5 @@
-//! Tests of the crate `milena` that are too long to run with the others: each has a command of its own, whose numbers it reads
-//! from its environment.
+//! Runs the tests of crate `milena` that are too slow for the regular suite. Each has a separate command and reads its
+//! parameters from environment variables.
 
 use milena_xtask::files;
 use milena_xtask::release::cargo;
@@ -9,7 +9,7 @@ pub struct LongTest {
     pub path: &'static str,
     /// Options and the variables that the test reads them from.
     pub numbers: &'static [(&'static str, &'static str)],
-    /// What it means where it fails.
+    /// The message to report if the test fails.
     pub failure: &'static str,
 }
 
@@ -29,7 +29,7 @@ impl LongTest {
         }
     }
 
-    /// Variables and their values.
+    /// Converts the options to environment variables.
     fn parse(&self, arguments: &[String]) -> Result<Vec<(&'static str, String)>, String> {
         let mut numbers = Vec::new();
         let mut words = arguments.iter();

@@ -1,5 +1,5 @@
-//! `cargo xtask`: what a developer and CI run beside `cargo`. It decides nothing about Kafka; it drives programs
-//! and compares what they say. Start at the table in [`main`].
+//! `cargo xtask`: development and CI tasks. It contains no Kafka logic; it runs programs and compares their output.
+//! Start at the table in [`main`].
 #![forbid(unsafe_code)]
 
 mod arrows;
@@ -22,13 +22,13 @@ use std::process::ExitCode;
 
 use milena_xtask::package;
 
-/// A task and the rest of the command line.
+/// A task, which receives the remaining command-line arguments.
 type Task = fn(&[String]) -> Result<(), String>;
 
 const TASKS: &[(&str, &str, Task)] = &[
     (
         "check",
-        "what should hold before a commit: format, tidy, arrows, clippy, and the unit tests of what you changed",
+        "runs the pre-commit checks: format, tidy, arrows, clippy, and the unit tests of the changed crates",
         check::run,
     ),
     (
@@ -38,12 +38,12 @@ const TASKS: &[(&str, &str, Task)] = &[
     ),
     (
         "tidy",
-        "[--update]  the rules of style that a machine can keep; --update writes the list of exceptions anew",
+        "[--update]  checks the style rules; --update regenerates the list of exceptions",
         tidy::run,
     ),
     (
         "arrows",
-        "[--update]  no crate depends on one of its own row or above, no folder of a crate on one above it",
+        "[--update]  checks the direction of dependencies between crates and between the folders of a crate",
         arrows::run,
     ),
     (
@@ -53,57 +53,62 @@ const TASKS: &[(&str, &str, Task)] = &[
     ),
     (
         "compat",
-        "writes KAFKA.md: which APIs, tools and keys of Kafka are here",
+        "generates KAFKA.md, which lists the supported Kafka APIs, tools and configuration keys",
         interop::compat,
     ),
     (
         "bench",
-        "[OPTION…] [PHASE…]  Milena beside Apache Kafka under the same load (bench/compare --help); --against BINARY  beside another build of Milena; --micro [FILTER]  what its parts cost; --metadata [BROKERS PARTITIONS]  a cluster larger than this machine, on paper; --growth  ten times as much; --soak  whether anything drifts",
+        "[OPTION…] [PHASE…]  compares Milena with Apache Kafka under the same load (bench/compare --help); \
+         --against BINARY  compares with another build of Milena; --micro [FILTER]  runs microbenchmarks; \
+         --metadata [BROKERS PARTITIONS]  models a large cluster; --growth  tests ten times the size; --soak  \
+         checks for drift over time",
         bench::run,
     ),
     (
         "faults",
-        "[--seed N] [--faults N] [--records N]  three nodes killed, stopped, paused and cut off at random under writers and a reader",
+        "[--seed N] [--faults N] [--records N]  randomly kills, stops, pauses and partitions three nodes under load",
         faults::run,
     ),
     (
         "sim",
-        "--seed N | --seeds A..B [--twice K] [--shrink]  whole nodes in one thread, under seeded faults",
+        "--seed N | --seeds A..B [--twice K] [--shrink]  simulates whole nodes in one thread under seeded faults",
         sim::run,
     ),
     (
         "fuzz",
-        "[--cases N] [--seed N] [TARGET…]  wrong bytes for everything that reads them before a login",
+        "[--cases N] [--seed N] [TARGET…]  fuzzes every parser that is reachable before authentication",
         fuzz::run,
     ),
     (
         "image",
-        "[--platform linux/amd64,linux/arm64] FILE.tar  the container image, for docker load and podman load",
+        "[--platform linux/amd64,linux/arm64] FILE.tar  builds the container image for docker load or podman load",
         image::run,
     ),
     (
         "package",
-        "[--platform linux/amd64,linux/arm64] [DIR]  a Debian package, with a unit for systemd",
+        "[--platform linux/amd64,linux/arm64] [DIR]  builds a Debian package with a systemd unit",
         package::run,
     ),
     (
         "interop",
-        "[--jobs N] [PART…]  compare with Apache Kafka itself, all parts or the named ones",
+        "[--jobs N] [PART…]  tests against Apache Kafka; runs the named parts, or those of CI",
         interop::run,
     ),
     (
         "replace",
-        "[--kafka RELEASE] [--rate N] [--between N]  interop's part `cluster` as large as wanted: N records a second, N between replacements",
+        "[--kafka RELEASE] [--rate N] [--between N]  runs the interop part `cluster` with N records per second and \
+         N records between replacements",
         interop::replace,
     ),
     (
         "history",
-        "[--seed N] [--faults N] [--nodes 1|3]  random clients of nodes that are killed, and a check of all that they did and saw",
+        "[--seed N] [--faults N] [--nodes 1|3]  runs random clients while nodes are killed, then checks their history",
         history::run,
     ),
     (
         "soak",
-        "[--nodes 1|3] [--minutes N] [--seed N]  everything that comes, ends and expires, at once, and then a look at what stays",
+        "[--nodes 1|3] [--minutes N] [--seed N]  creates, closes and expires all kinds of state concurrently, then \
+         checks for leaks",
         soak::run,
     ),
 ];

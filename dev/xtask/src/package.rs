@@ -1,4 +1,5 @@
-//! `cargo xtask package`: a Debian package of the binary, the tools under Kafka's names, and what lies in `debian/`.
+//! `cargo xtask package`: builds a Debian package from the binary, the tools under Kafka's names, and the files in
+//! `debian/`.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -8,7 +9,7 @@ use std::process::Command;
 use crate::files;
 use crate::release::{Built, Platform, succeed};
 
-/// A file of the project, and where it lies in the package.
+/// Project files and their paths in the package.
 const FILES: &[(&str, &str)] = &[
     ("debian/first-start", "usr/lib/milena/first-start"),
     (
@@ -20,10 +21,10 @@ const FILES: &[(&str, &str)] = &[
     ("debian/prerm", "DEBIAN/prerm"),
     ("debian/postrm", "DEBIAN/postrm"),
 ];
-/// What dpkg leaves as it is where somebody has changed it; and the same as it came, to compare.
+/// The conffile, which dpkg preserves if it was modified, and a pristine copy for comparison.
 const CONFIGURATION: &str = "etc/kafka/server.properties";
 const AS_IT_CAME: &str = "usr/share/milena/server.properties";
-/// People's scripts say `systemctl restart kafka`. A unit of that name in /etc goes before it.
+/// An alias for existing scripts that run `systemctl restart kafka`. A unit of that name in /etc takes precedence.
 const OTHER_UNIT_NAME: &str = "usr/lib/systemd/system/kafka.service";
 
 pub fn run(arguments: &[String]) -> Result<(), String> {
@@ -42,7 +43,7 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
     Ok(())
 }
 
-/// Puts `milena_VERSION_ARCH.deb` into a folder. `compression` is one of `dpkg-deb -Z`.
+/// Writes `milena_VERSION_ARCH.deb` to `dir`. `compression` is a value for `dpkg-deb -Z`.
 pub fn make(built: &Built, compression: &str, dir: &Path) -> Result<PathBuf, String> {
     let version = version()?;
     let root = files::root().join("target/package").join(built.arch);
@@ -68,7 +69,7 @@ pub fn make(built: &Built, compression: &str, dir: &Path) -> Result<PathBuf, Str
         let path = root.join("DEBIAN").join(name);
         fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()))?;
     }
-    // Whatever the umask of this shell is.
+    // Make the permissions independent of the umask.
     output("chmod -R u=rwX,go=rX .", &root)?;
     fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
     let package = dir.join(format!("milena_{version}_{}.deb", built.arch));
@@ -78,7 +79,7 @@ pub fn make(built: &Built, compression: &str, dir: &Path) -> Result<PathBuf, Str
     Ok(package)
 }
 
-/// Of the workspace.
+/// Returns the workspace version.
 fn version() -> Result<String, String> {
     let manifest = files::read("Cargo.toml")?;
     let mut lines = manifest.lines();
@@ -87,7 +88,7 @@ fn version() -> Result<String, String> {
     Ok(version.trim_matches('"').to_owned())
 }
 
-/// Copies a file, with the folders above it.
+/// Copies a file and creates its parent directories.
 fn put(from: &Path, to: &Path) -> Result<(), String> {
     let parent = to.parent().unwrap_or(to);
     let copied = fs::create_dir_all(parent).and_then(|()| fs::copy(from, to));
@@ -95,7 +96,7 @@ fn put(from: &Path, to: &Path) -> Result<(), String> {
     copied.map(drop).map_err(wrong)
 }
 
-/// `debian/control` with what is known only now.
+/// Fills in the placeholders of `debian/control`.
 fn control(built: &Built, version: &str, root: &Path) -> Result<String, String> {
     let kibibytes = output("du -sk --apparent-size --exclude=DEBIAN . | cut -f1", root)?;
     let glibc = "readelf -V usr/bin/milena | grep -o 'GLIBC_[0-9.]*' | sort -V | tail -n 1";
@@ -108,7 +109,7 @@ fn control(built: &Built, version: &str, root: &Path) -> Result<String, String> 
     Ok(text.replace("SIZE", kibibytes.trim()))
 }
 
-/// What a shell's command prints.
+/// Runs a shell command and returns its output.
 fn output(command: &str, dir: &Path) -> Result<String, String> {
     let run = Command::new("sh")
         .args(["-c", command])

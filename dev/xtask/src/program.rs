@@ -3,7 +3,7 @@
 use milena_xtask::files;
 use milena_xtask::release::cargo;
 
-/// `options` are cargo's, `arguments` the program's.
+/// `options` are passed to cargo and `arguments` to the program.
 pub fn run(package: &str, options: &[&str], arguments: &[String]) -> Result<(), String> {
     let status = cargo()
         .args(["run", "--quiet", "--package", package])

@@ -1,11 +1,11 @@
-//! Milena as it is given away: built for a platform, without its debug sections.
+//! Builds stripped release binaries for a platform.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::files;
 
-/// The architectures that are built: their names for Debian and Docker, for Rust, and for the tools that build for them.
+/// The supported architectures, with their names in Debian and Docker, in Rust, and in the cross toolchains.
 const PLATFORMS: &[Platform] = &[
     Platform {
         arch: "amd64",
@@ -26,20 +26,20 @@ pub struct Platform {
     gnu: &'static str,
 }
 
-/// What goes into an image or a package.
+/// The binaries for an image or a package.
 #[derive(Clone, Debug)]
 pub struct Built {
     pub arch: &'static str,
     pub binary: PathBuf,
-    /// The same for this machine: it makes the links of the tools.
+    /// The binary for the host, which creates the symbolic links of the tools.
     pub tools: PathBuf,
 }
 
-/// Platforms that a command line names, if it names any, and its other arguments.
+/// The platforms named on the command line, if any, and the remaining arguments.
 type Named<'a> = (Option<Vec<Platform>>, &'a [String]);
 
 impl Platform {
-    /// Of `--platform linux/ARCH,…` or `--arch ARCH,…` in front of the other arguments.
+    /// Parses a leading `--platform linux/ARCH,…` or `--arch ARCH,…`.
     pub fn named(arguments: &[String]) -> Result<Named<'_>, String> {
         let find = |name: &str| {
             let arch = name.strip_prefix("linux/").unwrap_or(name);
@@ -57,13 +57,13 @@ impl Platform {
         }
     }
 
-    /// This machine's.
+    /// The host platform.
     pub fn own() -> Platform {
         let own = PLATFORMS.iter().find(|platform| platform.is_own());
         *own.unwrap_or(&PLATFORMS[0])
     }
 
-    /// This machine's first, then those whose compilers are installed. It says what the others lack.
+    /// Returns the host platform, then those whose compilers are installed. Prints what is missing for the others.
     pub fn all_that_build_here() -> Vec<Platform> {
         let own = Platform::own();
         let mut all = vec![own];
@@ -116,7 +116,7 @@ impl Platform {
             format!("CARGO_TARGET_{variable}_LINKER"),
             format!("{}-gcc", self.gnu),
         );
-        // It takes minutes longer than the profile's thin one, and makes the binary an eighth smaller.
+        // Fat LTO takes minutes longer than the profile's thin LTO, but makes the binary an eighth smaller.
         succeed(cargo.args(["--", "-C", "lto=fat"]))?;
         let target = files::root().join("target");
         let built = target.join(self.target).join("release/milena");

@@ -1,4 +1,4 @@
-//! `cargo xtask sim`: builds the simulator and runs it (`milena-sim` without arguments tells its options).
+//! `cargo xtask sim`: builds and runs the simulator. Without arguments, `milena-sim` prints its options.
 
 use crate::program;
 

@@ -1,4 +1,4 @@
-//! `cargo xtask soak`: everything that comes, ends and expires, at once and for minutes, and then a look at what stays
+//! `cargo xtask soak`: creates, closes and expires all kinds of state concurrently for minutes, then checks for leaks
 //! (`crates/milena/tests/it/soak`).
 
 use crate::long_test::LongTest;

@@ -36,7 +36,7 @@ mod tests {
     fn one_question_is_asked_and_not_waited_for() {
         let home = tempfile::tempdir().expect("a directory");
         let path = home.path().join("docker.sock");
-        assert_eq!(port(&path, "c1", "9092"), None, "nobody is there");
+        assert_eq!(port(&path, "c1", "9092"), None, "the socket does not exist");
         let listener = UnixListener::bind(&path).expect("a socket");
         let server = thread::spawn(move || {
             let (mut stream, _) = listener.accept().expect("a question");

@@ -113,7 +113,7 @@ fn idle_clients_are_forgotten_and_their_number_is_bounded() {
         count(&mut recent, 1, at);
     }
     assert_eq!(count(&mut recent, 1, 36_000), 6);
-    assert_eq!(count(&mut recent, 2, 36_000), 1, "it begins anew");
+    assert_eq!(count(&mut recent, 2, 36_000), 1, "the count restarts");
     for key in 0..10_000 {
         count(&mut recent, key, 36_000);
         count(&mut recent, 1, 36_000);

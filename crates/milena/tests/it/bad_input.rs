@@ -161,7 +161,7 @@ fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
             cases += 1;
         }
     }
-    println!("ApiVersions: {cases} versions that nobody speaks");
+    println!("ApiVersions: {cases} unsupported versions");
 }
 
 #[test]

@@ -97,7 +97,7 @@ fn lost_indexes_are_made_again() {
 /// After startup, logs are opened on first access, and the rest shortly afterwards. A stop or kill at any point loses
 /// nothing.
 #[test]
-fn logs_that_nobody_has_opened_yet_outlive_what_comes() {
+fn logs_that_are_not_yet_opened_survive_later_events() {
     let home = Home::new();
     let topics = ["first", "second", "third"];
     let mut ends = [0; 3];

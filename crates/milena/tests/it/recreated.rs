@@ -58,7 +58,7 @@ fn extent(wire: &mut Wire) -> (i64, i64) {
 
 /// Checkpoints are written every minute. Until then, they refer to the deleted topic.
 #[test]
-fn a_kill_soon_after_a_topic_is_made_anew_takes_nothing_of_it() {
+fn a_kill_soon_after_a_topic_is_recreated_loses_no_records() {
     let home = Home::new().with("log.flush.start.offset.checkpoint.interval.ms", "50");
     let node = home.start();
     let mut wire = Wire::connect(&node.address);

@@ -33,7 +33,7 @@ fn a_port_in_use_is_named() {
 }
 
 #[test]
-fn directories_of_somebody_else_are_named() {
+fn foreign_directories_are_named_in_the_error() {
     let unformatted = Home::unformatted();
     let data = unformatted.data().display().to_string();
     assert_says(&unformatted.refusal(), &[&data, "format"]);

@@ -68,7 +68,7 @@ fn one_command_makes_a_cluster_that_lets_in_only_its_users() {
     assert_eq!((status, &records[..]), (0, "one\ntwo\n"), "{said}");
 
     let (status, _, said) = tool(&node, "kafka-topics", &["--list"]);
-    assert_eq!(status, 1, "nobody is let in without a name");
+    assert_eq!(status, 1, "anonymous clients are rejected");
     assert!(said.contains("uses TLS"), "{said}");
     let text = fs::read_to_string(&file).expect("it is there");
     let refuses = |text: &str, why: &str| {

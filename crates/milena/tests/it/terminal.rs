@@ -89,12 +89,15 @@ fn the_metadata_shell_completes_words_and_lists_in_columns() {
 const PANICKED: i32 = 101;
 
 #[test]
-fn nobody_need_read_to_the_end() {
+fn output_need_not_be_read_to_the_end() {
     let home = Home::new();
     let node = home.start_unheard();
     let sent = ["--topic", "t", "--max-messages", "10"];
     let (status, _, said) = tool(&node, "kafka-verifiable-producer", &sent);
-    assert_eq!(status, 0, "a node whose log nobody reads serves: {said}");
+    assert_eq!(
+        status, 0,
+        "a node keeps serving if its log output is not read: {said}"
+    );
     let log = home.partition_file("t", ".log").display().to_string();
     let at = ["--bootstrap-server", &node.address];
     let lines: [&[&str]; 9] = [

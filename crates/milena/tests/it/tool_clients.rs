@@ -197,7 +197,7 @@ fn metadata_is_a_tree_of_files() {
 }
 
 #[test]
-fn replicas_are_compared_until_somebody_stops_it() {
+fn replicas_are_compared_until_the_tool_is_stopped() {
     let home = Home::new();
     let node = home.start();
     create(&node, "copies", "1");

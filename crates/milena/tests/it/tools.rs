@@ -404,7 +404,7 @@ fn a_missing_topic_is_made_to_measure_and_no_offset_is_invented() {
     assert_eq!(status, 0, "{said}");
     let told = "Topic \"new\" does not exist. Will create topic with 1 partition(s) and replication factor = 1\n";
     assert!(printed.starts_with(told), "{printed}");
-    // Nobody has told the producer where the records are.
+    // The producer was given no source of records.
     let args = ["--topic", "new", "--max-messages", "3", "--acks", "0"];
     let (status, printed, said) = tool(&node, "kafka-verifiable-producer", &args);
     assert_eq!(status, 0, "{said}");

@@ -5,7 +5,7 @@ use std::io;
 use std::net::{IpAddr, TcpListener};
 use std::str::FromStr;
 
-/// `[http://|https://]host:port`. Without a host it is every address of this machine, and port 0 is a free one.
+/// `[http://|https://]host:port`. An empty host means all local addresses, and port 0 selects a free port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
     pub host: String,
@@ -70,7 +70,7 @@ impl Address {
     }
 }
 
-/// Whether only this machine reaches the socket.
+/// Whether the address is reachable only from this machine.
 pub(crate) fn is_loopback(ip: IpAddr) -> bool {
     ip.to_canonical().is_loopback()
 }

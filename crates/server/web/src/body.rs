@@ -10,7 +10,7 @@ use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::task::{AbortHandle, spawn_blocking, spawn_local};
 
-/// A thread's pieces have about this many bytes.
+/// The approximate size of the chunks that a writer thread produces.
 const PIECE_BYTES: usize = 64 * 1024;
 /// The number of chunks that may be generated ahead of sending.
 const PIECES_AHEAD: usize = 2;
@@ -65,7 +65,7 @@ impl Body {
                 Ok(()) => Piece::End,
                 Err(error) => Piece::Failed(error),
             };
-            // The client may have gone.
+            // The client may have disconnected.
             let _ = out.sender.blocking_send(end);
         });
         Body::pieces(receiver, None)
@@ -112,7 +112,7 @@ impl Drop for Maker {
 pub struct Pieces(Sender<Piece>);
 
 impl Pieces {
-    /// Waits while the client reads more slowly than pieces come.
+    /// Sends a chunk. Waits if the client reads more slowly than chunks are produced.
     pub async fn send(&self, piece: impl Into<Bytes>) -> io::Result<()> {
         let sent = self.0.send(Piece::Bytes(piece.into())).await;
         sent.map_err(|_| io::ErrorKind::BrokenPipe.into())

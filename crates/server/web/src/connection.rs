@@ -32,14 +32,14 @@ const HEADERS_MAX: usize = 64;
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 22;
 
-/// What all connections of a listener share.
+/// The state shared by all connections of a listener.
 pub struct Served {
     pub options: Options,
     pub site: Site,
     pub stopped: watch::Receiver<bool>,
 }
 
-/// Serves a connection until one side ends it.
+/// Serves a connection until either side closes it.
 pub async fn serve(stream: TcpStream, peer: IpAddr, slot: &Rc<Slot>, served: &Served) {
     stream.set_nodelay(true).ok();
     let Some(tls) = served.options.tls.clone() else {
@@ -112,7 +112,7 @@ async fn requests(
         .serve_connection(TokioIo::new(Patient::new(stream, STALL_MAX)), service);
     let mut connection = pin!(connection);
     let mut stopped = served.stopped.clone();
-    // Errors are those of clients: one that has gone, or that speaks no HTTP.
+    // Errors are ignored because clients cause them, by disconnecting or by sending invalid HTTP.
     tokio::select! {
         _ = &mut connection => return,
         _ = stopped.wait_for(|stopped| *stopped) => {}

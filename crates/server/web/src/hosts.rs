@@ -4,7 +4,7 @@
 
 use std::net::IpAddr;
 
-/// Whether a `Host` header names this machine, by an address, as `localhost`, or by one of `names`.
+/// Whether a `Host` header is an IP address, `localhost`, or one of `names`.
 pub fn is_known(header: &str, names: &[String]) -> bool {
     let host = without_port(header).trim_end_matches('.');
     let bare = host.trim_start_matches('[').trim_end_matches(']');

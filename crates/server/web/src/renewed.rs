@@ -7,7 +7,7 @@ use milena_tls::ServerTls;
 
 use crate::CurrentTls;
 
-/// New connections get a new certificate after this time at most.
+/// The maximum delay before new connections use a renewed certificate.
 const AGE_MAX: Duration = Duration::from_secs(3);
 
 /// Builds the TLS configuration now and reloads it periodically. If a reload fails, the previous one is kept.

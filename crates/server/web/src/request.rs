@@ -30,12 +30,12 @@ impl Request {
         self.inner.method().as_str()
     }
 
-    /// As it was sent: `%2F` is not decoded.
+    /// The raw path: `%2F` is not decoded.
     pub fn path(&self) -> &str {
         self.inner.uri().path()
     }
 
-    /// The parts between slashes, decoded.
+    /// The decoded path segments.
     pub fn parts(&self) -> Vec<String> {
         paths::parts(self.path())
     }
@@ -60,7 +60,7 @@ impl Request {
         self.peer
     }
 
-    /// Whether it came encrypted.
+    /// Whether the request was received over TLS.
     pub fn is_tls(&self) -> bool {
         self.tls
     }
@@ -81,7 +81,7 @@ impl Request {
         }
     }
 
-    /// The fields of a form that a browser has sent.
+    /// Reads the fields of a submitted form.
     pub async fn form(&mut self, bytes_max: usize) -> Result<Pairs, Response> {
         Ok(Pairs::parse(&self.body(bytes_max).await?))
     }

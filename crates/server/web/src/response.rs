@@ -20,7 +20,7 @@ impl Response {
         Response(inner)
     }
 
-    /// One sentence.
+    /// A plain-text response of one sentence.
     pub fn text(status: u16, text: impl Into<String>) -> Response {
         Response::new(status, "text/plain; charset=utf-8", text.into() + "\n")
     }

@@ -20,7 +20,7 @@ use crate::connection::{self, Served};
 use crate::slots::Slots;
 use crate::{Request, Response};
 
-/// After an error of the system, for example when no more files can be opened.
+/// The backoff after a failed accept, for example if the process is out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(500);
 /// How long a shutdown waits for responses in progress.
 const STOP_MAX: Duration = Duration::from_secs(1);
@@ -32,25 +32,25 @@ const WRITERS_MAX: usize = 16;
 pub type Answer = Pin<Box<dyn Future<Output = Response>>>;
 /// Handles every request. If the client disconnects, the future is dropped.
 pub type Site = Arc<dyn Fn(Request) -> Answer + Send + Sync>;
-/// The certificate that is valid now, asked for at each connection.
+/// Returns the current TLS configuration. It is called for each connection.
 pub type CurrentTls = Arc<dyn Fn() -> Arc<ServerTls> + Send + Sync>;
 
-/// How a listener serves.
+/// The settings of a listener.
 #[derive(Clone)]
 pub struct Options {
     /// The name of the thread.
     pub name: &'static str,
-    /// Names under which clients know this machine, beside `localhost` and its addresses. Requests for others are refused.
+    /// The accepted host names, in addition to `localhost` and IP addresses. Requests for other names are rejected.
     pub hosts: Vec<String>,
     /// Whether `hosts` applies to requests for this path.
     pub checks_host: fn(&str) -> bool,
     pub tls: Option<CurrentTls>,
-    /// A further connection replaces one of the client that has the most.
+    /// Above this limit, a new connection evicts one from the client that has the most.
     pub connections_max: usize,
 }
 
 impl Options {
-    /// Without TLS, for clients on this machine or those who know an address.
+    /// Default options: no TLS, and only `localhost` and IP addresses are accepted as hosts.
     pub fn named(name: &'static str) -> Options {
         Options {
             name,
@@ -70,7 +70,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Serves on a socket that [`Address::bind`](crate::Address::bind) has made.
+    /// Starts serving on a socket from [`Address::bind`](crate::Address::bind).
     pub fn start(socket: StdListener, options: Options, site: Site) -> io::Result<Server> {
         let address = socket.local_addr()?;
         let runtime = Builder::new_current_thread()
@@ -88,12 +88,12 @@ impl Server {
         })
     }
 
-    /// Where it listens, with the port that the system has chosen for port 0.
+    /// The bound address, including the port that the system chose for port 0.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Whether only this machine reaches it.
+    /// Whether the listener is reachable only from this machine.
     pub fn is_loopback(&self) -> bool {
         is_loopback(self.address.ip())
     }

@@ -16,7 +16,7 @@ pub struct Slots {
     open: RefCell<Vec<Weak<Slot>>>,
 }
 
-/// One connection. Its place is free once it is dropped.
+/// One connection. Dropping it frees the slot.
 pub struct Slot {
     client: IpAddr,
     /// The number of requests in progress.

@@ -26,20 +26,19 @@ const NO_EFFECT_THERE: &[&str] = &[
     "crates/apps/tools/",
 ];
 
-const LEGEND: &str = "\
-## Configuration keys
+const LEGEND: &str = "## Configuration keys
 
-- **yes**: acted upon, and the test named sets the key.
-- **partly (untested)**: acted upon, but no test sets the key by its name. What is missing stands behind it.
-- **inert**: any value is accepted and changes nothing. These keys stand in a part of their own, at the end.
-- **no (refused when set)**: the server does not start when it is set to other than its default.
-- **no (taken, without effect)**: a topic, group or subscription keeps the value and shows it, and nothing acts upon it.
+- **yes**: the key is implemented, and the named test sets it.
+- **partly (untested)**: the key is implemented, but no test sets it by name. A note describes what is missing.
+- **inert**: any value is accepted and has no effect. These keys are listed in a separate section at the end.
+- **no (refused when set)**: the server does not start if the key has a non-default value.
+- **no (accepted, without effect)**: a topic, group or subscription stores and reports the value, but it has no effect.
 ";
 
 const INERT: &str = "
-## Keys that change nothing
+## Keys that have no effect
 
-They tune a part that this server does not have, or a feature that is off. A properties file may keep them.
+These keys tune a component that Milena does not have, or a disabled feature. They may stay in a properties file.
 ";
 
 /// Why keys change nothing that people may look for, by how their names end.
@@ -50,23 +49,23 @@ const WHY: &[(&str, &str)] = &[
     ),
     (
         "coordinator.append.linger.ms",
-        "what a coordinator decides is written at once",
+        "coordinator records are written immediately",
     ),
     (
         "coordinator.threads",
-        "a coordinator has one thread, and network threads help it",
+        "a coordinator has one thread, assisted by the network threads",
     ),
     (
         "coordinator.cached.buffer.max.bytes",
-        "no buffer is kept between two writes",
+        "no buffer is retained between writes",
     ),
     (
         "warmup.replicas",
-        "no warm-up tasks are dealt out, nor are they by Apache Kafka 4.4.0",
+        "warm-up tasks are not assigned, as in Apache Kafka 4.4.0",
     ),
     (
         "topology.description.plugin.class",
-        "the coordinator keeps the descriptions itself",
+        "the coordinator stores the descriptions itself",
     ),
 ];
 
@@ -74,19 +73,19 @@ const WHY: &[(&str, &str)] = &[
 const UNTESTED: &[(&str, &str)] = &[
     (
         "controller.quorum.auto.join.voters.max",
-        "only the value 3 has tests, which a start with a ZooKeeper sets",
+        "only the value 3 is tested, which a start with ZooKeeper sets",
     ),
     (
         "controller.quorum.auto.join.voters.odd",
-        "only a start with a ZooKeeper, which sets it, has tests",
+        "only tested through a start with ZooKeeper, which sets it",
     ),
     (
         "group.share.assignors",
-        "`simple` is the only assignor, and another name refuses the start",
+        "`simple` is the only assignor, and any other name prevents startup",
     ),
     (
         "group.share.initialize.retry.interval.ms",
-        "the simulator sets it, and no test looks when the coordinator gives up",
+        "the simulator sets it, but no test checks when the coordinator times out",
     ),
 ];
 
@@ -104,7 +103,7 @@ pub fn section(files: &[TextFile]) -> String {
         let all = keys(*scope).iter().count();
         let (served, rows) = rows(*scope, &tests, |key| key.support != Support::Inert);
         let rows = table(&["Key", "Here"], &rows);
-        text += &format!("\n### {title}\n\n{served} of {all} acted upon.\n\n{rows}");
+        text += &format!("\n### {title}\n\n{served} of {all} are implemented.\n\n{rows}");
     }
     text += INERT;
     for (scope, title) in SCOPES {
@@ -141,7 +140,7 @@ pub fn refused() -> Vec<String> {
 fn status(key: &Key, tests: &[TestText]) -> String {
     match key.support {
         Support::NotYet if key.scope == Scope::Broker => "no (refused when set)".into(),
-        Support::NotYet => "no (taken, without effect)".into(),
+        Support::NotYet => "no (accepted, without effect)".into(),
         Support::Inert => with_reason("inert", WHY, key.name),
         Support::Served => match tests.iter().find_map(|test| test.sets(key.name)) {
             Some(name) => format!("yes ({name})"),

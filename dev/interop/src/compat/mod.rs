@@ -10,18 +10,16 @@ use milena_protocol::ApiKey;
 use milena_xtask::files;
 
 const FILE: &str = "KAFKA.md";
-const OPENING: &str = "\
-# What of Apache Kafka 4.4.0 is here
+const OPENING: &str = "# Compatibility with Apache Kafka 4.4.0
 
-Written by `cargo xtask compat` from the code's own tables; a test compares it with them. Don't edit it.
-What is not here is refused or not advertised, never answered with a success that did not happen.
+`cargo xtask compat` generates this file from tables in the code, and a test checks that it is current. Do not edit it.
+Unsupported features are rejected or not advertised. They never report a false success.
 ";
 
-const MISSING: &str = "\
-## What does not work
+const MISSING: &str = "## Unsupported features
 
 - **Tiered storage.**
-- **JMX**: `kafka-jmx.sh` and Prometheus read the same numbers at `metrics.listener` ([metrics](docs/metrics.md)).
+- **JMX**: `kafka-jmx.sh` and Prometheus read the same metrics from `metrics.listener` ([metrics](docs/metrics.md)).
 ";
 
 /// Differences that are meant.
@@ -89,7 +87,8 @@ fn missing() -> String {
         false => format!("- **APIs**: {}.\n", apis.join(", ")),
     };
     format!(
-        "{MISSING}{apis}- **Tools**: {}.\n- **Configuration keys** that refuse the start when they are set to other than their default: {}.\n",
+        "{MISSING}{apis}- **Tools**: {}.\n- **Configuration keys** that prevent startup if they have a non-default \
+         value: {}.\n",
         tools::missing().join(", "),
         configs::refused().join(", ")
     )
@@ -136,8 +135,9 @@ fn apis() -> String {
         "Controller listeners",
     ];
     format!(
-        "## APIs\n\n{count} of {}. Versions here, for each kind of listener; – where Kafka does not serve it either. \
-         ApiVersions says Produce 0–13, as Kafka's does; 0–2 are refused when sent.\n\n{}",
+        "## APIs\n\n{count} of {} are supported. The table shows Milena's versions for each listener type; – means \
+         that Kafka does not serve the API there either. As in Kafka, ApiVersions advertises Produce 0–13, but \
+         versions 0–2 are rejected.\n\n{}",
         ApiKey::ALL.len(),
         table(&head, &rows)
     )

@@ -56,11 +56,11 @@ const PARTLY: &[(&str, &str)] = &[
     ),
     (
         "kafka-console-consumer",
-        "formatters and deserializers are Kafka's own, by their names",
+        "Kafka's built-in formatters and deserializers are selected by name",
     ),
     (
         "kafka-jmx",
-        "asks `metrics.listener`, and has the attributes `Count`, `Value` and percentiles",
+        "queries `metrics.listener`, and supports the attributes `Count`, `Value` and percentiles",
     ),
     ("kafka-dump-log", "all but --remote-log-metadata-decoder"),
 ];
@@ -75,7 +75,7 @@ pub fn section() -> String {
         .collect();
     let count = KAFKA.iter().filter(|tool| is_here(tool)).count();
     format!(
-        "## Tools\n\n{count} of {}, with Kafka's flags, tables and exit statuses.\n\n{}",
+        "## Tools\n\n{count} of {} are supported, with Kafka's flags, output tables and exit statuses.\n\n{}",
         KAFKA.len(),
         table(&["Tool", "Here"], &rows)
     )

@@ -1,4 +1,4 @@
-//! The console in a real Chromium: each page as somebody would use it, and 10,000 topics.
+//! Uses each page of the console in a real Chromium, and tests it with 10,000 topics.
 
 use std::fs;
 use std::process::Command;

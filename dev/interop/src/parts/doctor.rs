@@ -1,5 +1,5 @@
-//! A cluster that Apache Kafka controls, with a broker of each: keys of ours at a topic keep nobody from changing its others, and `milena doctor`
-//! finds what is wrong there.
+//! Runs a cluster with an Apache Kafka controller and one broker of each implementation. Milena-specific keys on a
+//! topic must not block changes to its other keys, and `milena doctor` must find the cluster's problems.
 
 use std::process::Command;
 

@@ -145,7 +145,7 @@ fn report(
     found.report(cases.len())
 }
 
-/// Names what took longest, for whoever wants the whole to be faster.
+/// Lists the slowest cases, as a guide to speeding up the run.
 fn slowest(cases: &[Case], reference: &Answers, others: &[(Tools, Maker, Answers)]) {
     let named = others
         .iter()

@@ -348,7 +348,7 @@ impl Life {
     }
 
     fn append_plain(&mut self, kafka: &mut Kafka) -> Result<(), String> {
-        // What a cleaner compresses anew two libraries make different bytes of.
+        // The two compression libraries produce different bytes when the cleaner recompresses a batch.
         let codec = match self.prng.chance(1, 4) && !self.keyed {
             true => Compression::Zstd,
             false => Compression::None,

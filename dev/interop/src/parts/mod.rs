@@ -66,7 +66,7 @@ const PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "configs",
-        "keys, values, rules and descriptions against Kafka's own classes and a running broker",
+        "configuration keys, values, validation and descriptions against Kafka's classes and a running broker",
         configs::run,
     ),
     (
@@ -81,137 +81,137 @@ const PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "batches",
-        "record batches, right and wrong, against Kafka's own log; batches of every codec both ways",
+        "valid and invalid record batches against Kafka's log; every codec in both directions",
         batches::run,
     ),
     (
         "logs",
-        "partition directories: the same operations give the same bytes, each opens the other's, also after a crash",
+        "partition directories: byte-identical files that each implementation can open, also after a crash",
         logs::run,
     ),
     (
         "storage",
-        "a formatted directory and its metadata log to and fro between Milena and Apache Kafka",
+        "a formatted directory and its metadata log, exchanged between Milena and Apache Kafka",
         storage::run,
     ),
     (
         "formats",
-        "logs of an Apache Kafka 1.0 in message formats 0 and 1: shown, copied both ways, found by time, compacted",
+        "Apache Kafka 1.0 logs in message formats 0 and 1: dumps, replication, timestamp lookups and compaction",
         formats::run,
     ),
     (
         "dirs",
-        "a node's directories to and fro between Milena and Apache Kafka, after clean stops and kills",
+        "a node's directories, exchanged between Milena and Apache Kafka after clean shutdowns and kills",
         dirs::run,
     ),
     (
         "quorum",
-        "one quorum of Milena and Apache Kafka: each follows and leads the other, brokers of each under the other",
+        "a mixed quorum: Milena and Apache Kafka each act as leader, follower and broker for the other",
         quorum::run,
     ),
     (
         "cluster",
-        "three Apache Kafka nodes under work are replaced by Milena one at a time, and back",
+        "rolling replacement of three Apache Kafka nodes with Milena under load, and the rollback",
         replace::run,
     ),
     (
         "doctor",
-        "milena doctor at a cluster of both programs, and keys of ours at a topic that Apache Kafka's controller changes",
+        "milena doctor on a mixed cluster, and Milena's topic keys under an Apache Kafka controller",
         doctor::run,
     ),
     (
         "moves",
-        "replicas of a Milena and an Apache Kafka broker go to other log directories while they are written",
+        "replica moves between log directories under load, on Milena and Apache Kafka brokers",
         moves::run,
     ),
     (
         "tools",
-        "a broker with defaults, by our tools and by those of Apache Kafka 4.4.0 and 2.5.0",
+        "a default broker with Milena's tools and those of Apache Kafka 4.4.0 and 2.5.0",
         tools::run,
     ),
     (
         "image",
-        "the container's root file system, started under the variables of the four images that people's files name",
+        "the container's root file system, started with the variables of the four common Kafka images",
         image::run,
     ),
     (
         "package",
-        "the Debian package under a systemd of its own: installed, used, killed, upgraded, removed, purged",
+        "the Debian package under a private systemd: installation, use, kill, upgrade, removal and purge",
         package::run,
     ),
     (
         "zookeeper",
-        "a node that is told nothing but a ZooKeeper's address: founding, old tools, a start without it",
+        "a node configured only with a ZooKeeper address: cluster creation, old tools, startup without ZooKeeper",
         zookeeper::run,
     ),
     (
         "way-back",
-        "clusters of 1.0.2, 2.5.0 and 3.9.2 that were taken over go back to their old brokers, with all that was written meanwhile",
+        "rollback of migrated 1.0.2, 2.5.0 and 3.9.2 clusters to their old brokers, keeping newer writes",
         way_back::run,
     ),
     (
         "takeover",
-        "old clusters with ZooKeeper: the classic compose file's volume from 2.5.0, and three nodes from 3.9.2",
+        "migration of ZooKeeper clusters: a Docker Compose volume from 2.5.0, and three nodes from 3.9.2",
         takeover::run,
     ),
     (
         "zookeeper-login",
-        "ZooKeepers that want a password, a Kerberos ticket or a certificate, and rights there",
+        "ZooKeeper authentication with a password, a Kerberos ticket or a certificate, and ZooKeeper ACLs",
         zookeeper_login::run,
     ),
     (
         "groups",
-        "consumer groups: the assignors against Kafka's own, the facts by Java clients, a group at work that changes brokers",
+        "consumer groups: assignors against Kafka's, behavior with Java clients, and a broker change under load",
         groups::run,
     ),
     (
         "telemetry",
-        "clients' metrics: answers beside Apache Kafka's, and what Java's producer and consumer push",
+        "client metrics: responses against Apache Kafka's, and pushes from the Java producer and consumer",
         telemetry::run,
     ),
     (
         "shares",
-        "share groups: what Java's share consumers see on Apache Kafka and on Milena, and after a kill",
+        "share groups with Java share consumers on Apache Kafka and on Milena, also after a kill",
         shares::run,
     ),
     (
         "streams",
-        "a Kafka Streams application in a streams group: words counted exactly once while the coordinator is killed",
+        "a Kafka Streams word count in a streams group: exactly once while the coordinator is killed",
         streams::run,
     ),
     (
         "quotas",
-        "clients that use more than they may, on Apache Kafka and on Milena: what they are told, and what they get",
+        "clients that exceed their quotas on Apache Kafka and on Milena: throttle times and throughput",
         quotas::run,
     ),
     (
         "rights",
-        "which rights each API of Apache Kafka looks at; Milena's tests compare themselves with the answers",
+        "the ACLs that each Apache Kafka API checks, recorded as a reference for Milena's tests",
         rights::run,
     ),
     (
         "sasl",
-        "logins by PLAIN and SCRAM: what clients are told, and a cluster of both programs that log in to one another",
+        "PLAIN and SCRAM authentication: responses to clients, and between the nodes of a mixed cluster",
         sasl::run,
     ),
     (
         "oauth",
-        "logins by signed tokens, right and wrong, by every way to a token; a cluster of both programs that log in by them",
+        "OAUTHBEARER with valid and invalid signed tokens from every token source, also in a mixed cluster",
         oauth::run,
     ),
     (
         "kerberos",
-        "logins by GSSAPI with a KDC of the part's own: who is let in and as whom, and a cluster of both programs",
+        "GSSAPI with a private KDC: accepted logins and their principals, also in a mixed cluster",
         kerberos::run,
     ),
     (
         "tokens",
-        "delegation tokens: made for somebody else, logged in by, renewed and ended, by Java's tools and ours",
+        "delegation tokens: creation for another user, login, renewal and expiry, with Kafka's and Milena's tools",
         tokens::run,
     ),
     (
         "tls",
-        "one cluster of Milena and Apache Kafka whose listeners all have TLS, and clients with certificates",
+        "a mixed cluster with TLS on all listeners, and clients with certificates",
         tls::run,
     ),
     (
@@ -221,7 +221,7 @@ const PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "dashboards",
-        "every metric that people's dashboards ask for is in the metrics of three nodes",
+        "three nodes export every metric that common dashboards query",
         dashboards::panels::run,
     ),
     (
@@ -236,22 +236,22 @@ const PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "examples",
-        "the programs of examples/, and what is lost when servers and the broker die",
+        "the programs in examples/, and their data loss when servers and the broker are killed",
         examples::run,
     ),
     (
         "txn",
-        "transactions that outlive a change of the program; copies exactly once under kills, by three clients",
+        "transactions that survive a change of implementation; exactly-once copies by three clients under kills",
         txn::run,
     ),
     (
         "answers",
-        "the same requests, right and wrong, to an Apache Kafka and a Milena node: the answers field by field",
+        "valid and invalid requests to Apache Kafka and to Milena, with responses compared field by field",
         answers::run,
     ),
     (
         "goldens",
-        "the same commands by Kafka's tools and ours, on Apache Kafka and on Milena",
+        "identical commands run with Kafka's and Milena's tools, on both servers",
         goldens::run,
     ),
 ];
@@ -261,7 +261,7 @@ const PARTS: &[(&str, &str, Part)] = &[
 const MORE_PARTS: &[(&str, &str, Part)] = &[
     (
         "silent",
-        "10,000 connections that never log in take under 512 MiB, keep nobody out, and are closed after 30 s",
+        "10,000 unauthenticated connections use under 512 MiB, block no client, and are closed after 30 s",
         silent::run,
     ),
     (
@@ -271,7 +271,7 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "secured",
-        "clusters of both programs, 4.3.1 and 4.4.0, with TLS, logins and ACLs at once, under a controller of each",
+        "mixed clusters with 4.3.1 and 4.4.0 that combine TLS, SASL and ACLs, under either controller",
         secured::run,
     ),
     (
@@ -281,52 +281,52 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "chains-long",
-        "the comparison of chains with 6,000 certificate chains",
+        "the part `chains` with 6,000 certificate chains",
         chains::run_long,
     ),
     (
         "exporters",
-        "what the libraries of exporters see of groups and topics is what three nodes show by themselves",
+        "the group and topic data that exporter libraries read matches the metrics of three nodes",
         dashboards::exporters::run,
     ),
     (
         "console",
-        "the console in Chromium, as somebody uses it, and with 10,000 topics",
+        "every page of the console in Chromium, also with 10,000 topics",
         console::run,
     ),
     (
         "share-cluster",
-        "share groups in one cluster of both: Java's and librdkafka's share consumers while leaders and coordinators change sides",
+        "Java and librdkafka share consumers in a mixed cluster while leaders and coordinators move",
         share_cluster::run,
     ),
     (
         "takeover-killed",
-        "the node or its ZooKeeper is killed while an old cluster is taken over, a little later each time",
+        "the node or ZooKeeper is killed at successively later points of a migration",
         takeover::killed::run,
     ),
     (
         "takeover-kafka",
-        "Apache Kafka 4 on the directories of a broker with ZooKeeper, which our tool has prepared",
+        "Apache Kafka 4 on the directories of a ZooKeeper-mode broker, prepared by Milena's tool",
         takeover::by_hand::run,
     ),
     (
         "takeover-login",
-        "the same where brokers log in to one another and to ZooKeeper, and back; and where ZooKeeper wants a certificate",
+        "migration and rollback with inter-broker and ZooKeeper authentication, including certificates",
         takeover::secured::run,
     ),
     (
         "metrics",
-        "names, labels and numbers of /metrics beside those of the JMX exporter, after the same load",
+        "names, labels and values of /metrics against those of the JMX exporter, after the same load",
         metrics::run,
     ),
     (
         "exactly-once",
-        "the copies of txn with 100,000 records and 4 kills of the node and of the copier for each client",
+        "the copies of the part `txn` with 100,000 records and 4 kills of the node and the copier per client",
         txn::copy::whole,
     ),
     (
         "zookeeper-cluster",
-        "three such nodes: founders are killed, ZooKeeper goes and comes back under load, all addresses change",
+        "three nodes with ZooKeeper: founders are killed, ZooKeeper restarts under load, all addresses change",
         zookeeper::whole,
     ),
     (
@@ -336,7 +336,7 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "usage",
-        "what users of confluent-kafka, aiokafka and kafkajs do, on Apache Kafka and on Milena",
+        "typical uses of confluent-kafka, aiokafka and kafkajs, on Apache Kafka and on Milena",
         usage::run,
     ),
     (
@@ -351,7 +351,7 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "older-dirs",
-        "directories of Apache Kafka 3.6, 3.7 and 3.9 to Milena and back",
+        "directories of Apache Kafka 3.6, 3.7 and 3.9, moved to Milena and back",
         dirs::run_older,
     ),
 ];

@@ -1,6 +1,6 @@
-//! Three Apache Kafka nodes with data and groups, under the work of Apache Kafka's own clients, are replaced by Milena one
-//! at a time on the same directories and properties files, and then back. Nothing that was acknowledged is lost, nothing is
-//! there twice, and nobody is stuck.
+//! Replaces three Apache Kafka nodes with Milena one at a time, on the same directories and properties files, and then
+//! reverts. The nodes hold data and groups and are under load from Apache Kafka's clients. No acknowledged record may
+//! be lost or duplicated, and no client may stall.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout};

@@ -1,6 +1,6 @@
-//! Which rights each API looks at. An Apache Kafka node with an authorizer is asked by users that have one right alone, or all
-//! but one; what it tells them is kept in `dev/interop/rights.txt`, with which a test of `broker` compares Milena.
-//! `UPDATE=1` writes the file anew.
+//! Records which ACLs each API checks. Users that have exactly one permission, or all but one, send requests to an
+//! Apache Kafka node with an authorizer. The responses are stored in `dev/interop/rights.txt`, which a test in `broker`
+//! compares with Milena. `UPDATE=1` regenerates the file.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,5 +1,5 @@
-//! Delegation tokens from their making to their end, by Java's tools and by ours, at Apache Kafka and at Milena: one user asks for a
-//! token in the name of another, a third renews it and ends it, and whoever has it logs in as its owner.
+//! Tests the life cycle of delegation tokens with Kafka's and Milena's tools, on both servers. One user creates a token
+//! on behalf of another, and a third renews and expires it. The token's holder authenticates as its owner.
 
 use std::fs;
 use std::process::Command;
@@ -114,7 +114,7 @@ impl Life<'_> {
         );
         let token = self.file("token", "SCRAM-SHA-512", &token)?;
         self.until_listed(tools, &token, Some("carols"))?;
-        self.told += &format!("{tools:?}: whoever has it sees the owner's topics\n");
+        self.told += &format!("{tools:?}: its holder sees the owner's topics\n");
         let own = ["--create", "--max-life-time-period", "-1"];
         self.say(tools, "and makes a token", &token, &own)?;
         self.say(tools, "and shows tokens", &token, &["--describe"])?;
@@ -136,7 +136,7 @@ impl Life<'_> {
         self.say(tools, "dora ends it", &dora, &expire)?;
         self.say(tools, "bob ends it", &bob, &expire)?;
         self.until_listed(tools, &token, None)?;
-        self.told += &format!("{tools:?}: nobody logs in by it any more\n");
+        self.told += &format!("{tools:?}: it no longer authenticates\n");
         Ok(())
     }
 
@@ -215,7 +215,7 @@ impl Life<'_> {
         Ok(())
     }
 
-    /// Waits until whoever logs in sees these topics; none: until nobody can.
+    /// Waits until a login sees these topics or, with `None`, until the login fails.
     fn until_listed(
         &mut self,
         tools: Tools,

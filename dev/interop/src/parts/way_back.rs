@@ -68,7 +68,7 @@ fn there_and_back(version: &'static str, brokers: i32) -> Result<(), String> {
     check(&at, &mut olds)?;
     transact(&at)?;
     println!("  {version}: records, offsets and transactions of both times are there");
-    // Brokers before 2.8 write the topic's node anew, without its id.
+    // Brokers before 2.8 rewrite the topic's znode without the topic id.
     let alter = ["--alter", "--topic", "later", "--partitions", "2"];
     olds.ok("kafka-topics", &[&alter[..], &old_there[..2]].concat(), "")?;
     nodes.iter_mut().rev().try_for_each(OldBroker::stop)?;

@@ -1,4 +1,4 @@
-//! Nodes whose ZooKeeper wants to know who they are, and lets nobody else change what they have made.
+//! Tests nodes whose ZooKeeper requires authentication and protects their znodes from other clients.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -127,7 +127,10 @@ impl Stories {
         let lost = self.lost.get(&id).copied().unwrap_or(0);
         let story = self.records.entry((id, offset)).or_default();
         let Some(last) = &story.last else {
-            return broken("one-member-ends-a-record", "a record that nobody got");
+            return broken(
+                "one-member-ends-a-record",
+                "a record that was never delivered",
+            );
         };
         let is_exhausted = last.count.saturating_add(lost) >= DELIVERIES_MAX;
         match (last.member == member, story.end) {

@@ -1,4 +1,4 @@
-//! `cargo xtask tidy`: the rules of style that a machine can keep.
+//! `cargo xtask tidy`: checks the style rules that can be automated.
 
 mod ratchet;
 mod source;
@@ -7,7 +7,7 @@ use crate::arrows::{self, is_deterministic};
 use milena_xtask::files::{self, TextFile};
 use source::is_word;
 
-/// What code below the edge never says: it is told the time, its randomness and what others do.
+/// Names that deterministic code may not use. It receives time, randomness and messages as inputs.
 const BANNED_BELOW_EDGE: &[&str] = &[
     "async fn",
     ".await",
@@ -23,14 +23,14 @@ const BANNED_BELOW_EDGE: &[&str] = &[
     "ToSocketAddrs",
     "tokio",
 ];
-/// Nor does it start threads; but tests do, to show that readers without locks see what they should.
+/// Deterministic code may not start threads either. Its tests may, in order to check lock-free readers.
 const THREADS: &[&str] = &["thread::"];
-/// What is nowhere: promises instead of code, and tests that don't run and don't say why.
+/// Banned everywhere: placeholders, debug output, and tests that are ignored without a reason.
 const BANNED: &[&str] = &["todo!", "unimplemented!", "dbg!", "#[ignore]"];
-/// What panics where nobody reads it any more, as `| head` does: tools have `say`.
+/// Macros that panic on a closed pipe, as with `| head`. Tools use `say` instead.
 const LOUD: &[&str] = &["println!", "print!", "eprintln!", "eprint!"];
 const TOOLS: &[&str] = &["tools", "container", "milena"];
-/// Where people's and machines' own files lie; split so that this file does not name them.
+/// Prefixes of user- and machine-specific paths. They are split so that this file does not contain them.
 const MACHINE_PATHS: &[[&str; 2]] = &[
     ["/ho", "me/"],
     ["/ro", "ot/"],
@@ -51,7 +51,7 @@ const UNAUTHORIZED_ACCESS: &[&str] = &[
     ".append_as_leader(",
     ".append_transactional(",
 ];
-/// Crates that may have unsafe code, for the operating system's sake, or to call a library of C.
+/// Crates that may use unsafe code for system calls or C libraries.
 const MAY_BE_UNSAFE: &[&str] = &["disk", "kerberos", "node"];
 
 pub fn run(arguments: &[String]) -> Result<(), String> {
@@ -63,14 +63,14 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
     match wrong.is_empty() {
         true => Ok(()),
         false => Err(format!(
-            "{} lines to mend:\n{}",
+            "{} lines to fix:\n{}",
             wrong.len(),
             wrong.join("\n")
         )),
     }
 }
 
-/// Everything that is not tidy, in one line each.
+/// Returns one line for each violation.
 fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
     let mut wrong = Vec::new();
     for file in files {
@@ -133,7 +133,7 @@ fn unauthorized_access(file: &TextFile) -> Vec<String> {
         .collect()
 }
 
-/// Whether a line has a word, not as a part of a longer one.
+/// Whether the line contains `word` as a whole word.
 fn says(line: &str, word: &str) -> bool {
     line.match_indices(word).any(|(at, _)| {
         let (before, after) = (&line[..at], &line[at + word.len()..]);
@@ -143,7 +143,7 @@ fn says(line: &str, word: &str) -> bool {
     })
 }
 
-/// A crate opens with what it decides, and forbids unsafe code.
+/// Checks that a crate starts with a doc comment on its responsibility and forbids unsafe code.
 fn opening(file: &TextFile) -> Vec<String> {
     let Some(krate) = file.krate() else {
         return Vec::new();
@@ -165,7 +165,7 @@ fn opening(file: &TextFile) -> Vec<String> {
     wrong
 }
 
-/// Files that a document names in backticks and that are not there.
+/// Reports files that a document names in backticks but that do not exist.
 fn missing_files(document: &TextFile) -> Vec<String> {
     let root = files::root();
     let named = document.text.split('`').skip(1).step_by(2);
@@ -179,7 +179,7 @@ fn missing_files(document: &TextFile) -> Vec<String> {
         .collect()
 }
 
-/// The README says how to test, and the map names every crate that there is.
+/// Checks that the README explains how to test and that ARCHITECTURE.md lists every crate.
 fn documents() -> Result<Vec<String>, String> {
     let mut wrong = Vec::new();
     if !files::read("README.md")?.contains("cargo test --workspace") {

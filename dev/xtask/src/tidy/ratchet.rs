@@ -1,5 +1,6 @@
-//! Sizes: 70 lines a function, 800 a file. What was bigger when the rule came stands in a list with its size, and
-//! may only shrink; `cargo xtask tidy --update` writes the list anew, for a person to read the diff.
+//! Enforces the size limits of 70 lines per function and 800 per file. Code that was larger when the rule was
+//! introduced is listed with its size and may only shrink. `cargo xtask tidy --update` regenerates the list; review the
+//! diff afterwards.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ const LIST: &str = "dev/xtask/tidy-exceptions.txt";
 const HEADER: &str =
     "# Bigger than the rule allows, with its lines: may only shrink (cargo xtask tidy --update).\n";
 
-/// What is too big, `path` or `path name`, and its lines.
+/// Line counts of oversized items, keyed by `path` or `path name`.
 type Sizes = BTreeMap<String, usize>;
 
 fn too_big(files: &[TextFile]) -> Sizes {
@@ -44,7 +45,7 @@ fn listed() -> Result<Sizes, String> {
     entries.collect()
 }
 
-/// What grew past its size, and entries that are no longer so big.
+/// Reports items that exceed their limit, and entries of the list that have shrunk.
 pub fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
     Ok(compare(&too_big(files), &listed()?))
 }

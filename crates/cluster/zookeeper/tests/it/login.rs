@@ -64,7 +64,7 @@ fn no_request_is_sent_before_authentication() {
     let has = |text: &[u8]| create.windows(text.len()).any(|part| part == text);
     assert!(
         has(b"auth") && !has(b"world"),
-        "passwords are nobody else's"
+        "passwords must stay private"
     );
 }
 

@@ -10,7 +10,7 @@ use milena_base::Uuid;
 use crate::assignor::Partitions;
 use crate::assignor::{GroupSpec, java, members_in_order};
 
-/// The maximum number of passes over all topics.
+/// The maximum number of iterations over all topics.
 const ROUNDS_MAX: usize = 16;
 
 struct Topic {

@@ -230,7 +230,7 @@ impl GroupShard {
             }
             if change.rebalances {
                 let write = classic.prepare_rebalance(&config, turn);
-                debug_assert!(write.is_none(), "nobody has joined yet");
+                debug_assert!(write.is_none(), "no member has joined yet");
             }
         }
         let write = Write::new(records).without_replay();

@@ -505,7 +505,7 @@ impl Shard for GroupShard {
             if group.members.len() > members_max {
                 // The maximum was lowered: the members that rejoin first stay.
                 let write = group.prepare_rebalance(&config, turn);
-                debug_assert!(write.is_none(), "nobody has joined yet");
+                debug_assert!(write.is_none(), "no member has joined yet");
             }
         }
         None

@@ -234,7 +234,7 @@ impl Mixed {
                     };
                 }
                 GroupResponse::ConsumerGroupHeartbeat(answer) => heartbeat_answered(client, answer),
-                other => panic!("nobody asked for {other:?}"),
+                other => panic!("unexpected output: {other:?}"),
             }
         }
         self.check();

@@ -408,7 +408,7 @@ impl Run {
                 Seen::Appended(record) => self.recorded(&record),
                 Seen::Refused(_) => self.refused += 1,
                 Seen::Within(..) | Seen::Ended(..) | Seen::Task(_) | Seen::TransactionEnded(..) => {
-                    unreachable!("nobody asks for transactions")
+                    unreachable!("the model uses no transactions")
                 }
                 Seen::Loading(_) => {}
                 Seen::Reply(token, response) => self.answered(token, response),
@@ -500,7 +500,7 @@ impl Run {
                 }
                 self.heard(at, response.error_code);
             }
-            other => panic!("nobody asked for {other:?}"),
+            other => panic!("unexpected output: {other:?}"),
         }
     }
 
@@ -589,7 +589,7 @@ impl Run {
                 Some((group.state(), group.generation(), members))
             }
             Group::Consumer(_) | Group::Share(_) | Group::Streams(_) => {
-                panic!("nobody made a group of another kind")
+                panic!("the model creates no group of another type")
             }
         }
     }

@@ -102,7 +102,7 @@ pub fn written(kind: &str, c: &Command) -> KeyValue {
             let key = Bytes::from_static(b"\x00\x01\x00");
             return KeyValue { key, value: None };
         }
-        other => panic!("nobody writes {other:?}"),
+        other => panic!("unexpected record: {other:?}"),
     };
     KeyValue {
         key: key.encode().unwrap(),

@@ -388,7 +388,7 @@ impl Player {
             "beat" => (1, consumer::beat(c, group, member_id, instance)),
             "describe_consumer" => (1, consumer::describe(words(c))),
             "delete" => (3, delete(c)),
-            other => panic!("nobody knows what {other:?} is"),
+            other => panic!("not recognized: {other:?}"),
         };
         (c.find("v").unwrap_or(version), client, request)
     }

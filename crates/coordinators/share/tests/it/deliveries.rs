@@ -208,7 +208,7 @@ impl World {
             return;
         };
         let holds = story.held.is_some_and(|(_, until)| until > self.seconds);
-        // Nobody gets it any more, whatever is said of it.
+        // The record is never delivered again, regardless of later acknowledgements.
         let is_past = offset < self.deliveries.start();
         let said = Acknowledgement {
             first: offset,

@@ -46,9 +46,12 @@ fn an_unclean_election_goes_on_without_what_is_lost() {
         let (partitions, nodes) = client.topic(TOPIC)?;
         (partitions[0].leader_id == -1 && nodes.contains_key(&2)).then_some(())
     };
-    until("nobody leads, though a replica lives", leaderless);
+    until(
+        "there is no leader, although a replica is alive",
+        leaderless,
+    );
     assert_eq!(elect(&client, PREFERRED), PREFERRED_LEADER_NOT_AVAILABLE);
-    until("still nobody leads", leaderless);
+    until("there is still no leader", leaderless);
     assert_eq!(elect(&client, UNCLEAN), 0);
     until("the other replica leads", || {
         client.leader(TOPIC, 0).filter(|leader| leader.0 == 2)

@@ -90,7 +90,7 @@ fn assert_kept_once(cluster: &Cluster, topic: &str, acked: &[i64]) -> i64 {
 const NO_PRODUCER: (i64, i16) = (-1, -1);
 const NOT_ENOUGH_REPLICAS: i16 = 19;
 
-/// The error code of a produce at whoever leads the topic's partition 0.
+/// Produces to the current leader of the topic's partition 0 and returns the error code.
 fn write(client: &Client, topic: &str, first: i64, count: i64, acks: i16) -> i16 {
     let (_, leader) = until("a leader", || client.leader(topic, 0));
     write_at(&leader, topic, first, count, acks)
@@ -129,7 +129,11 @@ fn what_one_leader_alone_had_is_truncated() {
     assert_eq!(write_at(&leader, parted, 400, 1, 1), 0);
     assert_eq!(write_at(&leader, parted, 500, 50, 1), 0);
     let end = Wire::connect(&leader).list_offset(parted, 0, -1);
-    assert_eq!((end.0, end.2), (0, committed), "nobody may read further");
+    assert_eq!(
+        (end.0, end.2),
+        (0, committed),
+        "no consumer may read further"
+    );
     cluster.kill(1);
     cluster.node(2).resume();
     for topic in [parted, both] {

@@ -49,12 +49,12 @@ const fn visit(what: &'static str, pause_ms: u64, come: fn(&Client, u64) -> Opti
 pub const VISITS: &[Visit] = &[
     visit("ten records that live for seconds", 50, feed),
     visit("a topic that is made, written to and deleted", 500, topic),
-    visit("a topic that is made anew", 500, same_topic),
+    visit("a recreated topic", 500, same_topic),
     visit("a classic group", 200, classic),
     visit("a consumer group", 200, consumer),
     visit("offsets of a group without members", 100, offsets),
     visit("a transaction", 200, transaction),
-    visit("a batch of a transaction that nobody knows", 50, refused),
+    visit("a batch of an unknown transaction", 50, refused),
     visit("a fetch session", 100, session),
     visit("a fetch that waits for ever", 100, waiting),
     visit("a half request", 100, half),
@@ -291,7 +291,7 @@ fn write_in_transaction(client: &Client, name: &str, (id, epoch): (i64, i16)) ->
 
 fn refused(client: &Client, number: u64) -> Option<()> {
     let code = write_in_transaction(client, "nobody", (1_000_000_000 + number as i64, 0))?;
-    assert_ne!(code, 0, "a transaction that nobody knows is written to");
+    assert_ne!(code, 0, "a write to an unknown transaction was accepted");
     Some(())
 }
 

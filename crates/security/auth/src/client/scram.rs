@@ -127,7 +127,7 @@ impl Login for ScramLogin {
                 check(message, &server_signature)?;
                 Ok(LoginStep::Done)
             }
-            State::Nothing => Err("it sent a message of SCRAM that nobody asked for".into()),
+            State::Nothing => Err("it sent an unexpected SCRAM message".into()),
         }
     }
 }

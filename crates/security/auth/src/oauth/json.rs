@@ -207,6 +207,6 @@ mod tests {
         object(b"[1]", &["a"]).expect_err("it is no object");
         let long = format!("{{\"a\": [0{}]}}", ",0".repeat(ITEMS_MAX));
         object(long.as_bytes(), &["a"]).expect_err("the list is too long");
-        object(long.as_bytes(), &["b"]).expect("nobody looks at it");
+        object(long.as_bytes(), &["b"]).expect("the long list is ignored");
     }
 }

@@ -176,7 +176,7 @@ fn a_ticket_lets_its_owner_in_under_a_short_name() {
 }
 
 #[test]
-fn a_ticket_that_came_before_and_a_layer_that_nobody_has_are_refused() {
+fn a_replayed_ticket_and_an_unsupported_layer_are_rejected() {
     let mut host = Host::new();
     host.handshake("GSSAPI", 1);
     let first = token("bob@EXAMPLE.COM");
@@ -196,7 +196,7 @@ fn a_ticket_that_came_before_and_a_layer_that_nobody_has_are_refused() {
 }
 
 #[test]
-fn without_a_key_for_tickets_nobody_starts() {
+fn startup_fails_without_a_key_for_tickets() {
     let key = "listener.name.sasl_plaintext.gssapi.sasl.jaas.config";
     let only = "sasl.enabled.mechanisms=GSSAPI\nsasl.mechanism.inter.broker.protocol=GSSAPI\n";
     assert!(matches!(error(only), SaslConfigError::Missing { key: missing, .. } if missing == key));
@@ -238,7 +238,7 @@ fn tickets_of_kinit_are_renewed_before_they_expire() {
         };
         let kerberos: Arc<dyn Kerberos> = kinit.clone();
         let logins = Logins::new(&keys, [0; 32], &kerberos).expect("whole");
-        logins.expect("somebody logs in").refresher()
+        logins.expect("a login is configured").refresher()
     };
     assert!(logins("useKeyTab=true").is_none(), "a keytab has its own");
     let refresher = logins("").expect("there is something to keep");
@@ -253,7 +253,7 @@ fn tickets_of_kinit_are_renewed_before_they_expire() {
     assert_eq!(look(399, 101), (false, 0));
     assert_eq!(look(400, 100), (true, 1), "four fifths are over");
     assert_eq!(look(1199, 201), (false, 1));
-    assert_eq!(look(1200, 900), (true, 1), "somebody has called kinit");
+    assert_eq!(look(1200, 900), (true, 1), "kinit was run externally");
     assert_eq!(look(1920, 180), (true, 2));
 }
 

@@ -74,7 +74,7 @@ fn transcripts_of_logins_hold() {
 }
 
 #[test]
-fn a_deleted_user_and_a_swept_token_let_nobody_in() {
+fn a_deleted_user_and_a_removed_token_cannot_log_in() {
     let mut host = Host::new();
     let carol = "ScramLoginModule required username=carol password=carol-pw;";
     host.log_in("SCRAM-SHA-512", carol).unwrap();

@@ -130,7 +130,7 @@ fn only_the_issuers_tokens_for_this_cluster_are_accepted() {
         (with("aud", Value::Null), "no audience"),
         (with("sub", " ".into()), "no name"),
         (with("scope", json!(["a", "a"])), "a scope twice"),
-        (stranger.sign(&header, &good), "signed by somebody else"),
+        (stranger.sign(&header, &good), "signed with another key"),
         (signed(json!({"alg": "none", "kid": "k1"})), "none"),
         (
             signed(json!({"alg": "HS256", "kid": "shared"})),

@@ -59,7 +59,7 @@ fn message(prng: &mut Prng, pieces: &[&str]) -> Vec<u8> {
 }
 
 #[test]
-fn messages_of_strangers_let_nobody_in() {
+fn messages_without_valid_credentials_never_authenticate() {
     let mut host = Host::new();
     for_each_seed(4000, |seed| {
         let mut prng = Prng::new(seed);

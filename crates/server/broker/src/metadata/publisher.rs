@@ -106,7 +106,7 @@ impl Publisher {
             let name = TopicPartition::new(change.topic.name.as_str(), change.partition);
             (id, name)
         };
-        // Deleted partitions come first: a topic that was created anew needs the directory names of the deleted one.
+        // Deleted partitions are handled first, because a recreated topic needs the directory names of the deleted one.
         for change in delta.partitions() {
             if !change.new.is_some_and(|assigned| self.is_mine(assigned)) {
                 let (id, name) = named(&change);

@@ -254,7 +254,7 @@ mod tests {
         let waiters = Waiters::default();
         let park = |at| waiters.park(None, Arc::new(()), vec!['a'], Instant(at));
         let (first, wakes) = park(20);
-        assert!(wakes, "nobody looks yet");
+        assert!(wakes, "no check is scheduled yet");
         assert!(!park(30).1);
         assert_eq!(waiters.watch(), Some(Instant(20)));
         assert!(waiters.take(first));

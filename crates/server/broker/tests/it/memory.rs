@@ -68,14 +68,8 @@ const VISITS: &[(&str, Visit)] = &[
     ("commits offsets for a group without members", commit),
     ("ends a transaction", transact),
     ("leaves a transaction open", begin),
-    (
-        "writes into a transaction that nobody knows",
-        produce_refused,
-    ),
-    (
-        "commits offsets in a transaction that nobody knows",
-        commit_refused,
-    ),
+    ("writes to an unknown transaction", produce_refused),
+    ("commits offsets in an unknown transaction", commit_refused),
     ("produces with a producer id of its own", produce_idempotent),
     ("asks for topics that are not there", metadata),
     ("makes a topic and deletes it", topic),

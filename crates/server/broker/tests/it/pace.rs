@@ -53,7 +53,7 @@ fn an_unresponsive_directory_is_avoided_until_it_responds() {
     }
     assert!(one.pace.is_silent());
     assert!(!other.pace.is_slow());
-    assert!(!one.is_offline(), "nobody else could lead");
+    assert!(!one.is_offline(), "no other broker could lead");
     drop(waits);
     look(40_000);
     assert!(!one.pace.is_slow());

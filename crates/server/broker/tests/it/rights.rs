@@ -243,10 +243,7 @@ fn topics(check: &mut Check) {
     let all = check
         .lone
         .ask(on, 12, &ask!(MetadataRequest { topics: None }));
-    assert!(
-        all.topics.is_empty(),
-        "nobody learns which topics there are"
-    );
+    assert!(all.topics.is_empty(), "topic names are not disclosed");
     let topic = ask!(create_topics_request::CreatableTopic {
         name: "new".into(),
         num_partitions: 1,

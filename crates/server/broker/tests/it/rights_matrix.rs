@@ -56,6 +56,6 @@ fn each_api_checks_the_same_acls_as_kafka() {
     assert_eq!(
         ours.len(),
         kafka.len(),
-        "the file is made anew by `cargo xtask interop rights`"
+        "regenerate the file with `cargo xtask interop rights`"
     );
 }

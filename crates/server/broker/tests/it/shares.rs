@@ -389,7 +389,11 @@ fn a_member_that_hangs_up_while_its_accept_is_stored_locks_nothing() {
     produce(&mut lone, "t", 3);
     let request = a.request(&[(0, 0, ACCEPT)], 5);
     lone.send_and_go(a.on, 1, &request);
-    assert_eq!(b.fetch(&mut lone, &[], 5), [(1, 3, 1)], "nobody had them");
+    assert_eq!(
+        b.fetch(&mut lone, &[], 5),
+        [(1, 3, 1)],
+        "they were never delivered"
+    );
 }
 
 /// Ready, locked, delayed and dead records, with the offset of the first of each.

@@ -225,7 +225,7 @@ fn answer<R: Request>(body: &R::Response) -> Result<Answered, Unanswered> {
 }
 
 #[test]
-fn the_leader_elsewhere_is_asked_while_somebody_reads_the_metrics() {
+fn a_remote_leader_is_queried_while_the_metrics_are_scraped() {
     let mut lone = Lone::start(KEYS);
     let on = lone.connect();
     make_coordinators(&mut lone, on);

@@ -1,4 +1,4 @@
-//! What clients see of a listener, over real sockets.
+//! Tests the listener over real sockets.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -20,7 +20,7 @@ fn send(server: &Server, text: &str) -> TcpStream {
     stream
 }
 
-/// The whole answer; what follows an error counts as not sent.
+/// Sends a request and returns the response, up to the first I/O error.
 fn ask(server: &Server, text: &str) -> String {
     let mut said = Vec::new();
     let _ = send(server, text).read_to_end(&mut said);
@@ -78,7 +78,7 @@ fn what_is_too_large_is_refused() {
         assert!(ask(&server, &post(longer)).starts_with("HTTP/1.1 413 "));
     }
     let long = get(&"a".repeat(40_000));
-    // The answer may be lost: the port closes while the client still sends.
+    // The response may be lost, because the server closes the socket while the client is still sending.
     assert!(!ask(&server, &long).starts_with("HTTP/1.1 200 "));
     assert!(ask(&server, "what?\r\n\r\n").starts_with("HTTP/1.1 400 "));
 }
@@ -147,12 +147,12 @@ fn a_thread_writes_a_body_while_it_is_sent() {
     });
     let whole = ask(&server, &get("localhost"));
     assert!(whole.contains("\n99999\n") && whole.ends_with("\r\n0\r\n\r\n"));
-    // A client sees that the rest is missing.
+    // The client can detect the truncation.
     let part = ask(&server, &get("localhost").replace("/a", "/breaks"));
     assert!(part.starts_with("HTTP/1.1 200 ") && !part.ends_with("\r\n0\r\n\r\n"));
 }
 
-/// Tells when it is dropped.
+/// Signals when it is dropped.
 struct DropSignal(std::sync::mpsc::Sender<()>);
 
 impl Drop for DropSignal {

@@ -34,7 +34,7 @@ fn a_copy_whose_start_offset_lies_within_a_batch_gets_the_whole_batch() {
     let copied = Home::new(small());
     let mut copy = copied.open_new();
     copy.truncate_fully_and_start_at(Offset(8), at(1_000))
-        .expect("it begins anew");
+        .expect("the log restarts at the offset");
     copy_rest(&log, &mut copy);
     let ends = |log: &Log| (log.log_start(), log.log_end());
     assert_eq!(ends(&copy), (Offset(8), Offset(12)));
@@ -62,7 +62,7 @@ fn a_copy_that_crashed_before_its_first_batch_keeps_its_log_start_offset() {
     let copied = Home::new(small());
     let mut copy = copied.open_new();
     copy.truncate_fully_and_start_at(Offset(8), at(1_000))
-        .expect("it begins anew");
+        .expect("the log restarts at the offset");
     copy_rest(&log, &mut copy);
     drop(copy);
     let path = copied.dir().join("00000000000000000006.log");

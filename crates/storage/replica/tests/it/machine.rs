@@ -352,7 +352,7 @@ impl Machine {
             None => ReadFrom::Consumer(Isolation::ReadUncommitted),
             Some("committed") => ReadFrom::Consumer(Isolation::ReadCommitted),
             Some("replica") => ReadFrom::Replica,
-            Some(other) => panic!("nobody reads as {other:?}"),
+            Some(other) => panic!("unknown kind of reader: {other:?}"),
         };
         let read = self.partition.read(PartitionRead {
             offset: Offset(command.word(0)),

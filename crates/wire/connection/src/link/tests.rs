@@ -95,7 +95,7 @@ impl Talk {
             Action::Opened(_) => "opened".to_owned(),
             Action::LogIn(work) => {
                 self.0.go_on(work.carry_out(), now);
-                "asked somebody else".to_owned()
+                "ran an external login step".to_owned()
             }
             Action::Answer(number, Ok(_)) => format!("{number} answered"),
             Action::Answer(number, Err(why)) => format!("{number} {why:?}"),
@@ -410,7 +410,7 @@ fn a_login_that_waits_for_external_work_times_out() {
     };
     let mut talk = begun();
     assert!(talk.request().is_none(), "the ticket is not there yet");
-    assert_eq!(talk.says(at(0)), ["asked somebody else"]);
+    assert_eq!(talk.says(at(0)), ["ran an external login step"]);
     let (asked, body) = talk.request().expect("the ticket");
     assert!(body.ends_with(b"ticket\0"));
     talk.answers(&asked, &SaslAuthenticateResponse::default(), at(0));

@@ -11,7 +11,7 @@ use crate::parts::tool_host::ToolHost;
 const CODECS: &[&str] = &["none", "gzip", "snappy", "lz4", "zstd"];
 /// One partition; several segments, whose beginning is deleted bit by bit.
 const SEGMENTS: &str = "segments";
-/// The broker compresses it anew and stamps it.
+/// The broker recompresses it and sets its timestamp.
 const CONVERTED: &str = "converted";
 const GROUP: &str = "readers";
 /// Records of a life in each topic; those of `segments` are of 1 KiB, in segments of 1 MiB.

@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_drawn_anew_is_masked() {
+    fn random_values_are_masked() {
         let masks = Masks::new();
         let line = "Topic: a\tTopicId: YlTYInzLRKKOL7CLRmQ8Ng\tPartitionCount: 3";
         assert_eq!(

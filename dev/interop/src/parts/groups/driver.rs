@@ -80,10 +80,10 @@ pub struct Driver {
     pub topics: Arc<Known>,
     now_ms: u64,
     end: i64,
-    /// Targets that were recorded, in their order, since somebody looked.
+    /// The target assignments recorded since the last check, in order.
     pub recorded: Vec<Target>,
-    /// Members that records of their own were written about, one for each, since somebody looked: Kafka's map of members
-    /// may grow with every record.
+    /// The members for which records were written since the last check, with one entry per record, because Kafka's
+    /// member map may grow with every record.
     pub written: Vec<String>,
     /// Targets that have been computed.
     pub computed: usize,
@@ -194,7 +194,7 @@ impl Driver {
                     self.step(Event::HighWatermark { shard, offset });
                 }
                 Effect::Append { .. } | Effect::TransactionEnded { .. } => {
-                    panic!("nobody has a transaction")
+                    panic!("the driver uses no transactions")
                 }
                 // No share group is among them.
                 Effect::Task(_) => {}

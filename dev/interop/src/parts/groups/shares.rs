@@ -1,5 +1,6 @@
-//! A share group while its broker is exchanged on the same directory: Milena, Apache Kafka, and Milena again, as coordinator of
-//! the group and of its partitions' states, and as their leader. Each record is done once, whoever gave it out.
+//! Runs a share group while its broker is replaced on the same directory: Milena, Apache Kafka, then Milena again. The
+//! broker is the group coordinator, share coordinator and partition leader. Each record must be processed once,
+//! regardless of which broker delivered it.
 
 use std::collections::BTreeSet;
 

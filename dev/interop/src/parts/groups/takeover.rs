@@ -31,11 +31,11 @@ pub fn run() -> Result<(), String> {
     let after = client.report()?;
     if after.rebalances != before.rebalances || after.shared > 0 {
         return Err(format!(
-            "members were given partitions anew: {} times, then {}",
+            "partitions were reassigned to members: {} times, then {}",
             before.rebalances, after.rebalances
         ));
     }
-    // Whoever joins and leaves now is dealt with from what Kafka left.
+    // Members that join and leave now are handled based on the state that Kafka wrote.
     client.says("add 3")?;
     client.says("wait 1,1,1,1,1,1")?;
     println!(

@@ -107,7 +107,7 @@ fn told(place: &Place, port: u16, realm: &Realm) -> Result<String, String> {
         ("a keytab", "kafka", &line),
         ("tickets of kinit", "kafka", &lasting),
         ("tickets that have expired", "kafka", &short),
-        ("a service that nobody has", "other", &line),
+        ("an unknown service", "other", &line),
     ] {
         let file = place.root.path().join("client.properties");
         fs::write(
@@ -125,7 +125,7 @@ fn told(place: &Place, port: u16, realm: &Realm) -> Result<String, String> {
     Ok(all)
 }
 
-/// The topics that are shown to whoever logs in so, or why there are none.
+/// Returns the topics that are visible with this login, or the error.
 fn list(maker: Maker, port: u16, client: &Path, realm: &Realm) -> Result<String, String> {
     let mut tool = match maker {
         Maker::Kafka => java::tool("kafka-topics", java::KAFKA)?,

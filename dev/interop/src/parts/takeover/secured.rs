@@ -1,5 +1,5 @@
-//! Secured clusters: brokers that log in to one another by SCRAM and to ZooKeeper by a password, and a ZooKeeper that wants a
-//! certificate. Nobody else may change anything there.
+//! Migrates secured clusters: brokers that authenticate to each other with SCRAM and to ZooKeeper with a password, and
+//! a ZooKeeper that requires a certificate. No other client may modify the znodes.
 
 use std::fs;
 use std::path::Path;

@@ -125,7 +125,7 @@ fn after(clients: &mut Clients) -> Result<(), String> {
     ])?;
     clients.expect("commit taken", "ProducerFencedException")?;
     eventually(clients, "read read_committed u", "z")?;
-    // Nobody ends this one but its timeout.
+    // This transaction is left to time out.
     eventually(clients, "describe slow", "CompleteAbort")?;
     clients.expect("read read_committed v", "")?;
     clients.all(&["begin done", "send done t f", "commit done"])?;
