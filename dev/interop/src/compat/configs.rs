@@ -1,4 +1,4 @@
-//! The configuration keys: what the table of `config` says about each, and which test sets it.
+//! Reports the support level of each configuration key in the table of `config`, and the test that sets it.
 
 use milena_config::{Key, Scope, Support, keys};
 
@@ -11,7 +11,7 @@ const SCOPES: &[(Scope, &str)] = &[
     (Scope::Group, "Group keys"),
     (Scope::ClientMetrics, "Client metrics keys"),
 ];
-/// Where tests set a key without a part that would act upon it.
+/// Tests that set keys without running the component that uses them.
 const NO_EFFECT_THERE: &[&str] = &[
     "crates/server/broker/tests/it/memory.rs",
     "crates/apps/client/",
@@ -41,7 +41,7 @@ const INERT: &str = "
 These keys tune a component that Milena does not have, or a disabled feature. They may stay in a properties file.
 ";
 
-/// Why keys change nothing that people may look for, by how their names end.
+/// Explains why commonly used keys have no effect, by key suffix.
 const WHY: &[(&str, &str)] = &[
     (
         "assignor.offload.enable",
@@ -69,7 +69,7 @@ const WHY: &[(&str, &str)] = &[
     ),
 ];
 
-/// What is missing where no test sets a key.
+/// Notes for keys that no test sets.
 const UNTESTED: &[(&str, &str)] = &[
     (
         "controller.quorum.auto.join.voters.max",
@@ -118,7 +118,7 @@ pub fn section(files: &[TextFile]) -> String {
     text
 }
 
-/// A line for each key that is wanted, and how many of them are acted upon.
+/// Returns a row for each selected key, and the number of implemented keys.
 fn rows(
     scope: Scope,
     tests: &[TestText],
@@ -130,7 +130,7 @@ fn rows(
     (served.count(), wanted.iter().map(row).collect())
 }
 
-/// Keys of the properties file that refuse the start.
+/// Broker keys that prevent startup if they are set.
 pub fn refused() -> Vec<String> {
     let keys = keys(Scope::Broker).iter();
     let keys = keys.filter(|key| key.support == Support::NotYet);
@@ -149,7 +149,7 @@ fn status(key: &Key, tests: &[TestText]) -> String {
     }
 }
 
-/// The part of a file that is test.
+/// The test code of a file.
 struct TestText<'a> {
     path: &'a str,
     text: &'a str,
@@ -176,7 +176,7 @@ fn test_text(file: &TextFile) -> Option<TestText<'_>> {
 }
 
 impl TestText<'_> {
-    /// The name of a test that gives this key a value: the nearest test above the place, or else the file.
+    /// Returns the name of a test that sets this key: the nearest test above the match, or else the file.
     fn sets(&self, key: &str) -> Option<String> {
         let mut places = self.text.match_indices(key).map(|(at, _)| at);
         let at = places.find(|at| is_set(self.text, *at, key))?;
@@ -192,7 +192,7 @@ impl TestText<'_> {
     }
 }
 
-/// Whether the key stands there whole, as a string or before `=`.
+/// Whether the whole key occurs at `at`, as a string or before `=`.
 fn is_set(text: &str, at: usize, key: &str) -> bool {
     let inside = |c: char| c.is_alphanumeric() || "._-`".contains(c);
     let after = &text[at + key.len()..];

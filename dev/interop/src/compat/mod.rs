@@ -1,4 +1,4 @@
-//! `cargo xtask compat`: writes `KAFKA.md`, what of Kafka is here, from the tables that the server itself runs on.
+//! `cargo xtask compat`: generates the compatibility report `KAFKA.md` from the tables that the server uses.
 
 mod configs;
 mod tools;
@@ -22,7 +22,7 @@ const MISSING: &str = "## Unsupported features
 - **JMX**: `kafka-jmx.sh` and Prometheus read the same metrics from `metrics.listener` ([metrics](docs/metrics.md)).
 ";
 
-/// Differences that are meant.
+/// Intentional differences from Apache Kafka.
 const DIFFERENCES: &str = "\
 ## Where Milena does other than Apache Kafka, on purpose
 
@@ -73,7 +73,7 @@ fn generate() -> Result<String, String> {
     Ok(parts.join("\n"))
 }
 
-/// What people look for first.
+/// The section on unsupported features, which readers look for first.
 fn missing() -> String {
     let served: Vec<ApiKey> = [ListenerKind::Broker, ListenerKind::Controller]
         .into_iter()

@@ -1,8 +1,8 @@
-//! The tools: Kafka's scripts, and which of them are here.
+//! Reports which of Kafka's command-line tools are supported.
 
 use super::table;
 
-/// Every script of Kafka 4.4.0 that a user starts, without its ending.
+/// Every user-facing script of Kafka 4.4.0, without its extension.
 const KAFKA: &[&str] = &[
     "connect-distributed",
     "connect-internal-topics",
@@ -48,7 +48,7 @@ const KAFKA: &[&str] = &[
     "kafka-verifiable-share-consumer",
 ];
 
-/// Tools of which a part is missing, and which.
+/// Partly supported tools and their limitations.
 const PARTLY: &[(&str, &str)] = &[
     (
         "kafka-configs",
@@ -81,7 +81,7 @@ pub fn section() -> String {
     )
 }
 
-/// The scripts that are not here.
+/// The unsupported scripts.
 pub fn missing() -> Vec<String> {
     let tools = KAFKA.iter().filter(|tool| !is_here(tool));
     tools.map(|tool| format!("`{tool}`")).collect()

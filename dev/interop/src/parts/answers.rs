@@ -1,5 +1,5 @@
-//! Requests that name things twice, that name what there is not, and that are out of bounds: `dev/interop/answers` has them, and
-//! `dev/interop/java/Answers.java` sends them to an Apache Kafka and a Milena node.
+//! Sends requests with duplicate names, unknown names and out-of-range values to Apache Kafka and to Milena. The
+//! requests are in `dev/interop/answers`, and `dev/interop/java/Answers.java` sends them.
 
 use std::fs::File;
 use std::io::Write;
@@ -9,7 +9,7 @@ use super::java;
 use super::place::Place;
 use super::server::{End, Maker, Server};
 
-/// The files in their order: each finds the topics and groups that those before it left.
+/// The files in execution order. Each uses the topics and groups that earlier files created.
 const FILES: &[&str] = &[
     "topics",
     "metadata",
@@ -25,7 +25,7 @@ const FILES: &[&str] = &[
     "controllers",
 ];
 
-/// One node is enough for transactions.
+/// Allows transactions on a single node.
 const TRANSACTIONS: &str = "transaction.state.log.replication.factor=1\n\
     transaction.state.log.min.isr=1\ntransaction.state.log.num.partitions=2\n";
 
@@ -66,7 +66,7 @@ impl Node {
         Ok(Node { server, place })
     }
 
-    /// As the comparison takes them.
+    /// The ports in the format that the comparison expects.
     fn ports(&self) -> String {
         let controller = self.place.controller();
         let port = controller.rsplit(':').next().unwrap_or_default();

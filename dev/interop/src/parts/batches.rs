@@ -1,6 +1,6 @@
-//! Record batches beside Kafka's: `dev/interop/java/RecordBatches.java` appends what is made here to a real log and
-//! compares verdict and stored bytes with those of `milena_records::check`; then it makes batches with every codec,
-//! which are read here.
+//! Compares record batch handling with Kafka's. `dev/interop/java/RecordBatches.java` appends generated batches to a
+//! real log and compares the result and the stored bytes with those of `milena_records::check`. It then creates batches
+//! with every codec, which Milena reads.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use milena_records::{
 
 use super::java;
 
-/// Sets of options, and cases for each; `MILENA_INTEROP_INSTANCES` multiplies the cases.
+/// The number of option sets, and of cases per set. `MILENA_INTEROP_INSTANCES` multiplies the cases.
 const OPTIONS: u64 = 60;
 const CASES: u64 = 100;
 const NOW: Timestamp = Timestamp(1_700_000_000_000);
@@ -27,7 +27,7 @@ pub fn run() -> Result<(), String> {
     made()
 }
 
-// ---- what we check, checked by Kafka
+// ---- Validation, compared with Kafka's
 
 fn checked() -> Result<(), String> {
     java::compare("RecordBatches", &["check"], send, "Kafka's log disagrees")
@@ -129,7 +129,7 @@ fn send_bytes(out: &mut impl Write, bytes: &[u8]) -> std::io::Result<()> {
     out.write_all(bytes)
 }
 
-/// A batch, mostly with something wrong.
+/// Generates a batch that is usually invalid.
 fn case_bytes(prng: &mut Prng) -> Bytes {
     let batch = sample(prng);
     match prng.below(4) {
@@ -180,7 +180,7 @@ fn sample(prng: &mut Prng) -> Bytes {
     builder.build().to_bytes()
 }
 
-/// Fields of the header set to what they may not be.
+/// Sets header fields to invalid values.
 fn damaged_header(mut bytes: Vec<u8>, prng: &mut Prng) -> Bytes {
     const FIELDS: [(usize, usize); 11] = [
         (0, 8),
@@ -214,7 +214,7 @@ fn damaged_header(mut bytes: Vec<u8>, prng: &mut Prng) -> Bytes {
     sealed(bytes)
 }
 
-/// The records changed inside their compression.
+/// Corrupts the records inside the compressed payload.
 fn damaged_records(batch: &Bytes, prng: &mut Prng) -> Bytes {
     let header = BatchHeader::parse(batch).expect("a whole batch");
     let compression = header.compression().expect("a codec of ours");
@@ -251,7 +251,7 @@ fn mutate(bytes: &mut Vec<u8>, prng: &mut Prng) {
     }
 }
 
-/// With the right length and CRC.
+/// Fixes the length and the CRC.
 fn sealed(mut bytes: Vec<u8>) -> Bytes {
     let length = (bytes.len() - 12) as i32;
     bytes[8..12].copy_from_slice(&length.to_be_bytes());
@@ -261,7 +261,7 @@ fn sealed(mut bytes: Vec<u8>) -> Bytes {
     bytes.into()
 }
 
-// ---- what Kafka made, read by us
+// ---- Reading batches that Kafka created
 
 fn made() -> Result<(), String> {
     let file = made_file()?;
@@ -276,7 +276,7 @@ fn made() -> Result<(), String> {
         return Err("Kafka made no batches: see above".into());
     }
     let bytes = std::fs::read(&file).map_err(|e| format!("{}: {e}", file.display()));
-    let _ = file.parent().map(std::fs::remove_dir_all); // a left-over does no harm
+    let _ = file.parent().map(std::fs::remove_dir_all); // A leftover file is harmless.
     let bytes = bytes?;
     let mut bytes = Bytes::from(bytes);
     let mut count = 0;

@@ -1,7 +1,8 @@
-//! Random instances of every message and record in every version, sent to `dev/interop/java/MessageBytes.java`,
-//! which lets Kafka's own classes read, write and print them and compares.
+//! Sends random instances of every message and record in every version to `dev/interop/java/MessageBytes.java`, which
+//! reads, writes and prints them with Kafka's classes and compares the results.
 //!
-//! The stream: items of a tag byte and fields; text and bytes behind an int32 length (−1: none). See `Item`.
+//! Each item of the stream is a tag byte followed by fields. Text and bytes have an int32 length prefix (−1 for null).
+//! See `Item`.
 
 use std::collections::BTreeMap;
 use std::io::{BufWriter, Write};
@@ -28,7 +29,7 @@ enum Item {
     End = 0,
     /// A body: alone, with unknown tagged fields, as JSON, and in all other versions.
     Body = 1,
-    /// The encoding of a message of defaults.
+    /// The encoding of a message with default values.
     Defaults = 2,
     /// A metadata record's value with its frame.
     Framed = 3,
@@ -38,7 +39,7 @@ enum Item {
     Api = 5,
     /// A row of the error table.
     Error = 6,
-    /// A request and its refusal.
+    /// A request and its error response.
     Refusal = 7,
 }
 
@@ -162,7 +163,7 @@ fn body<W: Write>(
     records(out, codec, version, &bytes, counts)
 }
 
-/// A request in every version, and what it is answered where it is not served.
+/// Writes a request in every version, with the error response that is returned if it is not served.
 fn refused<W: Write>(
     out: &mut Stream<W>,
     refusal: &Refusal,
@@ -223,7 +224,7 @@ fn defaults<W: Write>(out: &mut Stream<W>, codec: &Codec, version: i16) -> Resul
     }
 }
 
-/// The same body as a whole record, where it is one of an internal topic.
+/// Writes the body as a complete record if it belongs to an internal topic.
 fn records<W: Write>(
     out: &mut Stream<W>,
     codec: &Codec,
@@ -267,7 +268,7 @@ fn framed(codec: &Codec, version: i16, body: &Bytes) -> Result<Bytes, String> {
     written.map_err(|e| e.to_string())
 }
 
-/// Key and value through the enums of the topic; the key's own content is that of a random instance.
+/// Encodes key and value through the topic's enums. The key's content comes from a random instance.
 fn keyed(codec: &Codec, version: i16, body: &Bytes) -> Result<(Bytes, Bytes), String> {
     let name = codec.name.replace("Value", "Key");
     let key_codec = codecs().iter().find(|c| c.name == name);

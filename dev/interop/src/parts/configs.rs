@@ -1,7 +1,7 @@
-//! The key table, its parsing and the rules between keys, against Kafka's classes; then descriptions and changes,
-//! against a running broker. `dev/interop/java/ConfigValues.java` asks Kafka and compares.
+//! Compares the key table, parsing and cross-key validation with Kafka's classes, and then describing and altering
+//! configs with a running broker. `dev/interop/java/ConfigValues.java` queries Kafka and compares.
 //!
-//! A question is a line: a verb, its arguments and our answer, separated by tabs; pairs are separated by U+001F.
+//! A question is one line: a verb, its arguments and Milena's result, separated by tabs. Pairs are separated by U+001F.
 
 mod live;
 
@@ -21,7 +21,7 @@ const SCOPES: [(Scope, &str); 4] = [
     (Scope::ClientMetrics, "client-metrics"),
 ];
 
-/// What a node needs to start; `ConfigValues.java` has the same.
+/// The minimal properties of a node. They must match those in `ConfigValues.java`.
 const NODE: [(&str, &str); 5] = [
     ("process.roles", "broker,controller"),
     ("node.id", "1"),
@@ -77,7 +77,7 @@ impl Questions {
     }
 }
 
-/// Keys that are not in Apache Kafka's table: ours, and those that its authorizer reads by itself.
+/// Keys that are not in Apache Kafka's table: Milena's own, and those that Kafka's authorizer reads directly.
 const OWN: &[&str] = &[
     "advertised.container.network",
     "allow.everyone.if.no.acl.found",
@@ -128,7 +128,7 @@ fn configs(pairs: &[(&str, &str)]) -> ConfigValues {
         .collect()
 }
 
-/// Every row: type, default, importance, whether internal, how it changes, synonyms.
+/// Compares each key's type, default, importance, internal flag, update mode and synonyms.
 fn table(questions: &mut Questions) -> Result<(), String> {
     for (scope, name) in SCOPES {
         for key in keys(scope).iter().filter(|key| !is_own(key.name)) {
@@ -169,7 +169,7 @@ fn row(key: &Key) -> String {
     .join("\n")
 }
 
-/// Every key with texts of every kind, and around each number that its rule names.
+/// Tests every key with values of every type, and with values around each bound of its validator.
 fn values(questions: &mut Questions) -> Result<(), String> {
     const TEXTS: [&str; 40] = [
         "",
@@ -239,7 +239,7 @@ fn values(questions: &mut Questions) -> Result<(), String> {
     Ok(())
 }
 
-/// The numbers in a text, and those beside them.
+/// Returns the numbers in a text and their neighbors.
 fn near_bounds(text: &str) -> Vec<String> {
     let number = |c: char| c.is_ascii_digit() || c == '-' || c == '.';
     let words = text
@@ -419,7 +419,7 @@ fn checks(questions: &mut Questions) -> Result<(), String> {
         .chain([(long.as_str(), &long_case)]);
     for (name, (kind, _, old, new)) in cases {
         let (old, new) = (configs(old), configs(new));
-        // Kafka's validator is told the whole new configs, which are the old ones with the changes.
+        // Kafka's validator receives the complete new configs, with the changes applied.
         let whole = alter::apply(&old, &changes(&new));
         let answer = match alter::check(&context, *kind, name, &old, &changes(&new)) {
             Ok(()) => "ok".into(),
@@ -439,7 +439,7 @@ fn changes(new: &ConfigValues) -> alter::ConfigChanges {
         .collect()
 }
 
-/// What a node's properties and a topic's own configs come to.
+/// Compares the effective settings that result from node properties and topic overrides.
 fn settings(questions: &mut Questions) -> Result<(), String> {
     type Pairs = &'static [(&'static str, &'static str)];
     let cases: [(Pairs, Pairs); 6] = [
@@ -503,7 +503,7 @@ fn settings(questions: &mut Questions) -> Result<(), String> {
     Ok(())
 }
 
-/// Which properties a node starts with. `-key` takes one away.
+/// Sets of properties to test at startup. `-key` removes a property.
 const STARTS: &[&[(&str, &str)]] = &[
     &[],
     &[("-node.id", "")],
@@ -571,7 +571,7 @@ const STARTS: &[&[(&str, &str)]] = &[
     &[("listeners", "EXTERNAL://localhost:9092,CONTROLLER://:9093")],
     &[("listeners", "PLAINTEXT//localhost:9092,CONTROLLER://:9093")],
     &[("listeners", "PLAINTEXT://localhost,CONTROLLER://:9093")],
-    // A node that is alone starts with this here.
+    // Milena accepts this on a single node.
     &[
         ("listeners", "PLAINTEXT://0.0.0.0:9092,CONTROLLER://:9093"),
         (

@@ -15,7 +15,7 @@ use super::python;
 use super::server::{End, Maker, Server};
 
 const TOPICS: usize = 10_000;
-/// Topics of one request: more do not fit into one batch of metadata.
+/// Topics per request. More do not fit into one metadata batch.
 const AT_ONCE: usize = 1000;
 
 pub fn run() -> Result<(), String> {

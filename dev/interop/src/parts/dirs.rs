@@ -1,6 +1,6 @@
-//! A node's directories to and fro between Milena and Apache Kafka. In each life one of the two starts on what the
-//! other left, must show what the other showed (every record, every committed offset, topics and their configs), writes
-//! more and ends, cleanly or killed; then `kafka-dump-log` reads every file.
+//! Exchanges a node's directories between Milena and Apache Kafka. In each run (a life), one implementation starts on
+//! the directories that the other left and must return the same records, committed offsets, topics and configs. It then
+//! writes more data and is stopped or killed, and `kafka-dump-log` reads every file.
 
 mod dump;
 mod life;
@@ -14,7 +14,7 @@ use life::Story;
 use End::{Clean, Killed};
 use Maker::{Kafka, Milena};
 
-/// Who formats is who lives first.
+/// The implementation that runs first formats the directories.
 const STORIES: &[(Quorum, &[(Maker, End)])] = &[
     (
         Quorum::StaticVoters,
@@ -44,7 +44,7 @@ const STORIES: &[(Quorum, &[(Maker, End)])] = &[
     ),
 ];
 
-/// Milena between two lives of an older release. Its directory keeps the metadata version that it had.
+/// Milena runs between two runs of an older release. The directory keeps its metadata version.
 const OF_OLDER_RELEASE: &[(Maker, End)] = &[(Kafka, Clean), (Milena, Killed), (Kafka, Clean)];
 
 pub fn run() -> Result<(), String> {

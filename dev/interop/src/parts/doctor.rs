@@ -49,7 +49,7 @@ fn keys_of_ours(cluster: &Cluster) -> Result<(), String> {
         let all = [&["--bootstrap-server", server, "--topic", "ring"], words].concat();
         tool("kafka-configs", &all)
     };
-    // Apache Kafka's controller changes the others, whichever broker is asked.
+    // Apache Kafka's controller alters the other keys, regardless of which broker receives the request.
     configs(&kafka, &["--alter", "--add-config", "retention.ms=77777"])?;
     configs(
         &milena,
@@ -88,7 +88,7 @@ fn troubles(cluster: &mut Cluster) -> Result<(), String> {
         })
     };
     let said = says(cluster, "checked 2 brokers")?;
-    // How full this machine's disk is does not matter here.
+    // Ignore the disk usage of the test machine.
     let problem = said
         .lines()
         .find(|line| line.starts_with("PROBLEM") && !line.contains(" left "));

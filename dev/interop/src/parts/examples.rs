@@ -1,5 +1,5 @@
-//! The programs of `examples/`, as a person runs them: what README says of them is what they do, also when servers and
-//! the broker die.
+//! Runs the programs in `examples/` and checks that they behave as their README describes, also when servers and the
+//! broker are killed.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -33,7 +33,7 @@ pub fn run() -> Result<(), String> {
     })
 }
 
-/// A Python with what `examples/requirements.txt` says.
+/// Returns a Python with the packages of `examples/requirements.txt`.
 pub fn python() -> Result<PathBuf, String> {
     let requirements = java::root().join("examples/requirements.txt");
     python::with("examples-venv", &requirements, "confluent_kafka")
@@ -51,7 +51,7 @@ struct Examples {
 }
 
 impl Examples {
-    /// The program with these words, behind what `command` is so far.
+    /// Appends the program and its arguments to `command`.
     fn with(&self, mut command: Command, program: &str, words: &[&str]) -> Command {
         command.arg(java::root().join("examples").join(program));
         command.args(["--bootstrap-server", &self.place.bootstrap()]);
@@ -63,7 +63,7 @@ impl Examples {
         self.with(Command::new(&self.python), program, words)
     }
 
-    /// Ended where it takes too long.
+    /// Returns a command that runs the program with a timeout.
     fn command(&self, program: &str, words: &[&str]) -> Command {
         let mut command = Command::new("timeout");
         command.args(["--kill-after=5", "120"]).arg(&self.python);
@@ -135,7 +135,7 @@ impl Examples {
         let lines = (980..1020).map(|n| format!("{n}: {}\n", granted(&n)));
         let answers: String = lines.collect();
         self.says(program, &words, &answers)?;
-        // What one of them would have answered, the other does after the session timeout.
+        // After the session timeout, the other server handles the requests of the killed one.
         drop(servers.pop());
         self.says(program, &words, &answers)?;
         println!(
@@ -151,7 +151,7 @@ impl Examples {
         self.says(program, &["send", "10000"], all_told)?;
         let all_there = "there=10000 missing=0 repeated=0";
         self.says(program, &["count", "10000"], all_there)?;
-        // What the broker refuses is lost, and only who asks for an answer is told.
+        // Rejected records are lost, and only a producer that requests acknowledgements sees the error.
         self.create("small", &["--config", "max.message.bytes=100"])?;
         let sent = |acks| {
             [
@@ -175,8 +175,8 @@ impl Examples {
         Ok(())
     }
 
-    /// How many records that the client took for sent are missing after the broker has been killed amid them. It stands
-    /// still before, so that some are on their way for certain.
+    /// Kills the broker during a send and returns the number of records that the client considered sent but are
+    /// missing. The broker is paused first, so that some records are certainly in flight.
     fn killed(&mut self, acks: &str) -> Result<u64, String> {
         let topic = format!("killed-{acks}");
         self.create(&topic, &[])?;
@@ -247,7 +247,7 @@ fn until(what: &str, mut holds: impl FnMut() -> bool) -> Result<(), String> {
     Ok(())
 }
 
-/// A program that goes on beside; killed when it is dropped.
+/// A background process that is killed on drop.
 struct Background {
     child: Child,
     said: PathBuf,

@@ -1,5 +1,5 @@
-//! Logs that an Apache Kafka 1.0 wrote in message formats 0 and 1: shown, found by time, copied and compacted by Milena and by
-//! Apache Kafka. Each leads the other once.
+//! Dumps, searches by timestamp, replicates and compacts logs that Apache Kafka 1.0 wrote in message formats 0 and 1,
+//! with both Milena and Apache Kafka. Each acts as the other's leader once.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use super::tool_host::ToolHost;
 
 const OLD: &str = "1.0.2";
 const OLD_ZOOKEEPER: &str = "3.4.13";
-/// The last clients that an old broker understands, and that are still alike today's.
+/// The latest client release that works with the old broker and still resembles current clients.
 const OLD_CLIENTS: &str = "2.5.0";
 const TOPICS: [&str; 8] = [
     "0.9.0/uncompressed/CreateTime=v0-plain",
@@ -27,7 +27,7 @@ const TOPICS: [&str; 8] = [
     "0.9.0,0.10.2,1.0/gzip/CreateTime=all-gzip",
     "1.0,0.10.2/uncompressed/CreateTime=back-plain",
 ];
-/// Times of records, of none, and `latest`, `earliest` and `max-timestamp`.
+/// Timestamps with and without a matching record, and `latest`, `earliest` and `max-timestamp`.
 const TIMES: [&str; 6] = ["1", "1600000123000", "1600000299999", "-1", "-2", "-3"];
 /// More than the topics' `segment.ms`.
 const SEGMENT_AGE: Duration = Duration::from_millis(1500);
@@ -58,7 +58,7 @@ fn name(topic: &str) -> &str {
     topic.split_once('=').map_or(topic, |(_, name)| name)
 }
 
-/// An old broker's log directory with all topics.
+/// Creates an old broker's log directory with all topics.
 fn write_old(root: &Path) -> Result<PathBuf, String> {
     let [port, zookeeper] = milena_testkit::free_ports();
     let mut command = Command::new(java::root().join("dev/interop/zookeeper"));
@@ -85,7 +85,7 @@ fn write_old(root: &Path) -> Result<PathBuf, String> {
     Ok(data)
 }
 
-/// Both tools show the same of each log.
+/// Checks that both tools dump each log identically.
 fn shown_alike(old: &Path, kafkas: &mut ToolHost) -> Result<(), String> {
     let files = TOPICS.map(|topic| {
         let dir = old.join(format!("{}-0", name(topic)));
@@ -118,7 +118,7 @@ fn copies(cluster: &mut Cluster, old: &Path, kafkas: &mut ToolHost) -> Result<()
     }
     cluster.launch(2)?;
     let mut answers = Vec::new();
-    // One leads alone, then the other copies it all.
+    // One broker leads alone, then the other replicates the whole log.
     for (leader, replicas) in [("2", "2,1"), ("1", "1,2")] {
         assign(cluster, leader)?;
         for topic in TOPICS {
@@ -154,7 +154,7 @@ fn topics(cluster: &Cluster, words: &[&str]) -> Result<String, String> {
     )
 }
 
-/// Takes the files of a log, but not those of the topic that stands for it.
+/// Replaces the files of a placeholder topic's log with those of the old log.
 fn replace_log(from: &Path, to: &Path) -> Result<(), String> {
     let failed = |e: std::io::Error| format!("{}: {e}", to.display());
     for entry in fs::read_dir(to).map_err(failed)?.flatten() {
@@ -189,7 +189,7 @@ fn assign(cluster: &Cluster, replicas: &str) -> Result<(), String> {
     })
 }
 
-/// What consumers of both programs read, and the offsets at some times.
+/// Returns what both implementations' consumers read, and the offsets for several timestamps.
 fn read_all(cluster: &Cluster, kafkas: &mut ToolHost) -> Result<Vec<String>, String> {
     let at = cluster.broker(1);
     let mut answers = Vec::new();
@@ -227,7 +227,8 @@ fn read_all(cluster: &Cluster, kafkas: &mut ToolHost) -> Result<Vec<String>, Str
     Ok(answers)
 }
 
-/// A new record closes the old segment where that is older than `segment.ms`. Then both compact it, and the same records stay.
+/// A new record rolls the old segment if it is older than `segment.ms`. Both brokers then compact it and must keep the
+/// same records.
 fn compacted_alike(cluster: &Cluster) -> Result<(), String> {
     let at = cluster.broker(1);
     let rules = "cleanup.policy=compact,min.cleanable.dirty.ratio=0.01";
@@ -263,7 +264,8 @@ fn compacted_alike(cluster: &Cluster) -> Result<(), String> {
         }
     })?;
     println!("  compacted alike");
-    // What our compaction has rewritten is copied like everything else. Followers of Apache Kafka fail on what its own has.
+    // Batches that Milena's compaction rewrote replicate normally. Apache Kafka's followers fail on those that its own
+    // compaction rewrote.
     for (leader, replicas) in [("1", "1,2"), ("2", "2,1")] {
         assign(cluster, leader)?;
         assign(cluster, replicas)?;
@@ -289,7 +291,7 @@ fn log(dir: &Path) -> Result<Vec<u8>, String> {
     segments.map(|all| all.concat())
 }
 
-/// The records of a log, one a line, without their checksums.
+/// Returns the records of a log, one per line, without checksums.
 fn records(dir: &Path) -> Result<Vec<String>, String> {
     let files = segments(dir)?.into_iter().map(|f| f.display().to_string());
     let files = files.collect::<Vec<_>>().join(",");

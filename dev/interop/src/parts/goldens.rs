@@ -1,9 +1,9 @@
-//! The same commands live, in four worlds: Kafka's tools and ours, each on Apache Kafka and on Milena. Every world has
-//! a broker of its own and goes through the files of `dev/interop/goldens` in order, so each command finds the same state.
+//! Runs identical commands in four worlds: Kafka's tools and Milena's, each against Apache Kafka and Milena. Every
+//! world has its own broker and runs the files of `dev/interop/goldens` in order, so each command sees the same state.
 //!
-//! What Kafka's tools say of Apache Kafka is the reference. Compared are exit status, standard output and the first
-//! sentence on standard error. What changes from run to run is masked (`masks`); a difference that is meant is named
-//! in its file, with its reason, and has to be there.
+//! The output of Kafka's tools against Apache Kafka is the reference. The exit status, standard output and the first
+//! sentence on standard error are compared. Values that vary between runs are masked (`masks`). An intentional
+//! difference is declared in its file with a reason, and must occur.
 
 mod cases;
 mod masks;
@@ -20,7 +20,7 @@ use super::java;
 use super::server::Maker;
 use super::tool_host::ToolHost;
 
-/// Prefixes in the order in which they run; each is a file.
+/// The files, by prefix, in execution order.
 const PREFIXES: &[&str] = &[
     SETUP,
     "topics",
@@ -52,10 +52,10 @@ const PREFIXES: &[&str] = &[
     "server",
 ];
 
-/// What Kafka has commands for and these files do not yet, with the reason where it is not that the tools are to come.
+/// Kafka commands that these files do not cover yet, with the reason unless the tool is simply not implemented yet.
 const NOT_YET: &[&str] = &["jmx (there is none here, and the tool says what there is)"];
 
-/// What one world said to one command; none where the tool is not there.
+/// One world's output for each command, or `None` if the tool is missing.
 type Answers = Vec<Option<Answer>>;
 
 pub fn run() -> Result<(), String> {
@@ -90,7 +90,7 @@ pub fn run() -> Result<(), String> {
     report(&cases, &reference, &others)
 }
 
-/// The prefixes that `GOLDENS` names, if it does, behind the set-up that all of them need.
+/// Returns the prefixes selected by `GOLDENS`, if it is set, after the setup that all of them need.
 fn chosen() -> Vec<&'static str> {
     let named = std::env::var("GOLDENS").unwrap_or_default();
     let wanted = |prefix: &&&str| {
@@ -164,12 +164,12 @@ fn slowest(cases: &[Case], reference: &Answers, others: &[(Tools, Maker, Answers
     }
 }
 
-/// A command, and by whose tools it was given to whose broker.
+/// Describes a command, with the tools and the broker that ran it.
 fn place(case: &Case, (tools, broker): (Tools, Maker)) -> String {
     format!("{}: {tools:?}'s tools on {broker:?}", case.name())
 }
 
-/// What the comparison has found.
+/// The results of the comparison.
 #[derive(Default)]
 struct GoldenResults {
     equal: usize,

@@ -1,5 +1,5 @@
-//! The container image, without Docker: its root file system is made, and its entry point started in it under the variables that
-//! compose files for the four known images set. Then what people's health checks and scripts do is done.
+//! Tests the container image without Docker. It builds the root file system, starts the entry point with the variables
+//! that Compose files set for the four common images, and runs typical health checks and scripts.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use milena_xtask::release::succeed;
 use super::server::milena;
 use super::testcontainers;
 
-/// An image, the command by which its containers start, and variables as in its own examples.
+/// Each image with its start command and the variables from its examples.
 const SETS: &[(&str, &str, &[&str])] = &[
     (
         "wurstmeister/kafka beside wurstmeister/zookeeper",
@@ -65,7 +65,7 @@ const SETS: &[(&str, &str, &[&str])] = &[
     ),
 ];
 
-/// What is done in a container that serves. The shell ends at the first line that fails.
+/// The script to run in a started container. It exits at the first failing line.
 const USE: &str = r#"set -e
 timeout 20 cub kafka-ready -b localhost:9092 1 15
 timeout 5 milena container health
@@ -86,7 +86,7 @@ timeout 20 /opt/bitnami/kafka/bin/kafka-console-consumer.sh $at --topic test --f
 sleep 1 && timeout 10 kafka-topics $at --list
 "#;
 
-/// What goes beyond an image's example: commands before the start, variables, and a script that has to end well.
+/// Additional cases: setup commands, variables, and a script that must succeed.
 const CASES: &[(&str, &str, &[&str], &str)] = &[
     (
         "a file and a script of the user set keys, and the file stays",
@@ -178,7 +178,7 @@ done
 timeout 5 milena container health
 kafka-cluster list-endpoints --bootstrap-server localhost:9092 --command-config /tmp/alice | grep kafka.example.test"#;
 
-/// A container's own machine: processes, mounts, network and name. Prints what the checks print, then `ended: STATUS`.
+/// Isolates a container's processes, mounts, network and host name. Prints the checks' output, then `ended: STATUS`.
 const CONTAINER: &str = r#"
 root=$1 start=$2 use=$3 zookeeper=$4; shift 4
 hostname kafka && ip link set lo up && mount -t proc proc "$root/proc"
@@ -243,7 +243,7 @@ pub fn run() -> Result<(), String> {
     time_first_record(&root)
 }
 
-/// The classic file's entry point, once its ZooKeeper is up. It notes when it begins.
+/// Runs the classic Compose file's entry point once ZooKeeper is up, and records the start time.
 const TIMED_START: &str = "until echo srvr | nc -N zookeeper 2181 | grep -q Mode; do sleep .1; done
 date +%s%3N > /tmp/begun; exec start-kafka.sh";
 
@@ -256,7 +256,7 @@ timeout 60 kafka-console-consumer.sh $at --topic test --from-beginning --max-mes
 echo "took: $(($(date +%s%3N) - $(cat /tmp/begun))) ms"
 "#;
 
-/// Prints a figure, which means something where `MILENA_BIN` is a release build.
+/// Prints the time to the first record, which is meaningful only if `MILENA_BIN` is a release build.
 fn time_first_record(root: &Path) -> Result<(), String> {
     forget_data(root)?;
     let _ = fs::remove_dir_all(root.with_extension("zookeeper"));
@@ -268,7 +268,7 @@ fn time_first_record(root: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// The image's root file system, where containers reach themselves and ZooKeeper by their names.
+/// Builds the image's root file system, in which the container's and ZooKeeper's host names resolve.
 pub fn make_root(home: &Path) -> Result<PathBuf, String> {
     let root = home.join("root");
     let binary = milena()?;
@@ -279,7 +279,7 @@ pub fn make_root(home: &Path) -> Result<PathBuf, String> {
     if !built.as_ref().is_ok_and(|status| status.success()) {
         return Err(format!("docker/image: {built:?}"));
     }
-    // A container has no network to fetch it by.
+    // Download it now, because a container has no network access.
     succeed(Command::new(files::root().join("dev/interop/zookeeper")).args(["3.4.13", "fetch"]))?;
     let hosts = "127.0.0.1 localhost kafka zookeeper\n";
     let written = fs::write(root.join("etc/hosts"), hosts);
@@ -287,7 +287,7 @@ pub fn make_root(home: &Path) -> Result<PathBuf, String> {
     Ok(root)
 }
 
-/// Volumes and files are new for each container.
+/// Gives each container fresh volumes and files.
 pub fn forget_data(root: &Path) -> Result<(), String> {
     for dir in [
         "kafka",
@@ -309,7 +309,7 @@ pub fn forget_data(root: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// What a container says that is used by this script. Where it names a ZooKeeper, that one has its data beside the root.
+/// Runs a script in a container and returns the output. If ZooKeeper is used, its data is stored next to the root.
 pub fn contain(root: &Path, start: &str, used: &str, variables: &[&str]) -> Result<String, String> {
     let run = Command::new("timeout")
         .args([

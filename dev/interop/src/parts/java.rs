@@ -9,15 +9,15 @@ pub use milena_xtask::release::target_dir;
 
 use super::server::with_options;
 
-/// The level that we claim.
+/// The Kafka release that Milena is compatible with.
 pub const KAFKA: &str = "4.4.0";
 
-/// The project's own directory.
+/// The project's root directory.
 pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// Says what is missing of the programs that every part needs.
+/// Fails if a program that every part needs is missing.
 pub fn needed() -> Result<(), String> {
     let runs = |program: &str, flag: &str| {
         let mut command = Command::new(program);
@@ -37,7 +37,7 @@ pub fn needed() -> Result<(), String> {
     }
 }
 
-/// The class path of a Kafka release; fetches the jars where they are not in the cache yet.
+/// Returns the class path of a Kafka release, and downloads the jars if they are not cached.
 pub fn classpath(version: &str) -> Result<String, String> {
     let script = root().join("dev/interop/apache-kafka");
     let output = Command::new(&script)
@@ -51,7 +51,7 @@ pub fn classpath(version: &str) -> Result<String, String> {
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_string())
 }
 
-/// Runs the script `dev/interop/apache-kafka`; what it printed.
+/// Runs the script `dev/interop/apache-kafka` and returns its output.
 pub fn script(arguments: &[&str]) -> Result<String, String> {
     let script = root().join("dev/interop/apache-kafka");
     let output = Command::new(&script)
@@ -66,7 +66,7 @@ pub fn script(arguments: &[&str]) -> Result<String, String> {
     }
 }
 
-/// A tool of Kafka's, by its script's name, in a JVM of its own.
+/// Returns a command that runs the named Kafka tool in a separate JVM.
 pub fn tool(name: &str, version: &str) -> Result<Command, String> {
     let main = script(&[version, "main", name])?;
     Ok(jvm(&classpath(version)?, main.trim()))
@@ -87,8 +87,8 @@ pub fn start(name: &str, version: &str, arguments: &[&str]) -> Result<Child, Str
     spawn(name, version, arguments, Stdio::inherit(), "")
 }
 
-/// Starts a class that compares what it is sent with Kafka's, sends it all, and waits for its verdict. `otherwise` is the sentence
-/// for a difference, which the class has printed.
+/// Starts a class that compares its input with Kafka's results, sends the input, and waits for the verdict. `otherwise`
+/// is the error for a difference, whose details the class prints.
 pub fn compare(
     name: &str,
     arguments: &[&str],
@@ -110,7 +110,7 @@ pub fn start_answering(name: &str, version: &str, arguments: &[&str]) -> Result<
     start_answering_with(name, version, arguments, "")
 }
 
-/// The same with options such as `-Dname=value`.
+/// Like [`start_answering`], with JVM options such as `-Dname=value`.
 pub fn start_answering_with(
     name: &str,
     version: &str,

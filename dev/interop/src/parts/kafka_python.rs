@@ -11,15 +11,15 @@ use super::{java, python};
 
 const VERSION: &str = "3.0.12";
 const TESTS: &[&str] = &["admin", "consumer", "producer"];
-/// Tests of what is not here, and one that wants the broker to be node 0.
+/// Tests of unsupported features, and one that requires the broker to be node 0.
 const LEFT_OUT: &[&str] = &["acls", "alter_replica_log_dirs", "create_partitions"];
-/// Short sessions and transactions on one broker, as the tests want them.
+/// The tests require short sessions and transactions on a single broker.
 const PROPERTIES: &str = "group.min.session.timeout.ms=100\n\
     transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n";
-/// Seconds for all tests.
+/// The timeout for all tests, in seconds.
 const LIMIT: &str = "240";
 
-/// A Python, and the folder in which it finds kafka-python.
+/// Returns a Python and the directory that contains kafka-python.
 pub(super) fn installed() -> Result<(PathBuf, PathBuf), String> {
     let requirements = java::root().join("dev/interop/python/requirements.txt");
     let python = python::with("kafka-python-venv", &requirements, "pytest_timeout")?;
@@ -104,7 +104,7 @@ fn source(python: &Path) -> Result<PathBuf, String> {
                 .arg("--directory")
                 .arg(&place),
         )?;
-        // Python has a package `test` of its own, which only another package goes before.
+        // Python has a built-in package `test`, which only a regular package can shadow.
         let ours = fs::write(place.join("test/__init__.py"), "");
         ours.and_then(|()| fs::copy(java::root().join("dev/interop/python/service.py"), service))
             .map_err(|e| e.to_string())?;

@@ -1,4 +1,4 @@
-//! `kcat` (librdkafka) against Milena: what it writes it gets back, by every codec and query that it has.
+//! Produces and consumes with `kcat` (librdkafka) against Milena, using all of its codecs and queries.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -7,7 +7,7 @@ use super::place::Place;
 use super::server::{End, Maker, Server};
 
 const LINES: usize = 100;
-/// Seconds for one run of it.
+/// The timeout for one run, in seconds.
 const LIMIT: &str = "30";
 
 pub fn run() -> Result<(), String> {
@@ -161,7 +161,7 @@ impl Kcat {
             .stderr(Stdio::piped());
         let mut child = command.spawn().map_err(|e| format!("timeout: {e}"))?;
         let mut pipe = child.stdin.take().ok_or("no pipe")?;
-        // It may end without reading everything; then its status tells.
+        // kcat may exit without reading all input. Its exit status then reports the error.
         let _ = pipe.write_all(typed.as_bytes());
         drop(pipe);
         let output = child.wait_with_output().map_err(|e| e.to_string())?;

@@ -1,6 +1,6 @@
-//! Partition directories beside Kafka's: the same operations on both logs give the same answers and, after a clean
-//! stop, the same bytes. Then each goes on in the other's directory; sometimes after a crash instead of a stop. Some
-//! logs have keys, and both cleaners compact them.
+//! Compares partition directories with Kafka's. The same operations on both logs must return the same results and,
+//! after a clean shutdown, leave the same bytes. Each then continues in the other's directory, sometimes after a crash.
+//! Some logs have keys and are compacted by both cleaners.
 
 mod ours;
 
@@ -24,7 +24,7 @@ const STEPS: u64 = 150;
 pub fn run() -> Result<(), String> {
     let mut kafka = Kafka::start()?;
     let (mut compared, mut cleaned, mut known) = (0, 0, 0);
-    // One life alone, with `SEED`.
+    // `SEED` selects a single run.
     let one: Option<u64> = std::env::var("SEED")
         .ok()
         .and_then(|seed| seed.parse().ok());
@@ -85,10 +85,10 @@ impl Kafka {
     }
 }
 
-/// Also where a life went wrong no JVM stays behind.
+/// Stops the JVM even if a run failed.
 impl Drop for Kafka {
     fn drop(&mut self) {
-        // It may have ended by itself; then there is nothing to end.
+        // It may already have exited.
         let _ended = self.child.kill();
         let _status = self.child.wait();
     }
@@ -103,7 +103,7 @@ struct Producer {
     open: bool,
 }
 
-/// How far a log is clean, and when it was cleaned last.
+/// The end of a log's clean section, and the time of its last cleaning.
 #[derive(Clone, Copy)]
 struct Cleanings {
     to: i64,
@@ -115,7 +115,7 @@ struct Cleanings {
 struct Life {
     prng: Prng,
     ours: Ours,
-    /// Where our log lives now, and Kafka's.
+    /// The current directories of Milena's log and Kafka's.
     dirs: [PathBuf; 2],
     options: String,
     segment_bytes: usize,
@@ -126,7 +126,7 @@ struct Life {
     cleanings: Cleanings,
     producers: BTreeMap<i64, Producer>,
     compared: usize,
-    /// Retries that Kafka refuses.
+    /// The number of retries that only Kafka rejects.
     known_to_us: usize,
     /// The last operations, for the report.
     recent: Vec<String>,
@@ -229,7 +229,7 @@ impl Life {
         self.look(kafka)
     }
 
-    /// Asks both everything that a log can be asked.
+    /// Compares the results of every query on both logs.
     fn look(&mut self, kafka: &mut Kafka) -> Result<(), String> {
         self.both(kafka, "high")?;
         self.both(kafka, "describe")?;
@@ -244,7 +244,7 @@ impl Life {
         let command = format!("time {}", self.prng.below(self.clock as u64 + 20));
         let expected = kafka.answer(&command)?;
         let answer = self.ours.answer(&command, None)?;
-        // Kafka gives up where the first segment with so late a record has it below the log's start.
+        // Kafka finds nothing if the first matching record is below the log start offset.
         match expected == "none" && self.ours.starts_inside_a_segment() {
             true => Ok(()),
             false => self.same(&command, &answer, &expected),
@@ -266,7 +266,7 @@ impl Life {
         if !is_known {
             self.same(&command[..command.len().min(60)], &answer, &expected)?;
         }
-        // Kafka closes a full segment before it looks whether the batch may be appended at all; we after.
+        // Kafka rolls a full segment before it validates the append, and Milena afterwards.
         let rolled = kafka
             .answer("describe")?
             .ends_with(&format!(",{}+0", self.ours.range().1));
@@ -279,8 +279,8 @@ impl Life {
         Ok(!expected.starts_with("refused"))
     }
 
-    /// After a start Kafka remembers the last batch of each producer; a retry of an earlier one it refuses, and we still
-    /// find it in the log. Nothing is appended by either.
+    /// After a restart, Kafka retains only each producer's last batch and rejects a retry of an earlier one, whereas
+    /// Milena finds it in the log. Neither appends anything.
     fn is_known_to_us_alone(&mut self, end: i64, ours: &str, kafkas: &str) -> bool {
         let last = ours.split(' ').nth(1).and_then(|word| word.parse().ok());
         let is_known = kafkas == "refused OUT_OF_ORDER_SEQUENCE_NUMBER"
@@ -289,8 +289,7 @@ impl Life {
         is_known
     }
 
-    /// Where a slice ends at an index entry Kafka's search may take the entry behind, and so name one transaction
-    /// more than need be.
+    /// If a slice ends at an index entry, Kafka's search may use the next entry and return one extra transaction.
     fn aborted(&mut self, kafka: &mut Kafka, from: i64, bytes: u64) -> Result<(), String> {
         let command = format!("aborted {from} {bytes}");
         let expected = kafka.answer(&command)?;
@@ -304,7 +303,7 @@ impl Life {
         }
     }
 
-    /// Both cleaners, with memory for more or fewer keys than there are.
+    /// Runs both cleaners, with an offset map that may or may not fit all keys.
     fn clean(&mut self, kafka: &mut Kafka) -> Result<(), String> {
         self.both(kafka, "high")?;
         self.cleanings.now += self.prng.below(400) as i64;
@@ -364,7 +363,7 @@ impl Life {
             producer.epoch += 1;
             producer.next = 0;
         }
-        // A gap now and then.
+        // Occasionally leave a sequence gap.
         producer.first = producer.next + i32::from(self.prng.chance(1, 8));
         let builder = BatchBuilder::new(Compression::None)
             .producer(id, producer.epoch, producer.first)
@@ -423,7 +422,7 @@ impl Life {
         self.append(kafka, "COORDINATOR", builder.build()).map(drop)
     }
 
-    /// Several batches as a follower gets them, perhaps with a gap that compaction made.
+    /// Appends several batches as a follower, possibly with a compaction gap.
     fn replicate(&mut self, kafka: &mut Kafka) -> Result<(), String> {
         let gap = self.prng.below(3) as i64 * i64::from(self.ours.compacted);
         let mut next = self.ours.range().1 + gap;
@@ -433,7 +432,7 @@ impl Life {
             let mut batch = self.fill(BatchBuilder::new(Compression::None));
             batch.stamp(Offset(next), Epoch(self.epoch), None);
             if bytes.len() + batch.len() > self.segment_bytes {
-                // More than a segment at once Kafka refuses; we take it.
+                // Kafka rejects an append that is larger than a segment, whereas Milena accepts it.
                 break;
             }
             next = batch.header().last_offset().0 + 1;
@@ -446,7 +445,8 @@ impl Life {
         self.same("append REPLICATION", &answer, &expected)
     }
 
-    /// To the first offset of a batch: inside of one, Kafka's last stable offset falls below the log's start.
+    /// Moves the log start to a batch boundary. Inside a batch, Kafka's last stable offset would fall below the log
+    /// start.
     fn move_start(&mut self, kafka: &mut Kafka) -> Result<(), String> {
         let (start, end) = self.ours.range();
         let target = start + self.prng.below((end - start) as u64 + 1) as i64;
@@ -454,7 +454,7 @@ impl Life {
         self.both(kafka, &format!("start {target}"))
     }
 
-    /// Inside of a batch only in a log that may have gaps.
+    /// Truncates inside a batch only if the log may have gaps.
     fn truncate(&mut self, kafka: &mut Kafka) -> Result<(), String> {
         let (start, end) = self.ours.range();
         let mut target = start + self.prng.below((end - start) as u64 + 1) as i64;
@@ -466,7 +466,7 @@ impl Life {
         self.both(kafka, &format!("truncate {target}"))
     }
 
-    /// A clean stop: the files are the same, and each log goes on in the other's directory.
+    /// Stops both logs cleanly, checks that the files are identical, and swaps the directories.
     fn stop_and_swap(&mut self, kafka: &mut Kafka) -> Result<(), String> {
         let (start, end) = self.ours.range();
         let start = start.to_string();
@@ -476,10 +476,10 @@ impl Life {
         self.open(kafka, true, &start)
     }
 
-    /// A crash of both; each recovers what the other left.
+    /// Crashes both logs. Each then recovers the other's directory.
     fn crash_and_swap(&mut self, kafka: &mut Kafka) -> Result<(), String> {
         if self.ours.range().0 > 0 {
-            // Kafka then forgets producers and transactions from below the start; we don't.
+            // Kafka would drop producers and transactions below the log start offset, whereas Milena keeps them.
             return Ok(());
         }
         let start = self.ours.range().0.to_string();
@@ -493,7 +493,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Compares two partition directories of logs that end here, byte by byte; how many files they have.
+/// Compares two partition directories whose logs end at `end`, byte by byte. Returns the number of files.
 fn compare(ours: &Path, kafkas: &Path, end: i64) -> Result<usize, String> {
     let (mine, theirs) = (files(ours, end)?, files(kafkas, end)?);
     let names = |files: &BTreeMap<String, Bytes>| files.keys().cloned().collect::<Vec<_>>();
@@ -524,11 +524,11 @@ fn files(dir: &Path, end: i64) -> Result<BTreeMap<String, Bytes>, String> {
             false => files.insert(name, bytes.into()),
         };
     }
-    // Until there is an epoch Kafka has an empty file, and we none or one that says so.
+    // Before the first epoch, Kafka has an empty file, and Milena has no file or one without entries.
     files.retain(|name, bytes: &mut Bytes| name != "leader-epoch-checkpoint" || !bytes.is_empty());
-    // Our note of ordinary gaps, which Apache Kafka removes: an index of a segment that can't be.
+    // Skip Milena's marker for regular gaps. It is named like the index of an impossible segment, so Kafka deletes it.
     files.retain(|name, _| !(name.starts_with("09") && name.ends_with(".txnindex")));
-    // Ours makes the first segment with the first record.
+    // Milena creates the first segment only with the first record.
     let is_first = |name: &str| name.starts_with("00000000000000000000.");
     if files
         .iter()
@@ -539,7 +539,7 @@ fn files(dir: &Path, end: i64) -> Result<BTreeMap<String, Bytes>, String> {
     Ok(files)
 }
 
-/// Both drop an epoch without records at the next opening. Kafka writes that down at once, we do when a record comes.
+/// Both drop an epoch without records on reopening. Kafka persists that immediately, and Milena with the next record.
 fn epochs_with_records(checkpoint: &[u8], end: i64) -> String {
     let text = String::from_utf8_lossy(checkpoint);
     let starts = |line: &str| line.split_once(' ')?.1.parse::<i64>().ok();

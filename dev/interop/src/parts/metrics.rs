@@ -1,5 +1,5 @@
-//! `/metrics` of a Milena node beside the JMX exporter's page of an Apache Kafka node, after the same load: the same names and labels,
-//! and the same numbers where they don't depend on the time.
+//! Compares Milena's `/metrics` with the JMX exporter's output for Apache Kafka after the same load. Names, labels and
+//! time-independent values must match.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
@@ -16,7 +16,7 @@ const EXPORTER: &str = "io.prometheus.jmx:jmx_prometheus_javaagent:1.0.1";
 const RECORDS: &str = "500";
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// What this part is about; groups, the quorum and the controller have others.
+/// The metrics that this part covers. Other parts cover groups, the quorum and the controller.
 const SUBJECTS: &[&str] = &[
     "kafka_network_",
     "kafka_cluster_partition_",
@@ -30,9 +30,9 @@ const SUBJECTS: &[&str] = &[
     "kafka_server_socket_server_metrics_",
 ];
 
-/// Names that Apache Kafka has and Milena has not; a star stands for any end.
+/// Metrics that only Apache Kafka has. A star matches any suffix.
 const ABSENT: &[&str] = &[
-    // What Milena never does: it converts no messages, and has no acceptor threads.
+    // Milena converts no messages and has no acceptor threads.
     "kafka_network_acceptor_*",
     "kafka_network_requestmetrics_messageconversionstimems*",
     "kafka_network_requestmetrics_temporarymemorybytes*",
@@ -40,7 +40,7 @@ const ABSENT: &[&str] = &[
     "kafka_server_brokertopicmetrics_producemessageconversions_total",
     "kafka_server_delayedremote*",
     "kafka_server_kafkaserver_yammer_metrics_count",
-    // Not counted yet.
+    // Not implemented yet.
     "kafka_server_kafkaserver_linux_disk_cancelled_write_bytes",
     "kafka_server_kafkaserver_linux_disk_*char",
     "kafka_server_kafkaserver_linux_disk_sys*",
@@ -60,14 +60,14 @@ const ABSENT: &[&str] = &[
     "kafka_server_kafkarequesthandlerpool_controllerrequesthandler*",
     "kafka_server_kafkarequesthandlerpool_*_count",
     "kafka_server_replicamanager_partitionswithlatetransactionscount",
-    // Averages and rates of what is counted.
+    // Averages and rates that can be derived from counters.
     "kafka_server_socket_server_metrics_*",
 ];
 
-/// Names that Apache Kafka has once there is something to count.
+/// Metrics that Apache Kafka registers on first use.
 const LATER: &[&str] = &["kafka_server_delayedfetchmetrics_expires_total"];
 
-/// Families whose series about the topic, or about the whole node, have the same value.
+/// Families whose per-topic and per-node series must have equal values.
 const EQUAL: &[&str] = &[
     "kafka_cluster_partition_",
     "kafka_log_log_",
@@ -134,7 +134,7 @@ fn name_of(series: &str) -> &str {
 
 type Page = BTreeMap<String, f64>;
 
-/// The labels of each family about our subjects.
+/// Returns the labels of each covered family.
 fn families(page: &Page) -> BTreeMap<String, BTreeSet<String>> {
     let mut all: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for series in page.keys() {
@@ -158,7 +158,7 @@ fn labels_of(series: &str) -> Vec<(String, String)> {
         .collect()
 }
 
-/// Starts a node, gives it the load, and reads its page.
+/// Starts a node, applies the load, and scrapes its metrics.
 fn page_of(maker: Maker) -> Result<Page, String> {
     let place = Place::standalone()?;
     place.format(maker)?;
@@ -187,7 +187,7 @@ fn rules() -> PathBuf {
     java::root().join("dev/interop/jmx-exporter.yml")
 }
 
-/// Maven keeps it after the first time.
+/// Downloads the exporter, which Maven then caches.
 fn exporter(to: &Path) -> Result<PathBuf, String> {
     let copied = Command::new("mvn")
         .args(["-q", "-B", "dependency:copy"])
@@ -203,7 +203,7 @@ fn exporter(to: &Path) -> Result<PathBuf, String> {
     Ok(to.join(format!("{name}-{}.jar", parts.next().unwrap_or_default())))
 }
 
-/// A topic of one partition, records in batches of one, and a consumer that reads them all.
+/// Creates a single-partition topic, produces single-record batches, and consumes them all.
 fn load(bootstrap: &str) -> Result<(), String> {
     let server = format!("bootstrap.servers={bootstrap}");
     let at = ["--bootstrap-server", bootstrap];
@@ -270,7 +270,7 @@ fn read(port: u16) -> Result<Page, String> {
     Ok(numbers.collect())
 }
 
-/// With its labels in the order of their names.
+/// Sorts the labels of a series by name.
 fn in_order(series: &str) -> String {
     let mut labels = labels_of(series);
     labels.sort();

@@ -1,5 +1,5 @@
-//! Kafka Connect's MirrorMaker between an Apache Kafka node and a Milena one: what moves a team from one cluster to another
-//! while both are in use. Milena is killed while it is written to.
+//! Runs Kafka Connect's MirrorMaker between Apache Kafka and Milena, as in a live migration between clusters. Milena is
+//! killed during writes.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -15,7 +15,7 @@ use super::server::{End, Maker, Server};
 const TOOLS: &str = "4.3.1";
 const ROUNDS: usize = 10;
 const LINES_A_ROUND: usize = 500;
-/// How many lines the group has read of the old cluster's topic.
+/// The number of lines that the group has consumed on the old cluster.
 const READ: usize = 300;
 const LIMIT: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(500);
@@ -116,7 +116,7 @@ impl Node {
         })
     }
 
-    /// MirrorMaker's properties for this cluster as the new one.
+    /// Writes MirrorMaker's properties with this cluster as the target.
     fn mirrored_with(&self, old: &Node) -> Result<PathBuf, String> {
         let (old, new) = (old.place.bootstrap(), self.place.bootstrap());
         let [rest] = milena_testkit::free_ports();
@@ -151,7 +151,7 @@ impl Node {
         Ok(path)
     }
 
-    /// Appends a round's lines to a topic; those.
+    /// Appends one round's lines to a topic and returns them.
     fn write(&self, topic: &str, what: &str, round: usize) -> Result<Vec<String>, String> {
         let numbers = round * LINES_A_ROUND..(round + 1) * LINES_A_ROUND;
         let lines: Vec<String> = numbers.map(|n| format!("{what} {n}")).collect();
@@ -165,7 +165,7 @@ impl Node {
         Ok(lines)
     }
 
-    /// What is committed of a topic from its start, at most `count` lines.
+    /// Reads at most `count` committed lines from the start of a topic.
     fn read(&self, topic: &str, more: &[&str], count: usize) -> Result<Vec<String>, String> {
         let (at, count) = (self.place.bootstrap(), count.to_string());
         let mut words = vec![
@@ -187,7 +187,7 @@ impl Node {
         Ok(said.lines().map(str::to_owned).collect())
     }
 
-    /// Reads a topic until it has so many lines, and looks whether there are more.
+    /// Waits until a topic has `count` lines, and checks for extra ones.
     fn wait_for(&self, topic: &str, count: usize) -> Result<Vec<String>, String> {
         let end = Instant::now() + LIMIT;
         loop {
@@ -202,7 +202,7 @@ impl Node {
         }
     }
 
-    /// Where a group goes on in a topic of one partition, once it is known here.
+    /// Waits for a group's committed offset in a single-partition topic and returns it.
     fn committed(&self, group: &str, topic: &str) -> Result<i64, String> {
         let words = [
             "--bootstrap-server",
@@ -213,7 +213,7 @@ impl Node {
         ];
         let end = Instant::now() + LIMIT;
         loop {
-            // Until the group is here this fails.
+            // This fails until the group has been mirrored.
             let said = tool("kafka-consumer-groups", &words).unwrap_or_default();
             let rows = said
                 .lines()

@@ -1,4 +1,4 @@
-//! `cargo xtask interop`: Milena beside Apache Kafka from its published jars. Needs a JDK 17 and Maven.
+//! `cargo xtask interop`: tests Milena against Apache Kafka's published jars. Requires JDK 17 and Maven.
 
 mod answers;
 mod avro;
@@ -55,7 +55,7 @@ mod way_back;
 mod zookeeper;
 mod zookeeper_login;
 
-/// A part of the comparison: its name, what it shows, and how it is run.
+/// The function that runs a part. The tables pair it with a name and a description.
 type Part = fn() -> Result<(), String>;
 
 const PARTS: &[(&str, &str, Part)] = &[
@@ -256,7 +256,7 @@ const PARTS: &[(&str, &str, Part)] = &[
     ),
 ];
 
-/// What runs by its name alone: it is the same as another part, but longer, or it needs programs and packages that are not everywhere, or it waits
+/// Parts that run only if named: longer variants of other parts, parts with uncommon dependencies, and parts that wait
 /// for timeouts.
 const MORE_PARTS: &[(&str, &str, Part)] = &[
     (
@@ -356,7 +356,7 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
     ),
 ];
 
-/// Programs of the system without which a part can't run. The run of all parts leaves it out then, and says so.
+/// System programs that a part requires. If one is missing, the default run skips the part and prints a note.
 const NEEDED: &[(&str, &str)] = &[("kerberos", "krb5kdc"), ("zookeeper-login", "krb5kdc")];
 
 fn missing_program(part: &str) -> Option<&'static str> {

@@ -1,5 +1,5 @@
-//! One cluster of Milena and Apache Kafka with two log directories each: every replica goes from one to the other, by Apache
-//! Kafka's tool and back by ours, while records are written.
+//! Runs a mixed cluster with two log directories per broker. While records are produced, every replica is moved to the
+//! other directory with Kafka's tool and back with Milena's.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -18,7 +18,7 @@ const BROKERS: [u16; 2] = [1, 2];
 const TOPIC: &str = "moved";
 /// Each broker leads half of them.
 const ASSIGNMENT: &str = "1:2,2:1,1:2,2:1";
-/// What is there before the first move.
+/// The number of records written before the first move.
 const OLD_RECORDS: usize = 20_000;
 const PROPERTIES: &str = "log.segment.bytes=1048576\nreplica.fetch.backoff.ms=200\n";
 
@@ -38,7 +38,7 @@ pub fn run() -> Result<(), String> {
     }
     cluster.wait_alive(1, &BROKERS)?;
     moves(&cluster).map_err(|why| cluster.report(&why))?;
-    // The controller last.
+    // Stop the controller last.
     cluster.end(2, End::Clean)?;
     cluster.end(1, End::Clean)
 }
@@ -113,7 +113,7 @@ fn fill(cluster: &Cluster) -> Result<(), String> {
     }
 }
 
-/// What our tool says of the directories.
+/// Describes the log directories with Milena's tool.
 fn described(cluster: &Cluster) -> Result<Value, String> {
     let at = cluster.broker(2);
     json_of(&tool("kafka-log-dirs", &describe(&at))?)
@@ -137,7 +137,7 @@ fn json_of(out: &str) -> Result<Value, String> {
     Ok(parsed)
 }
 
-/// The order of brokers, directories and partitions means nothing.
+/// The order of brokers, directories and partitions is not significant.
 fn sort(value: &mut Value) {
     match value {
         Value::Array(items) => {
@@ -149,7 +149,7 @@ fn sort(value: &mut Value) {
     }
 }
 
-/// An error where a replica is on its way or lags.
+/// Fails if a replica is moving or lagging.
 fn places(described: &Value) -> Result<Places, String> {
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
     let mut places = Places::new();
@@ -170,7 +170,7 @@ fn places(described: &Value) -> Result<Places, String> {
     Ok(places)
 }
 
-/// Gives every replica its directory, and waits until it is there.
+/// Assigns each replica to its directory and waits for the moves to complete.
 fn reassign(
     cluster: &Cluster,
     target: &Places,
@@ -213,7 +213,7 @@ fn reassign(
     })
 }
 
-/// Both tools, asking either broker, say the same: everything is where it belongs, and nothing lags.
+/// Checks that both tools report the same from either broker: all replicas are in place and none lags.
 fn described_alike(
     cluster: &Cluster,
     kafkas: &mut ToolHost,
@@ -235,7 +235,7 @@ fn described_alike(
     }
 }
 
-/// Each partition's log is the same on both brokers; how long all are together.
+/// Checks that each partition's log is identical on both brokers, and returns the total length.
 fn replicas_are_alike(places: &Places) -> Result<usize, String> {
     let mut total = 0;
     for ((id, partition), dir) in places.iter().filter(|((id, _), _)| *id == 1) {
@@ -249,7 +249,7 @@ fn replicas_are_alike(places: &Places) -> Result<usize, String> {
     Ok(total)
 }
 
-/// The segments one after the other: where a segment ends each broker decides for itself.
+/// Concatenates the segments, because each broker rolls them independently.
 fn log(dir: &Path) -> Result<Vec<u8>, String> {
     let failed = |e: std::io::Error| format!("{}: {e}", dir.display());
     let entries = fs::read_dir(dir).map_err(failed)?;
@@ -306,7 +306,7 @@ impl Writer {
         Ok(Writer { child, told })
     }
 
-    /// What was acknowledged, which is all that was sent.
+    /// Stops the writer and returns the acknowledged numbers, which must be all that were sent.
     fn end(mut self) -> Result<Vec<u64>, String> {
         let pid = self.child.id().to_string();
         let sent = Command::new("kill").args(["-TERM", &pid]).status();

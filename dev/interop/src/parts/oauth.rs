@@ -1,5 +1,5 @@
-//! Logins by OAuth: an issuer on loopback signs tokens, right and wrong ones. Java's tools and ours present them to Apache Kafka and
-//! to Milena, and a node of each forms one cluster in which both log in by tokens.
+//! Tests OAuth authentication. An issuer on loopback signs valid and invalid tokens, which Kafka's and Milena's tools
+//! present to both servers. One node of each also forms a cluster that authenticates with tokens.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -12,7 +12,7 @@ use super::server::{End, Maker, Server, command, milena, with_options};
 use super::tool_host::ToolHost;
 
 const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer";
-/// One that is let in, and those whose tokens are wrong.
+/// One client with a valid token, and clients with invalid ones.
 const CLIENTS: [&str; 10] = [
     "alice",
     "other-issuer",
@@ -45,10 +45,10 @@ pub fn run() -> Result<(), String> {
     one_cluster(&mut clients)
 }
 
-/// `dev/interop/python/issuer.py`; dropping it ends it.
+/// Runs `dev/interop/python/issuer.py` until it is dropped.
 struct Issuer {
     child: Child,
-    /// Without TLS, and with it.
+    /// The addresses without and with TLS.
     plain: String,
     secure: String,
     root: tempfile::TempDir,
@@ -80,7 +80,7 @@ impl Issuer {
         self.root.path().join(name).display().to_string()
     }
 
-    /// What `KAFKA_OPTS` has to allow.
+    /// The URLs that `KAFKA_OPTS` must allow.
     fn options(&self) -> String {
         let Issuer { plain, secure, .. } = self;
         let files = ["client.key", "token"].map(|name| self.file(name));
@@ -92,7 +92,7 @@ impl Issuer {
         )
     }
 
-    /// How a listener checks tokens, with these options of the login module.
+    /// Returns a listener's token validation properties, with these login module options.
     fn checks(&self, listener: &str, options: &str) -> String {
         let key = format!("listener.name.{listener}.oauthbearer.sasl");
         format!(
@@ -101,7 +101,7 @@ impl Issuer {
         )
     }
 
-    /// The keys for all listeners, with the issuer's address.
+    /// Returns the properties for all listeners, including the issuer's address.
     fn expects(address: &str) -> String {
         format!(
             "sasl.oauthbearer.jwks.endpoint.url={address}/keys\nsasl.oauthbearer.expected.issuer=https://issuer.test\n\
@@ -123,7 +123,7 @@ struct Clients<'a> {
 }
 
 impl Clients<'_> {
-    /// What all clients say of their logins at a node of this program.
+    /// Returns the login results of all clients against a node of this implementation.
     fn at(&mut self, maker: Maker) -> Result<String, String> {
         let place = Place::standalone()?;
         let [port, moved] = milena_testkit::free_ports();
@@ -137,7 +137,7 @@ impl Clients<'_> {
         text += &Issuer::expects(&self.issuer.plain);
         text += &self.issuer.checks("sasl", "");
         if maker == Maker::Milena {
-            // Apache Kafka follows a server to wherever it sends.
+            // Apache Kafka follows redirects to any address.
             listeners += &format!(",MOVED://127.0.0.1:{moved}");
             text += &self.issuer.checks("moved", "");
             let plain = &self.issuer.plain;
@@ -200,7 +200,7 @@ impl Clients<'_> {
         )
     }
 
-    /// The other ways to a token that Kafka's clients know.
+    /// The other token sources that Kafka's clients support.
     fn other_ways(&self) -> Result<Vec<(&'static str, String)>, String> {
         let (plain, key) = (&self.issuer.plain, self.issuer.file("client.key"));
         let address = format!("sasl.oauthbearer.token.endpoint.url={plain}/token\n");
@@ -250,7 +250,7 @@ impl Clients<'_> {
         ])
     }
 
-    /// Properties by which a tool logs in.
+    /// Writes a tool's login properties to a file.
     fn file(&self, lines: &str) -> Result<String, String> {
         let path = self.issuer.file("client.properties");
         let text = format!(
@@ -262,7 +262,7 @@ impl Clients<'_> {
         Ok(path)
     }
 
-    /// What a tool of Java's is told where it is not let in.
+    /// Runs a Java tool and returns its error if authentication fails.
     fn java(&mut self, address: &str, client: &str) -> Result<Option<String>, String> {
         let words = [
             "--bootstrap-server",
@@ -283,7 +283,7 @@ impl Clients<'_> {
         Ok(Some(why.unwrap_or("no token").to_owned()))
     }
 
-    /// Whether a tool of ours is let in, and what it says.
+    /// Runs a Milena tool and returns whether it authenticated, and its output.
     fn ours(&self, address: &str, client: &str) -> Result<(bool, String), String> {
         let tool = Command::new(milena()?);
         let mut tool = with_options(tool, &self.issuer.options());
@@ -295,14 +295,14 @@ impl Clients<'_> {
     }
 }
 
-/// Two voters, so that neither goes on without the other, and a topic that each copies from the other.
+/// Uses two voters, so that both are required, and a topic that each replicates from the other.
 fn one_cluster(clients: &mut Clients<'_>) -> Result<(), String> {
     let nodes = [
         (1, Maker::Milena, Roles::Both),
         (2, Maker::Kafka, Roles::Both),
     ];
     let issuer = clients.issuer;
-    // The keys come over TLS, from an issuer with a certificate of its own.
+    // The keys are fetched over TLS from an issuer with a private certificate.
     let trust = issuer.file("tls.pem");
     let options = format!(
         "clientId=node clientSecret=\"node-secret\" ssl.truststore.type=PEM ssl.truststore.location=\"{trust}\""

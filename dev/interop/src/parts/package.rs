@@ -1,4 +1,4 @@
-//! The Debian package on a copy of this machine's own system: under a systemd that runs nothing else, it does what people do with a package.
+//! Tests the life cycle of the Debian package on a copy of the host system, under a systemd that runs nothing else.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,7 +13,7 @@ const ARCH: &str = match std::env::consts::ARCH.as_bytes() {
     _ => "amd64",
 };
 
-/// What is done there. The shell ends at the first line that fails.
+/// The test script. It exits at the first failing line.
 const USE: &str = r#"set -ex
 at="--bootstrap-server localhost:9092"
 ready() { timeout 40 milena cub kafka-ready -b localhost:9092 1 30; }
@@ -54,11 +54,11 @@ dpkg --purge milena
 echo all-is-well
 "#;
 
-/// Its units: the shell with the text above, and then the end.
+/// The units that run the script above and then shut down.
 const UNIT: &str = "[Service]\nType=oneshot\nStandardOutput=file:/said\nStandardError=file:/said\n\
     ExecStart=-/bin/bash /use\nExecStart=systemctl poweroff --force\n";
 
-/// This machine's system, with a layer in memory over it that goes when this ends.
+/// Overlays the host system with a temporary in-memory layer.
 const MACHINE: &str = r#"set -e
 work=$1/machine package=$2 use=$3 unit=$4
 mkdir "$work"

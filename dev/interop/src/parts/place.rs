@@ -1,4 +1,4 @@
-//! A directory for one node, with its properties file, and its format by either program.
+//! A node's directory and properties file, which either implementation can format.
 
 use std::fs;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use super::server::{Maker, milena};
 
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAABzg";
 
-/// How the quorum of one is made.
+/// How the single-voter quorum is configured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Quorum {
     StaticVoters,
@@ -18,12 +18,12 @@ pub enum Quorum {
 
 /// A directory for one node, and its properties file.
 pub struct Place {
-    /// Removed at the end.
+    /// Deleted on drop.
     pub root: tempfile::TempDir,
     pub port: u16,
     controller_port: u16,
     pub quorum: Quorum,
-    /// Of Apache Kafka.
+    /// The Apache Kafka release.
     pub release: &'static str,
 }
 
@@ -32,7 +32,7 @@ impl Place {
         Place::of_release(java::KAFKA, quorum)
     }
 
-    /// For a release of Apache Kafka of one's own choice.
+    /// Creates a directory for a specific Apache Kafka release.
     pub fn of_release(release: &'static str, quorum: Quorum) -> Result<Place, String> {
         let [port, controller_port] = milena_testkit::free_ports();
         let place = Place {

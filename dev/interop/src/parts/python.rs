@@ -1,11 +1,11 @@
-//! Pythons with packages of their own, made once by pip in the target directory.
+//! Python environments that pip creates once in the target directory.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::java;
 
-/// A Python with what the file says; `module` is one that only it has.
+/// Returns a Python with the given requirements. `module` is used to detect whether they are installed.
 pub fn with(name: &str, requirements: &Path, module: &str) -> Result<PathBuf, String> {
     let venv = java::target_dir().join(name);
     let _lock = java::lock(name)?;

@@ -60,7 +60,7 @@ fn compare(found: &Sizes, listed: &Sizes) -> Vec<String> {
     grown.chain(shrunk).collect()
 }
 
-/// Writes the list as it is now.
+/// Regenerates the list from the current sizes.
 pub fn update(files: &[TextFile]) -> Result<(), String> {
     let mut text = HEADER.to_owned();
     for (name, lines) in too_big(files) {

@@ -1,4 +1,4 @@
-//! Rust text as tidy looks at it: without comments and literals, and cut into functions.
+//! Prepares Rust source for tidy: removes comments and literals, and finds the functions.
 
 /// The same text with comments, strings and characters blanked out, line for line.
 pub fn code(text: &str) -> String {
@@ -19,7 +19,7 @@ pub fn code(text: &str) -> String {
     code
 }
 
-/// Where the comment or literal that starts here ends.
+/// Returns the end of the comment or literal that starts at `at`.
 fn literal_end(chars: &[char], at: usize) -> Option<usize> {
     let next = |n: usize| chars.get(at + n).copied().unwrap_or('\n');
     let before = at.checked_sub(1).map_or(' ', |before| chars[before]);
@@ -108,7 +108,7 @@ pub fn functions(code: &str) -> Vec<Function> {
     found
 }
 
-/// Where the body after a signature ends; `None` where there is no body.
+/// Returns the end of the body that follows a signature, or `None` if there is no body.
 fn body_end(rest: &str) -> Option<usize> {
     let (mut round, mut curly) = (0, 0);
     for (at, c) in rest.char_indices() {

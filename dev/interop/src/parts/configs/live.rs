@@ -1,5 +1,5 @@
-//! The same against a running broker: topics created, configs altered and described by Kafka's admin client, and
-//! what our layers make of the same.
+//! Creates topics and alters and describes configs on a running broker with Kafka's admin client, and compares the
+//! results with those of Milena's configuration layers.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,12 +11,12 @@ use milena_config::{ConfigEntry, ConfigSource, Layers, NodeConfig, Properties};
 use super::super::java;
 use super::{Questions, configs, pairs};
 
-/// Starts a broker and plays the conversation.
+/// Starts a broker and runs the requests.
 pub(super) fn run() -> Result<(), String> {
     let dir = std::env::temp_dir().join(format!("milena-interop-configs-{}", std::process::id()));
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("apache-kafka");
     let extra = "log.retention.hours=48\nlog.roll.hours=24\ncompression.type=zstd\nbackground.threads=6\nmy.own=1";
-    // The script's node takes the ports 1 and 51 above its base.
+    // The script's node uses the ports 1 and 51 above its base.
     let ports = milena_testkit::free_ports::<30>();
     let port = ports.iter().find(|port| ports.contains(&(*port + 50)));
     let base = (port.ok_or("no two free ports are 50 apart")? - 1).to_string();
@@ -41,7 +41,7 @@ fn converse(dir: &Path, address: &str) -> Result<(), String> {
     let bytes = std::fs::read(dir.join("node1.properties")).map_err(|e| e.to_string())?;
     let properties = Properties::parse(&bytes).map_err(|e| e.to_string())?;
     let (config, _) = NodeConfig::from_properties(&properties).map_err(|e| e.to_string())?;
-    // A cluster formatted with eligible leader replicas opens with this cluster-wide config.
+    // A cluster formatted with eligible leader replicas starts with this cluster-wide config.
     let first = configs(&[("min.insync.replicas", "1")]);
     let mut cluster = Cluster {
         questions: Questions::start(&[address])?,
@@ -238,7 +238,7 @@ impl Cluster {
             .ask(&["alter", kind.name(), name, &text.join("\u{1f}")], &answer)
     }
 
-    /// What a broker and then the controller make of a change.
+    /// Returns the result of a change after validation by the broker and the controller.
     fn outcome(
         &self,
         kind: ResourceType,
@@ -266,7 +266,7 @@ impl Cluster {
         }
     }
 
-    /// Asks until the broker's answer has a line that opens with `until`.
+    /// Polls until the broker's response has a line that starts with `until`.
     fn describe(&mut self, kind: ResourceType, name: &str, until: &str) -> Result<(), String> {
         let own = self.configs(kind, name);
         let entries = match kind {

@@ -1,5 +1,6 @@
-//! What exporters show of groups and topics is what the nodes show by themselves. The exporters' own programs are in no registry that this part
-//! reaches: `dev/interop/go/lags` asks the same by their libraries. And every series comes from one node, so that a sum over the cluster is right.
+//! Checks that the nodes' group and topic metrics match what exporters report. The exporter programs are not available
+//! as packages, so `dev/interop/go/lags` sends the same requests through their libraries. Each series must come from
+//! exactly one node, so that sums over the cluster are correct.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,7 +14,7 @@ use crate::parts::{java, python};
 
 const LIMIT: Duration = Duration::from_secs(40);
 const LIBRARIES: [&str; 2] = ["sarama", "franz-go"];
-/// Families whose series are the cluster's, and not a node's.
+/// Metric families that describe the cluster rather than a node.
 const OF_CLUSTER: [&str; 3] = ["kafka_consumergroup_", "kafka_topic_", "kafka_brokers"];
 
 pub fn run() -> Result<(), String> {
@@ -23,7 +24,7 @@ pub fn run() -> Result<(), String> {
     for library in LIBRARIES {
         let end = Instant::now() + LIMIT;
         loop {
-            // At rest the numbers stay; a node may show those of some seconds ago.
+            // The values are stable on an idle cluster, but a node may report values that are a few seconds old.
             let wrong = compare(&nodes, &program, library)?;
             if wrong.is_empty() {
                 break;
@@ -75,7 +76,7 @@ fn compare(nodes: &Nodes, program: &Path, library: &str) -> Result<Vec<String>, 
     Ok(wrong)
 }
 
-/// The cluster's series of all nodes together, and those that come from two.
+/// Merges the cluster-wide series of all nodes, and also returns the duplicates.
 fn one_page(pages: &[Page]) -> (Page, Vec<String>) {
     let (mut all, mut twice) = (BTreeMap::new(), Vec::new());
     for (series, value) in pages.iter().flatten() {

@@ -1,4 +1,4 @@
-//! The metrics of three Milena nodes under work, beside what people's dashboards ask for and what exporters show.
+//! Compares the metrics of three Milena nodes under load with what common dashboards query and exporters report.
 
 pub mod exporters;
 mod nodes;

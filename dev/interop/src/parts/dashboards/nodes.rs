@@ -1,4 +1,4 @@
-//! Three Milena nodes that are one cluster, with records, groups of two protocols and a share group.
+//! A three-node Milena cluster with records, consumer groups of both protocols, and a share group.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,10 +9,10 @@ use crate::parts::server::{self, Maker, Server, milena};
 
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAABzg";
 const NODES: usize = 3;
-/// Seconds for one of our tools.
+/// The timeout for a tool, in seconds.
 const LIMIT: &str = "60";
 pub const TOPIC: &str = "orders";
-/// Records of the topic, and how many of them each group reads.
+/// The number of records in the topic, and the number that each group reads.
 const RECORDS: &str = "3000";
 const READS: [(&str, &str, &str); 2] = [
     ("billing", "classic", "1000"),
@@ -24,7 +24,7 @@ pub struct Nodes {
     ports: [u16; NODES],
     metrics: [u16; NODES],
     servers: Vec<Server>,
-    /// Removed at the end.
+    /// Deleted on drop.
     root: tempfile::TempDir,
 }
 
@@ -50,7 +50,7 @@ impl Nodes {
             ])?;
             files.push(path);
         }
-        // None of them serves alone.
+        // No node can serve until a quorum is running.
         let launch = |(node, path): (usize, &PathBuf)| {
             let log = root.path().join(format!("{node}.log"));
             Server::launch(Maker::Milena, server::command(Maker::Milena, path)?, &log)
@@ -72,12 +72,12 @@ impl Nodes {
         format!("127.0.0.1:{}", self.ports[0])
     }
 
-    /// What each node shows now.
+    /// Scrapes each node.
     pub fn pages(&self) -> Result<Vec<Page>, String> {
         self.metrics.iter().map(|port| page::get(*port)).collect()
     }
 
-    /// Writes a topic, and reads it by groups of every kind.
+    /// Produces to a topic and consumes it with every type of group.
     pub fn work(&self) -> Result<(), String> {
         let at = self.bootstrap();
         let at = ["--bootstrap-server", &at];
@@ -140,7 +140,7 @@ impl Nodes {
         )
     }
 
-    /// The last lines of every node.
+    /// The last log lines of every node.
     pub fn said(&self) -> String {
         let said: Vec<String> = self.servers.iter().map(Server::said).collect();
         format!("{}\n{}", self.root.path().display(), said.join("\n--\n"))
@@ -171,7 +171,7 @@ fn properties(
     )
 }
 
-/// Runs one of our tools; what it prints is not wanted.
+/// Runs a Milena tool and discards its output.
 fn tool(words: &[&str]) -> Result<(), String> {
     let mut command = Command::new("timeout");
     command.args(["--kill-after=5", LIMIT]).arg(milena()?);

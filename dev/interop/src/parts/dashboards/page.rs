@@ -1,4 +1,4 @@
-//! A page of metrics in Prometheus' form.
+//! Parses metrics in the Prometheus text format.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -16,7 +16,7 @@ pub struct Series {
 
 pub type Page = BTreeMap<Series, f64>;
 
-/// Gets `/metrics` of a port here.
+/// Fetches `/metrics` from a local port.
 pub fn get(port: u16) -> Result<Page, String> {
     let said = |error: std::io::Error| format!("/metrics on port {port}: {error}");
     let address = SocketAddr::from(([127, 0, 0, 1], port));
@@ -48,7 +48,7 @@ fn series_of(line: &str) -> Option<(Series, f64)> {
         Some(series) => series.split_once('{')?,
         None => (series, ""),
     };
-    // No value here has a quote and a comma side by side.
+    // No label value in these tests contains a quote followed by a comma.
     let labels = labels.trim_end_matches('"').split("\",");
     let labels = labels.filter(|label| !label.is_empty()).map(|label| {
         let (name, value) = label.split_once("=\"")?;

@@ -1,5 +1,6 @@
-//! No panel is empty: every metric that Strimzi's dashboards for Kafka, KRaft and kafka_exporter ask for, and kafka_exporter's own, is shown by
-//! one of three nodes with all its labels. `dev/interop/dashboards.tsv` lists them; `dev/interop/python/dashboards.py` makes it of the dashboards.
+//! Checks that no dashboard panel is empty. Every metric queried by Strimzi's dashboards for Kafka, KRaft and
+//! kafka_exporter, and by kafka_exporter's own dashboard, must be exported with all its labels by one of three nodes.
+//! `dev/interop/python/dashboards.py` extracts the list into `dev/interop/dashboards.tsv`.
 
 use std::fs;
 use std::thread;
@@ -9,9 +10,9 @@ use super::nodes::Nodes;
 use super::page::Page;
 use crate::parts::java;
 
-/// The first look begins what takes a few seconds.
+/// The first scrape starts a collection that takes a few seconds.
 const LIMIT: Duration = Duration::from_secs(40);
-/// Labels that Prometheus adds where it reads a page.
+/// Labels that Prometheus adds when it scrapes.
 const OF_SCRAPER: [&str; 9] = [
     "container",
     "instance",
@@ -23,14 +24,14 @@ const OF_SCRAPER: [&str; 9] = [
     "strimzi_io_cluster",
     "strimzi_io_name",
 ];
-/// What no node can show, by the beginnings of the names, and why.
+/// Prefixes of the metrics that a node cannot export, with the reason.
 const NOT_OURS: [(&str, &str); 3] = [
     ("container_", "the container's runtime shows it"),
     ("kubelet_", "Kubernetes shows it"),
     ("jvm_gc_", "nothing collects garbage here"),
 ];
 
-/// As in Kafka a topic has these once one of its requests has failed; their panels show others beside them.
+/// As in Kafka, a topic has these metrics only after a request has failed. Their panels also show other metrics.
 const AFTER_FAILURES: [&str; 2] = [
     "kafka_server_brokertopicmetrics_failedfetchrequests_total",
     "kafka_server_brokertopicmetrics_failedproducerequests_total",
@@ -66,7 +67,7 @@ pub fn run() -> Result<(), String> {
     }
 }
 
-/// Dashboard, metric and labels of each line that a node can show.
+/// Returns the dashboard, metric and labels of each line that a node can export.
 fn asked(list: &str) -> impl Iterator<Item = (&str, &str, Vec<&str>)> {
     let lines = list.lines().skip(1);
     let fields = lines.filter_map(|line| {

@@ -1,11 +1,11 @@
-//! `kafka-dump-log` on every file of a node that it can read.
+//! Runs `kafka-dump-log` on every file of a node that the tool supports.
 
 use std::fs;
 use std::path::Path;
 
 use crate::parts::tool_host::ToolHost;
 
-/// What it says of a file that is not as it should be.
+/// Output that indicates a damaged file.
 const TROUBLES: &[&str] = &[
     "isvalid: false",
     "ismatch",
@@ -17,7 +17,7 @@ const TROUBLES: &[&str] = &[
     "not match",
 ];
 
-/// It takes every segment for the first of its log and says this of those that are not.
+/// A false alarm: the tool treats every segment as the first of its log and prints this for the others.
 const NO_TROUBLE: &str = "-1 is followed by ";
 
 /// Counts of what was read.
@@ -92,8 +92,8 @@ fn listed(dir: &Path) -> Result<Vec<String>, String> {
     Ok(paths)
 }
 
-/// Whether the tool can read a file. A killed Kafka leaves its indexes preallocated with zeros, which the tool takes for
-/// entries; a start throws such an index away.
+/// Whether the tool can read a file. A killed Kafka leaves indexes preallocated with zeros, which the tool mistakes for
+/// entries. Startup discards such an index.
 fn readable(path: &str) -> bool {
     let extension = path.rsplit('.').next().unwrap_or_default();
     if ["index", "timeindex"].contains(&extension) && is_preallocated(path) {

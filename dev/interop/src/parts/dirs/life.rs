@@ -1,4 +1,4 @@
-//! The lives of one directory: what each writes, and what the next must show.
+//! The successive runs on one directory: the data that each writes and the next must return.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,15 +9,15 @@ use crate::parts::server::{End, Maker, Server, command_of};
 use crate::parts::tool_host::ToolHost;
 
 const CODECS: &[&str] = &["none", "gzip", "snappy", "lz4", "zstd"];
-/// One partition; several segments, whose beginning is deleted bit by bit.
+/// A topic with one partition and several segments, whose oldest records are deleted gradually.
 const SEGMENTS: &str = "segments";
 /// The broker recompresses it and sets its timestamp.
 const CONVERTED: &str = "converted";
 const GROUP: &str = "readers";
-/// Records of a life in each topic; those of `segments` are of 1 KiB, in segments of 1 MiB.
+/// Records per run and topic. Those of `segments` are 1 KiB each, in segments of 1 MiB.
 const RECORDS: usize = 40;
 const LONG_RECORDS: usize = 1500;
-/// What the group reads in a life, of `RECORDS` for each codec.
+/// The number of records that the group reads per run, out of `RECORDS` for each codec.
 const GROUP_READS: usize = 130;
 const DELETED: usize = 1100;
 
@@ -29,13 +29,13 @@ pub struct Story<'a> {
     written: BTreeSet<String>,
     /// Values that the group has read.
     group_read: BTreeSet<String>,
-    /// Where `segments` begins.
+    /// The log start offset of `segments`.
     deleted: usize,
-    /// What the last life showed before it ended.
+    /// The state that the previous run reported before it stopped.
     shown: Option<Shown>,
 }
 
-/// What tools show of a cluster, line by line, sorted.
+/// The cluster state as the tools print it, in sorted lines.
 #[derive(Debug, PartialEq, Eq)]
 struct Shown {
     /// With partition, offset, timestamp, headers and key.
@@ -100,7 +100,7 @@ impl Story<'_> {
         self.write()?;
         self.change_config()?;
         if end == End::Clean {
-            // Where a log begins is written down once in a minute: a kill may take back what was deleted since.
+            // The log start offset is checkpointed once a minute, so a kill may undo recent deletions.
             self.delete_records()?;
         }
         self.group_reads()?;
@@ -157,7 +157,7 @@ impl Story<'_> {
         self.produce(SEGMENTS, "none", LONG_RECORDS, 1000)
     }
 
-    /// Through the idempotent producer; batches of about 2 KiB.
+    /// Produces batches of about 2 KiB with the idempotent producer.
     fn produce(
         &mut self,
         topic: &str,
@@ -317,7 +317,7 @@ impl Story<'_> {
         }
     }
 
-    /// Consumers got every value that was written, each once, and no other.
+    /// Checks that consumers received exactly the written values, each once.
     fn check_values(&self, shown: &Shown) -> Result<(), String> {
         let values = shown
             .records
@@ -369,7 +369,7 @@ impl Shown {
     }
 }
 
-/// Of lines `topic:partition:offset`.
+/// Sums the offsets of `topic:partition:offset` lines.
 fn sum(offsets: &str) -> Result<i64, String> {
     let numbers = offsets
         .lines()
@@ -379,7 +379,7 @@ fn sum(offsets: &str) -> Result<i64, String> {
         .map_err(|e| format!("kafka-get-offsets: {e}:\n{offsets}"))
 }
 
-/// Lines of `kafka-topics --describe`; the configs in a line come in any order. Brokers before 4.0 know no ELR.
+/// Normalizes the lines of `kafka-topics --describe`. Configs appear in any order, and brokers before 4.0 have no ELR.
 fn in_order(topics: &str) -> Vec<String> {
     let mut lines = sorted(&topics.replace(": N/A", ": "));
     for line in &mut lines {

@@ -1,12 +1,12 @@
-//! Files of commands. A case is a paragraph:
+//! Parses command files. Each paragraph is a case:
 //!
 //! ```text
 //! == its name
 //! $ kafka-topics.sh --bootstrap-server BROKER --list
-//! < a line that is typed
+//! < a line of standard input
 //! | NAME: a line of the input file WORK/NAME
-//! before: a command of ours that makes what it needs, in every world
-//! while GROUP: a console consumer that is a member of the group from here to the end of the file
+//! before: a Milena setup command that runs in every world
+//! while GROUP: a console consumer that stays in the group until the end of the file
 //! any order
 //! any order of configs
 //! mask REGEX
@@ -14,10 +14,10 @@
 //! not yet WHO: reason
 //! ```
 //!
-//! `BROKER`, `CONTROLLER`, `DATA` and `WORK` stand for the world's own. `any order`: lines of stdout are compared
-//! sorted. `any order of configs`: what follows `Configs: ` is. `mask`: what matches, on stdout, is not compared.
-//! `differs`: who is `tool` (our tools), `broker` (Milena), `both` (only our tools on Milena), or several of these; the
-//! difference has to be there. `not yet` likewise, but the difference may be gone.
+//! `BROKER`, `CONTROLLER`, `DATA` and `WORK` are replaced with the world's values. `any order` sorts the lines of
+//! stdout, and `any order of configs` sorts the list after `Configs: `. `mask` excludes matching stdout from the
+//! comparison. `differs` declares a difference that must occur. WHO is one or more of `tool` (Milena's tools), `broker`
+//! (Milena) and `both` (only Milena's tools against Milena). `not yet` is similar, but the difference may be absent.
 
 use std::fmt::Write;
 
@@ -34,21 +34,21 @@ pub struct Case {
     title: String,
     pub command: String,
     pub typed: String,
-    /// Names and texts.
+    /// The names and contents of input files.
     pub files: Vec<(String, String)>,
-    /// Commands of ours that run before it.
+    /// Milena commands that run before the case.
     pub before: Vec<String>,
     /// Groups and the commands of their members.
     pub members: Vec<(String, String)>,
     any_order: bool,
     any_config_order: bool,
     masks: Vec<String>,
-    /// Who, and why.
+    /// Pairs of WHO and reason.
     differs: Vec<(String, String)>,
     not_yet: Vec<(String, String)>,
 }
 
-/// What is compared of an answer.
+/// The parts of an output that are compared.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Seen {
     status: i32,
@@ -69,7 +69,7 @@ pub fn read(prefixes: &[&str]) -> Result<Vec<Case>, String> {
     Ok(all)
 }
 
-/// The cases of a file, or the line that is no part of one.
+/// Parses the cases of a file. The error names the first invalid line.
 fn parse(prefix: &str, text: &str) -> Result<Vec<Case>, String> {
     let mut cases: Vec<Case> = Vec::new();
     for line in text.lines() {
@@ -93,7 +93,7 @@ fn parse(prefix: &str, text: &str) -> Result<Vec<Case>, String> {
     }
 }
 
-/// A word on the exit status where it is another too.
+/// Returns a note if the exit status differs as well.
 pub fn status(wanted: &Seen, seen: &Seen) -> String {
     match (wanted.status, seen.status) {
         (wanted, seen) if wanted == seen => String::new(),
@@ -101,7 +101,7 @@ pub fn status(wanted: &Seen, seen: &Seen) -> String {
     }
 }
 
-/// What is between the two, line by line.
+/// Returns a line-by-line diff.
 pub fn difference(wanted: &Seen, seen: &Seen) -> String {
     let mut text = String::new();
     let mut side = |mark: char, one: &Seen, other: &Seen| {
@@ -178,17 +178,17 @@ impl Case {
         self.command.split(' ').next().unwrap_or_default()
     }
 
-    /// Why this world's answer is meant to differ.
+    /// The reason why this world's output must differ, if any.
     pub fn differs(&self, tools: Tools, broker: Maker) -> Option<&str> {
         reason(&self.differs, tools, broker)
     }
 
-    /// Why this world's answer may differ still.
+    /// The reason why this world's output may still differ, if any.
     pub fn not_yet(&self, tools: Tools, broker: Maker) -> Option<&str> {
         reason(&self.not_yet, tools, broker)
     }
 
-    /// What is compared of an answer.
+    /// The parts of an output that are compared.
     pub fn seen(&self, answer: &Answer, masks: &Masks) -> Result<Seen, String> {
         let mut out: Vec<String> = answer.out.lines().map(|line| masks.apply(line)).collect();
         for mask in &self.masks {
@@ -212,7 +212,7 @@ impl Case {
     }
 }
 
-/// The reason for who is among the names.
+/// Returns the reason whose WHO matches this world.
 fn reason(reasons: &[(String, String)], tools: Tools, broker: Maker) -> Option<&str> {
     let who = match (tools, broker) {
         (Tools::Milena, Maker::Milena) => &["tool", "broker", "both"][..],
@@ -225,7 +225,7 @@ fn reason(reasons: &[(String, String)], tools: Tools, broker: Maker) -> Option<&
     Some(&meant.1)
 }
 
-/// Sorts what is between the commas after `Configs: `.
+/// Sorts the comma-separated list after `Configs: `.
 fn sort_configs(line: &mut String) {
     if let Some((before, configs)) = line.split_once("Configs: ") {
         let mut configs: Vec<&str> = configs.split(',').collect();
@@ -234,7 +234,7 @@ fn sort_configs(line: &mut String) {
     }
 }
 
-/// Words of a command as a shell splits them: blanks part, single quotes keep.
+/// Splits a command into arguments like a shell: at spaces, except inside single quotes.
 pub fn words(command: &str) -> Vec<String> {
     let (mut words, mut word, mut quoted, mut open) = (Vec::new(), String::new(), false, false);
     for c in command.chars() {

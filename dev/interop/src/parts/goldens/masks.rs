@@ -1,10 +1,10 @@
-//! What changes from one run to the next and is not compared, and which of the words on standard error are.
+//! Masks values that vary between runs, and selects the part of standard error that is compared.
 
 use regex_lite::{Captures, Regex};
 
-/// Everywhere on stdout and in the first sentence on stderr: an expression and what stands for it.
+/// Patterns and their replacements. They apply to stdout and to the first sentence on stderr.
 const RULES: &[(&str, &str)] = &[
-    // Ids are drawn when a topic is made, a directory is formatted, or a member joins.
+    // Random ids are generated when a topic is created, a directory is formatted, or a member joins.
     (r"TopicId: [\w-]{22}", "TopicId: ID"),
     (r#""topicId":"[\w-]{22}""#, r#""topicId":"ID""#),
     (r"directory\.id=[\w-]{22}", "directory.id=ID"),
@@ -13,22 +13,22 @@ const RULES: &[(&str, &str)] = &[
         r"-[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}",
         "-MEMBER",
     ),
-    // Java's wrappers, and how far it writes a usage before the line ends.
+    // Java's wrapper exceptions, and its line wrapping in usage texts.
     (r"^java\.util\.concurrent\.ExecutionException: ", ""),
     (
         r#"^Exception in thread "main" ((joptsimple\.\w+|java\.lang\.RuntimeException): )?"#,
         "",
     ),
     (r"^(usage: [\w-]+( [a-z][\w-]+)*).*", "${1}"),
-    // Times of now.
+    // Current timestamps.
     (r"CreateTime: ?[0-9]{13}", "CreateTime: NOW"),
     (r#"([tT]imestamp"?:)[0-9]{13}"#, "${1}NOW"),
 ];
 
-/// Lines of stderr that are advertisements of the Java clients.
+/// Feature announcements that the Java clients print to stderr.
 const ADVERTISEMENTS: &[&str] = &["The consumer rebalance protocol (KIP-848) is production-ready!"];
 
-/// Options that a parser lists: `[group], [all-groups]`. Kafka's are in the order of a set, another in each JVM.
+/// An option list such as `[group], [all-groups]`. Kafka prints it in set order, which differs between JVMs.
 const OPTIONS: &str = r"\[[\w-]+\](, \[[\w-]+\])+";
 
 pub struct Masks {
@@ -64,11 +64,11 @@ impl Masks {
     }
 }
 
-/// The first sentence that is no log line, no stack frame and no advertisement.
+/// Returns the first sentence that is not a log line, a stack frame or an announcement.
 pub fn first_sentence(err: &str) -> String {
     let mut logged = false;
     for line in err.lines() {
-        // A log line, then what belongs to it: the logger on a line of its own, or an exception.
+        // Skip a log line and its continuation: the logger name on a separate line, or an exception.
         if is_log_line(line) {
             logged = true;
             continue;

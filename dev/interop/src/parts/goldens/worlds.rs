@@ -1,4 +1,4 @@
-//! A world: a broker, a tool set, and a folder to work in.
+//! A world consists of a broker, a tool set and a working directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,15 +15,15 @@ const LIMIT: Duration = Duration::from_secs(90);
 const JOIN_LIMIT: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// One node is enough for transactions.
+/// Allows transactions on a single node.
 const TRANSACTIONS: &str = "transaction.state.log.replication.factor=1\n\
     transaction.state.log.min.isr=1\ntransaction.state.log.num.partitions=4\n";
 
-/// The tools' clients have no name, and may do everything.
+/// The tools connect anonymously and have all permissions.
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
     super.users=User:ANONYMOUS\n";
 
-/// Tools of Kafka's that get a JVM of their own: they say their last words while it ends, or end it themselves.
+/// Kafka tools that need a separate JVM, because they print during JVM shutdown or exit the JVM themselves.
 const ALONE: &[&str] = &[
     "kafka-cluster",
     "kafka-metadata-shell",
@@ -35,14 +35,14 @@ const ALONE: &[&str] = &[
 /// Status, standard output and standard error.
 type Said = (i32, String, String);
 
-/// Whose tools.
+/// Selects Kafka's or Milena's tools.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tools {
     Kafka,
     Milena,
 }
 
-/// What a tool left behind, with the world's own names for its addresses and folders.
+/// A tool's output, with placeholders for the world's addresses and directories.
 #[derive(Debug)]
 pub struct Answer {
     pub status: i32,
@@ -89,7 +89,7 @@ impl World {
         self.server.end(End::Clean)
     }
 
-    /// Runs a case; nothing where our tool is not there.
+    /// Runs a case. Returns `None` if Milena lacks the tool.
     pub fn play(
         &mut self,
         case: &Case,
@@ -160,7 +160,7 @@ impl World {
         })
     }
 
-    /// A port that stands apart from its host keeps its width in tables: five digits.
+    /// The placeholder for a port without a host has five characters, to preserve table alignment.
     fn without_own(&self, text: String) -> String {
         let own = self.own();
         let replaced = own
@@ -209,7 +209,7 @@ impl World {
         self.place.root.path().join(name)
     }
 
-    /// Starts a member of a group, by our console consumer, and waits until the group is stable.
+    /// Starts Milena's console consumer as a group member and waits until the group is stable.
     fn join(&mut self, group: &str, command: &str) -> Result<(), String> {
         if self.members.0.iter().any(|(there, _)| there == group) {
             return Ok(());
@@ -248,7 +248,7 @@ impl World {
     }
 }
 
-/// Consumers that stay, by their group; they end with the file that started them.
+/// Background consumers by group. They stop at the end of the file that started them.
 struct Members(Vec<(String, Child)>);
 
 impl Members {
@@ -256,7 +256,7 @@ impl Members {
         for (_, mut child) in self.0.drain(..) {
             let pid = child.id().to_string();
             let _ = Command::new("kill").args(["-INT", &pid]).status();
-            // One that does not end in time is killed.
+            // A consumer that does not exit in time is killed.
             let _ = ended(&mut child, JOIN_LIMIT);
         }
     }
@@ -272,7 +272,7 @@ fn here(tool: &str) -> bool {
     tool == "kafka-server-start" || milena_tools::NAMES.contains(&tool)
 }
 
-/// Its status when it ends in time (128 and more for a signal); otherwise it is killed.
+/// Returns the exit status (128 or more for a signal), or kills the process if it does not exit in time.
 fn ended(child: &mut Child, limit: Duration) -> Option<i32> {
     let end = Instant::now() + limit;
     loop {
@@ -288,7 +288,7 @@ fn ended(child: &mut Child, limit: Duration) -> Option<i32> {
     }
 }
 
-/// Replaces a number where it is not a part of a longer one.
+/// Replaces a number unless it is part of a longer one.
 fn replace_number(text: &str, number: &str, name: &str) -> String {
     let mut replaced = String::with_capacity(text.len());
     let mut rest = text;

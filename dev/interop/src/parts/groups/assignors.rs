@@ -1,6 +1,6 @@
-//! Random histories of groups: members join, leave, change what they subscribe to and which assignor they like, static
-//! members come back under another id, topics get more partitions. After every step the targets that are recorded have
-//! to be those of Kafka's own group and assignors, with the same records before them (`dev/interop/java/Groups.java`).
+//! Generates random group histories: members join, leave and change their subscriptions and preferred assignors, static
+//! members return with a new id, and topics gain partitions. After every step, the recorded target assignments must
+//! equal those that Kafka's group and assignors compute from the same records (`dev/interop/java/Groups.java`).
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -12,10 +12,10 @@ use milena_protocol::{ConsumerGroupHeartbeatRequest, Str};
 use super::driver::{Driver, GROUP};
 use crate::parts::java;
 
-/// Histories; `MILENA_INTEROP_INSTANCES` multiplies them.
+/// The number of histories. `MILENA_INTEROP_INSTANCES` multiplies it.
 const HISTORIES: u64 = 200;
 const STEPS: u64 = 14;
-/// A member leaves for a while, and for good.
+/// The member epochs for leaving temporarily and permanently.
 const LEAVE_FOR_A_WHILE: i32 = -2;
 const LEAVE: i32 = -1;
 
@@ -46,9 +46,9 @@ fn topic_name(prng: &mut Prng) -> String {
 struct Member {
     id: String,
     instance: Option<String>,
-    /// Static, and away for a while.
+    /// A static member that has left temporarily.
     away: bool,
-    /// Static, and in the group: it can join only after it went.
+    /// A static member that is in the group. It must leave before it can rejoin.
     there: bool,
 }
 
@@ -59,9 +59,9 @@ struct History {
     first: Assignor,
     topics: Vec<(String, Uuid, i32)>,
     members: Vec<Member>,
-    /// How many members there are to be, about.
+    /// The approximate target number of members.
     size: u64,
-    /// All subscribe to the same, mostly.
+    /// Whether most members have the same subscription.
     alike: bool,
     mixed_assignors: bool,
 }
@@ -77,7 +77,7 @@ impl History {
             let partitions = 1 + prng.below(24) as i32;
             (topic_name(&mut prng), partitions)
         });
-        // Two of one name are one.
+        // Deduplicate topics by name.
         let topics: BTreeMap<String, i32> = topics.collect();
         let topics = topics.into_iter().map(|(name, partitions)| {
             let id = Uuid::random(&mut prng);
@@ -144,7 +144,7 @@ impl History {
         self.prng.below(self.members.len() as u64) as usize
     }
 
-    /// Ids as clients make them.
+    /// Generates a member id as clients do.
     fn new_id(&mut self) -> String {
         Uuid::random(&mut self.prng).to_string()
     }
@@ -193,7 +193,7 @@ impl History {
         }
     }
 
-    /// A static member that was away has another id now.
+    /// Rejoins a static member with a new member id.
     fn come_back(&mut self, out: &mut impl Write) -> std::io::Result<()> {
         let Some(at) = self.members.iter().position(|member| member.away) else {
             return Ok(());
@@ -204,7 +204,7 @@ impl History {
         self.beat(at, out)
     }
 
-    /// A member says everything, as when it joins.
+    /// Sends a full heartbeat, as on joining.
     fn beat(&mut self, at: usize, out: &mut impl Write) -> std::io::Result<()> {
         if self.members[at].away {
             return Ok(());
@@ -251,7 +251,7 @@ impl History {
         let epochs = self.driver.epochs;
         let target = match self.take_answer(request)? {
             true if self.driver.epochs > epochs => "assign",
-            // Of an epoch from before: what this member changes does not count.
+            // The member's epoch is stale, so its changes are ignored.
             true => "late",
             false => "keep",
         };

@@ -11,11 +11,11 @@ pub struct Client {
     stdout: BufReader<ChildStdout>,
 }
 
-/// What its members saw.
+/// The members' observations.
 pub struct Report {
-    /// Calls that gave a member partitions.
+    /// The number of callbacks that assigned partitions to a member.
     pub rebalances: u64,
-    /// Times that a partition was with two members.
+    /// How often two members owned the same partition.
     pub shared: u64,
     pub records: u64,
     pub twice: u64,
@@ -40,7 +40,7 @@ impl Client {
         })
     }
 
-    /// Tells it a line, and takes the answer.
+    /// Sends a line and returns the reply.
     pub fn says(&mut self, line: &str) -> Result<String, String> {
         let io = |error: std::io::Error| format!("{line}: {error}");
         writeln!(self.stdin, "{line}").map_err(io)?;
@@ -53,7 +53,7 @@ impl Client {
         }
     }
 
-    /// The number that it answers.
+    /// Sends a line and parses the reply as a number.
     pub fn number(&mut self, line: &str) -> Result<u64, String> {
         let answer = self.says(line)?;
         let number = answer.strip_prefix("ok ").and_then(|n| n.parse().ok());
@@ -82,7 +82,7 @@ impl Client {
         self.child.kill().map_err(|e| e.to_string())
     }
 
-    /// Its members leave.
+    /// Makes the members leave the group.
     pub fn end(mut self) -> Result<(), String> {
         let members = self.number("members")?;
         self.says(&format!("close {members}")).map(drop)

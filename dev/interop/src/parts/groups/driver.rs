@@ -1,4 +1,4 @@
-//! One group in a coordinator of ours, with a log under it that takes everything.
+//! Drives one group in Milena's coordinator, on a log that accepts every write.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -72,7 +72,7 @@ impl Topics for Known {
     }
 }
 
-/// A member's new target, as its record tells it: `topic:partition,…`.
+/// A member's new target assignment from its record, as `topic:partition,…`.
 pub type Target = (String, Vec<String>);
 
 pub struct Driver {
@@ -85,9 +85,9 @@ pub struct Driver {
     /// The members for which records were written since the last check, with one entry per record, because Kafka's
     /// member map may grow with every record.
     pub written: Vec<String>,
-    /// Targets that have been computed.
+    /// The number of computed target assignments.
     pub computed: usize,
-    /// Times that the group's epoch went up.
+    /// The number of group epoch bumps.
     pub epochs: usize,
 }
 
@@ -135,7 +135,7 @@ impl Driver {
         driver
     }
 
-    /// A topic is new, or has more partitions.
+    /// Reports that a topic was created or gained partitions.
     pub fn topic_changed(&mut self, name: &str) {
         let changed = TopicsChanged {
             names: [Str::copy(name)].into(),
@@ -145,7 +145,7 @@ impl Driver {
         self.carry_out();
     }
 
-    /// One heartbeat and its answer.
+    /// Sends a heartbeat and returns the response.
     pub fn beat(
         &mut self,
         request: ConsumerGroupHeartbeatRequest,
@@ -170,7 +170,7 @@ impl Driver {
         self.coordinator.step(event, self.now());
     }
 
-    /// The last answer.
+    /// Executes the pending effects and returns the last response.
     fn carry_out(&mut self) -> Option<ConsumerGroupHeartbeatResponse> {
         let mut last = None;
         while let Some(effect) = self.coordinator.poll() {
@@ -196,7 +196,7 @@ impl Driver {
                 Effect::Append { .. } | Effect::TransactionEnded { .. } => {
                     panic!("the driver uses no transactions")
                 }
-                // No share group is among them.
+                // These tests have no share groups.
                 Effect::Task(_) => {}
             }
         }

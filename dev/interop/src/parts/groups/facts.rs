@@ -1,6 +1,6 @@
-//! The facts of a consumer group, by Java clients (`dev/interop/java/GroupFacts.java`) with the classic and with the
-//! consumer protocol: one member has all partitions, each of as many members as partitions has one, one more has none,
-//! no partition is with two at once, and a dead member's partitions move when its session is over.
+//! Checks basic consumer group behavior with Java clients (`dev/interop/java/GroupFacts.java`) under the classic and
+//! consumer protocols. A single member gets all partitions, N members get one of N partitions each, and an extra member
+//! gets none. No partition has two owners, and a dead member's partitions move when its session expires.
 
 use std::time::{Duration, Instant};
 

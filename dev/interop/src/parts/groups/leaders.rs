@@ -1,5 +1,6 @@
-//! What the leader of a classic group decides: random histories of members that join, leave, want other topics or missed a
-//! generation. Kafka's own assignors read our subscriptions and have to assign the same (`dev/interop/java/Assignors.java`).
+//! Tests the assignments of a classic group's leader with random histories, in which members join, leave, change
+//! subscriptions or miss a generation. Kafka's assignors read Milena's subscriptions and must compute the same
+//! assignment (`dev/interop/java/Assignors.java`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -39,7 +40,7 @@ struct History {
     topics: BTreeMap<Str, i32>,
     members: Vec<Member>,
     generation: i32,
-    /// All want the same topics.
+    /// Whether all members subscribe to the same topics.
     alike: bool,
     size: u64,
 }
@@ -94,7 +95,8 @@ impl History {
         self.prng.below(self.members.len() as u64) as usize
     }
 
-    /// Never nothing: Kafka's sticky assignors give topics to a member that wants none, if they see it first.
+    /// Never empty, because Kafka's sticky assignors assign topics to a member without subscriptions if they see it
+    /// first.
     fn wanted(&mut self) -> BTreeSet<Str> {
         let mut topics: BTreeSet<Str> = self.topics.keys().cloned().collect();
         if !self.alike {
@@ -120,8 +122,9 @@ impl History {
         });
     }
 
-    /// One generation: what is sent to Java, and what everybody has then. Some did not hear of it, but none that had what it
-    /// does not want any more: Kafka would give that back to it.
+    /// Runs one generation and returns the input for Java with the resulting assignment. Some members miss the
+    /// generation, but never one that owns partitions it has unsubscribed from, because Kafka would assign those back
+    /// to it.
     fn assign(&mut self, seed: u64) -> String {
         let mut lines = String::new();
         let mut tell = |line: String| writeln!(lines, "{line}").expect("text takes all");

@@ -1,4 +1,4 @@
-//! Consumer groups beside Kafka's own classes, clients and broker.
+//! Compares consumer groups with Kafka's classes, clients and broker.
 
 mod assignors;
 mod client;

@@ -1,4 +1,4 @@
-//! The broker that the clients talk to: Milena or Apache Kafka, on one directory and one port.
+//! The broker under test: Milena or Apache Kafka, on the same directory and port.
 
 use std::fs::File;
 use std::io::Write;
@@ -7,7 +7,7 @@ use std::process::Command;
 use crate::parts::place::Place;
 use crate::parts::server::{End, Maker, Server, milena};
 
-/// An assignor with which members of the classic protocol keep what stays theirs.
+/// An assignor that lets classic members keep their unchanged partitions during a rebalance.
 pub const COOPERATIVE: &str =
     "partition.assignment.strategy=org.apache.kafka.clients.consumer.CooperativeStickyAssignor";
 
@@ -17,7 +17,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// A Milena with further properties, a line each.
+    /// Starts Milena with additional properties, one per line.
     pub fn start(properties: &str) -> Result<Node, String> {
         let place = Place::standalone()?;
         let file = File::options().append(true).open(place.properties());
@@ -39,7 +39,7 @@ impl Node {
         Ok(())
     }
 
-    /// The other program goes on with the directory.
+    /// Restarts the node as the other implementation, on the same directory.
     pub fn hand_over_to(&mut self, maker: Maker) -> Result<(), String> {
         if let Some(server) = self.server.take() {
             server.end(End::Clean)?;
@@ -75,7 +75,7 @@ impl Node {
         .map(drop)
     }
 
-    /// Small records, dealt out to all partitions.
+    /// Produces small records across all partitions.
     pub fn produce(&self, topic: &str, records: u64) -> Result<(), String> {
         let records = records.to_string();
         self.tool(&[
@@ -92,7 +92,7 @@ impl Node {
         .map(drop)
     }
 
-    /// A tool of ours; what it printed.
+    /// Runs a Milena tool and returns its output.
     pub fn tool(&self, words: &[&str]) -> Result<String, String> {
         let output = Command::new(milena()?)
             .args(words)

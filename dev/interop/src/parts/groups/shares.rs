@@ -25,7 +25,7 @@ pub fn run() -> Result<(), String> {
 fn changes(node: &mut Node, done: &mut BTreeSet<String>) -> Result<(), String> {
     node.create_topic("jobs", 2)?;
     node.produce("jobs", RECORDS)?;
-    // Of two keys that Apache Kafka has never heard of.
+    // The group has two keys that are unknown to Apache Kafka.
     configure(node, "share.auto.offset.reset=earliest")?;
     configure(
         node,
@@ -33,7 +33,7 @@ fn changes(node: &mut Node, done: &mut BTreeSet<String>) -> Result<(), String> {
     )?;
     take(node, done, &["--max-messages", "30"])?;
     node.hand_over_to(Maker::Kafka)?;
-    // It changes its own keys all the same.
+    // Apache Kafka can still alter the keys that it supports.
     configure(node, "share.session.timeout.ms=46000")?;
     take(node, done, &["--max-messages", "30"])?;
     node.hand_over_to(Maker::Milena)?;

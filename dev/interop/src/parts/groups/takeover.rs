@@ -1,5 +1,6 @@
-//! A group with members at work while its broker is exchanged on the same directory: Milena, Apache Kafka, and Milena
-//! again. Each goes on from the other's records: members keep their epochs and partitions, and committed offsets count.
+//! Runs an active group while its broker is replaced on the same directory: Milena, Apache Kafka, then Milena again.
+//! Each continues from the other's records, so members keep their epochs and partitions, and committed offsets stay
+//! valid.
 
 use super::client::Client;
 use super::node::Node;

@@ -1,5 +1,5 @@
-//! Logins by GSSAPI. Java's tools and ours are told the same by Milena and by Apache Kafka, and a node of each forms one cluster in
-//! which both log in with tickets.
+//! Tests GSSAPI authentication. Kafka's and Milena's tools must get the same results from both servers, and one node of
+//! each forms a cluster that authenticates with tickets.
 
 pub mod realm;
 
@@ -16,7 +16,7 @@ use realm::{Realm, by_keytab};
 
 const NODE: &str = "kafka/localhost";
 const ALICE: &str = "alice";
-/// Alice has another name in Kafka. The last rule is for the nodes.
+/// Maps Alice to a different Kafka principal. The last rule is for the nodes.
 const RULES: &str = "RULE:[1:$1](al.*)s/^(.)(.*)$/$2-$1/U,DEFAULT";
 const ALICE_THERE: &str = "User:LICE-A";
 const GSSAPI: &str =
@@ -42,12 +42,12 @@ pub fn run() -> Result<(), String> {
     one_cluster(&realm)
 }
 
-/// By which a program of either kind finds the realm.
+/// The options with which either implementation finds the realm.
 fn options(realm: &Realm) -> String {
     format!("-Djava.security.krb5.conf={}", realm.krb5_conf().display())
 }
 
-/// What all clients say of their logins at a node of this program.
+/// Returns the login results of all clients against a node of this implementation.
 fn told_by(maker: Maker, realm: &Realm) -> Result<String, String> {
     let place = Place::standalone()?;
     let [port] = milena_testkit::free_ports();
@@ -100,7 +100,7 @@ fn told(place: &Place, port: u16, realm: &Realm) -> Result<String, String> {
         ))
     };
     let (lasting, short) = (of_kinit(600)?, of_kinit(1)?);
-    // The shortest life that there is.
+    // Wait for the shortest possible ticket lifetime to pass.
     std::thread::sleep(Duration::from_secs(2));
     let mut all = String::new();
     for (what, service, line) in [
@@ -143,13 +143,13 @@ fn list(maker: Maker, port: u16, client: &Path, realm: &Realm) -> Result<String,
     let said = String::from_utf8_lossy(&output.stdout).replace(&address, "ADDRESS");
     Ok(match (output.status.success(), maker) {
         (true, _) => said.trim().to_owned(),
-        // Java's stack of exceptions names lines.
+        // Java's stack trace contains line numbers, so it is not compared.
         (false, Maker::Kafka) => "not let in".to_owned(),
         (false, Maker::Milena) => said.lines().next().unwrap_or_default().to_owned(),
     })
 }
 
-/// Two voters, so that neither goes on without the other, and a topic that each copies from the other.
+/// Uses two voters, so that both are required, and a topic that each replicates from the other.
 fn one_cluster(realm: &Realm) -> Result<(), String> {
     let nodes = [
         (1, Maker::Milena, Roles::Both),

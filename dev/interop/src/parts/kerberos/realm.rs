@@ -1,4 +1,4 @@
-//! A Kerberos realm of its own: MIT's KDC on loopback, with all its files in a folder that goes with it.
+//! A private Kerberos realm: MIT's KDC on loopback, with its files in a temporary directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 const PROGRAMS: [&str; 4] = ["kdb5_util", "kadmin.local", "krb5kdc", "kinit"];
 pub const NAME: &str = "EXAMPLE.COM";
 
-/// Dropping it ends the KDC.
+/// Dropping it stops the KDC.
 pub struct Realm {
     root: tempfile::TempDir,
     kdc: Option<Child>,
@@ -22,7 +22,7 @@ impl Drop for Realm {
     }
 }
 
-/// The first program that is not there.
+/// Returns the first required program that is not installed.
 pub fn missing() -> Option<&'static str> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let is_there = |name: &&str| std::env::split_paths(&path).any(|dir| dir.join(name).exists());
@@ -30,7 +30,7 @@ pub fn missing() -> Option<&'static str> {
 }
 
 impl Realm {
-    /// With these principals, each of which has a keytab.
+    /// Starts a realm with these principals and a keytab for each.
     pub fn start(principals: &[&str]) -> Result<Realm, String> {
         let mut realm = Realm {
             root: milena_testkit::temp_dir(),
@@ -82,7 +82,7 @@ impl Realm {
         self.path(&format!("{}.keytab", principal.replace('/', "-")))
     }
 
-    /// Tickets of `kinit`, good for so many seconds.
+    /// Obtains tickets with `kinit` that are valid for `seconds`.
     pub fn tickets(&self, principal: &str, seconds: u32) -> Result<PathBuf, String> {
         let cache = self.path(&format!("tickets-{seconds}"));
         let [keytab, path] =
@@ -112,7 +112,7 @@ impl Realm {
     }
 }
 
-/// The line of a file that logs in by a keytab.
+/// Returns the configuration line for a keytab login.
 pub fn by_keytab(keytab: &Path, principal: &str) -> String {
     format!(
         "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true keyTab=\"{}\" principal=\"{principal}@{NAME}\";",

@@ -1,4 +1,4 @@
-//! Our log under the same commands as `dev/interop/java/LogFiles.java`.
+//! Runs the commands of `dev/interop/java/LogFiles.java` on Milena's log.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,13 +11,13 @@ use milena_log::{
 };
 use milena_records::ValidBatch;
 
-/// The clock stands still, as in the Java program.
+/// The clock is fixed, as in the Java program.
 const NOW: i64 = 1_000;
 
 pub struct Ours {
     pub log: Option<Log>,
-    /// Only such a log may have gaps between its offsets: elsewhere, where unflushed segments do not meet, ours takes
-    /// it after a crash for a loss and cuts the log there; Kafka goes on behind it.
+    /// Only a compacted log may have offset gaps. In other logs, Milena treats a gap between unflushed segments after a
+    /// crash as data loss and truncates there, whereas Kafka continues past it.
     pub compacted: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Several nodes on loopback, each Milena or Apache Kafka, and what our tools say of them.
+//! Runs several Milena or Apache Kafka nodes on loopback and inspects them with Milena's tools.
 
 use std::fs;
 use std::path::PathBuf;
@@ -11,11 +11,11 @@ use super::super::server::{End, Maker, Server, command_of, milena, with_options}
 use super::super::tool_host::Said;
 
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAABqQ";
-/// How long anything may take before it counts as not happening.
+/// The timeout for every wait.
 const PATIENCE: Duration = Duration::from_secs(180);
 const PAUSE: Duration = Duration::from_millis(150);
 const NODES_MAX: usize = 6;
-/// What 4.3 can open.
+/// The feature levels that Kafka 4.3 supports.
 const OF_4_3: [&str; 4] = [
     "--release-version",
     "4.3-IV0",
@@ -23,7 +23,7 @@ const OF_4_3: [&str; 4] = [
     "share.version=1",
 ];
 
-/// What the properties files of all nodes say.
+/// The properties shared by all nodes.
 const COMMON: &str = "\
 controller.listener.names=CONTROLLER
 inter.broker.listener.name=PLAINTEXT
@@ -37,7 +37,7 @@ log.initial.task.delay.ms=600000
 replica.lag.time.max.ms=4000
 ";
 
-/// Which part a node takes.
+/// A node's process roles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Roles {
     Broker,
@@ -55,14 +55,14 @@ impl Roles {
     }
 }
 
-/// How a new directory says who votes.
+/// How a newly formatted directory determines the voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Voters {
     /// `controller.quorum.voters` names all controllers.
     Static,
-    /// KIP-853; this node begins alone.
+    /// KIP-853: this node starts as the only voter.
     Standalone,
-    /// KIP-853; this node learns who votes.
+    /// KIP-853: this node discovers the voters.
     Learned,
 }
 
@@ -76,17 +76,17 @@ pub struct Node {
 }
 
 pub struct Cluster {
-    /// Removed at the end.
+    /// Deleted on drop.
     root: tempfile::TempDir,
     nodes: Vec<Node>,
     is_static: bool,
     /// Whether each node has a second log directory.
     has_second: bool,
-    /// More lines for every properties file; they win over the ones before.
+    /// Additional lines for every properties file. They override earlier ones.
     more: String,
     /// `KAFKA_OPTS` of every node.
     options: String,
-    /// Of Apache Kafka.
+    /// The Apache Kafka release.
     release: String,
 }
 
