@@ -58,7 +58,7 @@ impl Shell {
             .expect("the tool runs");
         let input = stdin.replace(';', "\n") + "\n";
         let mut pipe = child.stdin.take().expect("it is piped");
-        // A tool that does not read may have ended by now.
+        // A tool that does not read its input may already have exited.
         let _ = pipe.write_all(if stdin.is_empty() {
             b""
         } else {

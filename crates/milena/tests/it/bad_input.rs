@@ -1,5 +1,5 @@
-//! Malformed frames and bodies (INVARIANTS F18, F19): each is answered with an error or closes its connection;
-//! other connections go on being served and memory stays bounded.
+//! Tests malformed frames and bodies (INVARIANTS F18, F19). Each gets an error or closes its connection, other
+//! connections are unaffected, and memory stays bounded.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::wire::{ANSWER_WITHIN, Outcome, Wire, api_versions};
 
 /// How long to wait for a request that may legitimately block, such as a JoinGroup.
 const A_MOMENT: Duration = Duration::from_millis(30);
-/// What a node may hold at most after all of this, in MiB.
+/// The node's memory limit after these tests, in MiB.
 const MEMORY_MIB_MAX: u64 = 200;
 
 /// A frame with its length prefix.
@@ -186,7 +186,8 @@ fn bodies_cut_short_close_their_connection() {
                     let bytes = request(api, version, &body[..cut]);
                     let outcome = sent(&address, &bytes, ANSWER_WITHIN);
                     let cut_at = format!("{api:?} v{version} cut at {cut} of {}", body.len());
-                    // ApiVersions v0 to v2 have no body; from v3 on, an unreadable one is answered or closed.
+                    // ApiVersions v0 to v2 have no body. From v3 on, an invalid body gets a response or closes the
+                    // connection.
                     assert_eq!(outcome, Outcome::Closed, "{cut_at}");
                     cases += 1;
                 }
@@ -197,7 +198,7 @@ fn bodies_cut_short_close_their_connection() {
     println!("cut bodies: {cases} cases over {apis} APIs of both listeners");
 }
 
-/// Bytes that announce the longest array, string or bytes, in the old and in the flexible form.
+/// The maximum length prefixes of arrays, strings and bytes, in the classic and flexible encodings.
 const HUGE: [&[u8]; 3] = [
     b"\x7f\xff\xff\xff",
     b"\xff\xff\xff\xff\x07",
@@ -266,7 +267,7 @@ fn frames_beyond_the_limit_are_not_waited_for() {
     let node = home.start();
     let mut bystander = Wire::connect(&node.address);
     let small = vec![0_u8; 64 * 1024];
-    // Above the limit by one, and far above: closed at the prefix, before anything follows.
+    // Frames just above and far above the limit close the connection as soon as the length is read.
     for length in [1_048_577_i32, 100 << 20, i32::MAX] {
         let outcome = sent(&node.address, &length.to_be_bytes(), ANSWER_WITHIN);
         assert_eq!(outcome, Outcome::Closed, "{length}");

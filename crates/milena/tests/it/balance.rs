@@ -72,7 +72,7 @@ fn fill(node: &Node, topic: &str, mib: usize) {
     );
 }
 
-/// The present value of a column of the plan, for each broker.
+/// The current value of a plan column for each broker.
 fn loads(node: &Node, column: &str) -> Vec<u64> {
     let plan = query(node, "balance");
     let brokers = plan["brokers"].as_array().expect("a list").iter();

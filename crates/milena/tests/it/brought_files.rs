@@ -5,7 +5,7 @@ use std::fs;
 use crate::node::Home;
 use crate::tools::tool;
 
-/// Classes as the default of 3.x has them, and no reporters at all.
+/// The file has the class names that 3.x uses by default, and an empty list of reporters.
 #[test]
 fn properties_of_an_older_kafka_start_a_node() {
     let class = |name: &str| format!("org.apache.kafka.coordinator.group.assignor.{name}Assignor");

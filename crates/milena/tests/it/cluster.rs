@@ -1,4 +1,4 @@
-//! Several nodes on loopback: a quorum of three, roles alone and together, the loss of the active controller.
+//! Tests several nodes on loopback: a quorum of three, separate and combined roles, and controller failover.
 
 use std::process::Command;
 use std::thread;
@@ -87,7 +87,7 @@ pub fn all_caught_up(address: &str, replicas: usize) -> Option<Described> {
     (quorum.error_code == 0 && there.count() == replicas).then_some(quorum)
 }
 
-/// Two controllers, a node that is both, and a broker.
+/// Runs two controllers, a combined node and a broker.
 #[test]
 fn a_quorum_goes_on_without_its_active_controller() {
     let ports = free_ports::<3>();
@@ -111,13 +111,13 @@ fn a_quorum_goes_on_without_its_active_controller() {
     assert_eq!(quorum.observers[0].replica_id, 4);
     let other = format!("127.0.0.1:{}", ports[leader % 3]);
     assert_eq!(create(&other, "nowhere"), NOT_CONTROLLER);
-    // The active controller dies: the others elect one, and the broker finds it.
+    // Kill the active controller. The others elect a new one, and the broker discovers it.
     let dead = nodes[leader - 1].take().expect("it runs");
     dead.kill();
     assert_eq!(create(&broker, "between"), 0);
     let quorum = describe(&broker);
     assert_ne!(quorum.leader_id as usize, leader);
-    // It comes back as a follower, and the new leader hands over when it stops.
+    // It returns as a follower, and the new leader transfers leadership when it stops.
     nodes[leader - 1] = Some(homes[leader - 1].start());
     let quorum = until("the lost one caught up", || all_caught_up(&broker, 4));
     let second = quorum.leader_id as usize;
@@ -132,7 +132,7 @@ fn a_quorum_goes_on_without_its_active_controller() {
     nodes[3].take().expect("it runs").stop();
 }
 
-/// `kafka-metadata-quorum`, which has to succeed.
+/// Runs `kafka-metadata-quorum`, which must succeed.
 fn quorum_tool(args: &[&str]) {
     let output = Command::new(env!("CARGO_BIN_EXE_milena"))
         .arg("kafka-metadata-quorum")

@@ -29,7 +29,7 @@ fn coordinator_of(wire: &mut Wire, key_type: i8, key: &str) -> Option<i32> {
     (found.error_code == 0).then_some(found.node_id)
 }
 
-/// A key of these that a broker coordinates.
+/// Returns one of the keys that the given broker coordinates.
 fn key_at(wire: &mut Wire, key_type: i8, keys: &[&'static str], broker: i32) -> &'static str {
     let at = |wire: &mut Wire, key: &str| {
         until("a coordinator", || coordinator_of(wire, key_type, key)) == broker
@@ -58,7 +58,7 @@ fn create(wire: &mut Wire, name: &str, brokers: &[i32]) {
     assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
 }
 
-/// A controller that is a broker too, and two brokers.
+/// One combined node and two brokers.
 fn three() -> Vec<Home> {
     let ports = milena_testkit::free_ports::<1>();
     let voters = static_voters(&ports);
@@ -89,7 +89,7 @@ fn a_transaction_reaches_over_brokers_and_outlives_its_coordinator() {
         .map(|(id, node)| (*id, Wire::connect(&node.address)))
         .collect();
     let first = wires.get_mut(&1).expect("it runs");
-    // Coordinated at 2, written at 3, with the offsets of a group at 3.
+    // Broker 2 coordinates the transaction. Broker 3 has its partition and the group's offsets.
     let keys = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
     let group = key_at(first, GROUP, &keys, 3);
     let old = key_at(first, TRANSACTION, &keys, 2);
@@ -124,7 +124,7 @@ fn a_transaction_reaches_over_brokers_and_outlives_its_coordinator() {
     let mut all = vec![kept(old), kept(old), kept(new), kept(new)];
     assert_eq!(committed(&mut third, "t"), all);
     assert_eq!(read(&mut third, "t", 0).len(), 6);
-    // The coordinator dies with an open transaction; the next one ends it.
+    // The coordinator is killed during a transaction, which its successor completes.
     let wires = [address(&nodes, 3), address(&nodes, 2)];
     let mut producer = Producer::of(wires, new, group, NEW, 60_000);
     producer.sent("t", "outlived");

@@ -25,12 +25,12 @@ const NOW: i64 = 1_700_000_000_000;
 const EFFECT_WITHIN: Duration = Duration::from_secs(30);
 const OFFSETS: &str = "__consumer_offsets";
 const TRANSACTIONS: &str = "__transaction_state";
-/// The smallest that a topic may have.
+/// The minimum segment size of a topic.
 const SEGMENT_BYTES: u64 = 1 << 20;
 /// The timestamp gap between rounds, which rolls the previous round's segment.
 const ROUND_MS: i64 = 60_000;
 
-/// A node that looks for dirty logs all the time.
+/// A node that checks for dirty logs continuously.
 fn home() -> Home {
     Home::new().with("log.cleaner.backoff.ms", "20")
 }
@@ -54,14 +54,14 @@ fn keyed(records: &[(Option<&str>, Option<&str>)], timestamp: i64) -> Bytes {
     builder.build().to_bytes()
 }
 
-/// A compacted topic whose segments are closed by time.
+/// Creates a compacted topic whose segments roll by time.
 fn compacted(wire: &mut Wire, topic: &str, more: &[(&str, &str)]) {
     let mut configs = vec![("cleanup.policy", "compact"), ("segment.ms", "1000")];
     configs.extend(more);
     wire.create_topic(topic, 1, &configs);
 }
 
-/// One batch with every key from `0` to `keys`, later than all before.
+/// Produces one batch with every key from `0` to `keys` and a later timestamp than all previous batches.
 fn round(wire: &mut Wire, topic: &str, keys: usize, value: Option<&str>) {
     let keys: Vec<String> = (0..keys).map(|key| key.to_string()).collect();
     let records: Vec<_> = keys.iter().map(|key| (Some(key.as_str()), value)).collect();
@@ -142,7 +142,7 @@ fn a_compacted_topic_keeps_the_newest_record_of_each_key() {
             .collect::<Vec<_>>()
     };
     let found = read_all(&mut wire, "kept");
-    // The last round is in the active segment, the one before is what was newest below.
+    // The last round is in the active segment. The previous round has the latest values in the older segments.
     assert_eq!(found, [expected(6..9, "c"), expected(9..12, "d")].concat());
     let checkpoint = home.data().join("cleaner-offset-checkpoint");
     home.within(EFFECT_WITHIN, "the checkpoint", || {
@@ -257,7 +257,7 @@ fn the_keys_of_the_broker_rule_the_cleaner() {
     home.within(EFFECT_WITHIN, "log.cleaner.io.max.bytes.per.second", || {
         is_clean(&mut wire, "ruled", 20, 2)
     });
-    // 43,690 places of 24 bytes, a ten thousandth of them used: four keys at a time.
+    // 43,690 slots of 24 bytes at a load factor of 0.0001 hold four keys.
     let said = |keys: u64| home.log().contains(&format!(" keys={keys} "));
     assert!(said(4) && !said(8));
     alter(
@@ -275,7 +275,7 @@ fn the_keys_of_the_broker_rule_the_cleaner() {
     alter(&mut wire, BROKER, "", "log.cleaner.threads", "2");
     home.within(EFFECT_WITHIN, "log.cleaner.threads", || {
         round(&mut wire, "ruled", 20, Some("x"));
-        // Two share the buffer.
+        // Two cleaner threads share the buffer.
         home.log()[before..].contains(" keys=4 ")
     });
     println!("compaction: 6 broker keys");
@@ -307,7 +307,7 @@ fn the_topic_keys_of_the_broker_rule_where_a_topic_says_nothing() {
     let key = "log.cleaner.min.compaction.lag.ms";
     alter(&mut wire, BROKER, "", key, "0");
     home.within(EFFECT_WITHIN, key, || is_clean(&mut wire, "plain", 2, 3));
-    // Nothing is dirty enough, and then all is overdue.
+    // No log reaches the dirty ratio, but then the maximum compaction lag is exceeded.
     alter(
         &mut wire,
         BROKER,
@@ -344,7 +344,7 @@ fn the_topic_keys_of_the_broker_rule_where_a_topic_says_nothing() {
     println!("compaction: 5 keys of the broker for its topics");
 }
 
-/// Steps of the last cleaning.
+/// The number of steps in the last cleaning.
 fn steps(home: &Home) -> u32 {
     let log = home.log();
     let (_, after) = log.rsplit_once(" steps=").expect("something was cleaned");
@@ -399,7 +399,7 @@ fn compact_and_delete_do_both() {
     home.within(EFFECT_WITHIN, "it is deleted", || {
         log_start(&mut wire, "both") == wire.log_end("both")
     });
-    // A topic of either kind becomes one of the other.
+    // A topic can switch between the cleanup policies.
     alter(&mut wire, TOPIC, "both", "retention.ms", "-1");
     alter(&mut wire, TOPIC, "both", "cleanup.policy", "delete");
     for value in ["a", "b", "c"] {
@@ -414,7 +414,7 @@ fn compact_and_delete_do_both() {
     });
 }
 
-/// Of one commit, so that a thousand fill several segments.
+/// The metadata size of one commit, so that a thousand commits fill several segments.
 const METADATA_BYTES: usize = 4_000;
 
 fn commit(wire: &mut Wire, offset: i64) -> i16 {
@@ -458,7 +458,7 @@ fn committed(wire: &mut Wire) -> i64 {
     }
 }
 
-/// Bytes of the segments of a topic.
+/// The total size of a topic's segments.
 fn bytes_of(home: &Home, topic: &str) -> u64 {
     let dirs = std::fs::read_dir(home.data()).expect("the data directory");
     let partitions = dirs.filter_map(Result::ok).filter(|dir| {
@@ -531,7 +531,7 @@ fn the_states_of_transactions_stay_small() {
         .with("log.segment.delete.delay.ms", "100");
     let node = home.start();
     Wire::connect(&node.address).create_topic("t", 1, &[]);
-    // It is in every record about it, as the key.
+    // The name is the key of each of its records.
     let name: &str = "n".repeat(METADATA_BYTES).leak();
     let mut producer = Producer::start(&node, name, NEW, 60_000);
     let mut most = 0;

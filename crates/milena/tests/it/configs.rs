@@ -194,7 +194,7 @@ fn bad_configs_are_refused() {
     println!("configs: {} refusals", cases.len() + 1);
 }
 
-/// Resources of every kind, each with a key that it may have.
+/// One resource of each type, with a valid key.
 const RESOURCES: [(i8, &str, &str); 6] = [
     (TOPIC, "c", "retention.ms"),
     (4, "", "log.retention.ms"),

@@ -1,4 +1,4 @@
-//! What brokers log and accept when users come through a console.
+//! Tests what brokers log and accept for requests made through a console.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -53,7 +53,7 @@ fn a_topic_partition_or_offset_that_is_not_there_is_named() {
     }
 }
 
-/// As in `kafka-console-consumer … | head -1`: no further record comes that could not be written.
+/// As in `kafka-console-consumer … | head -1`, where no further record arrives to trigger a write error.
 #[test]
 fn a_consumer_ends_when_its_reader_has_gone() {
     let home = Home::new();

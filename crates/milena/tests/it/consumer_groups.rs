@@ -18,7 +18,7 @@ use crate::node::{Home, PATIENCE};
 use crate::wire::Wire;
 
 const GROUP: &str = "g";
-/// The code of a group among the resources that have configs.
+/// The config resource type of a group.
 const GROUP_RESOURCE: i8 = 32;
 
 /// A client-side member, which adopts its assignment immediately.
@@ -57,7 +57,7 @@ impl Member {
     }
 }
 
-/// All members that are alive; a dead one keeps what it had until the group takes it away.
+/// The live members. A dead member keeps its partitions until the group revokes them.
 struct Group {
     wire: Wire,
     topic: (&'static str, milena_base::Uuid),
@@ -157,7 +157,7 @@ fn partitions_have_one_reader_and_move_when_it_dies() {
     group.settles_at(&[1, 1, 1]);
     group.join("four");
     group.settles_at(&[0, 1, 1, 1]);
-    // A busy member falls silent; its partition moves when its session is over.
+    // A member with a partition stops sending heartbeats. The partition moves when its session expires.
     let busy = group.members.iter().position(|m| !m.owned.is_empty());
     group.members.remove(busy.expect("three of them"));
     group.settles_at(&[1, 1, 1]);

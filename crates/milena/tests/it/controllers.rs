@@ -20,7 +20,7 @@ use crate::cluster::{all_caught_up, describe, home, static_voters, until};
 use crate::node::{Home, Node};
 use crate::wire::Wire;
 
-/// Kills and pauses of the active controller, in turns.
+/// The number of alternating kills and pauses of the active controller.
 const ROUNDS: usize = 6;
 
 /// Three controllers, then brokers.
@@ -188,7 +188,7 @@ fn what_several_nodes_refuse() {
     let wrong = ErrorCode::InvalidUpdateVersion;
     assert_eq!(set_feature(&mut wire, "group.version", 9, 1), wrong);
     assert_eq!(set_feature(&mut wire, "group.version", 0, 1), wrong);
-    // Not before every controller has registered.
+    // This succeeds only after every controller has registered.
     until("group.version goes down", || {
         let done = set_feature(&mut wire, "group.version", 0, 2);
         (done == ErrorCode::None).then_some(())
@@ -216,7 +216,7 @@ fn what_several_nodes_refuse() {
     nodes[4].take().expect("it runs").stop();
     assert_eq!(unregister_broker(&mut wire, 5), ErrorCode::None);
     assert_eq!(unregister_broker(&mut wire, 5), unknown);
-    // So is a controller, unless it is the active one.
+    // A controller can also be unregistered, unless it is active.
     let leader = describe(&broker).leader_id;
     let other = leader % 3 + 1;
     nodes[other as usize - 1].take().expect("it runs").kill();

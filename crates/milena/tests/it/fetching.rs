@@ -30,7 +30,7 @@ impl Topic {
         Topic { name, id }
     }
 
-    /// A fetch outside of any session: partition and offset.
+    /// Builds a sessionless fetch for pairs of partition and offset.
     pub fn fetch(&self, wanted: &[(i32, i64)]) -> FetchRequest {
         let partitions = wanted.iter().map(|(partition, offset)| FetchPartition {
             partition: *partition,
@@ -64,7 +64,7 @@ pub fn bytes(data: &PartitionData) -> Bytes {
     }
 }
 
-/// Five batches of one record of 1000 bytes each; gives the size of one.
+/// Produces five batches with one 1000-byte record each, and returns the batch size.
 fn fill(wire: &mut Wire, topic: &str) -> usize {
     let mut size = 0;
     for index in 0..5 {
@@ -285,7 +285,7 @@ fn a_session_tells_only_what_changed() {
     unknown.session_id = id.wrapping_add(1).max(1);
     let code = ErrorCode::FetchSessionIdNotFound.code();
     assert_eq!(wire.call(&unknown, 18).error_code, code);
-    // Epoch −1 ends the session.
+    // Epoch −1 closes the session.
     assert_eq!(wire.call(&next(-1), 18).session_id, 0);
     assert_eq!(wire.call(&next(4), 18).error_code, code);
     println!("sessions: 8 fetches");

@@ -65,7 +65,7 @@ fn bytes(response: &FetchResponse) -> usize {
     }
 }
 
-/// The files of a directory whose names end so, with their sizes, by name.
+/// Returns the files with this suffix and their sizes, sorted by name.
 pub fn files(dir: &Path, ending: &str) -> Vec<(PathBuf, u64)> {
     let mut found: Vec<(PathBuf, u64)> = fs::read_dir(dir)
         .map(|entries| entries.filter_map(Result::ok).collect::<Vec<_>>())
@@ -241,7 +241,7 @@ fn connections_beyond_the_limit_wait_for_a_place() {
     assert!(third.is_served());
 }
 
-/// The listener between brokers is exempt only where clients have another one.
+/// The inter-broker listener is exempt only if clients have a separate listener.
 #[test]
 fn the_only_listener_has_the_limit_too() {
     let node = Home::new().with("max.connections", "1").start();
@@ -325,12 +325,11 @@ fn segments_and_their_indexes_have_the_configured_sizes() {
     assert_eq!(logs.len(), 3, "two batches a segment: {logs:?}");
     assert_eq!(logs[2], 1_048_576, "preallocated");
     assert!(logs[0] < 900_000, "cut when it was closed");
-    // Each batch but a segment's first has an entry.
+    // Every batch except a segment's first has an index entry.
     assert_eq!(sizes("brokers", ".index")[..2], [8, 8]);
     let logs = sizes("own", ".log");
     assert!(logs.len() == 1 && logs[0] < 2_100_000, "{logs:?}");
-    // Indexes that are full close their segment: 83 bytes are six entries of the time index, the last of which is kept
-    // for the end.
+    // A full index rolls its segment. 83 bytes hold six time index entries, and the last is reserved for the roll.
     for (topic, segments) in [("brokers", 4..=8), ("own", 1..=1)] {
         for _ in 0..24 {
             assert_eq!(wire.produce(topic, kilobyte(now_ms()), -1).error_code, 0);
@@ -398,7 +397,7 @@ fn segments_roll_by_the_records_times() {
     }
 }
 
-/// A home whose properties lack a key.
+/// Removes a key from the properties.
 pub fn without(mut home: Home, key: &str) -> Home {
     let kept = home.properties.iter().filter(|(name, _)| *name != key);
     let kept: Vec<(String, String)> = kept.map(|(k, v)| (k.to_owned(), v.to_owned())).collect();
@@ -497,7 +496,7 @@ fn files_of_deleted_segments_stay_for_a_while() {
     drop(node);
 }
 
-/// Bytes of a partition's log for each codec, at these levels.
+/// Returns the log size for each codec at these compression levels.
 fn compressed(levels: [(&str, &str); 3]) -> Vec<u64> {
     let mut home = Home::new();
     for (key, level) in levels {
@@ -584,7 +583,7 @@ fn the_metadata_log_rolls_and_is_summed_up_by_size() {
     }
     let dir = home.data().join("__cluster_metadata-0");
     home.within(SOON, "there are snapshots", || {
-        // The first is what the node was formatted with.
+        // The first snapshot is the bootstrap snapshot.
         files(&dir, ".checkpoint").iter().any(|(path, _)| {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             !name.starts_with("00000000000000000000-")

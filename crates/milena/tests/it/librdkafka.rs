@@ -1,5 +1,5 @@
-//! librdkafka, by the rdkafka crate, as its users use it: idempotent and transactional producers, codecs, headers, and
-//! consumers of a group.
+//! Tests typical uses of librdkafka through the rdkafka crate: idempotent and transactional producers, codecs, headers
+//! and consumer groups.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -101,7 +101,7 @@ fn every_codec_goes_through_an_idempotent_producer_and_a_group() {
         }
         producer.flush(WITHIN).expect("all are acknowledged");
     }
-    // The first member reads a part and commits it; the next goes on from there.
+    // The first member consumes and commits some records, and the next continues from there.
     let first = consumer(&node, "readers", &codecs);
     let mut found = read(&first, EACH);
     first

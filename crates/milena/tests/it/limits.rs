@@ -1,4 +1,4 @@
-//! Limits on connections that change while a node runs.
+//! Tests dynamic changes to connection limits.
 
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::{ApiVersionsRequest, IncrementalAlterConfigsRequest};

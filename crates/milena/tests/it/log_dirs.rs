@@ -45,7 +45,7 @@ fn two_dirs() -> Home {
         .with("log.segment.bytes", "1048576")
         .with("replica.fetch.backoff.ms", "50")
         .with("log.segment.delete.delay.ms", "100")
-        // What is throttled stays so for the length of a test.
+        // A long quota window keeps a move throttled for the whole test.
         .with("alter.log.dirs.replication.quota.window.num", "60")
         .with("alter.log.dirs.replication.quota.window.size.seconds", "5");
     home.format(&Uuid([7; 16]).to_string());

@@ -16,14 +16,14 @@ const NODES: [u16; 3] = [1, 2, 3];
 const ALL: &str = "1,2,3";
 pub(super) const PLAIN: &str = "plain";
 pub(super) const IN_TRANSACTIONS: &str = "moved";
-/// What is replicated thrice, and has to be in sync before the next node may go.
+/// Topics with three replicas, which must be in sync before the next node is replaced.
 const TOPICS: [&str; 4] = [
     PLAIN,
     IN_TRANSACTIONS,
     "__consumer_offsets",
     "__transaction_state",
 ];
-/// Three replicas of everything; two have to hold what is acknowledged.
+/// Three replicas of everything, and two for an acknowledgement.
 pub(super) const PROPERTIES: &str = "\
 offsets.topic.num.partitions=3
 offsets.topic.replication.factor=3
@@ -33,16 +33,16 @@ transaction.state.log.min.isr=2
 min.insync.replicas=2
 group.initial.rebalance.delay.ms=0
 ";
-/// How long the clients may take until they have come further.
+/// The timeout for the clients to make progress.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Records that each of them has to come further by.
+/// The number of records by which each client must advance.
 pub(super) const FURTHER: u64 = 50;
 
-/// How much work there is, and by which release.
+/// The size of the load and the Kafka release.
 pub(super) struct Load {
     kafka: String,
     records_per_second: u64,
-    /// Records that all have to come further between one replacement and the next.
+    /// The number of records by which all clients must advance between replacements.
     between: u64,
 }
 
@@ -60,7 +60,7 @@ pub fn run() -> Result<(), String> {
     replace(&Load::small())
 }
 
-/// `cargo xtask replace`: the same as large as wanted, with any release.
+/// `cargo xtask replace`: runs this part with a configurable load and release.
 pub fn command(arguments: &[String]) -> Result<(), String> {
     java::needed()?;
     let mut load = Load::small();
@@ -134,7 +134,7 @@ impl Work {
         Ok(line)
     }
 
-    /// Waits until all of them have come further.
+    /// Waits until all clients have made progress.
     pub(super) fn goes_on(&mut self, by: u64) -> Result<(), String> {
         let before = self.progress()?;
         let until = Instant::now() + PATIENCE;
@@ -158,7 +158,7 @@ impl Drop for Work {
     }
 }
 
-/// The number behind a word.
+/// Parses the number that follows `name`.
 fn number(line: &str, name: &str) -> Result<u64, String> {
     let mut words = line.split_whitespace().skip_while(|word| *word != name);
     let found = words.nth(1).and_then(|text| text.parse().ok());
@@ -210,7 +210,7 @@ fn under_work(
     Ok(())
 }
 
-/// The node stops in order, and the other program takes over its directories and its properties file.
+/// Shuts the node down cleanly and starts the other implementation on its directories and properties file.
 fn exchange(
     cluster: &mut Cluster,
     work: &mut Work,
@@ -229,7 +229,7 @@ fn exchange(
     for topic in TOPICS {
         cluster.wait_led(other, topic, "", ALL)?;
     }
-    // It leads again what it led before, so that every node is a leader once under each program.
+    // Restore preferred leaders, so that every node leads under both implementations.
     cluster.elect_preferred(other)?;
     work.goes_on(load.between)
 }

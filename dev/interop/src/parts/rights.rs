@@ -45,7 +45,7 @@ pub fn run() -> Result<(), String> {
     keep(&table)
 }
 
-/// Keeps what was told, or says where it differs from what is kept.
+/// Stores the responses, or reports where they differ from the stored ones.
 fn keep(table: &str) -> Result<(), String> {
     let text = format!(
         "What Apache Kafka {} tells clients by their rights. Written by `UPDATE=1 cargo xtask interop rights`.\n{table}",
@@ -69,7 +69,7 @@ fn keep(table: &str) -> Result<(), String> {
     }
 }
 
-/// Both kinds of listeners with logins, an authorizer, and every user that asks.
+/// Returns properties with authentication on both listener types, an authorizer, and all test users.
 fn secured(place: &Place, clients: u16) -> String {
     const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let mut users = format!("{MODULE} username=\"root\" password=\"{PASSWORD}\"");

@@ -1,5 +1,5 @@
-//! Logins by SASL: Java's tools and librdkafka are told the same by Milena and by Apache Kafka, and a node of each forms one
-//! cluster in which both log in.
+//! Tests SASL authentication. Java's tools and librdkafka must get the same results from Milena and Apache Kafka, and
+//! one node of each forms a cluster with mutual authentication.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use super::{java, python};
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 const SCRAM: &str = "SCRAM-SHA-512";
-/// Mechanism, user and password: right and wrong ones.
+/// Valid and invalid combinations of mechanism, user and password.
 const LOGINS: [[&str; 3]; 5] = [
     ["PLAIN", "alice", "alice-pw"],
     ["PLAIN", "alice", "wrong"],
@@ -22,7 +22,7 @@ const LOGINS: [[&str; 3]; 5] = [
     [SCRAM, "bob", "wrong"],
     [SCRAM, "nobody", "bob-pw"],
 ];
-/// Both listeners of every node, which logs in to the others as `node`.
+/// Enables SASL on both listeners of every node. Nodes authenticate as `node`.
 const ALL_LOG_IN: &str = "\
 listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT,PLAINTEXT:SASL_PLAINTEXT
 sasl.enabled.mechanisms=PLAIN
@@ -49,7 +49,7 @@ pub fn run() -> Result<(), String> {
     one_cluster(&mut tools)
 }
 
-/// What all clients say of their logins at a node of this program.
+/// Returns the login results of all clients against a node of this implementation.
 fn told_by(maker: Maker, tools: &mut ToolHost, python: &Path) -> Result<String, String> {
     let place = Place::standalone()?;
     let [port] = milena_testkit::free_ports();
@@ -113,7 +113,7 @@ fn told(place: &Place, port: u16, tools: &mut ToolHost, python: &Path) -> Result
     }
 }
 
-/// Properties by which a Java tool logs in.
+/// Writes a Java tool's login properties to a file.
 fn client_file(dir: &Path, mechanism: &str, user: &str, password: &str) -> Result<PathBuf, String> {
     let module = match mechanism {
         SCRAM => SCRAM_MODULE,
@@ -128,7 +128,7 @@ fn client_file(dir: &Path, mechanism: &str, user: &str, password: &str) -> Resul
     Ok(path)
 }
 
-/// Two voters, so that neither goes on without the other, and a topic that each copies from the other.
+/// Uses two voters, so that both are required, and a topic that each replicates from the other.
 fn one_cluster(tools: &mut ToolHost) -> Result<(), String> {
     let nodes = [
         (1, Maker::Milena, Roles::Both),

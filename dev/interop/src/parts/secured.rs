@@ -1,5 +1,5 @@
-//! One cluster of Milena and Apache Kafka with everything on: SASL over TLS at the brokers, certificates at the controller, and an
-//! authorizer. Each program is leader, follower and controller, and a forwarded request keeps its principal.
+//! Tests a mixed cluster with SASL over TLS on the brokers, certificates on the controller, and an authorizer. Each
+//! implementation acts as leader, follower and controller, and forwarded requests keep their principal.
 
 use std::fs;
 use std::path::Path;
@@ -54,7 +54,7 @@ fn one_cluster(release: &str, controller: Maker, dir: &Path) -> Result<(), Strin
         .try_for_each(|(id, ..)| cluster.end(*id, End::Killed))
 }
 
-/// Alice makes a topic that this broker leads, and no other. Its record needs both replicas.
+/// Alice creates a topic led by this broker and may create no other. Her record requires both replicas.
 fn use_broker(cluster: &Cluster, id: u16, dir: &Path) -> Result<(), String> {
     let tool = |user: &str, line: &str| {
         let file = dir.join("client.properties");
@@ -63,7 +63,7 @@ fn use_broker(cluster: &Cluster, id: u16, dir: &Path) -> Result<(), String> {
         );
         fs::write(&file, login + &tls::stores(dir, "client")).map_err(|error| error.to_string())?;
         let mut tool = Command::new("sh");
-        // Kafka's tools print some errors on the one stream and some on the other.
+        // Kafka's tools print some errors to stdout and others to stderr.
         tool.args(["-c", "exec \"$0\" \"$@\" >&2"])
             .arg(milena()?)
             .args(line.split(' '));

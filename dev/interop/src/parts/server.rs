@@ -1,4 +1,4 @@
-//! A broker under comparison, Milena or Apache Kafka: started on a properties file, asked whether it serves, ended.
+//! Starts, probes and stops a Milena or Apache Kafka broker.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -14,23 +14,23 @@ const START_LIMIT: Duration = Duration::from_secs(180);
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Which program is meant.
+/// The implementation to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Maker {
     Milena,
     Kafka,
 }
 
-/// How a life ends.
+/// How a process is stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// SIGTERM, and it ends by itself.
+    /// SIGTERM, followed by a clean shutdown.
     Clean,
     /// SIGKILL.
     Killed,
 }
 
-/// Milena's program: `$MILENA_BIN`, or what cargo builds from this tree.
+/// Returns the Milena binary: `$MILENA_BIN`, or else a build of this tree.
 pub fn milena() -> Result<PathBuf, String> {
     static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     BUILT.get_or_init(build).clone()
@@ -46,25 +46,25 @@ fn build() -> Result<PathBuf, String> {
 /// A running broker; dropping it kills it.
 pub struct Server {
     child: Child,
-    /// Everything that it printed.
+    /// The file that receives its output.
     log: PathBuf,
     maker: Maker,
 }
 
 impl Server {
-    /// Starts it and waits until it knows itself as a broker.
+    /// Starts the server and waits until its metadata lists a broker.
     pub fn start(maker: Maker, properties: &Path, port: u16, log: &Path) -> Result<Server, String> {
         Server::spawn(maker, command(maker, properties)?, port, log)
     }
 
-    /// The same with a command of one's own.
+    /// Like [`Server::start`], with a custom command.
     pub fn spawn(maker: Maker, command: Command, port: u16, log: &Path) -> Result<Server, String> {
         let mut server = Server::launch(maker, command, log)?;
         server.wait_until_it_serves(port)?;
         Ok(server)
     }
 
-    /// Starts it and waits for nothing.
+    /// Starts the server without waiting for it.
     pub fn launch(maker: Maker, mut command: Command, log: &Path) -> Result<Server, String> {
         let out = File::options().create(true).append(true).open(log);
         let out = out.map_err(|e| format!("{}: {e}", log.display()))?;
@@ -129,7 +129,7 @@ impl Server {
         let limit = Instant::now() + STOP_LIMIT;
         loop {
             match self.child.try_wait().map_err(|e| e.to_string())? {
-                // A JVM that is told to end says so by 128 + SIGTERM.
+                // After SIGTERM, a JVM exits with status 128 + 15.
                 Some(status) if matches!(status.code(), Some(0 | 143)) => return Ok(()),
                 Some(status) => {
                     return Err(format!(
@@ -154,12 +154,12 @@ impl Drop for Server {
     }
 }
 
-/// What starts a node on a properties file.
+/// Returns the command that starts a node with a properties file.
 pub fn command(maker: Maker, properties: &Path) -> Result<Command, String> {
     command_of(java::KAFKA, maker, properties)
 }
 
-/// The same with a release of Apache Kafka of one's own choice.
+/// Like [`command`], for a specific Apache Kafka release.
 pub fn command_of(release: &str, maker: Maker, properties: &Path) -> Result<Command, String> {
     let mut command = match maker {
         Maker::Milena => {
@@ -173,7 +173,7 @@ pub fn command_of(release: &str, maker: Maker, properties: &Path) -> Result<Comm
     Ok(command)
 }
 
-/// With options as `KAFKA_OPTS` has them, whichever program it is.
+/// Sets options in the format of `KAFKA_OPTS`, for either implementation.
 pub fn with_options(mut command: Command, options: &str) -> Command {
     if !options.is_empty() {
         command

@@ -1,5 +1,6 @@
-//! Share groups in one cluster of Milena and Apache Kafka: share consumers of Java 4.3.1 and 4.4.0 and of librdkafka work, while leaders and
-//! coordinators are all Apache Kafka's, then all Milena's, and back. Each record is accepted, and none comes again after that.
+//! Tests share groups in a mixed cluster. Share consumers of Java 4.3.1, Java 4.4.0 and librdkafka run while all
+//! leaders and coordinators move from Apache Kafka to Milena and back. Each record must be accepted and never
+//! redelivered afterwards.
 
 use std::process::{Child, Command, Stdio};
 
@@ -9,7 +10,7 @@ use super::{examples, java};
 
 use Maker::{Kafka, Milena};
 
-/// They go on for so long: a hundred come in half a second.
+/// This determines the duration: 100 records are produced every half second.
 const RECORDS: &str = "12000";
 const OLDER_CLIENTS: &str = "4.3.1";
 const CONTROLLER: u16 = 4;
@@ -22,7 +23,7 @@ share.coordinator.state.topic.replication.factor=3
 share.coordinator.state.topic.min.isr=1
 min.insync.replicas=1
 ";
-/// What follows the leader of a record: its group, and what became of it.
+/// The internal topics that store a record's group and delivery state.
 const INTERNAL: [&str; 2] = ["__share_group_state", "__consumer_offsets"];
 
 pub fn run() -> Result<(), String> {
@@ -41,7 +42,7 @@ pub fn run() -> Result<(), String> {
         .and_then(|()| changes(&mut cluster, &mut storms));
     let ended = moved.and_then(|()| storms.iter_mut().try_for_each(Storm::end));
     for storm in &mut storms {
-        // Where something failed it is still at work.
+        // It is still running if the test failed.
         let _ended = storm.child.kill();
     }
     ended.map_err(|why| cluster.report(&why))?;
@@ -54,7 +55,7 @@ pub fn run() -> Result<(), String> {
     Ok(())
 }
 
-/// Producer and consumers of one kind, with a topic of their own.
+/// A producer and consumers of one client type, with a separate topic.
 struct Storm {
     topic: &'static str,
     child: Child,
@@ -85,7 +86,7 @@ fn storms(cluster: &Cluster) -> Result<Vec<Storm>, String> {
 }
 
 impl Storm {
-    /// Waits for its end: everything was accepted, and nothing came again.
+    /// Waits for completion and checks that every record was accepted and not redelivered.
     fn end(&mut self) -> Result<(), String> {
         let mut said = String::new();
         if let Some(mut pipe) = self.child.stdout.take() {
@@ -100,7 +101,7 @@ impl Storm {
     }
 }
 
-/// Apache Kafka has everything, then Milena, then Apache Kafka again, and at last both.
+/// Moves all leadership to Apache Kafka, to Milena, back to Apache Kafka, and finally to both.
 fn changes(cluster: &mut Cluster, storms: &mut [Storm]) -> Result<(), String> {
     for maker in [Kafka, Milena, Kafka] {
         let (stays, goes): (Vec<_>, Vec<_>) = BROKERS.iter().partition(|(_, of)| *of == maker);

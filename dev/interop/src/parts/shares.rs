@@ -1,5 +1,5 @@
-//! Share groups by Java's share consumers (`dev/interop/java/ShareFacts.java`): the same facts on Apache Kafka and on Milena, by clients of two
-//! releases; and what was accepted before the node was killed does not come again.
+//! Checks that Java share consumers of two releases (`dev/interop/java/ShareFacts.java`) behave identically on Apache
+//! Kafka and Milena, and that accepted records are not redelivered after the node is killed.
 
 use std::fs;
 use std::io::Write;
@@ -56,7 +56,7 @@ fn start(maker: Maker, place: &Place) -> Result<Server, String> {
     Server::start(maker, &place.properties(), place.port, &log)
 }
 
-/// What the consumers said.
+/// Runs the consumers and returns their output.
 fn consumers(place: &Place, release: &str, words: &[&str]) -> Result<String, String> {
     let bootstrap = place.bootstrap();
     let words = [&[bootstrap.as_str()], words].concat();

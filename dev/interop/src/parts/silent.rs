@@ -1,4 +1,5 @@
-//! Ten thousand connections that never log in, at a listener with TLS and SASL. `dev/interop/python/silent.py` says what has to hold.
+//! Opens 10,000 connections that never authenticate to a listener with TLS and SASL. The checks are in
+//! `dev/interop/python/silent.py`.
 
 use std::fs;
 use std::process::Command;
@@ -30,7 +31,7 @@ pub fn run() -> Result<(), String> {
     python.arg(certificates.path().join("ca.pem"));
     let told = said(python, "").map_err(|why| format!("{why}\n{}", server.said()))?;
     print!("  {told}");
-    // All of them come from one address, which the log names once a minute.
+    // All connections come from one address, which is logged once a minute.
     let log = server.said();
     match log.matches("within 30 s").count() {
         1..=4 => server.end(End::Clean).map(drop),

@@ -1,6 +1,6 @@
-//! A storage directory that goes to and fro: we format it, Apache Kafka starts on it and bootstraps from our snapshot; we
-//! open what it wrote, win the next epoch, append and take a snapshot; Apache Kafka starts on that, with and without the
-//! log before the snapshot. `kafka-dump-log` reads every file in between.
+//! Exchanges a storage directory between both implementations. Milena formats it, and Apache Kafka bootstraps from
+//! Milena's snapshot. Milena then opens it, wins the next epoch, appends and takes a snapshot. Apache Kafka starts on
+//! the result, with and without the log before the snapshot. `kafka-dump-log` reads every file between the steps.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -46,7 +46,7 @@ fn now() -> Now {
 }
 
 struct Place {
-    /// Removed at the end.
+    /// Deleted on drop.
     root: tempfile::TempDir,
     port: u16,
     controller_port: u16,
@@ -127,7 +127,7 @@ fn format_place(place: &Place, initial: InitialControllers) -> Result<(), String
     Ok(())
 }
 
-// ---- Apache Kafka's lives
+// ---- Apache Kafka's runs
 
 /// A node that is stopped when it is dropped.
 struct Node(u32);
@@ -200,7 +200,7 @@ fn unfences(batch: &MetadataBatch) -> bool {
     })
 }
 
-/// Every batch of the log's segments, in order; one that is being written is left out.
+/// Returns every batch of the log in order, except one that is still being written.
 fn batches(place: &Place) -> Result<Vec<MetadataBatch>, String> {
     let mut segments: Vec<PathBuf> = fs::read_dir(place.partition())
         .map_err(|e| e.to_string())?
@@ -216,7 +216,7 @@ fn batches(place: &Place) -> Result<Vec<MetadataBatch>, String> {
     Ok(all)
 }
 
-/// Apache Kafka began with what our bootstrap snapshot says, in its order.
+/// Checks that Apache Kafka's log starts with the records of Milena's bootstrap snapshot, in order.
 fn check_first_records(place: &Place) -> Result<(), String> {
     let batches = batches(place)?;
     let first = batches.first().ok_or("Apache Kafka wrote nothing")?;
@@ -230,7 +230,7 @@ fn check_first_records(place: &Place) -> Result<(), String> {
     let disk = OsDisk;
     let ours = milena_node_dirs::metadata_log::bootstrap_records(&disk, &place.data());
     let ours = ours.map_err(|e| e.to_string())?;
-    // Its transaction begins with a record of its own.
+    // The first record only begins the transaction.
     let taken = values.get(1..=ours.len()).unwrap_or_default();
     if taken.iter().copied().ne(&ours) {
         return Err("Apache Kafka's first records are not those of our bootstrap snapshot".into());
@@ -288,7 +288,7 @@ fn dump(place: &Place) -> Result<(), String> {
     Ok(())
 }
 
-// ---- our lives
+// ---- Milena's runs
 
 struct Replica {
     raft: Raft,
@@ -299,7 +299,7 @@ struct Replica {
     loader: Loader,
 }
 
-/// Opens what Apache Kafka wrote, wins `epoch`, appends; with `trim` what lies before the snapshot goes.
+/// Opens Apache Kafka's log, wins `epoch` and appends. With `trim`, it deletes the log before the snapshot.
 fn we_live(place: &Place, epoch: i32, trim: bool) -> Result<(), String> {
     let mut replica = Replica::open(place)?;
     let active = replica.active.ok_or("we did not win an epoch")?;

@@ -1,6 +1,6 @@
-//! Kafka Streams applications whose members are a streams group (KIP-1071): one counts words through a repartition topic, the other joins streams and a
-//! table, exactly once while the group's coordinator is killed, and while Apache Kafka and Milena take turns. The same on Apache Kafka alone, to compare
-//! what the applications see.
+//! Runs two Kafka Streams applications in streams groups (KIP-1071). One counts words through a repartition topic, and
+//! the other joins streams and a table. Results must be exactly once while the coordinator is killed and while Apache
+//! Kafka and Milena alternate. A run on Apache Kafka alone provides the reference.
 
 use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader, Write};
@@ -12,7 +12,7 @@ use super::place::Place;
 use super::server::{End, Maker, Server, milena};
 use super::tool_host::ToolHost;
 
-/// An application with what it gets, what has to come out of that, and the release of its clients.
+/// An application with its input, its expected output and its client release.
 struct Application {
     program: &'static str,
     records: u64,
@@ -36,7 +36,7 @@ const OLDER_CLIENTS: &str = "4.3.1";
 const IN_TIME: Duration = Duration::from_secs(180);
 const SETTINGS: &str = "transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n\
                         group.streams.initial.rebalance.delay.ms=500\n";
-/// What `kafka-streams-groups` is asked while the application is at work.
+/// The `kafka-streams-groups` commands that run while the application is active.
 const QUESTIONS: &[&str] = &[
     "--list --state",
     "--describe --group words --state --verbose",
@@ -49,7 +49,7 @@ const QUESTIONS: &[&str] = &[
     "--delete --group words",
 ];
 
-/// Who coordinates the group, one after the other on the same directory.
+/// The sequences of implementations that coordinate the group on the same directory.
 const RUNS: &[[Maker; 3]] = &[
     [Maker::Kafka; 3],
     [Maker::Milena; 3],
@@ -81,7 +81,7 @@ pub fn run() -> Result<(), String> {
     Ok(())
 }
 
-/// What the application was told of its group at the end.
+/// Runs the application and returns its final view of the group.
 fn work(of: &Application, makers: &[Maker; 3]) -> Result<String, String> {
     let place = Place::standalone()?;
     let file = OpenOptions::new().append(true).open(place.properties());
@@ -124,7 +124,7 @@ fn work(of: &Application, makers: &[Maker; 3]) -> Result<String, String> {
             None => return Err(format!("{line}\n-- the broker said:\n{}", server.said())),
         }
         if began.elapsed() > IN_TIME {
-            // It may have ended by itself; then there is nothing to end.
+            // It may already have exited.
             let _ended = application.kill();
             return Err(format!(
                 "not done in time\n-- the broker said:\n{}",
@@ -147,11 +147,11 @@ fn work(of: &Application, makers: &[Maker; 3]) -> Result<String, String> {
     Ok(group)
 }
 
-/// Kafka's tool and ours say the same of a group on Milena.
+/// Checks that Kafka's and Milena's tools print the same for a group on Milena.
 fn compare_tools(place: &Place) -> Result<(), String> {
     let mut kafka = ToolHost::start(java::KAFKA)?;
     let (tool, bootstrap) = ("kafka-streams-groups", place.bootstrap());
-    // Kafka's order is that of hashes.
+    // Kafka prints in hash order.
     let sorted = |text: &str| {
         let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
         lines.sort();

@@ -1,4 +1,5 @@
-//! Old clusters of Apache Kafka with a ZooKeeper: real brokers fill their directories and stop, and Milena goes on with them.
+//! Migrates ZooKeeper-mode clusters: real Apache Kafka brokers write data and stop, and Milena continues on their
+//! directories.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ pub mod by_hand;
 pub mod killed;
 pub mod secured;
 
-/// What is done in the container that takes the volume over.
+/// The script to run in the container that takes over the volume.
 const USE: &str = r#"set -e
 timeout 80 cub kafka-ready -b localhost:9092 1 70
 at="--bootstrap-server localhost:9092"
@@ -25,11 +26,11 @@ timeout 60 kafka-producer-perf-test.sh --topic plain --num-records 10 --record-s
   --transaction-duration-ms 5 --command-property bootstrap.servers=localhost:9092
 "#;
 
-/// A broker from before KRaft.
+/// A ZooKeeper-mode broker.
 pub struct OldBroker {
     pub dir: PathBuf,
     pub port: u16,
-    /// As `KAFKA_OPTS` has them.
+    /// Options in the format of `KAFKA_OPTS`.
     pub options: String,
     running: Option<Server>,
 }
@@ -47,7 +48,7 @@ impl OldBroker {
         Ok(broker)
     }
 
-    /// Its properties file alone.
+    /// Writes the properties file without starting the broker.
     pub fn prepare(dir: &Path, id: i32, connect: &str, more: &str) -> Result<OldBroker, String> {
         let [port] = milena_testkit::free_ports();
         fs::create_dir_all(dir).map_err(|e| e.to_string())?;
@@ -70,7 +71,7 @@ impl OldBroker {
         self.dir.join("server.properties")
     }
 
-    /// Adds a listener behind the one for clients.
+    /// Adds a listener after the client listener.
     pub fn listen(&self, listener: &str) -> Result<(), String> {
         let text = fs::read_to_string(self.file()).map_err(|e| e.to_string())?;
         let own = self.address();
@@ -78,7 +79,7 @@ impl OldBroker {
         fs::write(self.file(), text).map_err(|e| e.to_string())
     }
 
-    /// On what is there.
+    /// Restarts the broker on its existing data.
     pub fn start_again(&mut self, version: &str) -> Result<(), String> {
         let mut command = Command::new(java::root().join("dev/interop/apache-kafka"));
         command
@@ -102,7 +103,7 @@ impl OldBroker {
         self.running.take().map_or(Ok(()), |it| it.end(End::Killed))
     }
 
-    /// The same file and directories.
+    /// Starts Milena on the same properties file and directories.
     pub fn start_milena(&mut self) -> Result<(), String> {
         let command = with_options(command(Maker::Milena, &self.file())?, &self.options);
         let log = self.dir.join("milena.log");
@@ -117,7 +118,7 @@ impl OldBroker {
     }
 }
 
-/// All at once: a JVM takes its time.
+/// Starts the brokers in parallel, because JVMs start slowly.
 pub fn start_all(version: &str, nodes: &mut [OldBroker]) -> Result<(), String> {
     std::thread::scope(|scope| {
         let nodes = nodes.iter_mut();
@@ -150,7 +151,7 @@ pub fn produce(at: &str, topic: &str, numbers: std::ops::Range<u32>) -> Result<(
     }
 }
 
-/// Records, a group's offset and a transaction.
+/// Writes records, a committed offset and a transaction.
 fn use_old(at: &str) -> Result<(), String> {
     let create = [
         "kafka-topics",
@@ -191,7 +192,7 @@ fn use_old(at: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// 2.5.0 in wurstmeister's volume. Then only the image and the container's name are others.
+/// Migrates a wurstmeister volume written by 2.5.0. Only the image and the container name change.
 fn classic() -> Result<(), String> {
     let is_root = Command::new("id").arg("-u").output();
     if is_root.is_ok_and(|id| id.stdout != b"0\n") {
@@ -240,7 +241,7 @@ fn classic() -> Result<(), String> {
     back_in_a_container(&root, &variables)
 }
 
-/// The same service gives the volume back, and can then say what it would take over.
+/// The same service rolls the volume back, and can then report what it would migrate.
 fn back_in_a_container(root: &Path, variables: &[&str]) -> Result<(), String> {
     let wait =
         "timeout 90 bash -c 'sleep 2; while pgrep -x milena > /dev/null; do sleep 0.2; done'";
@@ -259,7 +260,7 @@ fn back_in_a_container(root: &Path, variables: &[&str]) -> Result<(), String> {
     Ok(())
 }
 
-/// 3.9.2 on three nodes. The last one that stopped has the most records, and comes back last.
+/// Migrates three 3.9.2 nodes. The one that stopped last has the most records and restarts last.
 fn three() -> Result<(), String> {
     let home = milena_testkit::temp_dir();
     let zookeeper = ZooKeeper::start_in(NEW, home.path().join("zookeeper"))?;

@@ -1,4 +1,5 @@
-//! Clients' metrics (KIP-714): what is answered, beside Apache Kafka, and what Java's producer and consumer push to a Milena node.
+//! Tests client metrics (KIP-714): compares the responses with Apache Kafka's, and checks what the Java producer and
+//! consumer push to Milena.
 
 use std::fs::File;
 use std::io::Write;
@@ -12,7 +13,7 @@ use super::server::{End, Maker, Server, milena};
 use super::{answers, java};
 
 const LIMIT: Duration = Duration::from_secs(60);
-/// A client's last push comes when it ends, and stays for three intervals: until the other client has ended, too.
+/// A client's final push is retained for three intervals, which must last until the other client has exited.
 const INTERVAL_MS: &str = "20000";
 const RECORDS: usize = 100;
 const PAUSE: Duration = Duration::from_millis(30);
@@ -68,7 +69,7 @@ fn finish(status: std::io::Result<std::process::ExitStatus>) -> Result<(), Strin
     }
 }
 
-/// One of Kafka's own tools, which gets a line now and then.
+/// Runs a Kafka tool and periodically writes a line to its input.
 fn work(name: &str, bootstrap: &str, flags: &[&str]) -> Result<(), String> {
     let mut tool = java::tool(name, java::KAFKA)?;
     tool.args(["--bootstrap-server", bootstrap, "--topic", "orders"]);
@@ -76,7 +77,7 @@ fn work(name: &str, bootstrap: &str, flags: &[&str]) -> Result<(), String> {
     let mut child = tool.spawn().map_err(|error| error.to_string())?;
     let mut input = child.stdin.take().ok_or("no pipe to java")?;
     for number in 0..RECORDS {
-        // The consumer reads none of it, and may have ended.
+        // The consumer does not read its input and may have exited.
         if writeln!(input, "{number}").is_err() {
             break;
         }
@@ -86,7 +87,7 @@ fn work(name: &str, bootstrap: &str, flags: &[&str]) -> Result<(), String> {
     finish(child.wait())
 }
 
-/// The sum over all clients. What they tell of single topics is in it already.
+/// Returns the sum over all clients, which already includes their per-topic values.
 fn value(page: &Page, name: &str) -> f64 {
     let is_wanted =
         |series: &page::Series| series.name == name && !series.labels.contains_key("topic");
@@ -94,7 +95,7 @@ fn value(page: &Page, name: &str) -> f64 {
     series.map(|(_, value)| value).sum()
 }
 
-/// How many series of clients there are once the page is as it should be.
+/// Waits until `holds` accepts the page, and returns the number of client series.
 fn wait_for(port: u16, holds: impl Fn(&Page) -> bool) -> Result<usize, String> {
     let end = Instant::now() + LIMIT;
     loop {

@@ -1,5 +1,5 @@
-//! TLS between Milena, Apache Kafka and their clients: a cluster of one node each, whose listeners ask everybody for a certificate,
-//! used by Java's console clients, by librdkafka and by kafka-python.
+//! Tests a cluster of one Milena and one Apache Kafka node whose listeners all require client certificates, with Java's
+//! console clients, librdkafka and kafka-python.
 
 use std::fs;
 use std::io::Write;
@@ -13,10 +13,10 @@ use super::{java, kafka_python};
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAB0Q";
 const PATIENCE: Duration = Duration::from_secs(90);
 const LINES: usize = 1000;
-/// Seconds for one run of kcat.
+/// The timeout for one run of kcat, in seconds.
 const LIMIT: &str = "30";
 
-/// An authority, a certificate for each node, and one for a client: of version 1, as OpenSSL 3.0 makes it without further options.
+/// Creates a CA and certificates for each node and a client. The client's is version 1, the default of OpenSSL 3.0.
 const CERTIFICATES: &str = "
 openssl req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -subj /CN=CA -days 2
 printf 'subjectAltName=DNS:localhost,IP:127.0.0.1' > node.ext
@@ -34,7 +34,7 @@ pub fn run() -> Result<(), String> {
     let used = cluster.use_it();
     used.map_err(|why| cluster.report(&why))?;
     cluster.milena.end(End::Clean)?;
-    // Without the other's vote it would wait long for a controller.
+    // Without the other node's vote, a clean shutdown would wait a long time for a controller.
     cluster.kafka.end(End::Killed)?;
     println!("  {LINES} records by each client through both nodes, and copied between them");
     Ok(())
@@ -43,9 +43,9 @@ pub fn run() -> Result<(), String> {
 struct Cluster {
     milena: Server,
     kafka: Server,
-    /// Of the listeners for clients, Milena's first.
+    /// The ports of the client listeners, Milena's first.
     ports: [u16; 2],
-    /// Removed at the end.
+    /// Deleted on drop.
     root: tempfile::TempDir,
 }
 
@@ -59,7 +59,7 @@ pub(super) fn certificates() -> Result<tempfile::TempDir, String> {
     said(shell, "").map(|_| root)
 }
 
-/// The keys of one end's stores.
+/// Returns the key store and trust store properties of one peer.
 pub(super) fn stores(root: &Path, name: &str) -> String {
     let root = root.display();
     format!(
@@ -149,7 +149,7 @@ impl Cluster {
                 "",
             )?;
         }
-        // Written by way of one node and read by way of the other.
+        // Produce through one node and consume through the other.
         self.java("kafka-console-producer", 0, &["--topic", "java"], &typed)?;
         let count = LINES.to_string();
         let read = [
@@ -184,7 +184,7 @@ impl Cluster {
         self.wait_for_copies(deadline)
     }
 
-    /// Each node copies through TLS what the other leads.
+    /// Waits until each node has replicated the other's partitions over TLS.
     fn wait_for_copies(&self, deadline: Instant) -> Result<(), String> {
         loop {
             let told = self.java(
@@ -202,7 +202,7 @@ impl Cluster {
         }
     }
 
-    /// A tool of Apache Kafka's, connected to one of the nodes.
+    /// Runs an Apache Kafka tool against one of the nodes.
     fn java(&self, name: &str, node: usize, words: &[&str], typed: &str) -> Result<String, String> {
         let mut tool = java::tool(name, java::KAFKA)?;
         tool.args([
@@ -215,7 +215,7 @@ impl Cluster {
         said(tool, typed)
     }
 
-    /// What kafka-python reads of a topic that it has written to.
+    /// Produces and consumes with kafka-python, and returns the consumed records.
     fn python(&self, topic: &str) -> Result<String, String> {
         let (python, source) = kafka_python::installed()?;
         let mut python = Command::new(python);
@@ -248,7 +248,7 @@ impl Cluster {
     }
 }
 
-/// What a program prints that is typed this.
+/// Runs a program with this input and returns its output.
 pub(super) fn said(mut program: Command, typed: &str) -> Result<String, String> {
     program
         .stdin(Stdio::piped())

@@ -13,7 +13,7 @@ use super::tool_host::{Said, ToolHost};
 const MODULES: &str = "org.apache.kafka.common.security";
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Whose tools ask.
+/// Selects Kafka's or Milena's tools.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Tools {
     Java,
@@ -140,7 +140,7 @@ impl Life<'_> {
         Ok(())
     }
 
-    /// Properties by which a tool logs in.
+    /// Writes a tool's login properties to a file.
     fn file(&self, name: &str, mechanism: &str, line: &str) -> Result<String, String> {
         let path = self.place.root.path().join(format!("{name}.properties"));
         let text = format!(
@@ -183,7 +183,7 @@ impl Life<'_> {
         })
     }
 
-    /// For what has to succeed.
+    /// Runs a command that must succeed.
     fn ask(&mut self, tools: Tools, user: &str, words: &[&str]) -> Result<Said, String> {
         let client = self.user(user)?;
         let said = self.run(tools, "kafka-delegation-tokens", &client, words)?;
@@ -193,7 +193,8 @@ impl Life<'_> {
         }
     }
 
-    /// Notes whether something can be done, and what Java says where it can't: our tools have words of their own.
+    /// Records whether a command succeeds. Only the Java tools' errors are recorded, because Milena's are worded
+    /// differently.
     fn say(
         &mut self,
         tools: Tools,

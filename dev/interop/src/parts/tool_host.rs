@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use super::java;
 
-/// How long a tool may take, in milliseconds, before it is ended and its process with it.
+/// The timeout for a tool, in milliseconds. On timeout, the whole process exits.
 const TOOL_MS_MAX: u32 = 90_000;
-/// The status of a tool that did not end in time.
+/// The exit status of a tool that timed out.
 const LATE: i32 = 124;
-/// The process itself enforces that limit; this is for the case that it does not.
+/// A fallback in case the process fails to enforce that timeout itself.
 const ANSWER_LIMIT: Duration = Duration::from_millis(TOOL_MS_MAX as u64 + 30_000);
 
-/// What a tool left behind.
+/// A tool's exit status and output.
 #[derive(Debug)]
 pub struct Said {
     pub status: i32,
@@ -23,7 +23,7 @@ pub struct Said {
     pub err: String,
 }
 
-/// A JVM with one release's tools; dropping it ends it.
+/// A JVM with one release's tools. Dropping it stops the JVM.
 pub struct ToolHost {
     version: &'static str,
     child: Child,
@@ -38,7 +38,7 @@ impl ToolHost {
         ToolHost::start_with(version, "")
     }
 
-    /// With options as `KAFKA_OPTS` has them.
+    /// Starts the JVM with options in the format of `KAFKA_OPTS`.
     pub fn start_with(version: &'static str, options: &str) -> Result<ToolHost, String> {
         let mut child = java::start_answering_with("Tools", version, &[], options)?;
         let pipe = child.stdin.take().ok_or("no pipe to java")?;
@@ -79,7 +79,7 @@ impl ToolHost {
         }
     }
 
-    /// Like [`ToolHost::run`] for a tool that has to succeed; what it printed.
+    /// Like [`ToolHost::run`], but requires success and returns the output.
     pub fn ok(&mut self, tool: &str, words: &[&str], typed: &str) -> Result<Said, String> {
         let said = self.run(tool, words, typed)?;
         match said.status {

@@ -1,5 +1,5 @@
-//! The lines that a new user types, word for word, on a broker with defaults: by the scripts in `bin`, and by Apache
-//! Kafka's own tools, 4.4.0 and 2.5.0. What our tools and those of 4.4.0 print of the same broker is compared.
+//! Runs a new user's first commands verbatim against a default broker, with the scripts in `bin` and with Apache
+//! Kafka's tools of 4.4.0 and 2.5.0. The output of Milena's tools is compared with that of 4.4.0.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
@@ -92,7 +92,7 @@ impl Ours {
         command
     }
 
-    /// The lines in their order; what was written.
+    /// Runs the commands in order and returns the produced lines.
     fn lines(&self) -> Result<Vec<String>, String> {
         expect(CREATE, &self.run(CREATE)?, "Created topic test.")?;
         expect(LIST, &self.run(LIST)?, "test")?;
@@ -125,7 +125,7 @@ impl Ours {
         finished(line, &mut self.command(line))
     }
 
-    /// One line after the other, as from a keyboard.
+    /// Sends the lines one at a time, as if typed.
     fn type_lines(&self, lines: &[String]) -> Result<(), String> {
         let mut child = spawn(self.command(PRODUCE).stdin(Stdio::piped()))?;
         let mut keyboard = child.0.stdin.take().ok_or("no pipe")?;
@@ -137,7 +137,7 @@ impl Ours {
         child.wait(PRODUCE)
     }
 
-    /// Reads so many lines, then interrupts it.
+    /// Consumes `count` lines, then interrupts the consumer.
     fn consume(&self, count: usize) -> Result<Vec<String>, String> {
         let mut child = spawn(self.command(CONSUME).stdout(Stdio::piped()))?;
         let out = child.0.stdout.take().ok_or("no pipe")?;
@@ -157,13 +157,13 @@ impl Ours {
         let pid = child.0.id().to_string();
         let told = Command::new("kill").args(["-INT", &pid]).status();
         told.map_err(|e| e.to_string())?;
-        // As for Kafka's tool the status of an interrupted consumer says that it was interrupted.
+        // As with Kafka's tool, the exit status reports the interruption, so it is ignored.
         let _ = child.wait(CONSUME);
         Ok(read)
     }
 }
 
-/// The same lines by Kafka's tools of one release; a topic `test` is there already.
+/// Runs the same commands with one release of Kafka's tools. The topic `test` already exists.
 fn theirs(tools: &mut ToolHost, version: &str, written: &mut Vec<String>) -> Result<(), String> {
     let mut run = |line: &str, typed: &str| {
         let words: Vec<&str> = line.split(' ').collect();
@@ -176,7 +176,7 @@ fn theirs(tools: &mut ToolHost, version: &str, written: &mut Vec<String>) -> Res
     let lines: Vec<String> = (1..=200).map(|n| format!("by {version} {n}")).collect();
     run(PRODUCE, &(lines.join("\n") + "\n"))?;
     written.extend(lines);
-    // Without a number it would wait for more.
+    // Without a message limit, it would wait for more records.
     let consume = format!(
         "{CONSUME} --max-messages {} --timeout-ms 30000",
         written.len()
@@ -210,7 +210,7 @@ fn same(ours: &Ours, kafka: &mut ToolHost, line: &str) -> Result<(), String> {
     }
 }
 
-/// Kafka's tools say some lists in the order of a hash table.
+/// Kafka's tools print some lists in hash order.
 fn in_order(text: &str) -> Vec<&str> {
     let mut lines: Vec<&str> = text.lines().collect();
     lines.sort_unstable();
@@ -224,7 +224,7 @@ fn expect(line: &str, said: &str, wanted: &str) -> Result<(), String> {
     }
 }
 
-/// A child that does not outlive us.
+/// A child process that is killed on drop.
 struct Running(Child);
 
 impl Running {
@@ -253,7 +253,7 @@ fn spawn(command: &mut Command) -> Result<Running, String> {
     Ok(Running(child))
 }
 
-/// Its output, through a file so that no full pipe stops it.
+/// Runs a command and returns its output. It writes to a file, so that a full pipe cannot block it.
 fn finished(line: &str, command: &mut Command) -> Result<String, String> {
     let out = output_file()?;
     let writer = out.reopen().map_err(|e| e.to_string())?;

@@ -1,5 +1,6 @@
-//! Transactions: in a directory that goes from Milena to Apache Kafka and back with open ones in it, in a cluster of both,
-//! and copies of a topic exactly once while the copier and the node are killed. But for the copiers the clients are those of `dev/interop/java/Transactions.java`.
+//! Tests open transactions in a directory that moves from Milena to Apache Kafka and back, transactions in a mixed
+//! cluster, and exactly-once copies of a topic while the copier and the node are killed. Except for the copiers, the
+//! clients are in `dev/interop/java/Transactions.java`.
 
 mod copier;
 pub mod copy;
@@ -17,7 +18,7 @@ pub fn run() -> Result<(), String> {
     copy::small()
 }
 
-/// Apache Kafka's clients in a JVM, one command after the other; dropping it ends it.
+/// A JVM that runs commands with Apache Kafka's clients. Dropping it stops the JVM.
 struct Clients {
     child: Child,
     input: ChildStdin,
@@ -46,7 +47,7 @@ impl Clients {
         }
     }
 
-    /// The answer must be this.
+    /// Runs a command and checks its reply.
     fn expect(&mut self, command: &str, wanted: &str) -> Result<(), String> {
         let said = self.say(command)?;
         match said == wanted {
@@ -55,7 +56,7 @@ impl Clients {
         }
     }
 
-    /// Commands that must go well.
+    /// Runs commands that must succeed.
     fn all(&mut self, commands: &[&str]) -> Result<(), String> {
         commands.iter().try_for_each(|c| self.expect(c, "ok"))
     }
@@ -63,7 +64,7 @@ impl Clients {
 
 impl Drop for Clients {
     fn drop(&mut self) {
-        // It may have ended by itself; then there is nothing to end.
+        // It may already have exited.
         let _ended = self.child.kill();
         let _status = self.child.wait();
     }

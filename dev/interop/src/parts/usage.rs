@@ -1,5 +1,5 @@
-//! What users of confluent-kafka, aiokafka and kafkajs do with groups and transactions (`dev/interop/usage`): each program
-//! says the same of Apache Kafka and of Milena.
+//! Runs typical group and transaction programs with confluent-kafka, aiokafka and kafkajs (`dev/interop/usage`). Each
+//! must print the same on Apache Kafka and Milena.
 
 use std::fs::File;
 use std::io::Write;
@@ -11,10 +11,10 @@ use super::server::{End, Maker, Server};
 use super::{java, python};
 
 const KAFKAJS: &str = "kafkajs@2.2.4";
-/// Transactions on one broker.
+/// Allows transactions on a single broker.
 const PROPERTIES: &str =
     "transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n";
-/// Seconds for one program.
+/// The timeout for one program, in seconds.
 const LIMIT: &str = "180";
 
 pub fn run() -> Result<(), String> {
@@ -45,7 +45,7 @@ pub fn run() -> Result<(), String> {
     theirs.server.end(End::Clean)
 }
 
-/// Where kafkajs is, fetched once.
+/// Installs kafkajs once and returns its location.
 fn node_modules() -> Result<PathBuf, String> {
     let place = std::path::absolute(java::target_dir().join("usage-js"));
     let place = place.map_err(|e| e.to_string())?;

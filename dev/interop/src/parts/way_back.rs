@@ -1,4 +1,4 @@
-//! Clusters that Milena has taken over from ZooKeeper and gives back: the old brokers have all that was written meanwhile.
+//! Rolls migrated clusters back from Milena to ZooKeeper mode. The old brokers must have all data written in between.
 
 use super::takeover::{OldBroker, produce, start_all};
 use super::tool_host::ToolHost;
@@ -14,7 +14,7 @@ fn there_and_back(version: &'static str, brokers: i32) -> Result<(), String> {
     let home = milena_testkit::temp_dir();
     let zookeeper = ZooKeeper::start_in(OLD, home.path().join("zookeeper"))?;
     let connect = format!("127.0.0.1:{}", zookeeper.port);
-    // The last tools that a broker of 1.0 understands.
+    // A 1.0 broker needs older tools.
     let is_oldest = version == "1.0.2";
     let tools = if is_oldest { "2.5.0" } else { version };
     let mut nodes = Vec::new();
@@ -75,7 +75,7 @@ fn there_and_back(version: &'static str, brokers: i32) -> Result<(), String> {
     there_again(&mut nodes)
 }
 
-/// A second take-over keeps the topic that was made during the first.
+/// A second migration keeps the topic that was created after the first.
 fn there_again(nodes: &mut [OldBroker]) -> Result<(), String> {
     nodes.iter_mut().try_for_each(OldBroker::start_milena)?;
     nodes.iter().try_for_each(OldBroker::serves)?;
@@ -108,8 +108,8 @@ fn read_some(at: &str, group: &str) -> Result<(), String> {
     tool(&[&read[..], &[group], &some, &["--bootstrap-server", at]].concat()).map(drop)
 }
 
-/// One record, in a transaction of the same producer each time. It has a topic of its own: a marker takes an offset, and
-/// the groups' offsets are to tell how many records they have read.
+/// Writes one record in a transaction, always with the same producer. It uses a separate topic, because a marker takes
+/// an offset and the groups' offsets must equal the number of records read.
 fn transact(at: &str) -> Result<(), String> {
     let bootstrap = format!("bootstrap.servers={at}");
     let perf = ["kafka-producer-perf-test", "--topic", "paid"];
@@ -123,7 +123,7 @@ fn transact(at: &str) -> Result<(), String> {
     }
 }
 
-/// What the old brokers tell.
+/// Checks the state that the old brokers report.
 fn check(at: &str, olds: &mut ToolHost) -> Result<(), String> {
     let there = ["--bootstrap-server", at];
     let until = std::time::Instant::now() + std::time::Duration::from_secs(180);

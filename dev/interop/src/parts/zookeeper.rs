@@ -1,4 +1,4 @@
-//! Nodes that are told nothing but a real ZooKeeper's address.
+//! Tests nodes that are configured only with the address of a real ZooKeeper.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,13 +10,13 @@ use super::java;
 use super::server::{End, Maker, Server, command, milena};
 use super::tool_host::ToolHost;
 
-/// The one in wurstmeister/zookeeper, and the last one that Apache Kafka came with.
+/// The release in wurstmeister/zookeeper, and the last one that Apache Kafka shipped.
 pub const OLD: &str = "3.4.13";
 pub const NEW: &str = "3.8.4";
 const PATIENCE: Duration = Duration::from_secs(180);
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// A ZooKeeper whose data stays where it is started again.
+/// A ZooKeeper server that keeps its data across restarts.
 pub struct ZooKeeper {
     version: &'static str,
     pub port: u16,
@@ -73,7 +73,7 @@ pub fn wait(what: &str, mut holds: impl FnMut() -> bool) -> Result<(), String> {
 struct Node {
     dir: PathBuf,
     connect: String,
-    /// Of its listener.
+    /// The host of its listener.
     host: String,
     port: u16,
     running: Option<Server>,
@@ -106,7 +106,7 @@ impl Node {
         );
         let file = self.dir.join("server.properties");
         fs::write(&file, text).map_err(|e| e.to_string())?;
-        // The log of this life alone says whether it serves.
+        // Only the log of this run may be used to detect readiness.
         let log = self.dir.join("log");
         let _ = fs::remove_file(&log);
         let command = command(Maker::Milena, &file)?;
@@ -139,7 +139,7 @@ impl Node {
     }
 }
 
-/// One of our tools; what it printed.
+/// Runs a Milena tool and returns its output.
 pub fn tool(words: &[&str]) -> Result<String, String> {
     let run = Command::new(milena()?).args(words).output();
     let output = run.map_err(|e| format!("{words:?}: {e}"))?;
@@ -170,7 +170,7 @@ pub fn run() -> Result<(), String> {
     tools.ok("kafka-topics", &create, "")?;
     let told = ["--broker-list", &*address, "--topic", "old"];
     tools.ok("kafka-console-producer", &told, "one\ntwo\nthree\n")?;
-    // What old tools find in ZooKeeper itself.
+    // Old tools read ZooKeeper directly.
     let shown = wait("the topic is shown in ZooKeeper", || {
         let words = [
             "--zookeeper",
@@ -203,7 +203,7 @@ pub fn run() -> Result<(), String> {
     node.end(End::Clean)
 }
 
-/// Three nodes, kills while they are founded, and a ZooKeeper that goes and comes back under load.
+/// Tests three nodes with kills during cluster creation, and a ZooKeeper restart under load.
 pub fn whole() -> Result<(), String> {
     let place = milena_testkit::temp_dir();
     let mut zookeeper = ZooKeeper::start(NEW, place.path())?;
@@ -264,7 +264,7 @@ pub fn whole() -> Result<(), String> {
     nodes.iter_mut().try_for_each(|node| node.end(End::Killed))
 }
 
-/// Writes 200 records a second, and notes in a file what was acknowledged.
+/// Produces 200 records per second and logs the acknowledgements to a file.
 fn write(address: &str, written: &Path) -> Result<Child, String> {
     let out = fs::File::create(written).map_err(|e| e.to_string())?;
     let producer = Command::new(milena()?)
@@ -277,7 +277,7 @@ fn write(address: &str, written: &Path) -> Result<Child, String> {
     producer.map_err(|e| e.to_string())
 }
 
-/// Fails where an acknowledged record is not there.
+/// Fails if an acknowledged record is missing.
 fn check_read(acknowledged: &[String], address: &str) -> Result<(), String> {
     let count = acknowledged.len().to_string();
     let read = ["kafka-console-consumer", "--topic", "t", "--from-beginning"];
@@ -292,7 +292,7 @@ fn check_read(acknowledged: &[String], address: &str) -> Result<(), String> {
     }
 }
 
-/// The values that a verifiable producer had acknowledged.
+/// Returns the values that were acknowledged to a verifiable producer.
 fn acknowledged(file: &Path) -> Result<Vec<String>, String> {
     let text = fs::read_to_string(file).map_err(|e| e.to_string())?;
     let lines = text.lines().filter_map(|line| {
@@ -303,7 +303,7 @@ fn acknowledged(file: &Path) -> Result<Vec<String>, String> {
     Ok(lines.collect())
 }
 
-/// A founder is killed a little later each time, and another node comes before it is back.
+/// Kills a founder at successively later points. Another node starts before it returns.
 fn founders_die(dir: &Path, zookeeper: &ZooKeeper) -> Result<(), String> {
     const ROUNDS: u64 = 12;
     for round in 0..ROUNDS {

@@ -50,12 +50,12 @@ pub fn run() -> Result<(), String> {
     Ok(())
 }
 
-/// A ZooKeeper and a node that log in to one another.
+/// A ZooKeeper and a node that authenticate to each other.
 struct Case {
     version: &'static str,
     server_login: String,
     client_login: String,
-    /// For both programs.
+    /// JVM-style options for both processes.
     options: String,
 }
 
@@ -98,7 +98,7 @@ fn with_certificates() -> Result<(), String> {
     known.end(End::Clean)
 }
 
-/// Settings of a ZooKeeper with TLS and of its clients. Both ends have one certificate, and trust it.
+/// TLS settings for ZooKeeper and its clients. Both sides use and trust the same certificate.
 pub struct Secure {
     pub server: String,
     pub connect: String,
@@ -130,7 +130,7 @@ impl Secure {
     }
 }
 
-/// A store with a key and its certificate, and the certificate alone.
+/// Creates a key store and a separate copy of its certificate.
 fn certificate(dir: &Path) -> Result<(PathBuf, PathBuf), String> {
     let (store, trusted) = (dir.join("store.p12"), dir.join("trusted.pem"));
     let store_words = [
@@ -167,7 +167,7 @@ fn certificate(dir: &Path) -> Result<(PathBuf, PathBuf), String> {
     Ok((store, trusted))
 }
 
-/// A ZooKeeper with more settings, and its port.
+/// Starts a ZooKeeper with additional settings and returns it with its port.
 pub fn start<const N: usize>(
     dir: &Path,
     version: &str,

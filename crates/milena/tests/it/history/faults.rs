@@ -17,9 +17,9 @@ const OPS_MEANWHILE: u64 = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
-    /// SIGKILL, and a start.
+    /// SIGKILL, then a restart.
     Kill,
-    /// SIGTERM, and a start.
+    /// SIGTERM, then a restart.
     Restart,
     /// SIGSTOP, and SIGCONT when others have taken over.
     Pause,
@@ -29,7 +29,7 @@ enum Fault {
     Isolate,
     /// Its outgoing packets are dropped.
     OneWay,
-    /// Its connections end.
+    /// Its connections are closed.
     Disconnect,
 }
 
@@ -75,7 +75,7 @@ impl Faults {
         }
     }
 
-    /// With work before and after each.
+    /// Injects `count` faults, with client operations before and after each.
     pub fn many(&mut self, count: u64, prng: &mut Prng, nodes: &mut Nodes, world: &World) {
         for _ in 0..count {
             world.await_ops(OPS);
@@ -136,7 +136,7 @@ fn strike(fault: Fault, id: i32, prng: &mut Prng, nodes: &mut Nodes, world: &Wor
         }
         Fault::ShortPause => {
             nodes.node(id).pause();
-            // Shorter and longer than a session.
+            // The pause may be shorter or longer than the session timeout.
             thread::sleep(Duration::from_millis(prng.below(3_000)));
             nodes.node(id).resume();
         }

@@ -1,4 +1,4 @@
-//! A client's connections to nodes that come and go.
+//! A client's connections to nodes that may fail and restart.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;

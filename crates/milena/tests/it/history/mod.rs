@@ -25,16 +25,16 @@ use nodes::Nodes;
 
 pub const TOPIC: &str = "history";
 const PARTITIONS: i32 = 4;
-/// Ops between two faults.
+/// The number of operations between two faults.
 const OPS: u64 = 250;
 const IN_TIME: Duration = Duration::from_secs(60);
 
-/// What all clients of a run share.
+/// The state shared by all clients of a run.
 pub struct World {
-    /// Knows where the nodes are.
+    /// Tracks the nodes' addresses.
     pub client: Client,
     topic_id: Uuid,
-    /// Produce and EndTxn of the clients with transactions.
+    /// The Produce and EndTxn versions of the transactional clients.
     versions: (i16, i16),
     begun: Instant,
     /// Each client's pause after each operation.
@@ -92,7 +92,7 @@ impl World {
     }
 }
 
-/// Lets all clients end, however the run ends.
+/// Stops all clients on drop, even if the run fails.
 struct EndAll<'a>(&'a World);
 
 impl Drop for EndAll<'_> {
@@ -135,7 +135,7 @@ fn a_history_with_faults_has_no_anomaly() {
     }
 }
 
-/// Three nodes, as far as this user may in network namespaces.
+/// Runs three nodes, in network namespaces if the user is permitted to create them.
 fn cluster_under_faults(seed: u64, faults: u64, records: u64, network: Network) {
     let mut nodes = Nodes::start_three(network, &[]);
     nodes.create_topic(&nodes.client());
@@ -192,14 +192,14 @@ pub fn judge(ops: &[Op], name: &str) {
         std::fs::write(&path, lines.collect::<String>()).expect("it is written");
         panic!("anomalies; the ops are in {path}");
     }
-    // Some of each: with fewer transactions begun, fewer are aborted.
+    // Require some of each outcome. The limits are low, because a run with fewer transactions has fewer aborts.
     assert!(report.ok > 100 && report.failed > 3 && report.polled > 200);
 }
 
 /// The client settings of a run.
 pub struct Plan {
     pub seed: u64,
-    /// Produce and EndTxn of the clients with transactions.
+    /// The Produce and EndTxn versions of the transactional clients.
     pub versions: (i16, i16),
     /// Each client's pause after each operation.
     pub pause: Duration,

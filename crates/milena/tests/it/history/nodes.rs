@@ -25,7 +25,7 @@ pub enum Nodes {
 }
 
 impl Nodes {
-    /// With more keys for each.
+    /// Starts the nodes with additional configuration keys.
     pub fn start(count: u64, keys: &[(&str, &str)]) -> Nodes {
         if count > 1 {
             return Nodes::start_three(Network::Loopback, keys);
@@ -64,7 +64,7 @@ impl Nodes {
         }
     }
 
-    /// The replicas of a cluster end up the same, byte for byte.
+    /// Stops the nodes. A cluster's replicas must end up byte-identical.
     pub fn end(self, client: &Client) {
         let Nodes::Three(mut cluster) = self else {
             return;
@@ -87,7 +87,7 @@ impl Nodes {
         }
     }
 
-    /// The topic of the histories.
+    /// Creates the topic that the clients use.
     pub fn create_topic(&self, client: &Client) {
         match self {
             Nodes::One { .. } => {

@@ -45,7 +45,7 @@ pub fn reader(world: &World, process: u32, mut prng: Prng) {
     }
 }
 
-/// The ends of all partitions, once every transaction has ended.
+/// Returns the end offsets of all partitions once every transaction has completed.
 pub fn stable_ends(world: &World) -> Vec<i64> {
     let mut line = Line::new(world);
     let mut end = |partition: u32, isolation_level| {

@@ -1,4 +1,4 @@
-//! Producers: one that is only idempotent, and one with transactions that also reads in them.
+//! An idempotent producer, and a transactional producer that also consumes within its transactions.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use super::readers::Positions;
 use super::{PARTITIONS, TOPIC, World};
 use crate::transactional::now_ms;
 
-/// Sends batches, each again until it is acknowledged.
+/// Sends batches and retries each until it is acknowledged.
 pub fn idempotent(world: &World, process: u32, mut prng: Prng) {
     let mut producer = Producer::new(world, None);
     producer.init();
@@ -35,7 +35,7 @@ pub fn idempotent(world: &World, process: u32, mut prng: Prng) {
     }
 }
 
-/// One transaction after the other, of sends and polls; most are committed.
+/// Runs a sequence of transactions with sends and polls, and commits most of them.
 pub fn transactional(world: &World, process: u32, mut prng: Prng) {
     let mut producer = Producer::new(world, Some(format!("writer-{process}")));
     producer.init();
@@ -79,7 +79,7 @@ struct Producer<'a> {
     id: i64,
     epoch: i16,
     sequences: BTreeMap<u32, i32>,
-    /// It has left its transaction open.
+    /// Whether it left its transaction open.
     is_abandoned: bool,
 }
 
@@ -126,7 +126,7 @@ impl<'a> Producer<'a> {
         self.is_abandoned = false;
     }
 
-    /// Error code and base offset of a batch.
+    /// Sends a batch and returns the error code and base offset.
     fn send(&mut self, partition: u32, values: &[u64]) -> (i16, i64) {
         let sequence = self.sequences.get(&partition).copied().unwrap_or(0);
         let request = self.produce(partition, self.batch(sequence, values));
@@ -175,7 +175,7 @@ impl<'a> Producer<'a> {
         }
     }
 
-    /// Whether the transaction can go on.
+    /// Returns whether the transaction can continue.
     fn send_in_transaction(
         &mut self,
         world: &World,
@@ -213,7 +213,7 @@ impl<'a> Producer<'a> {
             });
     }
 
-    /// Ends the transaction one way or the other, or leaves it open.
+    /// Commits or aborts the transaction, or leaves it open.
     fn end(&mut self, is_good: bool, prng: &mut Prng, steps: &[Step]) -> Outcome {
         let wrote = steps.iter().any(|step| matches!(step, Step::Send { .. }));
         if !wrote {

@@ -123,19 +123,19 @@ impl Cluster {
         }
     }
 
-    /// With a release of Apache Kafka of one's own choice; directories are formatted at its level.
+    /// Uses a specific Apache Kafka release. Directories are formatted at its level.
     pub fn of_release(mut self, release: &str) -> Cluster {
         release.clone_into(&mut self.release);
         self
     }
 
-    /// With two log directories in each node.
+    /// Gives each node two log directories.
     pub fn with_two_dirs(mut self) -> Cluster {
         self.has_second = true;
         self
     }
 
-    /// With these lines in every properties file.
+    /// Adds these lines to every properties file.
     pub fn with(mut self, more: impl Into<String>) -> Cluster {
         self.more = more.into();
         self
@@ -146,7 +146,7 @@ impl Cluster {
         self
     }
 
-    /// From its next start on the node runs the other program, on the same directories and properties file.
+    /// Switches the node's implementation from its next start, keeping its directories and properties file.
     pub fn become_of(&mut self, id: u16, maker: Maker) {
         self.node_mut(id).maker = maker;
     }
@@ -211,7 +211,7 @@ impl Cluster {
         if node.roles != Roles::Broker {
             listeners.push(format!("CONTROLLER://127.0.0.1:{}", node.controller_port));
         }
-        // Of several that may win an election, Milena asks first.
+        // Milena has the shorter election timeout, so that it becomes a candidate first.
         let elections = match node.maker {
             Maker::Milena => "controller.quorum.election.timeout.ms=300",
             Maker::Kafka => "controller.quorum.election.timeout.ms=5000",
@@ -235,7 +235,7 @@ impl Cluster {
         )
     }
 
-    /// A new, empty directory for the node; what was there is gone.
+    /// Replaces the node's directory with a newly formatted one.
     pub fn format(&self, id: u16, voters: Voters) -> Result<(), String> {
         let path = self.properties(id);
         fs::write(&path, self.text(self.node(id))).map_err(|e| e.to_string())?;
@@ -255,7 +255,7 @@ impl Cluster {
         tool("kafka-storage", &words).map(drop)
     }
 
-    /// Starts a node; nothing is waited for.
+    /// Starts a node without waiting for it.
     pub fn launch(&mut self, id: u16) -> Result<(), String> {
         let maker = self.node(id).maker;
         let log = self.root.path().join(format!("node-{id}.log"));
@@ -271,7 +271,7 @@ impl Cluster {
         server.ok_or(format!("node {id} does not run"))?.end(end)
     }
 
-    /// Stops (`STOP`) the process, or lets it go on (`CONT`).
+    /// Pauses (`STOP`) or resumes (`CONT`) the process.
     pub fn signal(&self, id: u16, signal: &str) -> Result<(), String> {
         let server = self.node(id).server.as_ref();
         let pid = server.ok_or(format!("node {id} does not run"))?.pid();
@@ -285,7 +285,8 @@ impl Cluster {
         }
     }
 
-    /// Asks until the answer is one. Says what was waited for, and what the nodes printed last, where none came.
+    /// Polls until a value is returned. On timeout, the error names the condition and includes the nodes' last log
+    /// lines.
     pub fn until<T>(
         &self,
         what: &str,
@@ -307,7 +308,7 @@ impl Cluster {
         }
     }
 
-    /// `why`, and what each node that runs said last.
+    /// Returns `why` with the last log lines of each running node.
     pub fn report(&self, why: &str) -> String {
         let mut text = why.to_owned();
         for node in &self.nodes {
@@ -321,7 +322,7 @@ impl Cluster {
         text
     }
 
-    /// The quorum's replicas as the leader sees them, asked through any of the controllers that answers.
+    /// Returns the leader's view of the quorum's replicas, through any reachable controller.
     pub fn replicas(&self) -> Result<Vec<Replica>, String> {
         let out = self.quorum(&["describe", "--replication"])?;
         let rows = out.lines().skip(1).filter_map(|line| {
@@ -335,7 +336,7 @@ impl Cluster {
         Ok(rows.collect())
     }
 
-    /// `kafka-metadata-quorum` by the controllers that run.
+    /// Runs `kafka-metadata-quorum` against the running controllers.
     pub fn quorum(&self, words: &[&str]) -> Result<String, String> {
         self.quorum_with(&[], words)
     }
@@ -360,7 +361,7 @@ impl Cluster {
         tool("kafka-metadata-quorum", &all)
     }
 
-    /// Waits until exactly these vote, as the leader tells.
+    /// Waits until the leader reports exactly these voters.
     pub fn wait_voters(&self, ids: &[u16]) -> Result<(), String> {
         self.until(&format!("{ids:?} vote"), || {
             let replicas = self.replicas()?;
@@ -374,7 +375,7 @@ impl Cluster {
         })
     }
 
-    /// Leader and epoch, once there is one.
+    /// Waits for a leader and returns it with its epoch.
     pub fn leader(&self) -> Result<(u16, i32), String> {
         let out = self.quorum(&["describe", "--status"])?;
         let field = |name: &str| {
@@ -386,7 +387,7 @@ impl Cluster {
         leader.zip(epoch).ok_or(out)
     }
 
-    /// Waits until exactly these replicas have everything.
+    /// Waits until exactly these replicas have caught up.
     pub fn wait_caught_up(&self, ids: &[u16]) -> Result<(), String> {
         self.until(&format!("replicas {ids:?} have caught up"), || {
             let replicas = self.replicas()?;
@@ -422,7 +423,7 @@ impl Cluster {
         })
     }
 
-    /// Creates topics by way of a broker; each with one partition for each list of replicas.
+    /// Creates a topic through a broker, with one partition for each list of replicas.
     pub fn create(&self, asked: u16, topic: &str, assignment: &str) -> Result<(), String> {
         let bootstrap = self.broker(asked);
         let words = [
@@ -437,7 +438,7 @@ impl Cluster {
         tool("kafka-topics", &words).map(drop)
     }
 
-    /// Every partition goes back to its first replica.
+    /// Elects the preferred leader of every partition.
     pub fn elect_preferred(&self, asked: u16) -> Result<(), String> {
         let bootstrap = self.broker(asked);
         let words = [
@@ -497,17 +498,17 @@ impl Cluster {
     }
 }
 
-/// Runs one of Milena's tools; what it printed.
+/// Runs a Milena tool and returns its output.
 pub fn tool(name: &str, words: &[&str]) -> Result<String, String> {
     typed(name, words, "")
 }
 
-/// The same with something on its standard input.
+/// Like [`tool`], with standard input.
 pub fn typed(name: &str, words: &[&str], input: &str) -> Result<String, String> {
     said(name, words, input).map(|said| said.out)
 }
 
-/// The same, and what it said on its standard error.
+/// Like [`typed`], but also returns standard error.
 pub fn said(name: &str, words: &[&str], input: &str) -> Result<Said, String> {
     use std::io::Write;
     use std::process::Stdio;

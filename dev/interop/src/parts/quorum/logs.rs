@@ -1,4 +1,4 @@
-//! The metadata logs of several nodes, batch by batch: what two of them have, they have alike.
+//! Checks that the nodes' metadata logs are identical wherever they overlap.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -28,7 +28,7 @@ fn read(dir: &Path) -> Result<BTreeMap<i64, Vec<u8>>, String> {
     Ok(found)
 }
 
-/// How many batches were compared. The last of each log may not be committed, and so may differ.
+/// Returns the number of compared batches. The last batch of each log may be uncommitted and may differ.
 pub fn agree(dirs: &[PathBuf]) -> Result<usize, String> {
     let logs: Result<Vec<_>, String> = dirs.iter().map(|dir| read(dir)).collect();
     let logs = logs?;

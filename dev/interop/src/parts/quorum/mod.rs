@@ -1,5 +1,6 @@
-//! One quorum of Milena and Apache Kafka. Each follows and leads the other, sends it snapshots and hands over to it;
-//! brokers of each register with controllers of the other, are fenced when they fall silent, and leave.
+//! Tests a mixed quorum of Milena and Apache Kafka. Each follows and leads the other, sends it snapshots and transfers
+//! leadership to it. Brokers of each register with the other's controllers, are fenced if their heartbeats stop, and
+//! shut down.
 
 pub mod cluster;
 mod logs;
@@ -13,7 +14,7 @@ use cluster::{Cluster, Roles, Voters, tool, typed};
 
 use Maker::{Kafka, Milena};
 
-/// Prints a step with the seconds that it ended at.
+/// Prints a completed step with the elapsed seconds.
 macro_rules! say {
     ($text:literal $(, $value:expr)* $(,)?) => {
         println!("    {:>3} s  {}", begun().elapsed().as_secs(), format!($text $(, $value)*))
@@ -25,7 +26,7 @@ fn begun() -> Instant {
     *BEGUN.get_or_init(Instant::now)
 }
 
-/// Topics that make the metadata log longer than some snapshots.
+/// Enough topics for the metadata log to span several snapshots.
 const TOPICS: usize = 12;
 
 pub fn run() -> Result<(), String> {
@@ -85,7 +86,7 @@ fn milena_leads(cluster: &mut Cluster) -> Result<(), String> {
     Ok(())
 }
 
-/// Voter 1 comes late: what it lacks is in a snapshot.
+/// Voter 1 starts late and must catch up from a snapshot.
 fn kafka_joins_by_snapshot(cluster: &mut Cluster) -> Result<(), String> {
     let there = snapshots(cluster, 3)?;
     if there.is_empty() {
@@ -96,7 +97,7 @@ fn kafka_joins_by_snapshot(cluster: &mut Cluster) -> Result<(), String> {
     same_snapshot(cluster, 3, 1)?;
     cluster.wait_alive(1, &[1, 4])?;
     cluster.wait_alive(4, &[1, 4])?;
-    // Apache Kafka's broker passes this on to Milena's controller.
+    // Apache Kafka's broker forwards this to Milena's controller.
     cluster.create(1, "both", "1:4,4:1")?;
     cluster.wait_led(4, "both", "", "1,4")?;
     produce_and_consume(cluster, 4, 1, "both", "first", 0)?;
@@ -135,7 +136,7 @@ fn milena_hands_over(cluster: &mut Cluster) -> Result<(), String> {
     Ok(())
 }
 
-/// Voter 3 lost its disk: what it lacks is in a snapshot.
+/// Voter 3 loses its disk and must catch up from a snapshot.
 fn milena_comes_back_empty(cluster: &mut Cluster) -> Result<(), String> {
     cluster.format(3, Voters::Static)?;
     cluster.launch(3)?;
@@ -162,7 +163,7 @@ fn a_milena_broker_leaves(cluster: &mut Cluster) -> Result<(), String> {
     Ok(())
 }
 
-/// Apache Kafka leads: it has to know from Milena's voter which directory it votes with.
+/// The Apache Kafka leader must obtain the directory id of Milena's voter.
 fn the_quorum_becomes_dynamic(cluster: &Cluster) -> Result<(), String> {
     let bootstrap = cluster.broker(4);
     let words = [
@@ -243,7 +244,7 @@ fn a_kafka_broker_joins(cluster: &mut Cluster) -> Result<(), String> {
     Ok(())
 }
 
-/// No word of it. It comes back under a new broker epoch.
+/// The broker is killed without notice and returns with a new broker epoch.
 fn a_kafka_broker_is_killed(cluster: &mut Cluster) -> Result<(), String> {
     cluster.end(5, End::Killed)?;
     cluster.wait_alive(6, &[6])?;
@@ -301,7 +302,7 @@ fn voters_come_and_go(cluster: &mut Cluster) -> Result<(), String> {
     Ok(())
 }
 
-/// Records with acks=all by way of one broker are read by way of another, after those that were there `before`.
+/// Produces with acks=all through one broker and consumes through another, after the `before` existing records.
 fn produce_and_consume(
     cluster: &Cluster,
     by: u16,
@@ -344,7 +345,7 @@ fn produce_and_consume(
     }
 }
 
-/// Names of the snapshots that the node has, except the one that formatting wrote.
+/// Returns the names of the node's snapshots, except the bootstrap snapshot.
 fn snapshots(cluster: &Cluster, id: u16) -> Result<Vec<String>, String> {
     let dir = cluster.metadata(id);
     let mut names = Vec::new();
@@ -360,7 +361,7 @@ fn snapshots(cluster: &Cluster, id: u16) -> Result<Vec<String>, String> {
     Ok(names)
 }
 
-/// The first snapshot of the node that fetched one is, byte for byte, the other's.
+/// Checks that the fetched snapshot is byte-identical to its source.
 fn same_snapshot(cluster: &Cluster, from: u16, to: u16) -> Result<(), String> {
     let fetched = snapshots(cluster, to)?;
     let first = fetched

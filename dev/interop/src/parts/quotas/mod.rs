@@ -1,5 +1,5 @@
-//! Client quotas: the same load on Apache Kafka and on Milena, by clients that do not wait when they are told to. What they are
-//! told and what they get has to be alike.
+//! Applies the same load to Apache Kafka and Milena with clients that ignore throttle times. The throttle times and
+//! throughput must be similar.
 
 mod scenes;
 mod wire;
@@ -8,16 +8,16 @@ use super::place::Place;
 use super::server::{End, Maker, Server};
 use scenes::Scenes;
 
-/// Times and amounts may differ by so much, and by a tenth: two brokers and their clients share this machine.
+/// The absolute tolerance, in addition to 10%, because two brokers and their clients share this machine.
 const SLACK: i64 = 400;
 
-/// One thing that was measured on a broker.
+/// One measurement on a broker.
 #[derive(Debug)]
 pub struct Measured {
     pub what: &'static str,
-    /// Error codes: the same on both.
+    /// Error codes, which must be equal.
     pub codes: Vec<i16>,
-    /// Milliseconds or kilobytes: about the same.
+    /// Milliseconds or kilobytes, which must be approximately equal.
     pub amounts: Vec<i64>,
 }
 

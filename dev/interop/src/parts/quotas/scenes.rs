@@ -1,4 +1,4 @@
-//! What clients do that use more than they may.
+//! Scenarios in which clients exceed their quotas.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -18,9 +18,9 @@ use super::Measured;
 use super::wire::Wire;
 
 const TOPIC: &str = "t";
-/// A broker has applied a quota so long after it was answered.
+/// The time that a broker needs to apply a quota after the response.
 const APPLIED: Duration = Duration::from_millis(300);
-/// Two rounds of a client that uses all that it may.
+/// Two throttling cycles of a client that uses its full quota.
 const ROUNDS: Duration = Duration::from_secs(24);
 const TIMEOUT_MS: i32 = 5000;
 
@@ -128,7 +128,7 @@ impl Scenes {
             codes.push(code);
             times.push(i64::from(throttle));
         };
-        // Each has a connection of its own: the one before is muted.
+        // Each request needs a new connection, because the previous one is muted.
         for (topic, partitions, version) in [("a", 30, 7), ("b", 1, 7), ("c", 1, 5)] {
             note(create(
                 &mut self.connect("maker")?,
@@ -154,13 +154,13 @@ impl Scenes {
             let answer = wire.ask(8, &MetadataRequest::default())?;
             told.push(i64::from(answer.throttle_time_ms));
         }
-        // Milena tells a request of those before it, Apache Kafka of itself, too.
+        // Milena's throttle time covers only earlier requests, whereas Apache Kafka's includes the current one.
         told.remove(0);
         let what = "throttle times for the time of requests";
         Ok(vec![measured(what, vec![], told)])
     }
 
-    /// Quotas of all levels at once: each time the most specific one goes.
+    /// Sets quotas at all levels, then repeatedly removes the most specific one.
     fn levels(self, setup: &mut Wire) -> Result<Measured, String> {
         const KEY: &str = "producer_byte_rate";
         const ME: Option<&str> = Some("ANONYMOUS");
@@ -201,7 +201,7 @@ impl Scenes {
     }
 }
 
-/// Does the same for two rounds, and says how much there was by the end of each second.
+/// Repeats an operation for two cycles and returns the running total after each second.
 fn by_second(mut once: impl FnMut() -> Result<i64, String>) -> Result<Vec<i64>, String> {
     let begun = Instant::now();
     let mut sums = vec![0; ROUNDS.as_secs() as usize];
@@ -243,7 +243,7 @@ fn set(
     }
 }
 
-/// Says for how long the client is throttled.
+/// Produces and returns the throttle time.
 fn produce(wire: &mut Wire, bytes: usize) -> Result<i64, String> {
     let mut batch = BatchBuilder::new(Codec::NONE);
     let value = vec![b'x'; bytes];
@@ -274,7 +274,7 @@ fn produce(wire: &mut Wire, bytes: usize) -> Result<i64, String> {
     }
 }
 
-/// Reads one batch; says for how long the client is throttled, and how many bytes it got.
+/// Fetches one batch and returns the throttle time and the number of bytes.
 fn fetch(wire: &mut Wire) -> Result<(i64, i64), String> {
     const BYTES_MAX: i32 = 100_000;
     let partition = FetchPartition {
@@ -302,7 +302,7 @@ fn fetch(wire: &mut Wire) -> Result<(i64, i64), String> {
     Ok((i64::from(answer.throttle_time_ms), bytes))
 }
 
-/// These say the code and the throttle time.
+/// These functions return the error code and the throttle time.
 fn create(
     wire: &mut Wire,
     name: &'static str,

@@ -1,4 +1,4 @@
-//! One connection of a client that does not wait when it is told to.
+//! A client connection that ignores throttle times.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use milena_connection::call;
 use milena_protocol::{Request, Str};
 
-/// Longer than any pause that is told here.
+/// Longer than any throttle time in these tests.
 const PATIENCE: Duration = Duration::from_secs(40);
 
 pub struct Wire {

@@ -59,7 +59,7 @@ fn use_new(at: &str, said: &str) -> Result<(), String> {
         let offsets = rows.filter_map(|row| row.split_whitespace().nth(3)?.parse::<u32>().ok());
         offsets.sum::<u32>() == 100
     })?;
-    // What the tool has told its user to do, word for word.
+    // Follow the tool's printed instructions verbatim.
     let line = said.lines().find(|line| line.contains("kafka-features.sh"));
     let line = line.ok_or_else(|| format!("eligible leader replicas are not named: {said}"))?;
     let line = line.replace("kafka-features.sh", "kafka-features");

@@ -1,4 +1,4 @@
-//! A node, or its ZooKeeper, is killed while it takes an old cluster over: a little later each time, and each time it goes on.
+//! Kills a node or its ZooKeeper at successively later points of a migration. The migration must resume each time.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,7 +8,7 @@ use super::{OldBroker, use_old};
 use crate::parts::zookeeper::{OLD, ZooKeeper, tool};
 
 const ROUNDS: u32 = 12;
-/// On a slow machine it is killed at earlier steps, and on a quick one at later ones.
+/// The kill hits earlier steps on a slow machine and later steps on a fast one.
 const LATER: Duration = Duration::from_millis(40);
 
 pub fn run() -> Result<(), String> {
@@ -50,7 +50,7 @@ pub fn run() -> Result<(), String> {
     Ok(())
 }
 
-/// In place of what is there.
+/// Replaces `to` with a copy of `from`.
 fn copy(from: &Path, to: &Path) -> Result<(), String> {
     if to.exists() {
         std::fs::remove_dir_all(to).map_err(|e| e.to_string())?;

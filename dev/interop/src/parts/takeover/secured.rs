@@ -23,7 +23,7 @@ pub fn run() -> Result<(), String> {
     by_certificate()
 }
 
-/// A JAAS file, as an option.
+/// Writes a JAAS file and returns the JVM option that selects it.
 fn logins(dir: &Path, name: &str, sections: &[(&str, String)]) -> Result<String, String> {
     let sections = sections.iter();
     let text: Vec<String> = sections
@@ -77,7 +77,7 @@ fn by_password() -> Result<(), String> {
     in_sync(&at)?;
     produce(&at, "plain", 200..300)?;
     println!("  three nodes of 2.5.0 that log in by SCRAM are taken over");
-    // Controllers that come back together log in to one another before any of them leads.
+    // Controllers that restart together must authenticate to each other before there is a leader.
     nodes.iter_mut().try_for_each(OldBroker::kill)?;
     nodes.iter_mut().try_for_each(OldBroker::start_milena)?;
     in_sync(&at)?;
@@ -115,7 +115,7 @@ fn give_back(node: &OldBroker, options: &str) -> Result<(), String> {
     }
 }
 
-/// Properties by which a client logs in.
+/// Writes a client's login properties to a file.
 fn client_file(dir: &Path, name: &str, line: &str) -> Result<String, String> {
     let file = dir.join(name);
     let text = format!(
@@ -125,7 +125,7 @@ fn client_file(dir: &Path, name: &str, line: &str) -> Result<String, String> {
     Ok(file.display().to_string())
 }
 
-/// The login by it.
+/// Creates a delegation token and returns its login configuration.
 fn make_token(at: &str, client: &str) -> Result<String, String> {
     let there = ["--bootstrap-server", at, "--command-config", client];
     let create = ["--create", "--max-life-time-period", "-1"];
@@ -160,7 +160,7 @@ fn read(at: &str, expected: usize) -> Result<(), String> {
     }
 }
 
-/// ZooKeeper and the brokers among themselves have TLS.
+/// ZooKeeper and inter-broker connections use TLS.
 fn by_certificate() -> Result<(), String> {
     let home = milena_testkit::temp_dir();
     let dir = home.path();

@@ -1,4 +1,4 @@
-//! The programs that copy a topic in transactions until nothing is left of it, and how far they say they are.
+//! Runs the programs that copy a whole topic in transactions, and tracks their reported progress.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -53,11 +53,11 @@ fn spawn(mut command: Command) -> Result<Child, String> {
 pub struct Copier {
     child: Child,
     lines: Receiver<String>,
-    /// What it has told so far.
+    /// The progress that it has reported.
     pub copied: u64,
 }
 
-/// What a copier says of itself: records that it copied in transactions which it knows to be committed.
+/// A copier's progress report, which counts the records in confirmed commits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Said {
     Copied(u64),
@@ -65,7 +65,7 @@ pub enum Said {
 }
 
 impl Copier {
-    /// Copies the topic `in` to `in-copy`; `dir` is for its own files.
+    /// Copies the topic `in` to `in-copy`. `dir` is the copier's working directory.
     pub fn start(by: By, bootstrap: &str, dir: &Path) -> Result<Copier, String> {
         let mut child = by.start(bootstrap, dir)?;
         let stdout = child.stdout.take().ok_or("no pipe from the copier")?;
@@ -89,7 +89,7 @@ impl Copier {
 
 impl Drop for Copier {
     fn drop(&mut self) {
-        // It may have ended by itself; then there is nothing to end.
+        // It may already have exited.
         let _ended = self.child.kill();
         let _status = self.child.wait();
     }
@@ -107,7 +107,7 @@ fn lines_of(stdout: ChildStdout) -> Receiver<String> {
     lines
 }
 
-/// Our programs say `copied N` and `done`; Kafka's says JSON, the last time with the stage `ShutdownComplete`.
+/// This project's copiers print `copied N` and `done`. Kafka's prints JSON, ending with the stage `ShutdownComplete`.
 fn said(line: &str) -> Option<Said> {
     let number = |key: &str| {
         let digits = line.split_once(key)?.1;

@@ -1,5 +1,5 @@
-//! A copy of a topic exactly once, by Kafka's own copier, by librdkafka and by Kafka Streams, while both the copier and
-//! the node are killed again and again.
+//! Copies a topic exactly once with Kafka's copier, librdkafka and Kafka Streams, while the copier and the node are
+//! killed repeatedly.
 
 use std::time::{Duration, Instant};
 
@@ -24,7 +24,7 @@ struct Size {
     rounds: u64,
 }
 
-/// What every change is tested with.
+/// The short version that CI runs.
 pub fn small() -> Result<(), String> {
     each(Size {
         records: 8_000,
@@ -75,12 +75,12 @@ struct Run {
     place: Place,
     log: std::path::PathBuf,
     bootstrap: String,
-    /// By copiers that were killed, as they told; those of their last transactions may be missing.
+    /// The progress that killed copiers reported. It may omit their last transactions.
     copied: u64,
     deadline: Instant,
 }
 
-/// How a copier was left.
+/// The outcome of following a copier.
 #[derive(PartialEq, Eq)]
 enum Left {
     Running,
@@ -111,7 +111,7 @@ impl Run {
         Copier::start(self.by, &self.bootstrap, self.place.root.path())
     }
 
-    /// Copies everything; gives the node that runs at the end.
+    /// Copies all records and returns the node that is running at the end.
     fn copy(&mut self, mut server: Server) -> Result<Server, String> {
         let mut copier = self.copier()?;
         let faults = 2 * self.size.rounds;
@@ -120,7 +120,7 @@ impl Run {
             if self.follow(&mut copier, until)? == Left::Done {
                 return Err(format!("all was copied before the kill at {until} records"));
             }
-            // Somewhere within a transaction, not always between two.
+            // Kill at a random point within a transaction, not always between two.
             let pause = Prng::new(fault).below(TRANSACTION_MS);
             std::thread::sleep(Duration::from_millis(pause));
             match fault % 2 {
@@ -141,7 +141,7 @@ impl Run {
         }
     }
 
-    /// Until so much is copied, or all.
+    /// Waits until `until` records, or all records, are copied.
     fn follow(&self, copier: &mut Copier, until: u64) -> Result<Left, String> {
         while self.copied + copier.copied < until {
             let said = copier.next(self.deadline);
@@ -157,7 +157,7 @@ impl Run {
     fn check(&self) -> Result<(), String> {
         let Size { records, rounds } = self.size;
         let lines = self.java(&["check", &self.bootstrap, "in"])?;
-        // Records, those out of place, different last numbers, and the sum of the last numbers.
+        // The numbers of records, misplaced records and distinct last numbers, and the sum of the last numbers.
         let wanted = format!("read_committed {records} 0 1 {records}");
         let [committed, all] = &lines[..] else {
             return Err(format!("the check says {lines:?}"));

@@ -1,4 +1,4 @@
-//! A directory with finished and open transactions goes from one program to the other: the producers go on.
+//! Moves a directory with completed and open transactions between implementations while the producers continue.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -8,7 +8,7 @@ use super::Clients;
 use crate::parts::place::Place;
 use crate::parts::server::{End, Maker, Server};
 
-/// What the place's properties lack: small topics, quick ends.
+/// Additional properties for small topics and quick transaction completion.
 const MORE: &str = "\
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
@@ -19,7 +19,7 @@ broker.heartbeat.interval.ms=200
 ";
 const IN_TIME: Duration = Duration::from_secs(60);
 
-/// A place where transactions work.
+/// Creates a node directory that is configured for transactions.
 pub fn place() -> Result<Place, String> {
     let place = Place::standalone()?;
     let file = OpenOptions::new().append(true).open(place.properties());
@@ -91,7 +91,7 @@ fn before(clients: &mut Clients) -> Result<(), String> {
         "send done t c",
         "offset done group t 1",
         "commit done",
-        // Left open: to be committed, to be fenced, to run out of time.
+        // Three transactions stay open: one is later committed, one fenced, and one times out.
         "start open open 60000",
         "begin open",
         "send open t d",
@@ -111,12 +111,12 @@ fn after(clients: &mut Clients) -> Result<(), String> {
     clients.expect("read read_uncommitted t", "a b c d")?;
     clients.expect("describe done", "CompleteCommit")?;
     clients.expect("describe open", "Ongoing")?;
-    // The same producer goes on with its open transaction.
+    // The same producer continues its open transaction.
     clients.all(&["send open t e", "commit open"])?;
     eventually(clients, "describe open", "CompleteCommit")?;
     clients.expect("read read_committed t", "a c d e")?;
     clients.expect("offsets group t", "2")?;
-    // Another takes the id over: what was open is aborted, and the one before is fenced.
+    // A new producer takes over the id, which aborts the open transaction and fences the old producer.
     clients.all(&[
         "start taken heir 60000",
         "begin heir",
@@ -156,7 +156,7 @@ fn back(clients: &mut Clients) -> Result<(), String> {
     eventually(clients, "read read_committed v", "h")
 }
 
-/// Asks until the answer is this.
+/// Polls until the command returns the expected reply.
 pub fn eventually(clients: &mut Clients, command: &str, wanted: &str) -> Result<(), String> {
     let deadline = Instant::now() + IN_TIME;
     loop {

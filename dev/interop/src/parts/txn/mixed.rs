@@ -1,4 +1,4 @@
-//! One cluster of Milena and Apache Kafka: transactions whose coordinator is the one and whose partitions the other has.
+//! Tests transactions in a mixed cluster, with the coordinator on one implementation and the partitions on the other.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -31,7 +31,7 @@ pub fn run() -> Result<(), String> {
         cluster.launch(id)?;
     }
     cluster.wait_alive(1, &[1, 2])?;
-    // Each has one of the topics.
+    // Each broker hosts one of the topics.
     cluster.create(1, "milenas", "1")?;
     cluster.create(1, "kafkas", "2")?;
     let told = transactions(&cluster).map_err(|why| cluster.report(&why));
