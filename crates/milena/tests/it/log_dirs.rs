@@ -147,7 +147,7 @@ fn a_replica_moves_while_it_is_written() {
         let target = &dirs[usize::from(is_first)];
         assert_eq!(alter(&node.address, TOPIC, 0, target), 0);
         if at % 3 > 0 {
-            // At any step of the move: also behind it.
+            // Kill at any step of the move, or after it.
             thread::sleep(Duration::from_millis(prng.below(200)));
             node.kill();
             kills += 1;
@@ -182,7 +182,7 @@ fn a_replica_moves_while_it_is_written() {
 
 const RECORDS: i64 = 80;
 
-/// Some segments of records.
+/// Produces several segments of records.
 fn fill(address: &str, topic: &str) {
     let mut wire = Wire::connect(address);
     let record = vec![b'x'; 100_000];
@@ -228,7 +228,7 @@ fn a_move_can_be_watched_and_cancelled() {
     node.stop();
     node = home.start();
     is_moving(&node);
-    // Back to where it is: nothing is left of the copy.
+    // Moving back to the current directory deletes the future replica.
     assert_eq!(alter(&node.address, TOPIC, 0, from), 0);
     assert!(lies(&node.address, TOPIC, to).is_none());
     until("the files are gone", || {
@@ -260,7 +260,7 @@ fn a_move_can_be_watched_and_cancelled() {
     node.stop();
 }
 
-/// Of two that are moved at once the second waits for the first.
+/// If two replicas are moved concurrently, the second waits for the first.
 #[test]
 fn as_many_move_side_by_side_as_there_are_threads() {
     let home = two_dirs()
@@ -315,7 +315,7 @@ fn directories_are_chosen_and_refused() {
     assert_eq!(alter(address, &long, 0, &second), INVALID_TOPIC);
     let nowhere = home.path().join("nowhere");
     assert_eq!(alter(address, "a", 0, &nowhere), LOG_DIR_NOT_FOUND);
-    // A cordoned directory gets nothing more.
+    // A cordoned directory receives no new replicas.
     let cordon = |value: &str| {
         let key = "cordoned.log.dirs";
         let altered = Wire::connect(address).alter_config(BROKER, "1", key, Some(value));

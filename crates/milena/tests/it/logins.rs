@@ -1,4 +1,4 @@
-//! A listener where clients have to log in, on a real node.
+//! Tests a listener that requires authentication, on a real node.
 
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A controller that comes back with an older metadata log, and requests that are too large for its batches.
+//! Tests a controller that restarts with an older metadata log, and requests that exceed the metadata batch size.
 
 use std::fs;
 use std::path::Path;
@@ -46,7 +46,7 @@ fn topic(name: &str) -> CreatableTopic {
     }
 }
 
-/// The leader of a topic's partition 0; `None` where there is neither.
+/// Returns the leader of a topic's partition 0, or `None` if the topic or its leader is missing.
 fn leader(address: &str, name: &str) -> Option<i32> {
     let request = MetadataRequest {
         topics: None,

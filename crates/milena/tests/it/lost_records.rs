@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use crate::node::{Home, Node};
 use crate::tools::tool;
 
-/// Of a batch; records of 200 bytes come in larger ones.
+/// The batch size limit. Batches of 200-byte records exceed it.
 const BYTES_MAX: &str = "max.message.bytes=1000";
 
 fn create(node: &Node, topic: &str) {

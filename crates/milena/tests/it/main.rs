@@ -1,5 +1,5 @@
-//! The whole node as a process of its own: raw sockets, bad input, refusals, crashes. Loopback only,
-//! ports of the system's choice, temporary directories, a deadline on every wait.
+//! Tests the whole node as a separate process, with raw sockets, bad input, failed startups and crashes. The tests use
+//! loopback, ephemeral ports and temporary directories, and every wait has a timeout.
 
 mod admin;
 mod answers;

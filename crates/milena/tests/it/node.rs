@@ -35,18 +35,18 @@ group.initial.rebalance.delay.ms=100
 log.retention.ms=-1
 ";
 
-/// A pipe whose reader has gone.
+/// Returns a pipe whose read end is closed.
 pub fn unread() -> PipeWriter {
     let (_, writer) = std::io::pipe().expect("a pipe");
     writer
 }
 
-/// A node's directory and properties, kept over its restarts.
+/// A node's directory and properties, which persist across restarts.
 pub struct Home {
     /// Shared with its nodes, because a node exits if its directory is removed.
     dir: Arc<TempDir>,
     pub properties: Properties,
-    /// The network namespace that it runs in; `None` is the machine's own.
+    /// The network namespace that it runs in, or `None` for the host's.
     pub namespace: Option<String>,
     /// The environment variables of its nodes.
     pub variables: Vec<(&'static str, String)>,
@@ -91,7 +91,7 @@ impl Home {
         self.dir.path().join("data")
     }
 
-    /// A file of the partition 0 of a topic whose name ends so; the first by name.
+    /// Returns the first file, by name, with this suffix in a topic's partition 0.
     pub fn partition_file(&self, topic: &str, ending: &str) -> PathBuf {
         let dir = self.data().join(format!("{topic}-0"));
         let mut files: Vec<PathBuf> = fs::read_dir(&dir)
@@ -111,10 +111,10 @@ impl Home {
         let (config, _) = NodeConfig::from_properties(&self.properties).expect("a good config");
         let mut request = FormatRequest::new(&config, cluster_id);
         request.initial_controllers = controllers;
-        // Of several directories one may be new.
+        // One of several directories may be new while the others are formatted.
         request.ignore_formatted = true;
         let disk: Arc<dyn Disk> = Arc::new(OsDisk);
-        // A directory's id is its own, also that of a second one of the same node.
+        // Every directory gets a unique id, even within one node.
         let nth = self.formatted.fetch_add(1, Ordering::Relaxed);
         let mut prng = Prng::new(config.node_id().0 as u64 + 1000 * nth);
         format(&disk, &request, &mut prng, Timestamp(1_700_000_000_000)).expect("it is formatted");
@@ -151,7 +151,7 @@ impl Home {
         command
     }
 
-    /// All that the node has logged so far, over its starts.
+    /// Returns the node's log output across all of its starts.
     pub fn log(&self) -> String {
         fs::read_to_string(self.dir.path().join("stderr")).unwrap_or_default()
     }
@@ -287,7 +287,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Waits for the end of the process.
+    /// Waits for the process to exit.
     fn wait(&mut self) -> ExitStatus {
         let deadline = Instant::now() + PATIENCE;
         loop {

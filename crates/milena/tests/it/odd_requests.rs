@@ -42,7 +42,7 @@ fn a_version_refuses_what_only_later_ones_know() {
     });
     let unknown = ErrorCode::UnknownTopicId.code();
     assert_eq!(told, [(INVALID, 0), (INVALID, 0), (unknown, 1)]);
-    // A client would repeat "not available" for ever.
+    // A client would retry a "not available" error indefinitely.
     let share = FindCoordinatorRequest {
         key_type: 2,
         coordinator_keys: vec!["g".into()],

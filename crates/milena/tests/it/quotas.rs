@@ -1,4 +1,4 @@
-//! Client quotas and SCRAM credentials are stored, described, and still there after a restart.
+//! Tests that client quotas and SCRAM credentials are stored, described, and preserved across a restart.
 
 use milena_base::ErrorCode;
 use milena_protocol::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -34,7 +34,7 @@ fn set(wire: &mut Wire, kind: &str, name: Option<&str>, key: &str, value: f64, v
 /// Type, match type, and name of a filter's component.
 type Part<'a> = (&'a str, i8, Option<&'a str>);
 
-/// `type=name key=value` of what matches; the error code otherwise.
+/// Returns `type=name key=value` for each match, or the error code.
 fn quotas(wire: &mut Wire, filter: &[Part], strict: bool) -> String {
     let component = |(kind, match_type, name): &Part| ComponentData {
         entity_type: Str::copy(kind),

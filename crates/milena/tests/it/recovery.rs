@@ -182,7 +182,7 @@ fn early_clients_wait_until_the_broker_is_one() {
         .with("broker.session.timeout.ms", "1000")
         .with("broker.heartbeat.interval.ms", "200");
     home.start().kill();
-    // The controller fences the one that was killed before it takes the new one.
+    // The controller fences the killed broker before it accepts the new registration.
     let starting = home.spawn();
     let address = format!("127.0.0.1:{port}");
     let deadline = Instant::now() + PATIENCE;

@@ -26,7 +26,7 @@ fn a_port_in_use_is_named() {
         &["PLAINTEXT", &format!("127.0.0.1:{port}")],
     );
     drop(taken);
-    // Nothing was left behind that would hinder the next start.
+    // The failed start left nothing that blocks the next one.
     let listeners = "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
     home.with("listeners", listeners).start().stop();
     println!("refusals: 1 port");
@@ -93,7 +93,7 @@ fn a_second_process_on_the_same_directory_is_refused() {
         "the first goes on"
     );
     node.kill();
-    // A lock dies with its process.
+    // The lock is released when its process exits.
     home.start().stop();
     println!("refusals: 1 lock");
 }
@@ -119,7 +119,7 @@ fn bad_values_and_keys_that_are_not_built_are_named() {
             "listener.name.plaintext.plain.sasl.login.class",
             "com.example.Login",
         ),
-        // Known, not built yet, and set to other than its default.
+        // A known but unsupported key with a non-default value.
         ("remote.log.storage.system.enable", "true"),
     ];
     for (key, value) in cases {

@@ -399,7 +399,7 @@ fn the_tools_and_the_console_convert_records() {
     );
 }
 
-/// Ends a process when the test ends.
+/// Kills a process on drop.
 struct Running(std::process::Child);
 
 impl Drop for Running {

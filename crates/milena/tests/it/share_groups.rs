@@ -33,7 +33,7 @@ fn configure(node: &Node, pairs: &str) {
     done(node, "kafka-configs", &args);
 }
 
-/// A member's heartbeat, once the coordinator serves.
+/// Sends a member's heartbeat, retrying until the coordinator is available.
 fn beat(wire: &mut Wire, member: &str, epoch: i32) -> ShareGroupHeartbeatResponse {
     let request = ShareGroupHeartbeatRequest {
         group_id: GROUP.into(),
@@ -67,7 +67,7 @@ fn keys_bound_share_groups_and_a_group_has_keys_of_its_own() {
         .with("group.share.assignment.interval.ms", "0");
     let node = home.start();
     done(&node, "kafka-topics", &["--create", "--topic", "jobs"]);
-    // Makes the coordinator's topic.
+    // This creates the coordinator's topic.
     configure(&node, "share.auto.offset.reset=earliest");
     tool(
         &node,

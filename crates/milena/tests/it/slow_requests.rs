@@ -1,5 +1,5 @@
-//! Slow requests among quick ones, on real threads. The simulator has no scheduler, so it cannot find a connection
-//! that a thread has left behind.
+//! Mixes slow and fast requests on real threads. The simulator has no scheduler, so it cannot detect a connection that
+//! a thread stopped serving.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -17,7 +17,7 @@ const DURATION_MAX: Duration = Duration::from_secs(20);
 /// Long enough for the node to notice that the slow request has ended.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Sends requests until the test ends. A request without a response ends the loop, so that the count stays.
+/// Sends requests until the test ends. A missing response exits the loop, so that the count stops advancing.
 fn keep_asking(address: &str, responses: &AtomicU64, has_ended: &AtomicBool) {
     let mut wire = Wire::connect(address);
     while !has_ended.load(Ordering::Relaxed) && wire.try_call(&api_versions(), 3).is_some() {
@@ -30,7 +30,7 @@ fn keep_asking(address: &str, responses: &AtomicU64, has_ended: &AtomicBool) {
 fn all_advance(responses: &[AtomicU64]) -> bool {
     let deadline = Instant::now() + ANSWER_WITHIN;
     responses.iter().all(|count| {
-        // The first response may have been on its way already.
+        // The first response may already have been in flight.
         let expected = count.load(Ordering::Relaxed) + 2;
         while count.load(Ordering::Relaxed) < expected && Instant::now() < deadline {
             thread::sleep(Duration::from_millis(1));

@@ -41,10 +41,10 @@ fn what_belongs_to_java_is_answered_by_a_line_each_and_lines_can_be_json() {
     }
 }
 
-/// A request to the collector: its head in small letters, and its body.
+/// A request to the collector: its lowercased headers and its body.
 type Request = (String, Vec<u8>);
 
-/// A collector that answers each request by the next of these, and by the last one from then on.
+/// Starts a collector that returns these responses in order and then repeats the last one.
 fn collector(answers: &'static [&'static str]) -> (String, Receiver<Request>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
@@ -85,7 +85,7 @@ fn has(body: &[u8], text: &str) -> bool {
     body.windows(text.len()).any(|part| part == text.as_bytes())
 }
 
-/// librdkafka's metrics come to the node, and with its own to the collector.
+/// The node receives librdkafka's metrics and exports them to the collector together with its own.
 #[test]
 fn metrics_of_clients_and_of_the_node_reach_a_collector() {
     let (address, requests) = collector(&["200 OK"]);

@@ -22,7 +22,7 @@ fn terminal() -> (File, OwnedFd) {
     (ours.into(), theirs)
 }
 
-/// What comes until a text is there, or the terminal ends.
+/// Reads until the text appears or the terminal closes.
 fn read_until(terminal: &mut File, until: &str) -> String {
     let (mut text, mut buffer) = (String::new(), [0; 1024]);
     while let Ok(count) = terminal.read(&mut buffer) {
@@ -48,7 +48,7 @@ fn said(args: &[&str], until: &str) -> String {
         .stderr(theirs)
         .spawn()
         .expect("the tool is started");
-    // It gives up after a minute by itself, and then the terminal ends.
+    // The tool times out after a minute, which closes the terminal.
     let text = read_until(&mut ours, until);
     child.kill().expect("it is our child");
     child.wait().expect("it is our child");
@@ -140,7 +140,7 @@ fn output_need_not_be_read_to_the_end() {
     }
 }
 
-/// A shell's line up to the cursor, and what may stand there; nothing where files may.
+/// A command line up to the cursor, and its completions. They are empty if the shell should complete file names.
 const COMPLETED: &[(&str, &str)] = &[
     ("kafka-topics.sh --cr", "--create"),
     (

@@ -1,4 +1,4 @@
-//! A node whose listeners all have TLS, and certificates that change while it runs.
+//! Tests a node with TLS on all listeners, and certificate changes at run time.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -38,7 +38,7 @@ impl Authority {
         Authority { issuer, pem }
     }
 
-    /// Writes a key and its certificate for localhost; gives the file's name.
+    /// Writes a key and its certificate for localhost, and returns the file name.
     fn sign(&self, to: &Path, name: &str) -> String {
         self.sign_until(
             to,
@@ -72,7 +72,7 @@ impl Authority {
     }
 }
 
-/// A node that speaks TLS with everybody, and its certificate's file.
+/// Returns a node with TLS on all listeners, and its certificate file.
 fn home(authority: &Authority) -> (Home, String) {
     let home = Home::new();
     let ca = home.path().join("ca.pem");
@@ -96,7 +96,7 @@ fn records_go_through_tls_and_others_are_refused_with_a_reason() {
     let alice = authority.sign(&home.path().join("alice.pem"), "alice");
     let mut wire = Wire::connect_by(&node.address, &authority.client(Some(&alice)));
     let topic = Topic::new(&mut wire, "t", 1);
-    // Batches beyond what is encrypted at once, and small ones between them.
+    // Alternate batches that are too large to encrypt in one step with small ones.
     let mut sent = Vec::new();
     for round in 0..6_u8 {
         let large = vec![round; 150_000 * usize::from(round % 2) + 10];
@@ -390,7 +390,7 @@ fn session_tickets_do_not_outlive_the_clients_certificate() {
     let node = home.start();
     let soon = SystemTime::now() + Duration::from_secs(2);
     let alice = authority.sign_until(&home.path().join("alice.pem"), "alice", soon);
-    // One configuration keeps the tickets: each connection resumes the one before.
+    // The shared configuration stores session tickets, so each connection resumes the previous session.
     let client = authority.client(Some(&alice));
     home.within(PATIENCE, "the client is refused", || {
         let mut wire = Wire::connect_by(&node.address, &client);

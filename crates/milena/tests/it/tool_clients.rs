@@ -1,4 +1,4 @@
-//! What the tools' producer and consumer do beyond sending and reading: groups of the protocol `consumer`, transactions.
+//! Tests the tools' producer and consumer with the `consumer` group protocol and with transactions.
 
 use std::path::Path;
 use std::process::Command;
@@ -24,8 +24,8 @@ fn send(node: &Node, topic: &str, count: &str) {
     assert_eq!(status, 0, "{said}");
 }
 
-/// A member of the group `both` that reads until it is stopped. Its fetches wait for longer than this test: they must hold up
-/// neither heartbeats nor commits.
+/// Starts a member of the group `both` that reads until it is stopped. Its fetch wait outlasts the test, and must not
+/// block heartbeats or commits.
 fn member(node: &Node, config: &Path) -> Process {
     Process::start(
         Command::new(env!("CARGO_BIN_EXE_milena"))
@@ -84,7 +84,7 @@ fn partitions_move_between_members_that_the_coordinator_assigns() {
     assert_eq!(lags.collect::<Vec<_>>(), ["0"; 4], "{table}");
 }
 
-/// What a reader of committed records sees of a topic with one partition: offsets.
+/// Returns the offsets that a read_committed consumer sees in a single-partition topic.
 fn committed(node: &Node, topic: &str, count: &str) -> (i32, String) {
     let args = [
         "--topic",

@@ -1,4 +1,4 @@
-//! Tools of the binary against a node.
+//! Runs the binary's tools against a node.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 
 use crate::node::{Home, Node};
 
-/// Runs a tool on the node; its status, and what it printed.
+/// Runs a tool against the node and returns its exit status and output.
 pub fn tool(node: &Node, name: &str, args: &[&str]) -> (i32, String, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_milena"))
         .arg(name)
@@ -24,7 +24,7 @@ fn configs(node: &Node, line: &str) -> (i32, String, String) {
     tool(node, "kafka-configs", &args)
 }
 
-/// Command lines, and what they end with and print.
+/// Command lines with their expected exit status and output.
 const CONFIGS: &[(&str, i32, &str)] = &[
     (
         "--alter --topic t --add-config retention.ms=7200000,cleanup.policy=[compact,delete]",
@@ -99,7 +99,7 @@ fn configs_are_altered_and_described() {
     println!("tools: {} lines of kafka-configs", CONFIGS.len());
 }
 
-/// Connections end at the level DEBUG of `milena_node`: the log says so while that is its level.
+/// `milena_node` logs closed connections at DEBUG, so they appear only while that level is set.
 #[test]
 fn log_levels_are_set_while_the_node_runs() {
     let home = Home::new();
@@ -158,7 +158,7 @@ fn an_advertised_address_that_cannot_be_reached_is_named() {
         .with("listeners", &listeners)
         .with("advertised.listeners", &format!("PLAINTEXT://{nowhere}"));
     let mut node = home.start();
-    // What is said at the start is the advertised one.
+    // The startup message shows the advertised address.
     node.address = format!("127.0.0.1:{port}");
     let (status, printed, said) = tool(
         &node,
@@ -200,7 +200,7 @@ fn the_cluster_tool_shows_versions_and_unregisters_controllers() {
     );
 }
 
-/// `bin/kafka-server-stop.sh` where `ps` sees this node alone, so that it stops no other of the machine.
+/// Runs `bin/kafka-server-stop.sh` with a `ps` that lists only this node, so that it stops no other.
 fn server_stop(home: &Home, pid: u32, args: &[&str]) -> Output {
     let bin = home.path().join("bin");
     fs::create_dir_all(&bin).expect("a folder");
@@ -250,7 +250,7 @@ fn the_stop_script_stops_what_it_is_told_to() {
         &["--create", "--topic", "still-here"],
     );
     assert!(!home.log().contains("stopping"), "{}", home.log());
-    // By another name of the same file.
+    // Use a different path to the same file.
     let file = home.path().join("data/../server.properties");
     let stopped = server_stop(&home, pid, &[&file.display().to_string()]);
     assert!(stopped.status.success(), "{stopped:?}");
@@ -258,7 +258,7 @@ fn the_stop_script_stops_what_it_is_told_to() {
     assert!(home.log().contains("stopping: SIGTERM"), "{}", home.log());
 }
 
-/// Twice 3000 records by `kafka-producer-perf-test`.
+/// Produces 3000 records twice with `kafka-producer-perf-test`.
 fn measure_producers(node: &Node) {
     let sending = [
         "--topic",

@@ -26,11 +26,11 @@ use crate::wire::{Wire, produce};
 
 pub const IN_TIME: Duration = Duration::from_secs(20);
 pub const READ_COMMITTED: i8 = 1;
-/// Produce and EndTxn of a client that knows KIP-890 in full, and of one that does not.
+/// The Produce and EndTxn versions of clients with and without full KIP-890 support.
 pub const NEW: (i16, i16) = (12, 5);
 pub const OLD: (i16, i16) = (9, 3);
 
-/// Tries until it gives something.
+/// Retries until `attempt` returns a value.
 pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + IN_TIME;
     loop {
@@ -58,9 +58,9 @@ pub fn is_temporary(code: i16) -> bool {
 
 /// A transactional producer.
 pub struct Producer {
-    /// To the leader of what it writes to.
+    /// The connection to the partition leader.
     pub wire: Wire,
-    /// To the coordinator of its transactions.
+    /// The connection to the transaction coordinator.
     pub coordinator: Wire,
     pub group: String,
     pub name: &'static str,
@@ -95,7 +95,7 @@ impl Producer {
         Producer::of(wires, name, "copiers", versions, timeout_ms)
     }
 
-    /// `wires`: to the leader of what it writes and of the group's offsets, and to the coordinator of its transactions.
+    /// `wires` connect to the leader of its partitions and of the group's offsets, and to its transaction coordinator.
     pub fn of(
         wires: [Wire; 2],
         name: &'static str,
@@ -140,7 +140,7 @@ impl Producer {
         })
     }
 
-    /// One record, in a transaction that an old producer has begun by then.
+    /// Sends one record in a transaction. An old producer must have begun the transaction first.
     pub fn send(&mut self, topic: &str, value: &str) -> PartitionProduceResponse {
         let sequence = self.sequences.entry(topic.to_owned()).or_insert(0);
         let at = *sequence;
@@ -228,7 +228,7 @@ impl Producer {
     }
 }
 
-/// InitProducerId of a producer that brings nothing.
+/// Sends InitProducerId without an existing producer id.
 pub fn init(wire: &mut Wire, name: &str, timeout_ms: i32) -> (i64, i16) {
     let request = init_request(name, timeout_ms);
     eventually("a producer id", || {
@@ -252,7 +252,7 @@ pub fn init_request(name: &str, timeout_ms: i32) -> InitProducerIdRequest {
 }
 
 pub fn batch(id: i64, epoch: i16, sequence: i32, value: &str) -> Bytes {
-    // As the markers have, or the segment would be rolled between them.
+    // Use the current time, like the markers. Otherwise the segment would roll between them.
     batch_at(id, epoch, sequence, value, now_ms())
 }
 

@@ -38,7 +38,7 @@ fn readers_of_committed_records_see_transactions_whole_or_not_at_all() {
         assert_eq!(committed(&mut wire, "out"), [""; 0]);
         assert_eq!(read(&mut wire, "out", 0), ["a"]);
         assert_eq!((last_stable(&mut wire, "out"), wire.log_end("out")), (0, 1));
-        // A reader that waits is woken by the end.
+        // Completing the transaction wakes a waiting fetch.
         let mut waiting = fetch_request(&mut wire, "out", 0, READ_COMMITTED);
         waiting.max_wait_ms = 120_000;
         let mut reader = Wire::connect(&node.address);
@@ -53,7 +53,7 @@ fn readers_of_committed_records_see_transactions_whole_or_not_at_all() {
         ends(&mut wire, "copier", "CompleteCommit");
         assert_eq!(offset_of(&mut wire, "in", true), (0, 1));
         assert_eq!(last_stable(&mut wire, "out"), 2);
-        // The next is aborted.
+        // The next transaction is aborted.
         producer.sent("out", "b");
         assert_eq!(producer.commit_offset("in", 2), 0);
         assert_eq!(producer.end(false), 0);
@@ -84,7 +84,7 @@ fn a_fenced_producer_can_do_nothing() {
         first.sent("t", "lost");
         let mut second = Producer::start(&node, name, versions, 60_000);
         assert!(second.epoch > first.epoch);
-        // What the first left open is over.
+        // The first producer's open transaction has ended.
         ends(&mut wire, name, "Empty");
         let epoch = ErrorCode::InvalidProducerEpoch.code();
         let fenced = ErrorCode::ProducerFenced.code();
@@ -200,7 +200,7 @@ fn a_decided_transaction_is_completed_after_a_crash() {
     println!("transactions: {seen} crashes between decision and markers");
 }
 
-/// Takes the last batch from a segment.
+/// Removes the last batch from a segment.
 fn cut_last_batch(path: &Path) {
     let bytes = Bytes::from(fs::read(path).expect("a segment"));
     let last = batches(bytes.clone())
@@ -295,7 +295,7 @@ fn a_hanging_transaction_is_found_and_aborted_by_the_tool() {
     );
     let (_, rows, _) = run("list --transactional-id-pattern o.*");
     assert_eq!(rows, [listed[1].clone()]);
-    // What has never begun counts as long ago, as in Kafka.
+    // As in Kafka, a transaction that never started is treated as very old.
     assert_eq!(run("list --duration-filter 3600000").1, [listed[0].clone()]);
     let (_, rows, _) = run("describe --transactional-id open");
     let begins = format!("1 open {} {} Ongoing 60000 ", open.id, open.epoch);
@@ -337,7 +337,7 @@ fn a_hanging_transaction_is_found_and_aborted_by_the_tool() {
     println!("transactions: 1 hanging found and aborted, 1 terminated, by the tool");
 }
 
-/// Ids of the producers that partition 0 knows.
+/// Returns the producer ids in the state of partition 0.
 fn known(wire: &mut Wire, topic: &str) -> Vec<i64> {
     let request = DescribeProducersRequest {
         topics: vec![TopicRequest {
@@ -370,7 +370,7 @@ fn a_silent_producer_is_forgotten_but_not_with_an_open_transaction() {
     eventually("one is forgotten", || {
         (known(&mut wire, "t") == [open.id]).then_some(())
     });
-    // The one goes on as if it were new, and the other ends what it has open.
+    // The expired producer continues like a new one, and the other completes its open transaction.
     silent.sent("t", "again");
     assert_eq!((silent.end(true), open.end(true)), (0, 0));
     ends(&mut wire, "silent", "CompleteCommit");

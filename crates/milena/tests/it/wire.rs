@@ -30,7 +30,7 @@ pub enum Outcome {
     /// A frame without its length prefix.
     Answered(Bytes),
     Closed,
-    /// Neither within the time given.
+    /// Neither a response nor a close before the timeout.
     Nothing,
 }
 
@@ -67,7 +67,7 @@ impl Wire {
         })
     }
 
-    /// The same through TLS.
+    /// Connects over TLS.
     pub fn connect_by(address: &str, tls: &ClientTls) -> Wire {
         let mut wire = Wire::connect(address);
         let name = ClientTls::server_name("localhost").expect("a name");
@@ -75,7 +75,7 @@ impl Wire {
         wire
     }
 
-    /// The certificate that the node has shown.
+    /// The certificate that the node presented.
     pub fn certificate(&self) -> Option<CertificateDer<'static>> {
         let shown = self.tls.as_ref()?.peer_certificates()?;
         Some(shown.first()?.clone().into_owned())
@@ -99,7 +99,7 @@ impl Wire {
         }
     }
 
-    /// For processes that may stand still: `try_call` waits no longer.
+    /// Sets the timeout of `try_call`, for nodes that may be paused.
     pub fn within(mut self, patience: Duration) -> Wire {
         self.patience = patience;
         self
@@ -139,17 +139,17 @@ impl Wire {
         self.receive::<R>(version)
     }
 
-    /// The next answer is that of the request `count` before the one that was to be next.
+    /// Rewinds the expected correlation id by `count` requests.
     pub fn take_back(&mut self, count: i32) {
         self.correlation_id -= count;
     }
 
-    /// Sends bytes as they are. The node may close before it has read them all.
+    /// Sends raw bytes. The node may close the connection before it has read them all.
     pub fn send_raw(&mut self, bytes: &[u8]) {
         let _ = self.write_all(bytes);
     }
 
-    /// Ends the sending side; answers can still come.
+    /// Shuts down the write side. Responses can still be read.
     pub fn finish(&mut self) {
         let _ = self.stream.shutdown(std::net::Shutdown::Write);
     }
@@ -171,7 +171,7 @@ impl Wire {
         }
     }
 
-    /// Makes a topic with one replica for each of its partitions.
+    /// Creates a topic with replication factor 1.
     pub fn create_topic(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) {
         let configs = configs.iter().map(|(name, value)| CreatableTopicConfig {
             name: Str::copy(name),
@@ -256,8 +256,8 @@ impl Wire {
         )
     }
 
-    /// The log end offset of partition 0. After a start, a partition may be without its leader for a moment, which
-    /// clients wait out.
+    /// Returns the log end offset of partition 0. It retries, as clients do, because a partition may briefly have no
+    /// leader after startup.
     pub fn log_end(&mut self, topic: &str) -> i64 {
         self.wait_for_leaders(topic, 1);
         let (code, _, offset) = self.list_offset(topic, 0, -1);
@@ -286,7 +286,7 @@ impl Wire {
         answer.responses[0].partition_responses[0].clone()
     }
 
-    /// Whether the node answers on this connection.
+    /// Whether the node responds on this connection.
     pub fn is_served(&mut self) -> bool {
         let answer = self.call(&api_versions(), 3);
         answer.error_code == 0 && !answer.api_keys.is_empty()

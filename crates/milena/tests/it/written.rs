@@ -21,7 +21,7 @@ use crate::wire::{Wire, batch};
 
 const SOON: Duration = Duration::from_secs(20);
 const GROUP: i8 = 32;
-/// Of the offset of the first unflushed record, the high watermark, and the log's start.
+/// The checkpoint files for the recovery point, the high watermark and the log start offset.
 const RECOVERY: &str = "recovery-point-offset-checkpoint";
 const WATERMARKS: &str = "replication-offset-checkpoint";
 const STARTS: &str = "log-start-offset-checkpoint";
@@ -74,7 +74,7 @@ fn starts_and_high_watermarks_are_noted_as_often_as_told() {
     home.within(SOON, "the start", || noted(&home, STARTS, "t") == 3);
 }
 
-/// Snapshots are made every hour and kept for a week, by default.
+/// By default, snapshots are taken every hour and retained for a week.
 #[test]
 fn snapshots_of_metadata_come_by_time_and_go_by_size_and_age() {
     for (key, other) in [
@@ -101,7 +101,7 @@ fn snapshots_of_metadata_come_by_time_and_go_by_size_and_age() {
     }
 }
 
-/// Commits with a note; tried until the coordinator serves.
+/// Commits an offset with metadata, retrying until the coordinator is available.
 fn commit(home: &Home, wire: &mut Wire, note: &str) -> ErrorCode {
     let find = FindCoordinatorRequest {
         coordinator_keys: vec!["g".into()],

@@ -22,7 +22,7 @@ use crate::wire::Wire;
 /// How often its connections poll for triggered watches.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Serves a tree until it is dropped. The tree stays, as on a disk.
+/// Serves a tree until it is dropped. The tree outlives the server, as if it were on disk.
 struct Server {
     host: String,
     port: u16,
@@ -33,7 +33,7 @@ struct Server {
 type Tree = Arc<Mutex<ZooKeeper>>;
 
 impl Server {
-    /// `port` 0 takes any.
+    /// Port 0 selects a free port.
     fn start(tree: &Tree, port: u16) -> Server {
         Server::at("127.0.0.1", tree, port)
     }
@@ -133,7 +133,7 @@ fn listed(tree: &Tree, path: &str) -> Option<String> {
     tree.listed().remove(path)
 }
 
-/// The first one founds a cluster, the others find it, and then none of them needs ZooKeeper any more.
+/// The first node creates a cluster and the others discover it. Afterwards, none of them needs ZooKeeper.
 #[test]
 fn a_zookeeper_is_a_phone_book() {
     let tree = Tree::default();
@@ -146,7 +146,7 @@ fn a_zookeeper_is_a_phone_book() {
         (metadata(&first.address).brokers.len() == 3).then_some(())
     });
     assert_eq!(create(&first.address, "shown"), 0);
-    // Old tools look there.
+    // Old tools read the topic from ZooKeeper.
     until("the topic is shown", || {
         listed(&tree, "/kafka/brokers/topics/shown/partitions/0/state")
     });
@@ -171,7 +171,7 @@ fn a_zookeeper_is_a_phone_book() {
     assert_eq!(create(&second.address, "unseen"), 0);
     third.stop();
     let third = homes[2].start();
-    // A node serves only once it has the metadata: its first answer counts.
+    // A node serves only after it has loaded the metadata, so its first response must be correct.
     assert_eq!(metadata(&third.address).topics.len(), 2);
     until("it knows both leaders", || {
         let both = ["shown", "unseen"].map(|topic| knows(&third.address, topic));
@@ -360,7 +360,7 @@ fn two_clusters_never_share_a_tree() {
     let id = id.split('"').nth(3).expect("an id");
     assert!(refused.contains(id), "{id}: {refused}");
     assert!(refused.contains("zookeeper.connect"), "{refused}");
-    // Also one that runs: it finds out when ZooKeeper is back.
+    // A running node also stops, once ZooKeeper is available again.
     drop(zookeeper);
     let mut running = first.start();
     let _zookeeper = Server::start(&tree, port_of(&first));
@@ -397,14 +397,15 @@ fn an_old_broker_with_a_wrong_path_changes_nothing() {
     println!("zookeeper: 1 wrong path");
 }
 
-/// The port that a home's file names.
+/// Returns the port in a node's properties file.
 fn port_of(home: &Home) -> u16 {
     let connect = home.properties.get("zookeeper.connect").expect("it is set");
     let port = connect.split([':', '/']).nth(1);
     port.and_then(|port| port.parse().ok()).expect("a port")
 }
 
-/// Containers of the classic compose file, as `milena container` starts them: all advertise the address of the machine outside.
+/// `milena container` starts the containers of the classic Compose file so that all advertise the host's external
+/// address.
 #[test]
 fn containers_may_all_advertise_the_same_address() {
     let Some(spaces) = Spaces::make() else {
@@ -440,7 +441,7 @@ fn containers_may_all_advertise_the_same_address() {
     let hosts: BTreeSet<String> = hosts.collect();
     let expected = ["127.0.0.1".to_owned(), spaces.address(1), spaces.address(3)];
     assert_eq!(hosts, BTreeSet::from(expected));
-    // From within each container all partitions are reached.
+    // All partitions are reachable from inside each container.
     let run = |home: &Home, line: &str, typed: &str| {
         let space = home.namespace.as_ref().expect("it has one");
         let mut child = Command::new("ip")

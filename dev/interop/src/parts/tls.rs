@@ -256,7 +256,7 @@ pub(super) fn said(mut program: Command, typed: &str) -> Result<String, String> 
         .stderr(Stdio::piped());
     let mut child = program.spawn().map_err(|e| format!("{program:?}: {e}"))?;
     if let Some(mut stdin) = child.stdin.take() {
-        // If the process is not listening, its exit status is more informative.
+        // If the program does not read its input, its exit status explains why.
         let _ = stdin.write_all(typed.as_bytes());
     }
     let output = child.wait_with_output().map_err(|e| e.to_string())?;

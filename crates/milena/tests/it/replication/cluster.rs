@@ -1,4 +1,4 @@
-//! A cluster of three whose nodes come and go, and what its clients ask of it.
+//! A three-node cluster whose nodes can be stopped and restarted, and a client for it.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -40,7 +40,7 @@ pub struct Cluster {
     _turn: MutexGuard<'static, ()>,
 }
 
-/// Six nodes at a time are enough for a small machine; for the most part they wait.
+/// At most six nodes run at a time. They are mostly idle, so a small machine can handle them.
 static TURNS: [Mutex<()>; 2] = [Mutex::new(()), Mutex::new(())];
 static NEXT_TURN: AtomicUsize = AtomicUsize::new(0);
 
@@ -49,7 +49,7 @@ impl Cluster {
         Cluster::start_in(Network::Loopback)
     }
 
-    /// With these keys beside those that every such cluster has.
+    /// Starts a cluster with these keys in addition to the common ones.
     pub fn start_with(more: &[(&str, &str)]) -> Cluster {
         Cluster::start_each(Network::Loopback, |home| {
             let set = |home: Home, (key, value): &(&str, &str)| home.with(key, value);
@@ -61,7 +61,7 @@ impl Cluster {
         Cluster::start_each(network, |home| home)
     }
 
-    /// With more of its own for each node.
+    /// Starts a cluster in which `more` customizes each node.
     pub fn start_each(network: Network, more: impl Fn(Home) -> Home) -> Cluster {
         let turn = NEXT_TURN.fetch_add(1, Ordering::Relaxed) % TURNS.len();
         let turn = TURNS[turn].lock().unwrap_or_else(PoisonError::into_inner);
@@ -107,14 +107,14 @@ impl Cluster {
         self.take(id).kill();
     }
 
-    /// A node that clients do not look for any more.
+    /// Takes a node and removes it from the clients' address list.
     pub fn take(&mut self, id: i32) -> Node {
         let at = id as usize - 1;
         self.addresses.lock().unwrap()[at] = None;
         self.nodes[at].take().expect("it runs")
     }
 
-    /// SIGTERM, and the end of the process.
+    /// Sends SIGTERM and waits for the process to exit.
     pub fn stop(&mut self, id: i32) {
         let at = id as usize - 1;
         self.addresses.lock().unwrap()[at] = None;
@@ -128,7 +128,7 @@ impl Cluster {
         self.nodes[at] = Some(node);
     }
 
-    /// The node's directory is a new one, with an id of its own.
+    /// Replaces the node's directory with a new one that has a different id.
     pub fn lose_disk(&self, id: i32) {
         let home = &self.homes[id as usize - 1];
         std::fs::remove_dir_all(home.data()).expect("it is removed");
@@ -175,7 +175,7 @@ fn format(home: &Home) {
 pub struct Client(Arc<Mutex<Vec<Option<String>>>>);
 
 impl Client {
-    /// Of nodes at these addresses, as far as they run.
+    /// Creates a client for the running nodes among these addresses.
     pub fn of(addresses: Arc<Mutex<Vec<Option<String>>>>) -> Client {
         Client(addresses)
     }
@@ -201,7 +201,7 @@ impl Client {
         })
     }
 
-    /// The first answer that comes in time.
+    /// Returns the first response that arrives in time.
     pub fn ask<R: Request>(&self, request: &R, version: i16) -> Option<R::Response> {
         self.answers(request, version).next()
     }
@@ -243,7 +243,7 @@ impl Client {
         nodes.get(&leader).map(|at| (leader, at.clone()))
     }
 
-    /// Every replica of every partition is in sync, as all see it.
+    /// Returns `Some` if all nodes report every replica of every partition as in sync.
     pub fn all_in_sync(&self, topic: &str) -> Option<()> {
         let whole = |p: &MetadataResponsePartition| {
             p.isr_nodes.len() == p.replica_nodes.len() && p.leader_id >= 0
@@ -256,7 +256,7 @@ impl Client {
         (!views.is_empty() && views.iter().all(seen)).then_some(())
     }
 
-    /// Makes a topic with the replicas given for each of its partitions, and waits until they are in sync.
+    /// Creates a topic with the given replica assignment, and waits until the replicas are in sync.
     pub fn create_topic(&self, name: &str, replicas: &[&[i32]], min_insync: i32) {
         let assignment = |(at, on): (usize, &&[i32])| CreatableReplicaAssignment {
             partition_index: at as i32,

@@ -1,4 +1,4 @@
-//! Disks that fail under replicas: one directory of several, and all that a node had.
+//! Tests disk failures: the loss of one log directory, and of all of a node's data.
 
 use std::fs;
 
@@ -9,7 +9,7 @@ use crate::cluster::until;
 use crate::wire::Wire;
 
 const TOPIC: &str = "kept";
-/// Some more than a segment's least size.
+/// Slightly more than the minimum segment size.
 const SEGMENT_BYTES: usize = 1 << 20;
 const NO_PRODUCER: (i64, i16) = (-1, -1);
 
@@ -42,7 +42,7 @@ fn leaders_move_away_from_a_failed_directory() {
         cluster.homes[0].data(),
         cluster.homes[0].path().join("second"),
     );
-    // Of two partitions each directory gets one; the other one's is the metadata log's.
+    // Each directory gets one of the two partitions. The other directory also holds the metadata log.
     let partition = i32::from(second.join(format!("{TOPIC}-1")).exists());
     let lost = second.join(format!("{TOPIC}-{partition}"));
     assert!(lost.exists(), "{} is there", lost.display());
@@ -57,7 +57,7 @@ fn leaders_move_away_from_a_failed_directory() {
         Wire::connect(&at).try_call(&produce(TOPIC, partition, &records, -1), 9);
         None
     });
-    // The broker is alive, and leads what lies in its other directory.
+    // The broker is alive and still leads the partition in its other directory.
     let (partitions, nodes) = until("the topic", || client.topic(TOPIC));
     assert!(nodes.contains_key(&1));
     assert_eq!(partitions[1 - partition as usize].leader_id, 1);

@@ -139,7 +139,7 @@ fn a_killed_node_is_replaced_before_its_session_ends() {
     led_by(1, active);
     cluster.restart(other);
     until("in sync again", || client.all_in_sync("led"));
-    // The active controller's own node, which leads a partition too.
+    // Kill the active controller's node, which also leads a partition.
     cluster.kill(active);
     led_by(1, third);
     assert_eq!(write(&client, "led", 20, 10, -1), 0);

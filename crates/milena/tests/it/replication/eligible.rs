@@ -19,7 +19,7 @@ const TOPIC_RESOURCE: i8 = 2;
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 
-/// Brokers 2, 3 and 4; the last is there to be asked.
+/// Brokers 2, 3 and 4. The last one only serves the test's queries.
 struct Brokers {
     homes: Vec<Home>,
     nodes: Vec<Option<Node>>,
@@ -66,7 +66,7 @@ impl Brokers {
     }
 }
 
-/// Leader, in-sync replicas, eligible ones, and the last that were.
+/// The leader, the ISR, the eligible leader replicas, and the last known eligible leader replicas.
 type Standing = (i32, Vec<i32>, Vec<i32>, Vec<i32>);
 
 fn standing(client: &Client) -> Option<Standing> {
@@ -127,7 +127,7 @@ fn a_replica_with_all_acknowledged_records_may_lead() {
     comes_to(&client, (2, &[2, 3], &[], &[]));
     finalize(&client, 1, UPGRADE);
     assert_eq!(write(&client, TOPIC, 0, 100, -1), 0);
-    // Both leave cleanly, one after the other: either may lead.
+    // Both shut down cleanly in turn, so either is eligible.
     brokers.take(3).stop();
     comes_to(&client, (2, &[2], &[3], &[]));
     brokers.take(2).stop();

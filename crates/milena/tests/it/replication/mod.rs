@@ -22,7 +22,7 @@ use crate::cluster::until;
 use crate::wire::Wire;
 
 const PARTITIONS: i32 = 3;
-/// Writers, one for each partition, and how far each has come.
+/// One writer per partition, and their progress.
 struct Workload {
     acked: Vec<Arc<AtomicI64>>,
     ends: Arc<AtomicBool>,
@@ -58,7 +58,7 @@ impl Workload {
         counts.collect()
     }
 
-    /// How many batches had to be sent again; all that was acknowledged stays in `counts`.
+    /// Stops the writers and returns the number of retried batches. `counts` keeps the acknowledged totals.
     fn end(&mut self) -> u32 {
         self.ends.store(true, Ordering::Release);
         let ended = self.threads.drain(..).map(|thread| thread.join());
@@ -112,7 +112,8 @@ fn in_sync(client: &Client, topic: &str) -> usize {
 #[test]
 fn what_one_leader_alone_had_is_truncated() {
     let (parted, both) = ("parted", "both");
-    // The paused follower stays in sync however slow the machine is. The killed leader's session ends when its port refuses.
+    // The paused follower stays in sync even on a slow machine. The killed leader's session ends when its port refuses
+    // connections.
     let mut cluster = Cluster::start_with(&[
         ("broker.session.timeout.ms", "15000"),
         ("replica.lag.time.max.ms", "30000"),
@@ -125,7 +126,7 @@ fn what_one_leader_alone_had_is_truncated() {
     assert_eq!(write(&client, parted, 0, committed, -1), 0);
     let leader = cluster.node(1).address.clone();
     cluster.node(2).pause();
-    // The fetch that waits at the leader may take the first batch with it; there is no other while the follower stands.
+    // The pending fetch may still replicate the first batch. The paused follower sends no further fetch.
     assert_eq!(write_at(&leader, parted, 400, 1, 1), 0);
     assert_eq!(write_at(&leader, parted, 500, 50, 1), 0);
     let end = Wire::connect(&leader).list_offset(parted, 0, -1);

@@ -1,4 +1,4 @@
-//! Group coordinators move: with the loss of their broker, and back while both live.
+//! Tests group coordinator moves: after a broker failure, and back while both brokers are alive.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -27,10 +27,10 @@ const BETWEEN_MOVES: usize = 500;
 /// Writers pause so that the reader, which waits for each commit, keeps up.
 const PAUSE: Duration = Duration::from_millis(25);
 
-/// By partition, in the order of reading: offset and number.
+/// The offsets and numbers read from each partition, in order.
 pub type Read = BTreeMap<i32, Vec<(i64, i64)>>;
 
-/// A consumer in a process of its own, which commits after each batch, unless `more` says otherwise.
+/// A consumer process that commits after each batch, unless `more` overrides that.
 pub struct Reader {
     group: &'static str,
     child: Child,
@@ -102,7 +102,7 @@ impl Reader {
         }
     }
 
-    /// SIGTERM; what it has read.
+    /// Sends SIGTERM and returns the consumed records.
     pub fn stop(mut self) -> Read {
         let pid = self.child.id().to_string();
         let sent = Command::new("kill").args(["-TERM", &pid]).status();
@@ -121,7 +121,7 @@ impl Drop for Reader {
     }
 }
 
-/// Partition, offset and number of a line about one record.
+/// Parses the partition, offset and number from a record's output line.
 fn record(line: &str) -> Option<(i32, i64, i64)> {
     let after = |name: &str| {
         let (_, rest) = line.split_once(&format!("\"{name}\":"))?;
@@ -172,7 +172,7 @@ fn committed(address: &str, group: &str) -> Option<(i16, BTreeMap<i32, i64>)> {
     Some((group.error_code, offsets.collect()))
 }
 
-/// Every partition of the offsets' topic goes to its first replica.
+/// Elects the preferred leader of every partition of the offsets topic.
 fn elect_preferred(client: &Client) {
     let request = ElectLeadersRequest {
         topic_partitions: Some(vec![TopicPartitions {
@@ -198,7 +198,7 @@ fn a_group_goes_on_when_its_coordinator_moves() {
     let mut workload = Workload::start(&client, TOPIC, PAUSE);
     let reader = Reader::start(&cluster, TOPIC, GROUP, &[]);
     reader.goes_on("records before the first move");
-    // Its broker dies: another leads the partition, loads the group from its replica, and the member goes on.
+    // Kill the coordinator. The new leader loads the group from its replica, and the member continues.
     let (first, _) = coordinator(&client, GROUP);
     cluster.kill(first);
     let (second, address) = until("another coordinator", || {

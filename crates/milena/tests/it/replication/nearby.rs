@@ -24,7 +24,7 @@ fn write(client: &Client, topic: &str, first: i64, count: i64) {
     });
 }
 
-/// What a reader in this rack gets of the topic's partition 0 from its beginning.
+/// Fetches the topic's partition 0 from the beginning as a consumer in `rack`.
 fn fetch(address: &str, topic_id: Uuid, rack: &str) -> PartitionData {
     let request = FetchRequest {
         max_wait_ms: 1000,
@@ -73,7 +73,7 @@ fn a_reader_reads_in_its_own_rack() {
     let (leader, at_leader) = until("a leader", || client.leader("near", 0));
     assert_eq!(leader, 1);
     let topic_id = Wire::connect(&at_leader).topic_id("near");
-    // The leader sends the reader to its rack, where it reads the same.
+    // The leader redirects the consumer to the replica in its rack, which returns the same records.
     let there = until("the follower has told what it has", || {
         let data = fetch(&at_leader, topic_id, "rack-2");
         (data.preferred_read_replica == 2).then_some(data)
@@ -85,7 +85,7 @@ fn a_reader_reads_in_its_own_rack() {
         let found = read(fetch(at_follower, topic_id, "rack-2"));
         (found == all).then_some(())
     });
-    // In the leader's rack, and where there is no replica, the leader is read.
+    // Consumers in the leader's rack, or in a rack without a replica, read from the leader.
     for rack in ["rack-1", "rack-3", ""] {
         let data = fetch(&at_leader, topic_id, rack);
         assert_eq!(data.preferred_read_replica, -1);
@@ -108,7 +108,7 @@ const BROKER_RESOURCE: i8 = 4;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// Sets (or with `None` deletes) one key of a topic, or of all brokers where the name is empty.
+/// Sets a key, or deletes it with `None`, for a topic, or for all brokers if the name is empty.
 fn configure(client: &Client, resource: (i8, &str), key: &str, value: Option<&str>) {
     let request = IncrementalAlterConfigsRequest {
         resources: vec![AlterConfigsResource {
@@ -128,8 +128,8 @@ fn configure(client: &Client, resource: (i8, &str), key: &str, value: Option<&st
     });
 }
 
-/// Throttled to next to nothing, a replica that fell behind does not catch up, while one of another topic does. Once
-/// the throttle is gone it does too. By the follower's rate, then by the leader's.
+/// With a near-zero throttle, a lagging replica does not catch up, while one of another topic does. It catches up once
+/// the throttle is removed. The follower rate is tested first, then the leader rate.
 #[test]
 fn throttled_replicas_do_not_catch_up() {
     let (slow, quick) = ("slow", "quick");

@@ -14,13 +14,13 @@ pub enum Network {
     Spaces(Spaces),
 }
 
-/// Three namespaces on one bridge, node N at 10.x.y.N; removed at the end.
+/// Three namespaces on one bridge, with node N at 10.x.y.N. They are removed on drop.
 pub struct Spaces {
     name: String,
     prefix: String,
 }
 
-/// Runs a command; whether it succeeded.
+/// Runs a command and returns whether it succeeded.
 fn done(words: &str) -> bool {
     let mut words = words.split_whitespace();
     let mut command = Command::new(words.next().expect("a program"));
@@ -30,7 +30,7 @@ fn done(words: &str) -> bool {
 }
 
 impl Spaces {
-    /// `None` where this user may not make them.
+    /// Returns `None` if the user may not create namespaces.
     pub fn make() -> Option<Spaces> {
         static MADE: AtomicU32 = AtomicU32::new(0);
         let pid = std::process::id();
@@ -65,13 +65,13 @@ impl Spaces {
         format!("{}n{id}", self.name)
     }
 
-    /// The node runs in its namespace, and listens where its file says.
+    /// Runs the node in its namespace, with the listeners from its properties file.
     pub fn within(&self, mut home: Home, id: usize) -> Home {
         home.namespace = Some(self.space(id as i32));
         home
     }
 
-    /// The address of a node; 254 is this machine's own.
+    /// Returns a node's address. The id 254 is the host.
     pub fn address(&self, id: usize) -> String {
         format!("{}.{id}", self.prefix)
     }
@@ -106,7 +106,7 @@ impl Spaces {
         )));
     }
 
-    /// Every connection of the node ends, as its peers see it.
+    /// Closes all of the node's connections, so that its peers notice.
     pub fn end_connections(&self, id: i32) -> bool {
         let space = self.space(id);
         done(&format!("ip netns exec {space} ss -K state established"))

@@ -1,4 +1,4 @@
-//! Counted records: written, sent until they are acknowledged, and read back from files.
+//! Numbered records, which are retried until acknowledged and read back from the log files.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -16,7 +16,7 @@ use crate::wire::Wire;
 
 const NOW: i64 = 1_700_000_000_000;
 const RECORDS_PER_BATCH: i64 = 10;
-/// How long a writer waits for an answer: longer than the request's own timeout.
+/// A writer's response timeout, which is longer than the request's timeout.
 const PRODUCE_PATIENCE: Duration = Duration::from_secs(6);
 
 /// Writes numbered records to one partition until stopped, retrying each batch until it is acknowledged.
@@ -26,12 +26,12 @@ pub struct Writer {
     pub partition: i32,
     pub acked: Arc<AtomicI64>,
     pub ends: Arc<AtomicBool>,
-    /// After each batch.
+    /// The pause after each batch.
     pub pause: Duration,
 }
 
 impl Writer {
-    /// How many batches had to be sent again.
+    /// Runs the writer and returns the number of retried batches.
     pub fn run(self) -> u32 {
         let id = self.client.producer_id();
         let (mut next, mut resent) = (0, 0);
@@ -62,13 +62,13 @@ impl Writer {
         let Some(wire) = wire else { return false };
         let answer = wire.try_call(request, 9);
         let code = answer.map(|a| a.responses[0].partition_responses[0].error_code);
-        // Sequences that were refused for good would be a defect, not bad luck.
+        // A permanently rejected sequence number indicates a bug, not a timing problem.
         assert_ne!(code, Some(45), "OUT_OF_ORDER_SEQUENCE_NUMBER");
         code == Some(0)
     }
 }
 
-/// A batch of the numbers from `first` on, by a producer with its id and epoch, whose sequences are the numbers.
+/// Builds a batch of numbers starting at `first`, which are also its sequence numbers.
 pub fn batch(producer: (i64, i16), first: i64, count: i64) -> Bytes {
     let mut builder = BatchBuilder::new(Codec::NONE);
     if producer.0 >= 0 {

@@ -64,7 +64,7 @@ fn on_disk(dir: &Path) -> (u64, u64) {
     let (mut files, mut bytes) = (0, 0);
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     for entry in entries {
-        // One that goes meanwhile counts for nothing.
+        // Ignore a file that was deleted in the meantime.
         let Ok(stat) = entry.metadata() else { continue };
         if !stat.is_dir() {
             use std::os::unix::fs::MetadataExt;

@@ -21,7 +21,7 @@ use crate::transactional::{NEW, eventually};
 use left::Sample;
 use visits::{FEED, VISITS, Visit};
 
-/// So that everything expires within minutes, and segments are closed by then.
+/// Makes all state expire and segments roll within minutes.
 const SOON: &[(&str, &str)] = &[
     ("group.initial.rebalance.delay.ms", "0"),
     ("group.consumer.min.session.timeout.ms", "6000"),
@@ -55,10 +55,10 @@ const SOON: &[(&str, &str)] = &[
     ("metadata.max.retention.bytes", "500000"),
     ("metadata.max.retention.ms", "60000"),
 ];
-/// What everything takes to expire, and deleted files to go.
+/// The time for all state to expire and for deleted files to be removed.
 const EXPIRY: Duration = Duration::from_secs(150);
 const REMOVAL: Duration = Duration::from_secs(30);
-/// Between two faults of a cluster.
+/// The interval between faults in a cluster.
 const FAULT_EVERY: Duration = Duration::from_secs(60);
 
 #[test]
@@ -142,7 +142,7 @@ fn load(
     })
 }
 
-/// How often it was done, and how often a node was away.
+/// Repeats a visit, and returns how often it completed and how often a node was unavailable.
 fn come_and_go(client: &Client, visit: &Visit, over: &AtomicBool) -> (u64, u64) {
     let (mut done, mut in_vain) = (0, 0);
     while !over.load(Ordering::Relaxed) {
@@ -155,7 +155,7 @@ fn come_and_go(client: &Client, visit: &Visit, over: &AtomicBool) -> (u64, u64) 
     (done, in_vain)
 }
 
-/// All groups and transactional ids have expired.
+/// Checks that all groups and transactional ids have expired.
 fn nothing_is_listed(client: &Client) {
     let mut left = Vec::new();
     for mut wire in client.all() {

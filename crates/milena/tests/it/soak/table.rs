@@ -1,4 +1,4 @@
-//! A compacted topic under a writer: each key has its last value, whatever was cleaned meanwhile.
+//! Writes to a compacted topic and checks that each key keeps its last value across cleanings.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,7 +19,7 @@ pub const TOPIC: &str = "table";
 const KEYS: u64 = 200;
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The last value of each key that was acknowledged; none where it was deleted.
+/// The last acknowledged value of each key, or `None` if the key was deleted.
 #[derive(Debug, Default)]
 pub struct Table(BTreeMap<String, Option<String>>);
 
@@ -34,7 +34,7 @@ pub fn create(client: &Client, replicas: u64) {
 }
 
 impl Table {
-    /// Sets one key after the other, each until it is acknowledged; now and then it deletes one.
+    /// Writes keys in turn, retrying each until it is acknowledged, and occasionally deletes one.
     pub fn write(&mut self, client: &Client, over: &AtomicBool) {
         for number in 0u64.. {
             if over.load(Ordering::Relaxed) {
@@ -77,7 +77,7 @@ fn one(key: &str, value: Option<&str>) -> Bytes {
     builder.build().to_bytes()
 }
 
-/// What a reader of the whole topic ends with.
+/// Reads the whole topic and returns the final values.
 fn read(client: &Client) -> BTreeMap<String, Option<String>> {
     let (_, leader) = eventually("a leader", || client.leader(TOPIC, 0));
     let mut wire = Wire::connect(&leader);

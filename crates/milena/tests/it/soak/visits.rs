@@ -25,7 +25,7 @@ use crate::replication::cluster::{CLIENT_PATIENCE, Client};
 use crate::transactional::{batch, init_request, now_ms};
 use crate::wire::{Wire, produce};
 
-/// Its records live for some seconds.
+/// A topic with a retention of a few seconds.
 pub const FEED: &str = "feed";
 const FOR_SECONDS: [(&str, &str); 2] = [("retention.ms", "20000"), ("segment.ms", "5000")];
 const SESSION_MS: i32 = 10_000;
@@ -67,7 +67,7 @@ pub fn prepare(client: &Client, replicas: u64) {
     }
 }
 
-/// Makes a topic with one partition, and waits for its leader.
+/// Creates a topic with one partition, and waits for its leader.
 pub fn create(client: &Client, name: &str, replicas: u64, configs: &[(&str, &str)]) -> Option<()> {
     let configs = configs.iter().map(|(name, value)| CreatableTopicConfig {
         name: Str::copy(name),
@@ -103,7 +103,7 @@ pub fn delete(client: &Client, name: &str) -> Option<()> {
     (code == 0).then_some(())
 }
 
-/// As many replicas as there are nodes; one where some are away.
+/// Returns the number of nodes, or 1 if some are unavailable.
 fn replicas(client: &Client) -> u64 {
     client.all().count() as u64
 }
@@ -128,7 +128,7 @@ fn leader(client: &Client, topic: &str) -> Option<Wire> {
     connect(&client.leader(topic, 0)?.1)
 }
 
-/// The offset of ten records, in one batch.
+/// Produces a batch of ten records and returns its offset.
 fn write(client: &Client, topic: &str) -> Option<i64> {
     let value = [b'x'; 1000];
     let mut builder = BatchBuilder::new(Codec::NONE);
@@ -211,7 +211,7 @@ fn classic(client: &Client, number: u64) -> Option<()> {
     (committed == 0).then_some(())
 }
 
-/// The error code.
+/// Commits an offset and returns the error code.
 fn commit(wire: &mut Wire, group: &Str, epoch: i32, member_id: &Str) -> Option<i16> {
     let request = OffsetCommitRequest {
         group_id: group.clone(),
@@ -260,7 +260,7 @@ fn consumer(client: &Client, number: u64) -> Option<()> {
     (code == 0).then_some(())
 }
 
-/// Committed, aborted, or left open.
+/// Runs a transaction that is committed, aborted or left open.
 fn transaction(client: &Client, number: u64) -> Option<()> {
     let name = format!("visitor-{number}");
     let mut wire = coordinator(client, TRANSACTION, &name)?;
@@ -279,7 +279,7 @@ fn transaction(client: &Client, number: u64) -> Option<()> {
     (code == 0).then_some(())
 }
 
-/// The error code.
+/// Commits an offset and returns the error code.
 fn write_in_transaction(client: &Client, name: &str, (id, epoch): (i64, i16)) -> Option<i16> {
     let request = ProduceRequest {
         transactional_id: Some(Str::copy(name)),
@@ -295,7 +295,7 @@ fn refused(client: &Client, number: u64) -> Option<()> {
     Some(())
 }
 
-/// A partition that is there, and some that are not.
+/// Builds a fetch for one existing partition and several unknown ones.
 fn fetch(number: u64) -> FetchRequest {
     let wanted = |partition| FetchPartition {
         partition,
@@ -327,7 +327,7 @@ fn waiting(client: &Client, _: u64) -> Option<()> {
     Some(())
 }
 
-/// A quarter of what the length prefix says.
+/// Sends only a quarter of the bytes that the length prefix announces.
 fn half(client: &Client, _: u64) -> Option<()> {
     let mut wire = leader(client, FEED)?;
     wire.send_raw(&200_000_i32.to_be_bytes());
