@@ -55,7 +55,7 @@ mod tests {
             )
         });
         assert_eq!(port(&path, "c1", "9092").as_deref(), Some("32768"));
-        assert_eq!(port(&path, "c1", "9092"), None, "nobody answers");
+        assert_eq!(port(&path, "c1", "9092"), None, "there is no response");
         let (asked, _) = server.join().expect("it served");
         assert!(asked.starts_with("GET /containers/c1/json "), "{asked}");
     }

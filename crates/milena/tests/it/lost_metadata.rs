@@ -135,6 +135,6 @@ fn a_request_that_is_too_large_for_the_metadata_log_is_refused_to_its_client_alo
     assert_eq!(
         describe(&node.address).leader_epoch,
         epoch,
-        "nobody resigned"
+        "no controller resigned"
     );
 }

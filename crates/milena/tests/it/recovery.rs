@@ -187,7 +187,7 @@ fn early_clients_wait_until_the_broker_is_one() {
     let address = format!("127.0.0.1:{port}");
     let deadline = Instant::now() + PATIENCE;
     while TcpStream::connect(&address).is_err() {
-        assert!(Instant::now() < deadline, "nobody listens");
+        assert!(Instant::now() < deadline, "the port is closed");
         thread::sleep(Duration::from_millis(5));
     }
     let mut wire = Wire::connect(&address);

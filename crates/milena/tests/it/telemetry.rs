@@ -157,7 +157,7 @@ fn a_collector_that_is_away_or_sends_elsewhere_is_one_line_in_the_log() {
         let (head, _) = requests.recv_timeout(PATIENCE).expect("a request");
         assert!(head.starts_with("post /in http/1.1\r\n"), "{head}");
     }
-    assert!(other.accept().is_err(), "nobody follows");
+    assert!(other.accept().is_err(), "the redirect was followed");
     node.stop();
     assert_eq!(
         home.log().matches("metrics can't be sent").count(),

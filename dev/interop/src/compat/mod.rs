@@ -24,9 +24,9 @@ const MISSING: &str = "## Unsupported features
 
 /// Intentional differences from Apache Kafka.
 const DIFFERENCES: &str = "\
-## Where Milena does other than Apache Kafka, on purpose
+## Intentional differences from Apache Kafka
 
-| What | Apache Kafka 4.4.0 | Here |
+| Situation | Apache Kafka 4.4.0 | Milena |
 |---|---|---|
 | All in-sync replicas of a partition were lost | the last known leader leads | the replica with the most of the log leads; an unclean election takes the live one with the most |
 | An empty log directory beside formatted ones | the start is refused | it is taken where it was added, and refused where partitions of the node lay |
@@ -35,11 +35,11 @@ const DIFFERENCES: &str = "\
 | CreateTopics of more than a metadata batch holds | the active controller resigns | POLICY_VIOLATION |
 | `kafka-topics --delete --topic orders.eu` | deletes `orders-eu`, too | a text that could be a topic's name is that name alone; `(orders.eu)` is the pattern |
 | A tool that lost records, reset no offset or failed to delete records | ends with 0 | ends with 1 |
-| A fetch session that nobody used | stays until there is no room | is closed after ten minutes; its client begins a new one |
+| An idle fetch session | stays until the cache is full | is closed after ten minutes; its client opens a new one |
 | The high watermark while a follower joins the in-sync replicas | waits until the follower lags | waits for a few of its fetches |
 | The first partitions of a member of a new share group | come with its next heartbeat, after 5 s | come after half a second |
 | Where a new share group begins in a partition | moves on with a new leader, until a record was acknowledged | is written down first |
-| A transaction's marker in a share group | is lent to a member, which acknowledges it as a gap | is passed over by the leader |
+| A transaction's marker in a share group | is acquired by a member, which acknowledges it as a gap | is skipped by the leader |
 | A released record of a share group | is given out at once | may be held back, by keys of ours |
 | The nodes of a Kafka Streams topology | are handed to a plugin, and there is none | are kept by the group coordinator, for `kafka-streams-groups --describe --topology` |
 | `kafka-streams-groups --reset-offsets --delete-internal-topic` | deletes any topic | deletes internal topics of the group |

@@ -46,7 +46,7 @@ reads
 dpkg --purge milena
 [ -d /var/lib/kafka/data/test-0 ] && [ ! -e /etc/kafka ]
 
-: what nobody used goes
+: unused data is purged
 rm -r /var/lib/kafka
 install
 dpkg --purge milena

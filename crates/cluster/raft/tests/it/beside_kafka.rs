@@ -293,7 +293,7 @@ impl Quorum {
     fn elect(mut self) -> (u64, bool) {
         while !self.leads && self.kafka.role != Role::Leader {
             self.step();
-            assert!(self.now < 20_000, "nobody leads");
+            assert!(self.now < 20_000, "there is no leader");
         }
         (self.now - self.dies_at, self.leads)
     }

@@ -547,7 +547,7 @@ impl Run {
         }
         let share = String::from_utf8(response.assignment.to_vec()).unwrap();
         let expected = format!("{}/{}", client.generation, client.identity());
-        assert_eq!(share, expected, "somebody else's share");
+        assert_eq!(share, expected, "wrong share");
         client.assignment = Some((client.generation, share));
         client.phase = Phase::Stable;
     }

@@ -610,7 +610,7 @@ fn a_lease_counts_from_the_start_of_a_successful_write() {
     deliveries.written(write.number, true, &rules, at(1));
     assert!(deliveries.take_wakeup(), "the fetch looks again");
     assert!(deliveries.confirm(lease, at(3)));
-    assert_eq!(deliveries.next_write(at(100)), None, "nobody fetches");
+    assert_eq!(deliveries.next_write(at(100)), None, "no member fetches");
 
     // The process is paused before it reads the answer.
     assert!(!deliveries.confirm(lease, at(100)));

@@ -72,7 +72,7 @@ impl World {
     fn note(&self, process: u32, began: u64, outcome: Outcome, steps: Vec<Step>) {
         let ended = self.now();
         self.count.fetch_add(1, Ordering::Relaxed);
-        self.ops.lock().expect("nobody panicked").push(Op {
+        self.ops.lock().expect("no thread panics").push(Op {
             process,
             began,
             ended,
@@ -249,11 +249,11 @@ pub fn run(
         for writer in writing {
             writer.join().expect("a writer comes to its end");
         }
-        *world.ends.lock().expect("nobody panicked") = Some(readers::stable_ends(world));
+        *world.ends.lock().expect("no thread panics") = Some(readers::stable_ends(world));
         for reader in reading {
             reader.join().expect("a reader comes to its end");
         }
     });
     println!("history: {} answers lost", world.lost.into_inner());
-    world.ops.into_inner().expect("nobody panicked")
+    world.ops.into_inner().expect("no thread panics")
 }

@@ -125,7 +125,7 @@ impl Nodes {
             } => {
                 let started = home.start();
                 let at = Some(started.address.clone());
-                *address.lock().expect("nobody panicked") = vec![at];
+                *address.lock().expect("no thread panics") = vec![at];
                 *node = Some(started);
             }
             Nodes::Three(cluster) => cluster.restart(id),

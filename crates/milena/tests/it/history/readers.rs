@@ -24,7 +24,7 @@ pub fn reader(world: &World, process: u32, mut prng: Prng) {
     loop {
         let began = world.now();
         let mut steps = Vec::new();
-        let ends = world.ends.lock().expect("nobody panicked").clone();
+        let ends = world.ends.lock().expect("no thread panics").clone();
         if ends.is_none() && prng.chance(1, 60) {
             let partition = prng.below(PARTITIONS as u64) as u32;
             positions.go_back(partition, &mut prng);

@@ -276,7 +276,7 @@ impl Client {
             timeout_ms: 20_000,
             ..CreateTopicsRequest::default()
         };
-        let answer = self.ask(&request, 7).expect("somebody answers");
+        let answer = self.ask(&request, 7).expect("a node responds");
         let topic = &answer.topics[0];
         assert_eq!(topic.error_code, 0, "{:?}", topic.error_message);
         until("all replicas in sync", || self.all_in_sync(name));

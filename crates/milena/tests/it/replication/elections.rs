@@ -93,7 +93,7 @@ fn the_controller_elects_by_itself() {
         assert_eq!(write(&client, TOPIC, at + 50, 50, -1), 0);
         cluster.kill(1);
         cluster.restart(2);
-        until("nobody leads", || {
+        until("there is no leader", || {
             let (partitions, nodes) = client.topic(TOPIC)?;
             (partitions[0].leader_id == -1 && nodes.contains_key(&2)).then_some(())
         });

@@ -110,7 +110,7 @@ fn finalize(client: &Client, level: i16, upgrade_type: i8) {
         timeout_ms: 10_000,
         ..UpdateFeaturesRequest::default()
     };
-    let answer = client.ask(&request, 1).expect("somebody answers");
+    let answer = client.ask(&request, 1).expect("a node responds");
     assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
 }
 

@@ -182,7 +182,7 @@ fn elect_preferred(client: &Client) {
         timeout_ms: 10_000,
         ..ElectLeadersRequest::default()
     };
-    let answer = client.ask(&request, 2).expect("somebody answers");
+    let answer = client.ask(&request, 2).expect("a node responds");
     assert_eq!(answer.error_code, 0);
 }
 

@@ -191,7 +191,7 @@ mod tests {
         assert!(out.posts.is_empty(), "it was reached");
 
         probes.hung_up(ConnectionId(8), at(5), &mut out);
-        assert!(out.posts.is_empty(), "somebody else's");
+        assert!(out.posts.is_empty(), "it is not the owner");
         probes.hung_up(ConnectionId(7), at(6), &mut out);
         let second = sent(&mut out);
         probes.answered(&second.end(Err(Unanswered::Unreachable)), at(7), &mut out);

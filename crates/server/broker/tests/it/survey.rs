@@ -105,7 +105,7 @@ fn place(lone: &Lone, survey: &Survey) -> (i64, Option<i64>, Option<i64>) {
 fn a_group_is_behind_by_records_and_by_the_brokers_clock() {
     let mut lone = two_records_behind("");
     lone.pass(600_000);
-    assert!(lone.parts.broker.surveyed.newest().is_none(), "nobody asks");
+    assert!(lone.parts.broker.surveyed.newest().is_none(), "no scrape");
 
     // Records that predate the first survey are dated by their timestamps.
     let survey = watch(&mut lone, 10);

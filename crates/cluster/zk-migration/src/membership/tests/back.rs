@@ -116,12 +116,12 @@ fn epochs_and_producer_ids_never_decrease() {
         assert!(matches!(told, Err(MembershipError::Refused(_))), "{told:?}");
     }
     assert_eq!(zookeeper.borrow().listed(), before);
-    tell_last(&mut tree, CLUSTER, Some(&image)).expect("nobody runs");
+    tell_last(&mut tree, CLUSTER, Some(&image)).expect("no node is running");
     // A node that stopped earlier has older metadata.
     let mut older = image.clone();
     older.provenance.offset = Offset(999);
     older.next_producer_id = Some(0);
-    tell_last(&mut tree, CLUSTER, Some(&older)).expect("nobody runs");
+    tell_last(&mut tree, CLUSTER, Some(&older)).expect("no node is running");
     assert_eq!(note_returned(&mut tree, 1, false), Ok(vec![2]));
     // The other node is lost, and this one has already deleted its metadata.
     tell_last(&mut tree, CLUSTER, None).expect("the tree has it");
