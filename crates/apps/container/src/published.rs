@@ -36,7 +36,7 @@ mod tests {
     fn one_question_is_asked_and_not_waited_for() {
         let home = tempfile::tempdir().expect("a directory");
         let path = home.path().join("docker.sock");
-        assert_eq!(port(&path, "c1", "9092"), None, "nobody is there");
+        assert_eq!(port(&path, "c1", "9092"), None, "the socket does not exist");
         let listener = UnixListener::bind(&path).expect("a socket");
         let server = thread::spawn(move || {
             let (mut stream, _) = listener.accept().expect("a question");
@@ -55,7 +55,7 @@ mod tests {
             )
         });
         assert_eq!(port(&path, "c1", "9092").as_deref(), Some("32768"));
-        assert_eq!(port(&path, "c1", "9092"), None, "nobody answers");
+        assert_eq!(port(&path, "c1", "9092"), None, "there is no response");
         let (asked, _) = server.join().expect("it served");
         assert!(asked.starts_with("GET /containers/c1/json "), "{asked}");
     }

@@ -98,7 +98,7 @@ fn lost_indexes_are_made_again() {
 /// After startup, logs are opened on first access, and the rest shortly afterwards. A stop or kill at any point loses
 /// nothing.
 #[test]
-fn logs_that_nobody_has_opened_yet_outlive_what_comes() {
+fn logs_that_are_not_yet_opened_survive_later_events() {
     let home = Home::new();
     let topics = ["first", "second", "third"];
     let mut ends = [0; 3];
@@ -184,12 +184,12 @@ fn early_clients_wait_until_the_broker_is_one() {
         .with("broker.session.timeout.ms", "1000")
         .with("broker.heartbeat.interval.ms", "200");
     home.start().kill();
-    // The controller fences the one that was killed before it takes the new one.
+    // The controller fences the killed broker before it accepts the new registration.
     let starting = home.spawn();
     let address = format!("127.0.0.1:{port}");
     let deadline = Instant::now() + PATIENCE;
     while TcpStream::connect(&address).is_err() {
-        assert!(Instant::now() < deadline, "nobody listens");
+        assert!(Instant::now() < deadline, "the port is closed");
         thread::sleep(Duration::from_millis(5));
     }
     let mut wire = Wire::connect(&address);

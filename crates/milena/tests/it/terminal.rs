@@ -22,7 +22,7 @@ fn terminal() -> (File, OwnedFd) {
     (ours.into(), theirs)
 }
 
-/// What comes until a text is there, or the terminal ends.
+/// Reads until the text appears or the terminal closes.
 fn read_until(terminal: &mut File, until: &str) -> String {
     let (mut text, mut buffer) = (String::new(), [0; 1024]);
     while let Ok(count) = terminal.read(&mut buffer) {
@@ -48,7 +48,7 @@ fn said(args: &[&str], until: &str) -> String {
         .stderr(theirs)
         .spawn()
         .expect("the tool is started");
-    // It gives up after a minute by itself, and then the terminal ends.
+    // The tool times out after a minute, which closes the terminal.
     let text = read_until(&mut ours, until);
     child.kill().expect("it is our child");
     child.wait().expect("it is our child");
@@ -89,12 +89,15 @@ fn the_metadata_shell_completes_words_and_lists_in_columns() {
 const PANICKED: i32 = 101;
 
 #[test]
-fn nobody_need_read_to_the_end() {
+fn output_need_not_be_read_to_the_end() {
     let home = Home::new();
     let node = home.start_unheard();
     let sent = ["--topic", "t", "--max-messages", "10"];
     let (status, _, said) = tool(&node, "kafka-verifiable-producer", &sent);
-    assert_eq!(status, 0, "a node whose log nobody reads serves: {said}");
+    assert_eq!(
+        status, 0,
+        "a node keeps serving if its log output is not read: {said}"
+    );
     let log = home.partition_file("t", ".log").display().to_string();
     let at = ["--bootstrap-server", &node.address];
     let lines: [&[&str]; 9] = [
@@ -137,7 +140,7 @@ fn nobody_need_read_to_the_end() {
     }
 }
 
-/// A shell's line up to the cursor, and what may stand there; nothing where files may.
+/// A command line up to the cursor, and its completions. They are empty if the shell should complete file names.
 const COMPLETED: &[(&str, &str)] = &[
     ("kafka-topics.sh --cr", "--create"),
     (

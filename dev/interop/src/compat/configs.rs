@@ -1,4 +1,4 @@
-//! The configuration keys: what the table of `config` says about each, and which test sets it.
+//! Reports the support level of each configuration key in the table of `config`, and the test that sets it.
 
 use milena_config::{Key, Scope, Support, keys};
 
@@ -11,7 +11,7 @@ const SCOPES: &[(Scope, &str)] = &[
     (Scope::Group, "Group keys"),
     (Scope::ClientMetrics, "Client metrics keys"),
 ];
-/// Where tests set a key without a part that would act upon it.
+/// Tests that set keys without running the component that uses them.
 const NO_EFFECT_THERE: &[&str] = &[
     "crates/server/broker/tests/it/memory.rs",
     "crates/apps/client/",
@@ -26,23 +26,22 @@ const NO_EFFECT_THERE: &[&str] = &[
     "crates/apps/tools/",
 ];
 
-const LEGEND: &str = "\
-## Configuration keys
+const LEGEND: &str = "## Configuration keys
 
-- **yes**: acted upon, and the test named sets the key.
-- **partly (untested)**: acted upon, but no test sets the key by its name. What is missing stands behind it.
-- **inert**: any value is accepted and changes nothing. These keys stand in a part of their own, at the end.
-- **no (refused when set)**: the server does not start when it is set to other than its default.
-- **no (taken, without effect)**: a topic, group or subscription keeps the value and shows it, and nothing acts upon it.
+- **yes**: the key is implemented, and the named test sets it.
+- **partly (untested)**: the key is implemented, but no test sets it by name. A note describes what is missing.
+- **inert**: any value is accepted and has no effect. These keys are listed in a separate section at the end.
+- **no (refused when set)**: the server does not start if the key has a non-default value.
+- **no (accepted, without effect)**: a topic, group or subscription stores and reports the value, but it has no effect.
 ";
 
 const INERT: &str = "
-## Keys that change nothing
+## Keys that have no effect
 
-They tune a part that this server does not have, or a feature that is off. A properties file may keep them.
+These keys tune a component that Milena does not have, or a disabled feature. They may stay in a properties file.
 ";
 
-/// Why keys change nothing that people may look for, by how their names end.
+/// Explains why commonly used keys have no effect, by key suffix.
 const WHY: &[(&str, &str)] = &[
     (
         "assignor.offload.enable",
@@ -50,43 +49,43 @@ const WHY: &[(&str, &str)] = &[
     ),
     (
         "coordinator.append.linger.ms",
-        "what a coordinator decides is written at once",
+        "coordinator records are written immediately",
     ),
     (
         "coordinator.threads",
-        "a coordinator has one thread, and network threads help it",
+        "a coordinator has one thread, assisted by the network threads",
     ),
     (
         "coordinator.cached.buffer.max.bytes",
-        "no buffer is kept between two writes",
+        "no buffer is retained between writes",
     ),
     (
         "warmup.replicas",
-        "no warm-up tasks are dealt out, nor are they by Apache Kafka 4.4.0",
+        "warm-up tasks are not assigned, as in Apache Kafka 4.4.0",
     ),
     (
         "topology.description.plugin.class",
-        "the coordinator keeps the descriptions itself",
+        "the coordinator stores the descriptions itself",
     ),
 ];
 
-/// What is missing where no test sets a key.
+/// Notes for keys that no test sets.
 const UNTESTED: &[(&str, &str)] = &[
     (
         "controller.quorum.auto.join.voters.max",
-        "only the value 3 has tests, which a start with a ZooKeeper sets",
+        "only the value 3 is tested, which a start with ZooKeeper sets",
     ),
     (
         "controller.quorum.auto.join.voters.odd",
-        "only a start with a ZooKeeper, which sets it, has tests",
+        "only tested through a start with ZooKeeper, which sets it",
     ),
     (
         "group.share.assignors",
-        "`simple` is the only assignor, and another name refuses the start",
+        "`simple` is the only assignor, and any other name prevents startup",
     ),
     (
         "group.share.initialize.retry.interval.ms",
-        "the simulator sets it, and no test looks when the coordinator gives up",
+        "the simulator sets it, but no test checks when the coordinator times out",
     ),
 ];
 
@@ -104,7 +103,7 @@ pub fn section(files: &[TextFile]) -> String {
         let all = keys(*scope).iter().count();
         let (served, rows) = rows(*scope, &tests, |key| key.support != Support::Inert);
         let rows = table(&["Key", "Here"], &rows);
-        text += &format!("\n### {title}\n\n{served} of {all} acted upon.\n\n{rows}");
+        text += &format!("\n### {title}\n\n{served} of {all} are implemented.\n\n{rows}");
     }
     text += INERT;
     for (scope, title) in SCOPES {
@@ -119,7 +118,7 @@ pub fn section(files: &[TextFile]) -> String {
     text
 }
 
-/// A line for each key that is wanted, and how many of them are acted upon.
+/// Returns a row for each selected key, and the number of implemented keys.
 fn rows(
     scope: Scope,
     tests: &[TestText],
@@ -131,7 +130,7 @@ fn rows(
     (served.count(), wanted.iter().map(row).collect())
 }
 
-/// Keys of the properties file that refuse the start.
+/// Broker keys that prevent startup if they are set.
 pub fn refused() -> Vec<String> {
     let keys = keys(Scope::Broker).iter();
     let keys = keys.filter(|key| key.support == Support::NotYet);
@@ -141,7 +140,7 @@ pub fn refused() -> Vec<String> {
 fn status(key: &Key, tests: &[TestText]) -> String {
     match key.support {
         Support::NotYet if key.scope == Scope::Broker => "no (refused when set)".into(),
-        Support::NotYet => "no (taken, without effect)".into(),
+        Support::NotYet => "no (accepted, without effect)".into(),
         Support::Inert => with_reason("inert", WHY, key.name),
         Support::Served => match tests.iter().find_map(|test| test.sets(key.name)) {
             Some(name) => format!("yes ({name})"),
@@ -150,7 +149,7 @@ fn status(key: &Key, tests: &[TestText]) -> String {
     }
 }
 
-/// The part of a file that is test.
+/// The test code of a file.
 struct TestText<'a> {
     path: &'a str,
     text: &'a str,
@@ -177,7 +176,7 @@ fn test_text(file: &TextFile) -> Option<TestText<'_>> {
 }
 
 impl TestText<'_> {
-    /// The name of a test that gives this key a value: the nearest test above the place, or else the file.
+    /// Returns the name of a test that sets this key: the nearest test above the match, or else the file.
     fn sets(&self, key: &str) -> Option<String> {
         let mut places = self.text.match_indices(key).map(|(at, _)| at);
         let at = places.find(|at| is_set(self.text, *at, key))?;
@@ -193,7 +192,7 @@ impl TestText<'_> {
     }
 }
 
-/// Whether the key stands there whole, as a string or before `=`.
+/// Whether the whole key occurs at `at`, as a string or before `=`.
 fn is_set(text: &str, at: usize, key: &str) -> bool {
     let inside = |c: char| c.is_alphanumeric() || "._-`".contains(c);
     let after = &text[at + key.len()..];

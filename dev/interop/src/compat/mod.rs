@@ -1,4 +1,4 @@
-//! `cargo xtask compat`: writes `KAFKA.md`, what of Kafka is here, from the tables that the server itself runs on.
+//! `cargo xtask compat`: generates the compatibility report `KAFKA.md` from the tables that the server uses.
 
 mod configs;
 mod tools;
@@ -10,25 +10,23 @@ use milena_protocol::ApiKey;
 use milena_xtask::files;
 
 const FILE: &str = "KAFKA.md";
-const OPENING: &str = "\
-# What of Apache Kafka 4.4.0 is here
+const OPENING: &str = "# Compatibility with Apache Kafka 4.4.0
 
-Written by `cargo xtask compat` from the code's own tables; a test compares it with them. Don't edit it.
-What is not here is refused or not advertised, never answered with a success that did not happen.
+`cargo xtask compat` generates this file from tables in the code, and a test checks that it is current. Do not edit it.
+Unsupported features are rejected or not advertised. They never report a false success.
 ";
 
-const MISSING: &str = "\
-## What does not work
+const MISSING: &str = "## Unsupported features
 
 - **Tiered storage.**
-- **JMX**: `kafka-jmx.sh` and Prometheus read the same numbers at `metrics.listener` ([metrics](docs/metrics.md)).
+- **JMX**: `kafka-jmx.sh` and Prometheus read the same metrics from `metrics.listener` ([metrics](docs/metrics.md)).
 ";
 
-/// Differences that are meant.
+/// Intentional differences from Apache Kafka.
 const DIFFERENCES: &str = "\
-## Where Milena does other than Apache Kafka, on purpose
+## Intentional differences from Apache Kafka
 
-| What | Apache Kafka 4.4.0 | Here |
+| Situation | Apache Kafka 4.4.0 | Milena |
 |---|---|---|
 | All in-sync replicas of a partition were lost | the last known leader leads | the replica with the most of the log leads; an unclean election takes the live one with the most |
 | An empty log directory beside formatted ones | the start is refused | it is taken where it was added, and refused where partitions of the node lay |
@@ -37,11 +35,11 @@ const DIFFERENCES: &str = "\
 | CreateTopics of more than a metadata batch holds | the active controller resigns | POLICY_VIOLATION |
 | `kafka-topics --delete --topic orders.eu` | deletes `orders-eu`, too | a text that could be a topic's name is that name alone; `(orders.eu)` is the pattern |
 | A tool that lost records, reset no offset or failed to delete records | ends with 0 | ends with 1 |
-| A fetch session that nobody used | stays until there is no room | is closed after ten minutes; its client begins a new one |
+| An idle fetch session | stays until the cache is full | is closed after ten minutes; its client opens a new one |
 | The high watermark while a follower joins the in-sync replicas | waits until the follower lags | waits for a few of its fetches |
 | The first partitions of a member of a new share group | come with its next heartbeat, after 5 s | come after half a second |
 | Where a new share group begins in a partition | moves on with a new leader, until a record was acknowledged | is written down first |
-| A transaction's marker in a share group | is lent to a member, which acknowledges it as a gap | is passed over by the leader |
+| A transaction's marker in a share group | is acquired by a member, which acknowledges it as a gap | is skipped by the leader |
 | A released record of a share group | is given out at once | may be held back, by keys of ours |
 | The nodes of a Kafka Streams topology | are handed to a plugin, and there is none | are kept by the group coordinator, for `kafka-streams-groups --describe --topology` |
 | `kafka-streams-groups --reset-offsets --delete-internal-topic` | deletes any topic | deletes internal topics of the group |
@@ -75,7 +73,7 @@ fn generate() -> Result<String, String> {
     Ok(parts.join("\n"))
 }
 
-/// What people look for first.
+/// The section on unsupported features, which readers look for first.
 fn missing() -> String {
     let served: Vec<ApiKey> = [ListenerKind::Broker, ListenerKind::Controller]
         .into_iter()
@@ -90,7 +88,8 @@ fn missing() -> String {
         format!("- **APIs**: {}.\n", apis.join(", "))
     };
     format!(
-        "{MISSING}{apis}- **Tools**: {}.\n- **Configuration keys** that refuse the start when they are set to other than their default: {}.\n",
+        "{MISSING}{apis}- **Tools**: {}.\n- **Configuration keys** that prevent startup if they have a non-default \
+         value: {}.\n",
         tools::missing().join(", "),
         configs::refused().join(", ")
     )
@@ -137,8 +136,9 @@ fn apis() -> String {
         "Controller listeners",
     ];
     format!(
-        "## APIs\n\n{count} of {}. Versions here, for each kind of listener; – where Kafka does not serve it either. \
-         ApiVersions says Produce 0–13, as Kafka's does; 0–2 are refused when sent.\n\n{}",
+        "## APIs\n\n{count} of {} are supported. The table shows Milena's versions for each listener type; – means \
+         that Kafka does not serve the API there either. As in Kafka, ApiVersions advertises Produce 0–13, but \
+         versions 0–2 are rejected.\n\n{}",
         ApiKey::ALL.len(),
         table(&head, &rows)
     )

@@ -1,8 +1,8 @@
-//! The tools: Kafka's scripts, and which of them are here.
+//! Reports which of Kafka's command-line tools are supported.
 
 use super::table;
 
-/// Every script of Kafka 4.4.0 that a user starts, without its ending.
+/// Every user-facing script of Kafka 4.4.0, without its extension.
 const KAFKA: &[&str] = &[
     "connect-distributed",
     "connect-internal-topics",
@@ -48,7 +48,7 @@ const KAFKA: &[&str] = &[
     "kafka-verifiable-share-consumer",
 ];
 
-/// Tools of which a part is missing, and which.
+/// Partly supported tools and their limitations.
 const PARTLY: &[(&str, &str)] = &[
     (
         "kafka-configs",
@@ -56,11 +56,11 @@ const PARTLY: &[(&str, &str)] = &[
     ),
     (
         "kafka-console-consumer",
-        "formatters and deserializers are Kafka's own, by their names",
+        "Kafka's built-in formatters and deserializers are selected by name",
     ),
     (
         "kafka-jmx",
-        "asks `metrics.listener`, and has the attributes `Count`, `Value` and percentiles",
+        "queries `metrics.listener`, and supports the attributes `Count`, `Value` and percentiles",
     ),
     ("kafka-dump-log", "all but --remote-log-metadata-decoder"),
 ];
@@ -75,13 +75,13 @@ pub fn section() -> String {
         .collect();
     let count = KAFKA.iter().filter(|tool| is_here(tool)).count();
     format!(
-        "## Tools\n\n{count} of {}, with Kafka's flags, tables and exit statuses.\n\n{}",
+        "## Tools\n\n{count} of {} are supported, with Kafka's flags, output tables and exit statuses.\n\n{}",
         KAFKA.len(),
         table(&["Tool", "Here"], &rows)
     )
 }
 
-/// The scripts that are not here.
+/// The unsupported scripts.
 pub fn missing() -> Vec<String> {
     let tools = KAFKA.iter().filter(|tool| !is_here(tool));
     tools.map(|tool| format!("`{tool}`")).collect()

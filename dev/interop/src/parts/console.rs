@@ -1,4 +1,4 @@
-//! The console in a real Chromium: each page as somebody would use it, and 10,000 topics.
+//! Uses each page of the console in a real Chromium, and tests it with 10,000 topics.
 
 use std::fs;
 use std::process::Command;
@@ -15,7 +15,7 @@ use super::python;
 use super::server::{End, Maker, Server};
 
 const TOPICS: usize = 10_000;
-/// Topics of one request: more do not fit into one batch of metadata.
+/// Topics per request. More do not fit into one metadata batch.
 const AT_ONCE: usize = 1000;
 
 /// The short case for CI: every page, without the large cluster.

@@ -1,6 +1,6 @@
-//! Which rights each API looks at. An Apache Kafka node with an authorizer is asked by users that have one right alone, or all
-//! but one; what it tells them is kept in `dev/interop/rights.txt`, with which a test of `broker` compares Milena.
-//! `UPDATE=1` writes the file anew.
+//! Records which ACLs each API checks. Users that have exactly one permission, or all but one, send requests to an
+//! Apache Kafka node with an authorizer. The responses are stored in `dev/interop/rights.txt`, which a test in `broker`
+//! compares with Milena. `UPDATE=1` regenerates the file.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -45,7 +45,7 @@ pub fn run() -> Result<(), String> {
     keep(&table)
 }
 
-/// Keeps what was told, or says where it differs from what is kept.
+/// Stores the responses, or reports where they differ from the stored ones.
 fn keep(table: &str) -> Result<(), String> {
     let text = format!(
         "What Apache Kafka {} tells clients by their rights. Written by `UPDATE=1 cargo xtask interop rights`.\n{table}",
@@ -69,7 +69,7 @@ fn keep(table: &str) -> Result<(), String> {
     }
 }
 
-/// Both kinds of listeners with logins, an authorizer, and every user that asks.
+/// Returns properties with authentication on both listener types, an authorizer, and all test users.
 fn secured(place: &Place, clients: u16) -> String {
     const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let mut users = format!("{MODULE} username=\"root\" password=\"{PASSWORD}\"");

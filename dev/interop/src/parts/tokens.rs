@@ -1,5 +1,5 @@
-//! Delegation tokens from their making to their end, by Java's tools and by ours, at Apache Kafka and at Milena: one user asks for a
-//! token in the name of another, a third renews it and ends it, and whoever has it logs in as its owner.
+//! Tests the life cycle of delegation tokens with Kafka's and Milena's tools, on both servers. One user creates a token
+//! on behalf of another, and a third renews and expires it. The token's holder authenticates as its owner.
 
 use std::fs;
 use std::process::Command;
@@ -13,7 +13,7 @@ use super::tool_host::{Said, ToolHost};
 const MODULES: &str = "org.apache.kafka.common.security";
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Whose tools ask.
+/// Selects Kafka's or Milena's tools.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Tools {
     Java,
@@ -114,7 +114,7 @@ impl Life<'_> {
         );
         let token = self.file("token", "SCRAM-SHA-512", &token)?;
         self.until_listed(tools, &token, Some("carols"))?;
-        self.told += &format!("{tools:?}: whoever has it sees the owner's topics\n");
+        self.told += &format!("{tools:?}: its holder sees the owner's topics\n");
         let own = ["--create", "--max-life-time-period", "-1"];
         self.say(tools, "and makes a token", &token, &own)?;
         self.say(tools, "and shows tokens", &token, &["--describe"])?;
@@ -136,11 +136,11 @@ impl Life<'_> {
         self.say(tools, "dora ends it", &dora, &expire)?;
         self.say(tools, "bob ends it", &bob, &expire)?;
         self.until_listed(tools, &token, None)?;
-        self.told += &format!("{tools:?}: nobody logs in by it any more\n");
+        self.told += &format!("{tools:?}: it no longer authenticates\n");
         Ok(())
     }
 
-    /// Properties by which a tool logs in.
+    /// Writes a tool's login properties to a file.
     fn file(&self, name: &str, mechanism: &str, line: &str) -> Result<String, String> {
         let path = self.place.root.path().join(format!("{name}.properties"));
         let text = format!(
@@ -183,7 +183,7 @@ impl Life<'_> {
         })
     }
 
-    /// For what has to succeed.
+    /// Runs a command that must succeed.
     fn ask(&mut self, tools: Tools, user: &str, words: &[&str]) -> Result<Said, String> {
         let client = self.user(user)?;
         let said = self.run(tools, "kafka-delegation-tokens", &client, words)?;
@@ -193,7 +193,8 @@ impl Life<'_> {
         }
     }
 
-    /// Notes whether something can be done, and what Java says where it can't: our tools have words of their own.
+    /// Records whether a command succeeds. Only the Java tools' errors are recorded, because Milena's are worded
+    /// differently.
     fn say(
         &mut self,
         tools: Tools,
@@ -215,7 +216,7 @@ impl Life<'_> {
         Ok(())
     }
 
-    /// Waits until whoever logs in sees these topics; none: until nobody can.
+    /// Waits until a login sees these topics or, with `None`, until the login fails.
     fn until_listed(
         &mut self,
         tools: Tools,

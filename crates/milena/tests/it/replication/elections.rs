@@ -46,9 +46,12 @@ fn an_unclean_election_goes_on_without_what_is_lost() {
         let (partitions, nodes) = client.topic(TOPIC)?;
         (partitions[0].leader_id == -1 && nodes.contains_key(&2)).then_some(())
     };
-    until("nobody leads, though a replica lives", leaderless);
+    until(
+        "there is no leader, although a replica is alive",
+        leaderless,
+    );
     assert_eq!(elect(&client, PREFERRED), PREFERRED_LEADER_NOT_AVAILABLE);
-    until("still nobody leads", leaderless);
+    until("there is still no leader", leaderless);
     assert_eq!(elect(&client, UNCLEAN), 0);
     until("the other replica leads", || {
         client.leader(TOPIC, 0).filter(|leader| leader.0 == 2)
@@ -90,7 +93,7 @@ fn the_controller_elects_by_itself() {
         assert_eq!(write(&client, TOPIC, at + 50, 50, -1), 0);
         cluster.kill(1);
         cluster.restart(2);
-        until("nobody leads", || {
+        until("there is no leader", || {
             let (partitions, nodes) = client.topic(TOPIC)?;
             (partitions[0].leader_id == -1 && nodes.contains_key(&2)).then_some(())
         });
@@ -136,7 +139,7 @@ fn a_killed_node_is_replaced_before_its_session_ends() {
     led_by(1, active);
     cluster.restart(other);
     until("in sync again", || client.all_in_sync("led"));
-    // The active controller's own node, which leads a partition too.
+    // Kill the active controller's node, which also leads a partition.
     cluster.kill(active);
     led_by(1, third);
     assert_eq!(write(&client, "led", 20, 10, -1), 0);

@@ -22,7 +22,7 @@ use crate::cluster::until;
 use crate::wire::Wire;
 
 const PARTITIONS: i32 = 3;
-/// Writers, one for each partition, and how far each has come.
+/// One writer per partition, and their progress.
 struct Workload {
     acked: Vec<Arc<AtomicI64>>,
     ends: Arc<AtomicBool>,
@@ -58,7 +58,7 @@ impl Workload {
         counts.collect()
     }
 
-    /// How many batches had to be sent again; all that was acknowledged stays in `counts`.
+    /// Stops the writers and returns the number of retried batches. `counts` keeps the acknowledged totals.
     fn end(&mut self) -> u32 {
         self.ends.store(true, Ordering::Release);
         let ended = self.threads.drain(..).map(|thread| thread.join());
@@ -90,7 +90,7 @@ fn assert_kept_once(cluster: &Cluster, topic: &str, acked: &[i64]) -> i64 {
 const NO_PRODUCER: (i64, i16) = (-1, -1);
 const NOT_ENOUGH_REPLICAS: i16 = 19;
 
-/// The error code of a produce at whoever leads the topic's partition 0.
+/// Produces to the current leader of the topic's partition 0 and returns the error code.
 fn write(client: &Client, topic: &str, first: i64, count: i64, acks: i16) -> i16 {
     let (_, leader) = until("a leader", || client.leader(topic, 0));
     write_at(&leader, topic, first, count, acks)
@@ -112,7 +112,8 @@ fn in_sync(client: &Client, topic: &str) -> usize {
 #[test]
 fn what_one_leader_alone_had_is_truncated() {
     let (parted, both) = ("parted", "both");
-    // The paused follower stays in sync however slow the machine is. The killed leader's session ends when its port refuses.
+    // The paused follower stays in sync even on a slow machine. The killed leader's session ends when its port refuses
+    // connections.
     let mut cluster = Cluster::start_with(&[
         ("broker.session.timeout.ms", "15000"),
         ("replica.lag.time.max.ms", "30000"),
@@ -125,11 +126,15 @@ fn what_one_leader_alone_had_is_truncated() {
     assert_eq!(write(&client, parted, 0, committed, -1), 0);
     let leader = cluster.node(1).address.clone();
     cluster.node(2).pause();
-    // The fetch that waits at the leader may take the first batch with it; there is no other while the follower stands.
+    // The pending fetch may still replicate the first batch. The paused follower sends no further fetch.
     assert_eq!(write_at(&leader, parted, 400, 1, 1), 0);
     assert_eq!(write_at(&leader, parted, 500, 50, 1), 0);
     let end = Wire::connect(&leader).list_offset(parted, 0, -1);
-    assert_eq!((end.0, end.2), (0, committed), "nobody may read further");
+    assert_eq!(
+        (end.0, end.2),
+        (0, committed),
+        "no consumer may read further"
+    );
     cluster.kill(1);
     cluster.node(2).resume();
     for topic in [parted, both] {

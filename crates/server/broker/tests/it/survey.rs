@@ -105,7 +105,7 @@ fn place(lone: &Lone, survey: &Survey) -> (i64, Option<i64>, Option<i64>) {
 fn a_group_is_behind_by_records_and_by_the_brokers_clock() {
     let mut lone = two_records_behind("");
     lone.pass(600_000);
-    assert!(lone.parts.broker.surveyed.newest().is_none(), "nobody asks");
+    assert!(lone.parts.broker.surveyed.newest().is_none(), "no scrape");
 
     // Records that predate the first survey are dated by their timestamps.
     let survey = watch(&mut lone, 10);
@@ -225,7 +225,7 @@ fn answer<R: Request>(body: &R::Response) -> Result<Answered, Unanswered> {
 }
 
 #[test]
-fn the_leader_elsewhere_is_asked_while_somebody_reads_the_metrics() {
+fn a_remote_leader_is_queried_while_the_metrics_are_scraped() {
     let mut lone = Lone::start(KEYS);
     let on = lone.connect();
     make_coordinators(&mut lone, on);

@@ -1,5 +1,6 @@
-//! A share group while its broker is exchanged on the same directory: Milena, Apache Kafka, and Milena again, as coordinator of
-//! the group and of its partitions' states, and as their leader. Each record is done once, whoever gave it out.
+//! Runs a share group while its broker is replaced on the same directory: Milena, Apache Kafka, then Milena again. The
+//! broker is the group coordinator, share coordinator and partition leader. Each record must be processed once,
+//! regardless of which broker delivered it.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +25,7 @@ pub fn run() -> Result<(), String> {
 fn changes(node: &mut Node, done: &mut BTreeSet<String>) -> Result<(), String> {
     node.create_topic("jobs", 2)?;
     node.produce("jobs", RECORDS)?;
-    // Of two keys that Apache Kafka has never heard of.
+    // The group has two keys that are unknown to Apache Kafka.
     configure(node, "share.auto.offset.reset=earliest")?;
     configure(
         node,
@@ -32,7 +33,7 @@ fn changes(node: &mut Node, done: &mut BTreeSet<String>) -> Result<(), String> {
     )?;
     take(node, done, &["--max-messages", "30"])?;
     node.hand_over_to(Maker::Kafka)?;
-    // It changes its own keys all the same.
+    // Apache Kafka can still alter the keys that it supports.
     configure(node, "share.session.timeout.ms=46000")?;
     take(node, done, &["--max-messages", "30"])?;
     node.hand_over_to(Maker::Milena)?;

@@ -1,5 +1,6 @@
-//! A group with members at work while its broker is exchanged on the same directory: Milena, Apache Kafka, and Milena
-//! again. Each goes on from the other's records: members keep their epochs and partitions, and committed offsets count.
+//! Runs an active group while its broker is replaced on the same directory: Milena, Apache Kafka, then Milena again.
+//! Each continues from the other's records, so members keep their epochs and partitions, and committed offsets stay
+//! valid.
 
 use super::client::Client;
 use super::node::Node;
@@ -31,11 +32,11 @@ pub fn run() -> Result<(), String> {
     let after = client.report()?;
     if after.rebalances != before.rebalances || after.shared > 0 {
         return Err(format!(
-            "members were given partitions anew: {} times, then {}",
+            "partitions were reassigned to members: {} times, then {}",
             before.rebalances, after.rebalances
         ));
     }
-    // Whoever joins and leaves now is dealt with from what Kafka left.
+    // Members that join and leave now are handled based on the state that Kafka wrote.
     client.says("add 3")?;
     client.says("wait 1,1,1,1,1,1")?;
     println!(

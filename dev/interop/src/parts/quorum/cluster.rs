@@ -1,4 +1,4 @@
-//! Several nodes on loopback, each Milena or Apache Kafka, and what our tools say of them.
+//! Runs several Milena or Apache Kafka nodes on loopback and inspects them with Milena's tools.
 
 use std::fs;
 use std::path::PathBuf;
@@ -11,11 +11,11 @@ use super::super::server::{End, Maker, Server, command_of, milena, with_options}
 use super::super::tool_host::Said;
 
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAABqQ";
-/// How long anything may take before it counts as not happening.
+/// The timeout for every wait.
 const PATIENCE: Duration = Duration::from_secs(180);
 const PAUSE: Duration = Duration::from_millis(150);
 const NODES_MAX: usize = 6;
-/// What 4.3 can open.
+/// The feature levels that Kafka 4.3 supports.
 const OF_4_3: [&str; 4] = [
     "--release-version",
     "4.3-IV0",
@@ -23,7 +23,7 @@ const OF_4_3: [&str; 4] = [
     "share.version=1",
 ];
 
-/// What the properties files of all nodes say.
+/// The properties shared by all nodes.
 const COMMON: &str = "\
 controller.listener.names=CONTROLLER
 inter.broker.listener.name=PLAINTEXT
@@ -37,7 +37,7 @@ log.initial.task.delay.ms=600000
 replica.lag.time.max.ms=4000
 ";
 
-/// Which part a node takes.
+/// A node's process roles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Roles {
     Broker,
@@ -55,14 +55,14 @@ impl Roles {
     }
 }
 
-/// How a new directory says who votes.
+/// How a newly formatted directory determines the voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Voters {
     /// `controller.quorum.voters` names all controllers.
     Static,
-    /// KIP-853; this node begins alone.
+    /// KIP-853: this node starts as the only voter.
     Standalone,
-    /// KIP-853; this node learns who votes.
+    /// KIP-853: this node discovers the voters.
     Learned,
 }
 
@@ -76,17 +76,17 @@ pub struct Node {
 }
 
 pub struct Cluster {
-    /// Removed at the end.
+    /// Deleted on drop.
     root: tempfile::TempDir,
     nodes: Vec<Node>,
     is_static: bool,
     /// Whether each node has a second log directory.
     has_second: bool,
-    /// More lines for every properties file; they win over the ones before.
+    /// Additional lines for every properties file. They override earlier ones.
     more: String,
     /// `KAFKA_OPTS` of every node.
     options: String,
-    /// Of Apache Kafka.
+    /// The Apache Kafka release.
     release: String,
 }
 
@@ -123,19 +123,19 @@ impl Cluster {
         }
     }
 
-    /// With a release of Apache Kafka of one's own choice; directories are formatted at its level.
+    /// Uses a specific Apache Kafka release. Directories are formatted at its level.
     pub fn of_release(mut self, release: &str) -> Cluster {
         release.clone_into(&mut self.release);
         self
     }
 
-    /// With two log directories in each node.
+    /// Gives each node two log directories.
     pub fn with_two_dirs(mut self) -> Cluster {
         self.has_second = true;
         self
     }
 
-    /// With these lines in every properties file.
+    /// Adds these lines to every properties file.
     pub fn with(mut self, more: impl Into<String>) -> Cluster {
         self.more = more.into();
         self
@@ -146,7 +146,7 @@ impl Cluster {
         self
     }
 
-    /// From its next start on the node runs the other program, on the same directories and properties file.
+    /// Switches the node's implementation from its next start, keeping its directories and properties file.
     pub fn become_of(&mut self, id: u16, maker: Maker) {
         self.node_mut(id).maker = maker;
     }
@@ -211,7 +211,7 @@ impl Cluster {
         if node.roles != Roles::Broker {
             listeners.push(format!("CONTROLLER://127.0.0.1:{}", node.controller_port));
         }
-        // Of several that may win an election, Milena asks first.
+        // Milena has the shorter election timeout, so that it becomes a candidate first.
         let elections = match node.maker {
             Maker::Milena => "controller.quorum.election.timeout.ms=300",
             Maker::Kafka => "controller.quorum.election.timeout.ms=5000",
@@ -237,7 +237,7 @@ impl Cluster {
         )
     }
 
-    /// A new, empty directory for the node; what was there is gone.
+    /// Replaces the node's directory with a newly formatted one.
     pub fn format(&self, id: u16, voters: Voters) -> Result<(), String> {
         let path = self.properties(id);
         fs::write(&path, self.text(self.node(id))).map_err(|e| e.to_string())?;
@@ -257,7 +257,7 @@ impl Cluster {
         tool("kafka-storage", &words).map(drop)
     }
 
-    /// Starts a node; nothing is waited for.
+    /// Starts a node without waiting for it.
     pub fn launch(&mut self, id: u16) -> Result<(), String> {
         let maker = self.node(id).maker;
         let log = self.root.path().join(format!("node-{id}.log"));
@@ -273,7 +273,7 @@ impl Cluster {
         server.ok_or(format!("node {id} does not run"))?.end(end)
     }
 
-    /// Stops (`STOP`) the process, or lets it go on (`CONT`).
+    /// Pauses (`STOP`) or resumes (`CONT`) the process.
     pub fn signal(&self, id: u16, signal: &str) -> Result<(), String> {
         let server = self.node(id).server.as_ref();
         let pid = server.ok_or(format!("node {id} does not run"))?.pid();
@@ -288,7 +288,8 @@ impl Cluster {
         }
     }
 
-    /// Asks until the answer is one. Says what was waited for, and what the nodes printed last, where none came.
+    /// Polls until a value is returned. On timeout, the error names the condition and includes the nodes' last log
+    /// lines.
     pub fn until<T>(
         &self,
         what: &str,
@@ -310,7 +311,7 @@ impl Cluster {
         }
     }
 
-    /// `why`, and what each node that runs said last.
+    /// Returns `why` with the last log lines of each running node.
     pub fn report(&self, why: &str) -> String {
         let mut text = why.to_owned();
         for node in &self.nodes {
@@ -324,7 +325,7 @@ impl Cluster {
         text
     }
 
-    /// The quorum's replicas as the leader sees them, asked through any of the controllers that answers.
+    /// Returns the leader's view of the quorum's replicas, through any reachable controller.
     pub fn replicas(&self) -> Result<Vec<Replica>, String> {
         let out = self.quorum(&["describe", "--replication"])?;
         let rows = out.lines().skip(1).filter_map(|line| {
@@ -338,7 +339,7 @@ impl Cluster {
         Ok(rows.collect())
     }
 
-    /// `kafka-metadata-quorum` by the controllers that run.
+    /// Runs `kafka-metadata-quorum` against the running controllers.
     pub fn quorum(&self, words: &[&str]) -> Result<String, String> {
         self.quorum_with(&[], words)
     }
@@ -363,7 +364,7 @@ impl Cluster {
         tool("kafka-metadata-quorum", &all)
     }
 
-    /// Waits until exactly these vote, as the leader tells.
+    /// Waits until the leader reports exactly these voters.
     pub fn wait_voters(&self, ids: &[u16]) -> Result<(), String> {
         self.until(&format!("{ids:?} vote"), || {
             let replicas = self.replicas()?;
@@ -378,7 +379,7 @@ impl Cluster {
         })
     }
 
-    /// Leader and epoch, once there is one.
+    /// Waits for a leader and returns it with its epoch.
     pub fn leader(&self) -> Result<(u16, i32), String> {
         let out = self.quorum(&["describe", "--status"])?;
         let field = |name: &str| {
@@ -390,7 +391,7 @@ impl Cluster {
         leader.zip(epoch).ok_or(out)
     }
 
-    /// Waits until exactly these replicas have everything.
+    /// Waits until exactly these replicas have caught up.
     pub fn wait_caught_up(&self, ids: &[u16]) -> Result<(), String> {
         self.until(&format!("replicas {ids:?} have caught up"), || {
             let replicas = self.replicas()?;
@@ -424,7 +425,7 @@ impl Cluster {
         })
     }
 
-    /// Creates topics by way of a broker; each with one partition for each list of replicas.
+    /// Creates a topic through a broker, with one partition for each list of replicas.
     pub fn create(&self, asked: u16, topic: &str, assignment: &str) -> Result<(), String> {
         let bootstrap = self.broker(asked);
         let words = [
@@ -439,7 +440,7 @@ impl Cluster {
         tool("kafka-topics", &words).map(drop)
     }
 
-    /// Every partition goes back to its first replica.
+    /// Elects the preferred leader of every partition.
     pub fn elect_preferred(&self, asked: u16) -> Result<(), String> {
         let bootstrap = self.broker(asked);
         let words = [
@@ -500,17 +501,17 @@ impl Cluster {
     }
 }
 
-/// Runs one of Milena's tools; what it printed.
+/// Runs a Milena tool and returns its output.
 pub fn tool(name: &str, words: &[&str]) -> Result<String, String> {
     typed(name, words, "")
 }
 
-/// The same with something on its standard input.
+/// Like [`tool`], with standard input.
 pub fn typed(name: &str, words: &[&str], input: &str) -> Result<String, String> {
     said(name, words, input).map(|said| said.out)
 }
 
-/// The same, and what it said on its standard error.
+/// Like [`typed`], but also returns standard error.
 pub fn said(name: &str, words: &[&str], input: &str) -> Result<Said, String> {
     use std::io::Write;
     use std::process::Stdio;
