@@ -344,7 +344,7 @@ impl World {
         at.bad_dir_until = until;
         at.unrecovered = true;
         at.fail_second_dir();
-        self.at(until, Event::Mend(node));
+        self.at(until, Event::Repair(node));
     }
 
     fn move_replica(&mut self, node: usize, number: u64) {

@@ -59,7 +59,7 @@ impl World {
         at.unrecovered = true;
         self.has_rotted = true;
         let life = at.life;
-        self.at(self.now + time + REPLACED_AFTER, Event::Mend(node));
+        self.at(self.now + time + REPLACED_AFTER, Event::Repair(node));
         self.at(self.now + time, Event::Fail { node, life });
     }
 

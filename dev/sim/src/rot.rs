@@ -29,7 +29,7 @@ impl World {
         at.ended = Ended::Powerless;
         self.has_rotted = true;
         self.note_node(node, format!("{} rots at {position}", segment.display()));
-        self.at(self.now + time, Event::Mend(node));
+        self.at(self.now + time, Event::Repair(node));
     }
 
     /// The end of what was ever readable.
@@ -87,9 +87,9 @@ impl World {
     }
 
     /// Replaces a node's broken disk and restarts it, once other replicas have the data that it will lose.
-    pub fn mend(&mut self, node: usize) {
+    pub fn repair(&mut self, node: usize) {
         if self.nodes[node].rot == Rot::Rotten && !self.is_held_elsewhere(node) {
-            return self.at(self.now + SECOND, Event::Mend(node));
+            return self.at(self.now + SECOND, Event::Repair(node));
         }
         let at = &mut self.nodes[node];
         at.loses_logs |= at.rot == Rot::Rotten;

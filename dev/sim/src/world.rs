@@ -79,7 +79,7 @@ pub enum Event {
     Unslow(usize),
     Unfill(usize),
     /// The node's broken disks become usable from its next restart.
-    Mend(usize),
+    Repair(usize),
     /// A machine whose disk failed loses its power, unless its node has halted.
     Fail {
         node: usize,
@@ -374,7 +374,7 @@ impl World {
             }
             Event::Unslow(node) => self.net.set_slow(node, 1),
             Event::Unfill(node) => self.unfill(node),
-            Event::Mend(node) => self.mend(node),
+            Event::Repair(node) => self.repair(node),
             Event::Fail { node, life } if self.lives(node, life) => self.lose_power(node, SECOND),
             Event::Fail { .. } => {}
             Event::Look => self.look(),

@@ -12,7 +12,7 @@ use milena_protocol::describe_quorum_response::PartitionData as Described;
 use milena_protocol::{CreateTopicsRequest, DescribeQuorumRequest};
 use milena_testkit::free_ports;
 
-use crate::node::{Home, Node, PATIENCE};
+use crate::node::{Home, Node, TIMEOUT};
 use crate::wire::Wire;
 
 const NOT_CONTROLLER: i16 = 41;
@@ -43,7 +43,7 @@ pub fn static_voters(ports: &[u16]) -> String {
 
 /// Polls until `ask` returns a value, and fails with `what` on timeout.
 pub fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(found) = ask() {
             return found;

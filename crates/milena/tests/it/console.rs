@@ -10,7 +10,7 @@ use milena_protocol::ApiVersionsRequest;
 use milena_testkit::free_ports;
 
 use crate::cluster::{self, static_voters, until};
-use crate::node::{Home, PATIENCE};
+use crate::node::{Home, TIMEOUT};
 use crate::tools::tool;
 use crate::wire::{ANSWER_WITHIN, Outcome, Wire, api_versions};
 
@@ -24,7 +24,7 @@ fn with_console(home: Home, port: u16) -> Home {
 /// Sends a request as a proxy would for [`BROWSER`], and returns the whole response.
 pub fn request(port: u16, line: &str, cookie: &str, body: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("it listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     let length = body.len();
     let text = format!(
         "{line} HTTP/1.0\r\nX-Forwarded-For: {BROWSER}\r\nCookie: {cookie}\r\nContent-Length: {length}\r\n\r\n{body}"

@@ -14,7 +14,7 @@ use milena_protocol::{
     FindCoordinatorRequest, IncrementalAlterConfigsRequest, JoinGroupRequest, Str,
 };
 
-use crate::node::{Home, PATIENCE};
+use crate::node::{Home, TIMEOUT};
 use crate::wire::Wire;
 
 const GROUP: &str = "g";
@@ -89,7 +89,7 @@ impl Group {
 
     /// Waits until the members have these numbers of partitions.
     fn settles_at(&mut self, wanted: &[usize]) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             self.beat();
             let mut has: Vec<usize> = self.members.iter().map(|m| m.owned.len()).collect();
@@ -126,7 +126,7 @@ fn coordinator_serves(wire: &mut Wire) {
         group_ids: vec![GROUP.into()],
         ..Default::default()
     };
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let _ = wire.call(&find, 4);
         let answer = wire.call(&describe, 1);
@@ -280,7 +280,7 @@ fn keys_bound_groups_and_a_group_has_keys_of_its_own() {
         "{:?}",
         altered.responses[0].error_message
     );
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while join(&mut wire, "a", None).heartbeat_interval_ms != 300 {
         assert!(
             Instant::now() < deadline,

@@ -107,6 +107,12 @@ fn single_node() -> Home {
     Home::new().with("share.coordinator.state.topic.replication.factor", "1")
 }
 
+/// Test nodes default to one replica for internal topics, which the doctor reports in a cluster.
+fn replicated(home: Home) -> Home {
+    home.with("offsets.topic.replication.factor", "3")
+        .with("transaction.state.log.replication.factor", "3")
+}
+
 fn properties_file(home: &Home) -> String {
     home.path().join("server.properties").display().to_string()
 }
@@ -244,7 +250,7 @@ fn dead_nodes_and_a_lost_quorum_are_found_by_the_doctor_and_the_console() {
     let consoles = free_ports::<3>();
     let mut cluster = Cluster::start_each(Network::Loopback, |home| {
         let id: usize = home.properties.get("node.id").unwrap().parse().unwrap();
-        home.with(
+        replicated(home).with(
             "console.listener",
             &format!("127.0.0.1:{}", consoles[id - 1]),
         )
@@ -296,7 +302,7 @@ fn dead_nodes_and_a_lost_quorum_are_found_by_the_doctor_and_the_console() {
 
 #[test]
 fn a_throttled_reassignment_is_no_problem_until_its_target_stops() {
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::start_each(Network::Loopback, replicated);
     let server = cluster.node(1).address.clone();
     cluster.client().create_topic("t", &[&[1, 2]], 2);
     let mut wire = Wire::connect(&server);
@@ -350,7 +356,7 @@ fn a_replaced_controller_becomes_a_voter_again_by_the_remedy() {
     let addresses = ports.map(|port| format!("127.0.0.1:{port}"));
     let voters = [1, 2, 3].map(|id| format!("{id}@{}:{}", addresses[id - 1], Uuid([id as u8; 16])));
     let homes = [1, 2, 3].map(|id| {
-        let home = cluster::home(id, "broker,controller", &ports)
+        let home = replicated(cluster::home(id, "broker,controller", &ports))
             .with("controller.quorum.bootstrap.servers", &addresses.join(","));
         home.format_with(&cluster_id, InitialControllers::Listed(voters.join(",")));
         home

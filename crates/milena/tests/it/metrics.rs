@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
-use crate::node::{Home, Node, PATIENCE};
+use crate::node::{Home, Node, TIMEOUT};
 use crate::tools::tool;
 
 /// The metrics address from the node's log.
@@ -18,7 +18,7 @@ pub fn address(home: &Home) -> String {
 /// Status and body of a page.
 pub fn get(address: &str, path: &str, headers: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).expect("it listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a time-out");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a time-out");
     let request = format!("GET {path} HTTP/1.0\r\n{headers}\r\n\r\n");
     stream.write_all(request.as_bytes()).expect("it is sent");
     let mut answer = String::new();
@@ -52,9 +52,7 @@ fn a_node_shows_what_it_did() {
     let node = home.start();
     let address = address(&home);
     assert_eq!(get(&address, "/live", LOCAL).0, 200);
-    home.within(PATIENCE, "ready", || {
-        get(&address, "/ready", LOCAL).0 == 200
-    });
+    home.within(TIMEOUT, "ready", || get(&address, "/ready", LOCAL).0 == 200);
     produce(&node, "100");
     let (status, page) = get(&address, "/metrics", LOCAL);
     assert_eq!(status, 200);

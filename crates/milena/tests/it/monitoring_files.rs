@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::metrics::{LOCAL, address, get, produce};
-use crate::node::{Home, PATIENCE};
+use crate::node::{Home, TIMEOUT};
 use crate::tools::tool;
 
 const RULES: &str = include_str!("../../../../docs/operations/prometheus-rules.yml");
@@ -36,7 +36,7 @@ fn rules_and_dashboard_use_exported_metrics() {
     let read = "--topic orders --group g --from-beginning --max-messages 1";
     let read: Vec<&str> = read.split(' ').collect();
     assert_eq!(tool(&node, "kafka-console-consumer", &read).0, 0);
-    home.within(PATIENCE, "all metrics are exported", || {
+    home.within(TIMEOUT, "all metrics are exported", || {
         let (_, page) = get(&address(&home), "/metrics", LOCAL);
         let exported = metric_names(&page);
         let before = used.len();

@@ -17,7 +17,7 @@ use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
 use tempfile::TempDir;
 
 /// The timeout for a node to start, stop or fail. It is generous because test machines are loaded.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 const PROPERTIES: &str = "\
 process.roles=broker,controller
@@ -158,7 +158,7 @@ impl Home {
 
     /// Waits until the node has logged a text.
     pub fn wait_for_log(&self, text: &str) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !self.log().contains(text) {
             assert!(
                 Instant::now() < deadline,
@@ -266,7 +266,7 @@ pub struct Starting<'a> {
 
 impl Starting<'_> {
     pub fn wait_ready(mut self) -> Node {
-        let line = self.line.recv_timeout(PATIENCE).unwrap_or_default();
+        let line = self.line.recv_timeout(TIMEOUT).unwrap_or_default();
         let address = line
             .split_once("Milena serves on ")
             .and_then(|(_, rest)| rest.split(' ').next());
@@ -289,7 +289,7 @@ pub struct Node {
 impl Node {
     /// Waits for the process to exit.
     fn wait(&mut self) -> ExitStatus {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(status) = self.child.try_wait().expect("it is our child") {
                 return status;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use milena_protocol::MetadataRequest;
 use milena_records::Codec;
 
-use crate::node::{Home, PATIENCE};
+use crate::node::{Home, TIMEOUT};
 use crate::wire::{Wire, batch};
 
 const NOW: i64 = 1_700_000_000_000;
@@ -118,7 +118,7 @@ fn logs_that_are_not_yet_opened_survive_later_events() {
             ends[asked] += 1;
             if waits {
                 let is_open = || home.log()[logged..].contains("all logs are open");
-                home.within(PATIENCE, "the rest is opened", is_open);
+                home.within(TIMEOUT, "the rest is opened", is_open);
             }
             if clean {
                 node.stop();
@@ -146,7 +146,7 @@ fn the_log_of_another_topic_is_no_topics_log() {
     fs::write(&identity, "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAKg").unwrap();
     let node = home.start();
     let mut wire = Wire::connect(&node.address);
-    home.within(PATIENCE, "the partition has a log of its own", || {
+    home.within(TIMEOUT, "the partition has a log of its own", || {
         wire.list_offset("kept", 0, -1) == (0, -1, 0)
     });
     let mut dirs = fs::read_dir(home.data()).unwrap();
@@ -187,7 +187,7 @@ fn early_clients_wait_until_the_broker_is_one() {
     // The controller fences the killed broker before it accepts the new registration.
     let starting = home.spawn();
     let address = format!("127.0.0.1:{port}");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while TcpStream::connect(&address).is_err() {
         assert!(Instant::now() < deadline, "the port is closed");
         thread::sleep(Duration::from_millis(5));

@@ -9,7 +9,7 @@ use milena_protocol::{CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsReq
 use milena_records::Codec;
 
 use crate::cluster::until;
-use crate::node::{Home, PATIENCE};
+use crate::node::{Home, TIMEOUT};
 use crate::replication::cluster::Cluster;
 use crate::wire::{Wire, batch};
 
@@ -66,7 +66,7 @@ fn a_kill_soon_after_a_topic_is_recreated_loses_no_records() {
     write(&mut wire, 10);
     trim(&mut wire, 6);
     let starts = home.data().join(STARTS);
-    home.within(PATIENCE, "the start is noted", || {
+    home.within(TIMEOUT, "the start is noted", || {
         fs::read_to_string(&starts).is_ok_and(|text| text.contains("again 0 6"))
     });
     node.kill();

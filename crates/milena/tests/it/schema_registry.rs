@@ -16,7 +16,7 @@ use milena_testkit::free_ports;
 use serde_json::{Value, json};
 
 use crate::cluster::{self, static_voters, until};
-use crate::node::{Home, Node, PATIENCE};
+use crate::node::{Home, Node, TIMEOUT};
 use crate::tools::tool;
 use crate::wire::Wire;
 
@@ -32,7 +32,7 @@ fn with_registry(home: Home, port: u16) -> Home {
 /// Returns the status and the body, or `None` if the node did not respond.
 fn http(port: u16, line: &str, headers: &str, body: &str) -> Option<(u16, String)> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).ok()?;
+    stream.set_read_timeout(Some(TIMEOUT)).ok()?;
     let length = body.len();
     let text = format!("{line} HTTP/1.0\r\n{headers}Content-Length: {length}\r\n\r\n{body}");
     stream.write_all(text.as_bytes()).ok()?;

@@ -10,7 +10,7 @@ use crate::node::{Home, Node};
 use crate::tools::tool;
 use crate::wire::Wire;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const GROUP: &str = "workers";
 
 fn home() -> Home {
@@ -42,7 +42,7 @@ fn beat(wire: &mut Wire, member: &str, epoch: i32) -> ShareGroupHeartbeatRespons
         subscribed_topic_names: (epoch == 0).then(|| vec!["jobs".into()]),
         ..Default::default()
     };
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let answer = wire.call(&request, 1);
         let code = ErrorCode::from_code(answer.error_code);
@@ -84,7 +84,7 @@ fn keys_bound_share_groups_and_a_group_has_keys_of_its_own() {
         &node,
         "share.heartbeat.interval.ms=300,share.session.timeout.ms=600",
     );
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while beat(&mut wire, "a", 0).heartbeat_interval_ms != 300 {
         assert!(
             Instant::now() < deadline,

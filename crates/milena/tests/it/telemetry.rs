@@ -13,7 +13,7 @@ use rdkafka::producer::{BaseRecord, DefaultProducerContext, ThreadedProducer};
 use serde_json::Value;
 
 use crate::metrics::{address, produce};
-use crate::node::{Home, PATIENCE};
+use crate::node::{Home, TIMEOUT};
 use crate::tools::tool;
 
 /// Settings that a user would bring from a Java deployment.
@@ -122,7 +122,7 @@ fn metrics_of_clients_and_of_the_node_reach_a_collector() {
         "billing",
         "deployment.environment",
     ];
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let record = BaseRecord::<str, str>::to("orders").payload("paid");
         assert!(producer.send(record).is_ok());
@@ -154,7 +154,7 @@ fn a_collector_that_is_away_or_sends_elsewhere_is_one_line_in_the_log() {
         .with_variable("OTEL_METRIC_EXPORT_INTERVAL", "100");
     let node = home.start();
     for _ in 0..4 {
-        let (head, _) = requests.recv_timeout(PATIENCE).expect("a request");
+        let (head, _) = requests.recv_timeout(TIMEOUT).expect("a request");
         assert!(head.starts_with("post /in http/1.1\r\n"), "{head}");
     }
     assert!(other.accept().is_err(), "the redirect was followed");

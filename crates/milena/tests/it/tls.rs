@@ -14,7 +14,7 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls::{ClientConnection, StreamOwned};
 
 use crate::fetching::{Topic, bytes, only};
-use crate::node::{Home, PATIENCE};
+use crate::node::{Home, TIMEOUT};
 use crate::wire::{Wire, api_versions, batch};
 
 /// `ResourceType.BROKER`.
@@ -112,7 +112,7 @@ fn records_go_through_tls_and_others_are_refused_with_a_reason() {
 
     let mut plain = TcpStream::connect(&node.address).expect("the node listens");
     plain.write_all(&[0, 0, 0, 1, 0, 18]).expect("sent");
-    plain.set_read_timeout(Some(PATIENCE)).expect("an option");
+    plain.set_read_timeout(Some(TIMEOUT)).expect("an option");
     let mut alert = Vec::new();
     plain.read_to_end(&mut alert).expect("it hears at once");
     assert!(alert.starts_with(&[0x15, 0x03]), "{alert:?}");
@@ -218,11 +218,11 @@ fn a_certificate_changes_by_its_key_and_by_its_file() {
     let second = authority.sign(&file("second.pem"), "node1");
     let (code, why) = wire.alter_config(BROKER, "1", KEYSTORE, Some(&second));
     assert_eq!(code, 0, "{why:?}");
-    home.within(PATIENCE, "a certificate by its key", || shown() != first);
+    home.within(TIMEOUT, "a certificate by its key", || shown() != first);
     let by_key = shown();
 
     authority.sign(&file("second.pem"), "node1");
-    home.within(PATIENCE, "a certificate by its file", || shown() != by_key);
+    home.within(TIMEOUT, "a certificate by its file", || shown() != by_key);
     let by_file = shown();
     home.wait_for_log("new certificate of CN=node1, valid until");
 
@@ -251,7 +251,7 @@ fn a_bad_key_store_does_not_hold_back_a_new_trust_store() {
     assert_eq!(presented(&node.address, &alice), None);
     fs::write(&own, "garbage").expect("the file is written");
     fs::write(file("ca.pem"), authority.pem.clone() + &second.pem).expect("the file is written");
-    home.within(PATIENCE, "the new trust store applies", || {
+    home.within(TIMEOUT, "the new trust store applies", || {
         presented(&node.address, &alice).is_some()
     });
 
@@ -261,7 +261,7 @@ fn a_bad_key_store_does_not_hold_back_a_new_trust_store() {
     let key = "listener.name.ssl.ssl.truststore.location";
     let (code, reason) = wire.alter_config(BROKER, "1", key, Some(&location));
     assert_eq!(code, 0, "{reason:?}");
-    home.within(PATIENCE, "the configured trust store applies", || {
+    home.within(TIMEOUT, "the configured trust store applies", || {
         presented(&node.address, &bob).is_some()
     });
     assert_eq!(presented(&node.address, &alice), None);
@@ -306,7 +306,7 @@ fn separate_key_and_certificate_files_are_reloaded() {
     let client = authority.client(None);
     let first = presented(&node.address, &client).expect("the node accepts the client");
     renew();
-    home.within(PATIENCE, "the renewed certificate applies", || {
+    home.within(TIMEOUT, "the renewed certificate applies", || {
         presented(&node.address, &client).is_some_and(|certificate| certificate != first)
     });
 }
@@ -314,7 +314,7 @@ fn separate_key_and_certificate_files_are_reloaded() {
 /// Whether a client that trusts only `authority` can log in to the console.
 fn logs_in_to_console(port: u16, authority: &Authority) -> bool {
     let socket = TcpStream::connect(("127.0.0.1", port)).expect("the console listens");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     let name = ClientTls::server_name("localhost").expect("a name");
     let session = ClientConnection::new(authority.client(None).config(), name).expect("a client");
     let mut stream = StreamOwned::new(session, socket);
@@ -361,7 +361,7 @@ fn the_console_follows_separate_key_certificate_and_ca_files() {
     let _node = home.start();
     assert!(logs_in_to_console(port, &first), "{}", home.log());
     renew(&second);
-    home.within(PATIENCE, "the console uses the new files", || {
+    home.within(TIMEOUT, "the console uses the new files", || {
         logs_in_to_console(port, &second)
     });
 }
@@ -392,7 +392,7 @@ fn session_tickets_do_not_outlive_the_clients_certificate() {
     let alice = authority.sign_until(&home.path().join("alice.pem"), "alice", soon);
     // The shared configuration stores session tickets, so each connection resumes the previous session.
     let client = authority.client(Some(&alice));
-    home.within(PATIENCE, "the client is refused", || {
+    home.within(TIMEOUT, "the client is refused", || {
         let mut wire = Wire::connect_by(&node.address, &client);
         wire.try_call(&api_versions(), 3).is_none()
     });

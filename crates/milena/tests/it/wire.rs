@@ -40,7 +40,7 @@ pub struct Wire {
     tls: Option<ClientConnection>,
     correlation_id: i32,
     /// How long `try_call` waits.
-    patience: Duration,
+    time_limit: Duration,
 }
 
 impl Wire {
@@ -63,7 +63,7 @@ impl Wire {
             stream,
             tls: None,
             correlation_id: 0,
-            patience: ANSWER_WITHIN,
+            time_limit: ANSWER_WITHIN,
         })
     }
 
@@ -100,8 +100,8 @@ impl Wire {
     }
 
     /// Sets the timeout of `try_call`, for nodes that may be paused.
-    pub fn within(mut self, patience: Duration) -> Wire {
-        self.patience = patience;
+    pub fn within(mut self, time_limit: Duration) -> Wire {
+        self.time_limit = time_limit;
         self
     }
 
@@ -112,7 +112,7 @@ impl Wire {
         let bytes = call::encode(request, version, self.correlation_id, client);
         let bytes = bytes.expect("a request that can be sent");
         self.write_all(&bytes).ok()?;
-        match self.outcome(self.patience) {
+        match self.outcome(self.time_limit) {
             Outcome::Answered(frame) => call::decode::<R>(frame, version).ok(),
             Outcome::Closed | Outcome::Nothing => None,
         }

@@ -15,7 +15,7 @@ use milena_zookeeper::simulated::{Connection, ZooKeeper};
 use milena_zookeeper::{Mode, Request};
 
 use crate::cluster::{all_caught_up, create, describe, until};
-use crate::node::{Home, PATIENCE};
+use crate::node::{Home, TIMEOUT};
 use crate::replication::network::Spaces;
 use crate::wire::Wire;
 
@@ -364,7 +364,7 @@ fn two_clusters_never_share_a_tree() {
     drop(zookeeper);
     let mut running = first.start();
     let _zookeeper = Server::start(&tree, port_of(&first));
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let deadline = std::time::Instant::now() + TIMEOUT;
     while !first.log().contains("the node stops: ZooKeeper") {
         assert!(std::time::Instant::now() < deadline, "{}", first.log());
         thread::sleep(LOOK);

@@ -19,8 +19,8 @@ use tokio::time::timeout;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::rustls::server::Acceptor;
 
-use crate::patience::Patient;
 use crate::slots::Slot;
+use crate::time_limit::TimeLimited;
 use crate::{CurrentTls, Options, Request, Response, Site, hosts};
 
 /// The timeout for the handshake, for request headers, and between requests.
@@ -109,7 +109,7 @@ async fn requests(
         .header_read_timeout(HEAD_MAX)
         .max_buf_size(HEAD_BYTES_MAX)
         .max_headers(HEADERS_MAX)
-        .serve_connection(TokioIo::new(Patient::new(stream, STALL_MAX)), service);
+        .serve_connection(TokioIo::new(TimeLimited::new(stream, STALL_MAX)), service);
     let mut connection = pin!(connection);
     let mut stopped = served.stopped.clone();
     // Errors are ignored because clients cause them, by disconnecting or by sending invalid HTTP.

@@ -34,12 +34,12 @@ mod connection;
 mod hosts;
 mod login;
 mod paths;
-mod patience;
 mod renewed;
 mod request;
 mod response;
 mod server;
 mod slots;
+mod time_limit;
 
 pub use address::Address;
 pub use body::{Body, Pieces};

@@ -28,32 +28,32 @@ const DIFFERENCES: &str = "\
 
 | Situation | Apache Kafka 4.4.0 | Milena |
 |---|---|---|
-| All in-sync replicas of a partition were lost | the last known leader leads | the replica with the most of the log leads; an unclean election takes the live one with the most |
-| An empty log directory beside formatted ones | the start is refused | it is taken where it was added, and refused where partitions of the node lay |
-| Compaction turns messages of formats 0 and 1 into format 2 | their leader epoch is -1, on which its followers fail | it is 0 |
-| A full disk | the log directory goes offline | records are refused until there is room; reads, deletes and changes of metadata go on |
-| CreateTopics of more than a metadata batch holds | the active controller resigns | POLICY_VIOLATION |
-| `kafka-topics --delete --topic orders.eu` | deletes `orders-eu`, too | a text that could be a topic's name is that name alone; `(orders.eu)` is the pattern |
-| A tool that lost records, reset no offset or failed to delete records | ends with 0 | ends with 1 |
-| An idle fetch session | stays until the cache is full | is closed after ten minutes; its client opens a new one |
-| The high watermark while a follower joins the in-sync replicas | waits until the follower lags | waits for a few of its fetches |
-| The first partitions of a member of a new share group | come with its next heartbeat, after 5 s | come after half a second |
-| Where a new share group begins in a partition | moves on with a new leader, until a record was acknowledged | is written down first |
-| A transaction's marker in a share group | is acquired by a member, which acknowledges it as a gap | is skipped by the leader |
-| A released record of a share group | is given out at once | may be held back, by keys of ours |
-| The nodes of a Kafka Streams topology | are handed to a plugin, and there is none | are kept by the group coordinator, for `kafka-streams-groups --describe --topology` |
-| `kafka-streams-groups --reset-offsets --delete-internal-topic` | deletes any topic | deletes internal topics of the group |
-| `ip` quotas | take host names | take addresses |
-| An ACL's host that is an IPv6 address | has to be written in full | may be written in any way |
-| `kafka-delegation-tokens --describe` without an owner | shows nothing | shows all tokens that one may see |
-| `sasl.jaas.config` and `sasl.enabled.mechanisms` of a listener, changed by `kafka-configs` | count from the next start on | count for new logins at once |
-| An OAuth server that sends for its keys to another address | is followed anywhere | has to be allowed that address as well |
-| Limits on connections, at a controller's listener | all count | only those of `listener.name.NAME.`, so that clients keep no node out |
-| SCRAM between controllers | never forms a quorum | works without `controller.quorum.voters`; with several voters there, the start is refused |
-| Another client takes over a static member of a classic group | DescribeGroups names the client and host of before | those of now |
-| A Produce that names a partition twice | keeps the last batch alone | appends both |
-| A client without a client id | has no quota that is meant for client ids | has their default |
-| A batch beyond all windows of a consumer's quota | is never read | is read, and the consumer waits behind it |
+| All in-sync replicas of a partition are lost | elects the last known leader | elects the replica with the most complete log; an unclean election picks the most complete live one |
+| An empty log directory beside formatted ones | refuses to start | accepts a newly added directory, and refuses one that held partitions of the node |
+| Compaction converts message formats 0 and 1 to format 2 | writes leader epoch -1, on which its followers fail | writes leader epoch 0 |
+| A full disk | takes the log directory offline | rejects records until there is space; reads, deletions and metadata changes continue |
+| A CreateTopics request larger than a metadata batch | the active controller resigns | returns POLICY_VIOLATION |
+| `kafka-topics --delete --topic orders.eu` | also deletes `orders-eu` | treats a valid topic name as a literal; `(orders.eu)` is the pattern |
+| A tool lost records, reset no offset or failed to delete records | exits with 0 | exits with 1 |
+| An idle fetch session | stays until the cache is full | expires after ten minutes; its client opens a new one |
+| The high watermark while a follower joins the ISR | waits until the follower lags | waits for a few of its fetches |
+| The first assignment in a new share group | arrives with the next heartbeat, after 5 s | arrives after half a second |
+| The start offset of a new share group | moves with each new leader until a record is acknowledged | is stored first |
+| A transaction marker in a share group | is acquired by a member, which acknowledges it as a gap | is skipped by the leader |
+| A released record of a share group | is redelivered immediately | can be delayed by Milena's own keys |
+| The nodes of a Kafka Streams topology | are passed to a plugin, but none is included | are stored by the group coordinator, for `kafka-streams-groups --describe --topology` |
+| `kafka-streams-groups --reset-offsets --delete-internal-topic` | deletes any topic | deletes only internal topics of the group |
+| `ip` quotas | accept host names | accept only addresses |
+| An IPv6 address as an ACL's host | must be written in full | may use any notation |
+| `kafka-delegation-tokens --describe` without an owner | lists nothing | lists all tokens that the user may describe |
+| `kafka-configs` changes a listener's `sasl.jaas.config` or `sasl.enabled.mechanisms` | applies after a restart | applies immediately to new connections |
+| An OAuth server redirects the JWKS request | follows any redirect | follows it only to an allowed URL |
+| Connection limits on a controller listener | all apply | only those of `listener.name.NAME.` apply, so that clients cannot lock out nodes |
+| SCRAM between controllers | never forms a quorum | works without `controller.quorum.voters`; refuses to start if that lists several voters |
+| Another client replaces a static member of a classic group | DescribeGroups returns the previous client and host | returns the current ones |
+| A Produce request names a partition twice | keeps only the last batch | appends both |
+| A client without a client id | has no client id quota | has the default client id quota |
+| A batch larger than all windows of a consumer's quota | is never returned | is returned, and the consumer is throttled afterwards |
 ";
 
 pub fn run(_: &[String]) -> Result<(), String> {

@@ -14,7 +14,7 @@ use super::server::{End, Maker, Server, command, milena, with_options};
 
 const EXPORTER: &str = "io.prometheus.jmx:jmx_prometheus_javaagent:1.0.1";
 const RECORDS: &str = "500";
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The metrics that this part covers. Other parts cover groups, the quorum and the controller.
 const SUBJECTS: &[&str] = &[
@@ -252,7 +252,7 @@ fn tool(name: &str, args: &[&str]) -> Result<(), String> {
 fn read(port: u16) -> Result<Page, String> {
     let read = || {
         let mut stream = TcpStream::connect(("127.0.0.1", port))?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
         let mut text = String::new();
         stream.read_to_string(&mut text)?;

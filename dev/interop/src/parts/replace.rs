@@ -34,7 +34,7 @@ min.insync.replicas=2
 group.initial.rebalance.delay.ms=0
 ";
 /// The timeout for the clients to make progress.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of records by which each client must advance.
 pub(super) const FURTHER: u64 = 50;
 
@@ -137,7 +137,7 @@ impl Work {
     /// Waits until all clients have made progress.
     pub(super) fn goes_on(&mut self, by: u64) -> Result<(), String> {
         let before = self.progress()?;
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             let now = self.progress()?;
             if now.iter().zip(before).all(|(now, then)| *now >= then + by) {

@@ -11,7 +11,7 @@ use super::server::{End, Maker, Server, command, milena};
 use super::{java, kafka_python};
 
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAB0Q";
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const LINES: usize = 1000;
 /// The timeout for one run of kcat, in seconds.
 const LIMIT: &str = "30";
@@ -123,7 +123,7 @@ impl Cluster {
     }
 
     fn use_it(&self) -> Result<(), String> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !self
             .kcat(0, &["-L"], "")
             .is_ok_and(|said| said.contains(" 2 brokers:"))

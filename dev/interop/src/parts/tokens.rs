@@ -11,7 +11,7 @@ use super::server::{End, Maker, Server, milena};
 use super::tool_host::{Said, ToolHost};
 
 const MODULES: &str = "org.apache.kafka.common.security";
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Selects Kafka's or Milena's tools.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -223,7 +223,7 @@ impl Life<'_> {
         client: &str,
         topics: Option<&str>,
     ) -> Result<(), String> {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         loop {
             let said = self.run(tools, "kafka-topics", client, &["--list"])?;
             let listed = (said.status == 0).then_some(said.out.trim());

@@ -13,7 +13,7 @@ use super::tool_host::ToolHost;
 /// The release in wurstmeister/zookeeper, and the last one that Apache Kafka shipped.
 pub const OLD: &str = "3.4.13";
 pub const NEW: &str = "3.8.4";
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// A ZooKeeper server that keeps its data across restarts.
@@ -59,7 +59,7 @@ impl ZooKeeper {
 }
 
 pub fn wait(what: &str, mut holds: impl FnMut() -> bool) -> Result<(), String> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while !holds() {
         if Instant::now() > until {
             return Err(format!("waited in vain: {what}"));

@@ -10,7 +10,7 @@ use super::kerberos::realm::{self, Realm, by_keytab};
 use super::server::{End, Maker, Server, command};
 use super::zookeeper::{NEW, OLD};
 
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 const PAUSE: Duration = Duration::from_millis(50);
 pub const BY_SASL: &str =
     "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n";
@@ -184,7 +184,7 @@ pub fn start<const N: usize>(
         .arg(&data);
     command.env("JAVA_TOOL_OPTIONS", options);
     let server = Server::launch(Maker::Kafka, command, &data.join("log"))?;
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while std::net::TcpStream::connect(("127.0.0.1", ports[0])).is_err() {
         if Instant::now() > end {
             return Err(format!("ZooKeeper does not serve:\n{}", server.said()));
@@ -211,7 +211,7 @@ fn node(dir: &Path, name: &str, keys: &str, options: &str) -> Result<Server, Str
 }
 
 fn until_said(server: &Server, text: &str) -> Result<(), String> {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !server.said().contains(text) {
         if Instant::now() > end {
             return Err(format!("no node says {text:?}:\n{}", server.said()));

@@ -1,5 +1,6 @@
 //! `cargo xtask tidy`: checks the style rules that can be automated.
 
+mod dialect;
 mod ratchet;
 mod source;
 
@@ -76,6 +77,7 @@ fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
     let mut wrong = Vec::new();
     for file in files {
         wrong.extend(machine_paths(file));
+        wrong.extend(dialect::check(file));
         if file.is_rust() {
             wrong.extend(banned_words(file));
             wrong.extend(opening(file));

@@ -157,5 +157,5 @@ fn cut_off(spaces: &Spaces, id: i32, both_ways: bool, meanwhile: impl Fn()) {
     let ways: Vec<(i32, i32)> = ways.filter(|(from, _)| both_ways || *from == id).collect();
     ways.iter().for_each(|(from, to)| spaces.cut(*from, *to));
     meanwhile();
-    ways.iter().for_each(|(from, to)| spaces.mend(*from, *to));
+    ways.iter().for_each(|(from, to)| spaces.repair(*from, *to));
 }

@@ -12,7 +12,7 @@ use crate::wire::Wire;
 
 const PAUSE: Duration = Duration::from_millis(5);
 /// The timeout for a paused or partitioned node.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The destination of a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +44,7 @@ impl<'a> Line<'a> {
                 std::thread::sleep(PAUSE);
                 return None;
             };
-            self.wires.insert(to.clone(), wire.within(PATIENCE));
+            self.wires.insert(to.clone(), wire.within(TIMEOUT));
         }
         let answer = self.wires.get_mut(to)?.try_call(request, version);
         if answer.is_none() {

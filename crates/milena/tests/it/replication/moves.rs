@@ -15,7 +15,7 @@ use super::Workload;
 use super::cluster::{CLIENT_PATIENCE, Client, Cluster};
 use super::network::Network;
 use crate::cluster::until;
-use crate::node::PATIENCE;
+use crate::node::TIMEOUT;
 use crate::wire::Wire;
 
 const TOPIC: &str = "read";
@@ -79,9 +79,9 @@ impl Reader {
     }
 
     /// Waits until it has read and committed all these records, and checks that none is missing.
-    pub fn reads_all(&self, client: &Client, acked: &[i64], patience: Duration) {
+    pub fn reads_all(&self, client: &Client, acked: &[i64], time_limit: Duration) {
         let ends: BTreeMap<i32, i64> = (0..).zip(acked.iter().copied()).collect();
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + time_limit;
         loop {
             let (_, at) = coordinator(client, self.group);
             let committed = committed(&at, self.group);
@@ -223,7 +223,7 @@ fn a_group_goes_on_when_its_coordinator_moves() {
     reader.goes_on("records with the coordinator back at its broker");
     workload.end();
     let acked = workload.counts();
-    reader.reads_all(&client, &acked, PATIENCE);
+    reader.reads_all(&client, &acked, TIMEOUT);
     let count: usize = reader.stop().values().map(Vec::len).sum();
     let total: i64 = acked.iter().sum();
     println!(

@@ -99,7 +99,7 @@ impl Spaces {
         )));
     }
 
-    pub fn mend(&self, from: i32, to: i32) {
+    pub fn repair(&self, from: i32, to: i32) {
         let (space, prefix) = (self.space(from), &self.prefix);
         assert!(done(&format!(
             "ip -n {space} route del blackhole {prefix}.{to}/32"

@@ -22,7 +22,7 @@ pub(super) const API: Api = Api {
 };
 
 /// How long a client waits for the internal topic that its first group or transaction needs.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn handle(
     broker: &Broker,
@@ -41,7 +41,7 @@ pub(super) fn handle(
         request,
         missing,
     };
-    let deadline = caller.now.mono + PATIENCE;
+    let deadline = caller.now.mono + TIMEOUT;
     let (of, causes) = (Some(caller.to.connection), vec![Cause::InternalTopic]);
     broker.waiting.park(search, of, causes, deadline, out);
     Reply::Parked

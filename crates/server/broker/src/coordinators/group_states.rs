@@ -23,7 +23,7 @@ use crate::events::reply::Outbox;
 use crate::events::share_state::ask_state;
 
 /// How long to retry finding a coordinator while a client waits.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// The timeout for fetching an end offset from a partition leader.
 const END_PATIENCE: Duration = Duration::from_secs(10);
 /// The ListOffsets timestamp that selects the latest offset.
@@ -85,7 +85,7 @@ impl GroupStates {
         now: Now,
         out: &mut Outbox,
     ) {
-        let until = now.mono + PATIENCE;
+        let until = now.mono + TIMEOUT;
         let said = move |said, out: &mut Outbox| {
             out.post(GroupsEvent::ShareStateResult {
                 gather,

@@ -12,7 +12,7 @@ use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall};
 use crate::events::reply::Outbox;
 
 /// The request timeout. It exceeds the time for which the remote broker waits for a marker to be replicated.
-const PATIENCE: Duration = Duration::from_secs(35);
+const TIMEOUT: Duration = Duration::from_secs(35);
 
 /// The in-flight requests, each with its task and partitions.
 #[derive(Default)]
@@ -36,7 +36,7 @@ impl MarkerCalls {
         self.tag += 1;
         self.asked.insert(self.tag, (task, partitions));
         let (to, lane) = (PeerAddress::Broker(leader), Lane::Markers);
-        let (deadline, asker) = (now + PATIENCE, Asker::MARKERS);
+        let (deadline, asker) = (now + TIMEOUT, Asker::MARKERS);
         out.call(PeerCall::new(to, lane, request, deadline, asker, self.tag));
     }
 

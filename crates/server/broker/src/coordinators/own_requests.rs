@@ -15,7 +15,7 @@ use crate::events::reply::Outbox;
 use crate::view::View;
 
 /// The timeout for requests to other brokers.
-const PATIENCE: Duration = Duration::from_secs(35);
+const TIMEOUT: Duration = Duration::from_secs(35);
 
 /// The requests of one API.
 pub(crate) struct OwnRequests<Q> {
@@ -59,7 +59,7 @@ impl<Q: OwnRequest> OwnRequests<Q> {
         if let Some(other) = self.other_coordinator(own.id()) {
             self.tag += 1;
             self.sent.insert(self.tag, (own, until));
-            let (to, deadline) = (PeerAddress::Broker(other), now.mono + PATIENCE);
+            let (to, deadline) = (PeerAddress::Broker(other), now.mono + TIMEOUT);
             let call = PeerCall::new(to, Q::LANE, request, deadline, Q::ASKER, self.tag);
             return out.call(call);
         }

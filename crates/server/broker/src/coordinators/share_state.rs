@@ -22,7 +22,7 @@ use crate::view::auto_create::create_internal;
 use crate::view::{View, topics};
 
 /// The timeout for requests to other brokers.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The retry backoff for an unavailable coordinator.
 const AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// The maximum number of in-flight and queued calls. Further calls fail immediately.
@@ -116,7 +116,7 @@ impl ShareStateDuties {
         if leader == self.broker.view.node() {
             call.ask(front, number, now);
         } else {
-            out.call(call.call(leader, now.mono + PATIENCE, number));
+            out.call(call.call(leader, now.mono + TIMEOUT, number));
         }
         self.asked.insert(number, (call, until));
     }

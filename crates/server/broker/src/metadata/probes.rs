@@ -18,7 +18,7 @@ use crate::events::reply::{ConnectionId, Outbox, ReplyTo};
 
 /// Set in the tags of probes, and never in those of the quorum's own calls.
 const PROBE: u64 = 1 << 63;
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The probe state of one broker.
 #[derive(Debug, Default)]
@@ -109,7 +109,7 @@ impl Probes {
                 client_software_version: env!("CARGO_PKG_VERSION").into(),
                 ..ApiVersionsRequest::default()
             },
-            now.mono + PATIENCE,
+            now.mono + TIMEOUT,
             Asker::QUORUM,
             PROBE | u64::from(broker as u32),
         ));
@@ -128,7 +128,7 @@ impl Probes {
         match answer.result {
             Ok(_) => (watched.reached, watched.lost_at) = (true, None),
             // The previous probe's connection died with the process. A new connection is more conclusive.
-            Err(Unanswered::Unreachable) if lost_at.is_some_and(|at| now.mono < at + PATIENCE) => {
+            Err(Unanswered::Unreachable) if lost_at.is_some_and(|at| now.mono < at + TIMEOUT) => {
                 self.send(broker, now, out);
             }
             Err(_) => {}

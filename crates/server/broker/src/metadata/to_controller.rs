@@ -67,7 +67,7 @@ impl ToController {
             return ask.refuse(ErrorCode::RequestTimedOut, out);
         }
         if ask.deadline == Instant::NEVER {
-            ask.deadline = now.mono + self.patience(&ask);
+            ask.deadline = now.mono + self.time_limit(&ask);
         }
         let not_before = Instant::ZERO;
         self.waiting.push_back(Waiting { ask, not_before });
@@ -75,7 +75,7 @@ impl ToController {
     }
 
     /// The total timeout of a request, including retries.
-    fn patience(&self, ask: &Ask) -> Duration {
+    fn time_limit(&self, ask: &Ask) -> Duration {
         match (lane(ask.wanted.api()), ask.wanted.api()) {
             // An older heartbeat is useless, because the broker sends a new one.
             (Lane::Heartbeat, _) => self.broker.view.settings.broker_session_timeout / 2,

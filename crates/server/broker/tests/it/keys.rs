@@ -26,7 +26,7 @@ const DATA: &str = "/data";
 /// The other broker, which is registered but never responds.
 pub const OTHER: i32 = 2;
 /// One heartbeat keeps it alive for the whole test.
-pub const PATIENCE: &str = "broker.session.timeout.ms=3600000\n";
+pub const TIMEOUT: &str = "broker.session.timeout.ms=3600000\n";
 
 /// Registers the other broker. If it does not `serve`, it is in no ISR.
 pub fn register_other(lone: &mut Lone, serves: bool) {
@@ -138,8 +138,8 @@ fn sent(lone: &Lone, api: ApiKey) -> Vec<(u64, u128, &PeerCall)> {
         .filter(|(_, call)| call.request.api() == api);
     calls
         .map(|(at, call)| {
-            let patience = call.deadline.since(at.mono).as_millis();
-            (at.mono.as_millis(), patience, call)
+            let time_limit = call.deadline.since(at.mono).as_millis();
+            (at.mono.as_millis(), time_limit, call)
         })
         .collect()
 }
@@ -152,16 +152,16 @@ replica.fetch.wait.max.ms=70
 replica.socket.timeout.ms=1234
 num.replica.fetchers=3
 ";
-    let mut lone = Lone::start(&format!("{PATIENCE}{keys}"));
+    let mut lone = Lone::start(&format!("{TIMEOUT}{keys}"));
     register_other(&mut lone, true);
     create_at(&mut lone, TOPIC, 6, &[OTHER, 1]);
     let fetches = sent(&lone, ApiKey::Fetch);
     let lanes: BTreeSet<Lane> = fetches.iter().map(|(_, _, call)| call.lane).collect();
     assert_eq!(lanes, (0..3).map(Lane::Fetch).collect());
-    for (_, patience, call) in fetches {
+    for (_, time_limit, call) in fetches {
         let fetch: FetchRequest = read(call);
         assert_eq!(
-            (fetch.min_bytes, fetch.max_wait_ms, patience),
+            (fetch.min_bytes, fetch.max_wait_ms, time_limit),
             (7, 70, 1234)
         );
     }
@@ -227,9 +227,9 @@ controller.quorum.election.backoff.max.ms=800
     };
     lone.ask(on, 0, &request);
     lone.pass(100);
-    let (_, patience, fetch) = sent(&lone, ApiKey::Fetch)[0];
+    let (_, time_limit, fetch) = sent(&lone, ApiKey::Fetch)[0];
     assert_eq!(
-        (read::<FetchRequest>(fetch).max_bytes, patience),
+        (read::<FetchRequest>(fetch).max_bytes, time_limit),
         (1111, 1234)
     );
     let tries = sent(&lone, ApiKey::FetchSnapshot);
@@ -323,7 +323,7 @@ fn coordinators_wait_for_other_replicas_as_long_as_is_set() {
 offsets.commit.timeout.ms=1500
 request.timeout.ms=2500
 ";
-    let mut lone = Lone::start(&format!("{PATIENCE}{keys}"));
+    let mut lone = Lone::start(&format!("{TIMEOUT}{keys}"));
     register_other(&mut lone, true);
     create_at(&mut lone, TOPIC, 1, &[1]);
     for topic in [OFFSETS, TRANSACTIONS] {
@@ -347,7 +347,7 @@ fn a_producer_waits_for_the_end_of_its_last_transaction_as_long_as_is_set() {
 add.partitions.to.txn.retry.backoff.ms=300
 add.partitions.to.txn.retry.backoff.max.ms=700
 ";
-    let mut lone = Lone::start(&format!("{PATIENCE}{keys}"));
+    let mut lone = Lone::start(&format!("{TIMEOUT}{keys}"));
     register_other(&mut lone, true);
     create_at(&mut lone, TOPIC, 1, &[1]);
     create_at(&mut lone, "there", 1, &[OTHER]);

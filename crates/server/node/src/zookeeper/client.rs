@@ -30,7 +30,7 @@ pub struct Client {
     guard: Result<Guard, String>,
     clock: Clock,
     /// The request timeout.
-    pub patience: Duration,
+    pub time_limit: Duration,
     /// The tags of the in-flight requests, and the responses so far.
     asked: Range<u64>,
     answers: BTreeMap<u64, Result<Answer, Code>>,
@@ -62,7 +62,7 @@ impl Client {
             socket: None,
             guard,
             clock,
-            patience: start.session_timeout,
+            time_limit: start.session_timeout,
             asked: 0..0,
             answers: BTreeMap::new(),
             has_changed: false,
@@ -181,7 +181,7 @@ impl Client {
             self.session.call(self.asked.end, request, now);
             self.asked.end += 1;
         }
-        let until = now + self.patience;
+        let until = now + self.time_limit;
         while !self.is_answered() && self.now() < until {
             self.step(until);
         }

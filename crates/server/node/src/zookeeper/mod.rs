@@ -28,7 +28,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The interval while a change is expected.
 const SOON: Duration = Duration::from_millis(50);
 /// The request timeout of a running node, and the total timeout at shutdown.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A member of a cluster, and its session.
 pub struct Standing {
@@ -71,7 +71,7 @@ impl Keeper {
     /// Stops the thread after the node has left its cluster, without waiting long for an unresponsive ZooKeeper.
     pub fn stop(self) {
         if self.stop.send(()).is_ok() {
-            let _ = self.ended.recv_timeout(PATIENCE);
+            let _ = self.ended.recv_timeout(TIMEOUT);
         }
     }
 }
@@ -83,7 +83,7 @@ pub(crate) fn keep(edge: Arc<Edge>, standing: Standing) -> std::io::Result<Keepe
     let Standing {
         mut client, member, ..
     } = standing;
-    client.patience = PATIENCE;
+    client.time_limit = TIMEOUT;
     let mut register = Register::new(Box::new(ThisNode(edge.broker.clone())), member);
     let work = move || {
         let mut is_heard = true;

@@ -12,7 +12,7 @@ use super::super::tool_host::Said;
 
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAABqQ";
 /// The timeout for every wait.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 const PAUSE: Duration = Duration::from_millis(150);
 const NODES_MAX: usize = 6;
 /// The feature levels that Kafka 4.3 supports.
@@ -295,7 +295,7 @@ impl Cluster {
         what: &str,
         mut ask: impl FnMut() -> Result<Option<T>, String>,
     ) -> Result<T, String> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let asked = ask();
             match asked {

@@ -9,7 +9,7 @@ use milena_connection::call;
 use milena_protocol::{Request, Str};
 
 /// Longer than any throttle time in these tests.
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 pub struct Wire {
     stream: TcpStream,
@@ -19,7 +19,7 @@ pub struct Wire {
 impl Wire {
     pub fn connect(port: u16, client_id: &str) -> Result<Wire, String> {
         let stream = TcpStream::connect(("127.0.0.1", port)).map_err(|e| e.to_string())?;
-        let patient = stream.set_read_timeout(Some(PATIENCE));
+        let patient = stream.set_read_timeout(Some(TIMEOUT));
         patient.map_err(|e| e.to_string())?;
         Ok(Wire {
             stream,

@@ -16,7 +16,7 @@ use crate::partitions::Partitions;
 use crate::survey::{Growth, Named};
 
 /// The request timeout.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// The ListOffsets timestamp that selects the latest offset.
 const LATEST: i64 = -1;
 /// The last version of Fetch that names topics.
@@ -115,7 +115,7 @@ impl Calls {
     ) {
         self.last += 1;
         self.asked.insert(self.last, asked);
-        let (to, deadline) = (PeerAddress::Broker(of), now.mono + PATIENCE);
+        let (to, deadline) = (PeerAddress::Broker(of), now.mono + TIMEOUT);
         let call = PeerCall::new(
             to,
             Lane::Survey,

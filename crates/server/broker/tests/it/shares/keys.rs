@@ -7,7 +7,7 @@ use milena_base::ErrorCode;
 use milena_disk::{Op, SimDisk};
 
 use super::*;
-use crate::keys::{OTHER, PATIENCE, create_at, register_other, timed};
+use crate::keys::{OTHER, TIMEOUT, create_at, register_other, timed};
 
 const STATES: &str = "__share_group_state";
 const RENEW: i8 = 4;
@@ -191,9 +191,7 @@ fn the_coordinators_topic_has_the_codec_and_the_segments_that_are_set() {
 
 #[test]
 fn the_coordinator_waits_for_other_replicas_as_long_as_is_set() {
-    let mut lone = start_with(&format!(
-        "{PATIENCE}share.coordinator.write.timeout.ms=1500"
-    ));
+    let mut lone = start_with(&format!("{TIMEOUT}share.coordinator.write.timeout.ms=1500"));
     register_other(&mut lone, true);
     create_at(&mut lone, "t", 1, &[1]);
     create_at(&mut lone, STATES, 1, &[1, OTHER]);

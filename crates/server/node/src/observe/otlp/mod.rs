@@ -83,7 +83,7 @@ async fn send(client: &Client, push: &mut Requests, settings: &Settings) -> Resu
         let mut request = Request::new(Method::POST, settings.url.clone())
             .header("Content-Type", CONTENT_TYPE)
             .body(body.clone())
-            .timeout(settings.patience);
+            .timeout(settings.time_limit);
         for (name, value) in &settings.headers {
             request = request.secret_header(name, value.reveal());
         }

@@ -20,7 +20,7 @@ pub struct Settings {
     pub headers: Vec<(String, Secret)>,
     pub interval: Duration,
     /// The request timeout.
-    pub patience: Duration,
+    pub time_limit: Duration,
     pub resource: Resource,
 }
 
@@ -61,7 +61,7 @@ impl Settings {
         };
         let interval = "OTEL_METRIC_EXPORT_INTERVAL";
         let interval = millis(interval, variable(interval), INTERVAL_MS)?;
-        let patience = millis(
+        let time_limit = millis(
             "OTEL_EXPORTER_OTLP_TIMEOUT",
             of_metrics("TIMEOUT"),
             PATIENCE_MS,
@@ -71,7 +71,7 @@ impl Settings {
             tls: tls(of_metrics("CERTIFICATE")),
             headers: parse_headers(&headers)?,
             interval: Duration::from_millis(interval.max(INTERVAL_MS_MIN)),
-            patience: Duration::from_millis(patience.max(1)),
+            time_limit: Duration::from_millis(time_limit.max(1)),
             resource: resource(&variable, node)?,
         }))
     }
