@@ -120,5 +120,5 @@ fn a_replica_that_missed_it_all_begins_the_new_log_at_0() {
     });
     assert_eq!(extent(&mut Wire::connect(&leader.1)), (0, 8));
     let log = cluster.homes[1].log();
-    assert!(log.contains("it may be removed"), "{log}");
+    assert!(log.contains("were set aside"), "{log}");
 }
