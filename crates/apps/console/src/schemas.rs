@@ -32,14 +32,15 @@ pub fn trouble((status, why): (u16, String)) -> Trouble {
 /// Replaces a key or value that names a schema with its JSON. Whatever cannot be decoded keeps its bytes.
 pub async fn decode(resolver: &mut Resolver, record: &mut ConsumerRecord) {
     let parts = [
-        (&mut record.key, wire::KEY_HEADER),
-        (&mut record.value, wire::VALUE_HEADER),
+        (&mut record.key, wire::KEY_HEADER, "key"),
+        (&mut record.value, wire::VALUE_HEADER, "value"),
     ];
-    for (part, name) in parts {
+    for (part, name, suffix) in parts {
+        let subject = format!("{}-{suffix}", record.topic);
         let header = record.headers.iter().rfind(|it| it.key == name.as_bytes());
         let header = header.and_then(|it| it.value.as_deref());
         if let Some(bytes) = part
-            && let Some(Ok(json)) = resolver.decode(bytes, header).await
+            && let Some(Ok(json)) = resolver.decode(&subject, bytes, header).await
         {
             *bytes = json.into();
         }

@@ -59,9 +59,11 @@ impl Resolver {
     }
 
     /// Converts a key or value to JSON. `header` is the record's [`wire::KEY_HEADER`] or [`wire::VALUE_HEADER`].
+    /// `subject` is `TOPIC-key` or `TOPIC-value`; the registry uses it to find the context of an id.
     /// Returns `None` if neither the header nor the bytes name a schema.
     pub async fn decode(
         &mut self,
+        subject: &str,
         bytes: &[u8],
         header: Option<&[u8]>,
     ) -> Option<Result<String, String>> {
@@ -72,7 +74,7 @@ impl Resolver {
                 .map(|it| (SchemaId::Id(it.0), it.1.to_vec()))
                 .ok()?,
         };
-        let schema = self.schema(id).await;
+        let schema = self.schema(id, subject).await;
         Some(schema.and_then(|it| it.decode(&payload).map_err(|error| error.to_string())))
     }
 
@@ -88,9 +90,12 @@ impl Resolver {
         Ok((id, self.parse(json).await?.0))
     }
 
-    async fn schema(&mut self, id: SchemaId) -> Result<Arc<Schema>, String> {
+    async fn schema(&mut self, id: SchemaId, subject: &str) -> Result<Arc<Schema>, String> {
         let target = match id {
-            SchemaId::Id(id) => format!("/schemas/ids/{id}?{QUALIFIED}"),
+            SchemaId::Id(id) => {
+                let subject = utf8_percent_encode(subject, NON_ALPHANUMERIC);
+                format!("/schemas/ids/{id}?subject={subject}&{QUALIFIED}")
+            }
             SchemaId::Guid(bytes) => {
                 let hex = format!("{:032x}", u128::from_be_bytes(bytes));
                 let parts = [

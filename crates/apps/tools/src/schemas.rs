@@ -63,13 +63,18 @@ pub async fn decode(resolver: &mut Resolver, record: &mut ConsumerRecord) -> Res
         found.and_then(|it| it.value.clone())
     };
     let (key_header, value_header) = (header(wire::KEY_HEADER), header(wire::VALUE_HEADER));
+    let [key_subject, value_subject] = ["key", "value"].map(|it| format!("{}-{it}", record.topic));
     if let Some(key) = &record.key
-        && let Some(Ok(json)) = resolver.decode(key, key_header.as_deref()).await
+        && let Some(Ok(json)) = resolver
+            .decode(&key_subject, key, key_header.as_deref())
+            .await
     {
         record.key = Some(json.into());
     }
     if let Some(value) = &record.value
-        && let Some(json) = resolver.decode(value, value_header.as_deref()).await
+        && let Some(json) = resolver
+            .decode(&value_subject, value, value_header.as_deref())
+            .await
     {
         let (topic, partition, offset) = (&record.topic, record.partition, record.offset);
         let failed = |why| format!("Cannot decode offset {offset} of {topic}-{partition}: {why}");
