@@ -267,7 +267,10 @@ fn brokers_reach_each_other_by_the_listener_of_their_protocol() {
     let (config, _) = set("PLAINTEXT").unwrap();
     assert_eq!(config.inter_broker_listener(), "PLAINTEXT");
     let refused = set("SSL").unwrap_err().to_string();
-    assert!(refused.contains("by SSL"), "{refused}");
+    assert!(
+        refused.contains("listener SSL is not advertised"),
+        "{refused}"
+    );
 }
 
 fn commit(lone: &mut Lone) -> (i16, u128) {
