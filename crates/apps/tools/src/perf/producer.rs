@@ -335,12 +335,16 @@ async fn measure(
     }
     // A commit also waits for acknowledgements.
     measured.take(&mut producer);
+    print_summary(&mut measured);
+    Ok((producer.metrics(), measured.failed))
+}
+
+fn print_summary(measured: &mut Measured) {
     let now = Instant::now();
     out(measured.all.summary(now));
     if let Some(steady) = &mut measured.steady {
         out(steady.summary(now));
     }
-    Ok((producer.metrics(), measured.failed))
 }
 
 /// Waits until `--throughput` allows record number `at`. Batches are sent meanwhile.

@@ -429,8 +429,7 @@ impl LogLoader<'_> {
         self.epochs_dirty |= self.epochs.truncate_from_start(self.hints.log_start);
         let bases = self.segments.iter().map(|segment| segment.base()).collect();
         if !self.hints.clean {
-            // Remove the snapshots after the log end offset first. The newest of the others stays, since the next
-            // recovery may begin there.
+            // Remove the snapshots after the log end first, so that the newest valid one stays for the next recovery.
             self.snapshots
                 .remove_outside(&self.env, Offset::NONE, next)?;
         }
