@@ -300,6 +300,7 @@ impl Node {
             host: self.name(),
             random: [self.id() as u8; 32],
             kerberos: Arc::new(NoKerberos),
+            remote_storage: None,
         }
     }
 }

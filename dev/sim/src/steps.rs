@@ -242,6 +242,7 @@ impl World {
             Post::Large(answer) => {
                 self.on_node(node, |_, _, out| answer.send(out));
             }
+            Post::Remote(_) => todo!(),
             Post::BrokerEpoch(epoch) => live.broker.view.set_broker_epoch(epoch),
             Post::Unfenced => {
                 live.unfenced = true;

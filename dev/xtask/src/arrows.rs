@@ -25,7 +25,7 @@ const GROUPS: &[Group] = &[
         1,
         &["protocol-gen", "protocol records", "connection"],
     ),
-    group("storage", 2, &["log", "replica"]),
+    group("storage", 2, &["log", "replica tiered"]),
     group(
         "cluster",
         3,
@@ -37,7 +37,11 @@ const GROUPS: &[Group] = &[
     ),
     group("coordinators", 4, &["coordinator", "group share txn"]),
     group("security", 4, &["tls", "auth", "http-client kerberos"]),
-    group("server", 5, &["telemetry web", "broker", "node"]),
+    group(
+        "server",
+        5,
+        &["object-store telemetry web", "broker", "node"],
+    ),
     group(
         "apps",
         6,
@@ -62,6 +66,7 @@ const EDGE_CRATES: &[&str] = &[
     "kerberos",
     "milena",
     "node",
+    "object-store",
     "registry",
     "tools",
     "web",

@@ -17,9 +17,10 @@ const FLOORS: &[(&str, &[&str])] = &[
             "metrics",
             "start",
             "api",
-            "metadata coordinators replication upkeep",
+            "metadata coordinators replication tiering upkeep",
             "broker",
             "shares survey telemetry",
+            "remote",
             "waiting",
             "partitions",
             "view",
@@ -65,6 +66,7 @@ const FLOORS: &[(&str, &[&str])] = &[
     ("sim", &["clients", "plan"]),
     ("node-dirs", &["recovery", "format", "metadata_log"]),
     ("telemetry", &["clients", "otlp"]),
+    ("tiered", &["plan storage", "catalog objects", "store"]),
     (
         "tools",
         &[

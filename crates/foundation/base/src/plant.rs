@@ -67,11 +67,23 @@ pub enum Plant {
     OldCleanerOffset,
     /// The recovery point stays where it was when a log is truncated below it.
     OldRecoveryPoint,
+    /// Local retention deletes a segment whose upload has started but is not recorded as finished.
+    DeleteBeforeRecorded,
+    /// A remote segment counts as part of the log although its leader epochs belong to a truncated history.
+    ForeignLineage,
+    /// A segment is uploaded before the last stable offset has passed it.
+    UploadUnstable,
+    /// Remote segments are deleted because their topic id is unknown, without a recorded deletion.
+    SweepUnknownTopic,
+    /// Batches from the object store are served without verifying their checksums.
+    UncheckedRemoteRead,
+    /// A follower that starts from remote storage does not install the producer snapshot.
+    RemoteStartWithoutState,
 }
 
 impl Plant {
     /// The plants that run for every change (`.ci/run`) are listed first.
-    pub const ALL: [Plant; 31] = [
+    pub const ALL: [Plant; 37] = [
         Plant::Kip101,
         Plant::Kip279,
         Plant::Kafka7128,
@@ -103,6 +115,12 @@ impl Plant {
         Plant::OrdinaryGap,
         Plant::OldCleanerOffset,
         Plant::OldRecoveryPoint,
+        Plant::DeleteBeforeRecorded,
+        Plant::ForeignLineage,
+        Plant::UploadUnstable,
+        Plant::SweepUnknownTopic,
+        Plant::UncheckedRemoteRead,
+        Plant::RemoteStartWithoutState,
     ];
 
     /// The Kafka issue key, or a description if there is no issue.
@@ -139,6 +157,12 @@ impl Plant {
             Plant::OrdinaryGap => "ordinary-gap",
             Plant::OldCleanerOffset => "old-cleaner-offset",
             Plant::OldRecoveryPoint => "old-recovery-point",
+            Plant::DeleteBeforeRecorded => "delete-before-recorded",
+            Plant::ForeignLineage => "foreign-lineage",
+            Plant::UploadUnstable => "upload-unstable",
+            Plant::SweepUnknownTopic => "sweep-unknown-topic",
+            Plant::UncheckedRemoteRead => "unchecked-remote-read",
+            Plant::RemoteStartWithoutState => "remote-start-without-state",
         }
     }
 }

@@ -326,6 +326,12 @@ impl NodeConfig {
         &self.roles
     }
 
+    /// Whether tiered storage is enabled, by Kafka's key or by `remote.storage.url`.
+    pub fn has_remote_storage(&self) -> bool {
+        self.boolean("remote.log.storage.system.enable")
+            || self.text("remote.storage.url").is_some()
+    }
+
     pub fn is_broker(&self) -> bool {
         self.roles.contains(&Role::Broker)
     }
@@ -563,10 +569,19 @@ fn is_of_listener(name: &str) -> bool {
     listener_base(name).is_some_and(|base| table().get(base).is_some())
 }
 
-/// Warns about unknown keys, except those of config providers.
+/// Warns about unknown keys, except those of config providers and tiered storage.
 fn unknown_keys(originals: &BTreeMap<String, String>) -> Vec<Warning> {
+    let prefix = |key: &str, default| originals.get(key).map_or(default, String::as_str);
+    // The component that owns a prefix checks the keys below it.
+    let prefixes = [
+        "config.providers.",
+        "remote.storage.option.",
+        prefix("remote.log.storage.manager.impl.prefix", "rsm.config."),
+        prefix("remote.log.metadata.manager.impl.prefix", "rlmm.config."),
+    ];
     let is_known = |name: &str| {
-        table().get(name).is_some() || is_of_listener(name) || name.starts_with("config.providers.")
+        let has_prefix = prefixes.iter().any(|prefix| name.starts_with(prefix));
+        table().get(name).is_some() || is_of_listener(name) || has_prefix
     };
     originals
         .keys()

@@ -372,7 +372,7 @@ pub(crate) fn check_rules(
 }
 
 fn check_remote(config: &NodeConfig, new: &TopicSettings) -> Result<(), Refused> {
-    if !config.boolean("remote.log.storage.system.enable") {
+    if !config.has_remote_storage() {
         return Err(Refused::config(
             "Tiered Storage functionality is disabled in the broker. Topic cannot be configured \
              with remote log storage.",

@@ -11,6 +11,7 @@ use crate::events::caller::{Caller, ClientEnd};
 use crate::events::reply::ConnectionId;
 use crate::partitions::Partitions;
 use crate::partitions::dirs::Dirs;
+use crate::remote::Remote;
 use crate::shares::Shares;
 use crate::survey::Surveyed;
 use crate::telemetry::Telemetry;
@@ -25,6 +26,7 @@ pub struct Broker {
     pub view: Arc<View>,
     pub partitions: Arc<Partitions>,
     pub waiting: Arc<Waiting>,
+    pub remote: Arc<Remote>,
     pub shares: Arc<Shares>,
     pub surveyed: Arc<Surveyed>,
     pub telemetry: Arc<Telemetry>,
@@ -33,12 +35,14 @@ pub struct Broker {
 impl Broker {
     pub fn new(settings: Settings, config: NodeConfig, dirs: Dirs, mut prng: Prng) -> Broker {
         let telemetry = Telemetry::new(&config, prng.fork());
+        let remote = Arc::new(Remote::new(settings.remote_storage.clone()));
         let view = Arc::new(View::new(settings, config));
         let partitions = Arc::new(Partitions::new(view.clone(), dirs));
         let waiting = Arc::new(Waiting::new(partitions.clone(), prng));
         Broker {
             view,
             partitions,
+            remote,
             shares: Arc::new(Shares::new(waiting.clone())),
             waiting,
             surveyed: Arc::default(),

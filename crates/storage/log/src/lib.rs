@@ -37,7 +37,8 @@ pub use cleaner::{CleanError, CleanStats, CleanStep, Cleanable, CleanerOptions, 
 pub use epochs::{EpochEntry, LeaderEpochs};
 pub use error::{AppendError, Fault, Malformed, ReadError};
 pub use log::{
-    Closed, Dropped, Flush, IdStep, Log, LogAppended, OpenHints, Opened, Retained, Unsynced,
+    Closed, ClosedSegment, Dropped, Flush, IdStep, Log, LogAppended, OpenHints, Opened, Retained,
+    SegmentSummary, Unsynced,
 };
 pub use log_dir::{LogDir, PartitionDir};
 pub use options::{Cleanup, LogOptions};

@@ -10,6 +10,7 @@ use super::replication::{CatchUpEvent, FollowersEvent};
 use super::reply::Outbox;
 use super::share_state::ShareStateEvent;
 use super::survey::SurveyEvent;
+use super::task::RemoteTask;
 
 /// A synchronous owner of state: events in, effects out, time as an argument.
 pub trait Mailbox {
@@ -47,6 +48,8 @@ macro_rules! posts {
             Large(Box<Large>),
             /// A request to another node; see [`crate::events::peers`].
             Call(Box<PeerCall>),
+            /// Work that waits for the object store.
+            Remote(RemoteTask),
             /// A parked request's deadline is now the earliest.
             WaiterDeadline,
             /// The epoch under which this broker is registered.

@@ -89,6 +89,8 @@ pub struct Bound {
     pub random: [u8; 32],
     /// The system's Kerberos library, for GSSAPI.
     pub kerberos: Arc<dyn Kerberos>,
+    /// The object store, if tiered storage is enabled.
+    pub remote_storage: Option<Arc<milena_tiered::RemoteStorage>>,
 }
 
 /// Opens everything that a node needs. The initial effects (an election, the first records) are put in `out`.
@@ -255,6 +257,7 @@ fn settings(
         inter_broker_listener: config.inter_broker_listener().to_owned(),
         peer_logins: Arc::new(peer_logins),
         forwarding: Arc::new(ForwardingKey::new(derived(&bound.random, FORWARDING_KEY))),
+        remote_storage: bound.remote_storage.clone(),
         quorum_request_timeout: config.millis("controller.quorum.request.timeout.ms"),
         broker_session_timeout: config.millis("broker.session.timeout.ms"),
         replica_fetch_backoff: config.millis("replica.fetch.backoff.ms"),

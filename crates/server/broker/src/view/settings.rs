@@ -8,6 +8,7 @@ use milena_auth::{ForwardingKey, ServerLogins};
 use milena_base::BrokerId;
 use milena_protocol::ApiKey;
 use milena_quota::Windows;
+use milena_tiered::RemoteStorage;
 
 use super::peer_logins::PeerLogins;
 
@@ -49,6 +50,8 @@ pub struct Settings {
     pub peer_logins: Arc<PeerLogins>,
     /// Signs the browser addresses that this node's console forwards.
     pub forwarding: Arc<ForwardingKey>,
+    /// The object store, if tiered storage is enabled.
+    pub remote_storage: Option<Arc<RemoteStorage>>,
     /// `controller.quorum.request.timeout.ms`.
     pub quorum_request_timeout: Duration,
     /// `broker.session.timeout.ms`.

@@ -73,6 +73,7 @@ fn start_on(disk: &Arc<dyn Disk>, log_dirs: &[&str]) -> Result<(), String> {
         host: "n1".to_owned(),
         random: [1; 32],
         kerberos: Arc::new(NoKerberos),
+        remote_storage: None,
     };
     let mut out = Outbox::default();
     let parts = start(config(log_dirs), &bound, disk.clone(), 1, at(5), &mut out);

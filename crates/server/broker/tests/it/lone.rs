@@ -86,6 +86,7 @@ impl Lone {
             host: "n1".to_owned(),
             random: [1; 32],
             kerberos: Arc::new(NoKerberos),
+            remote_storage: None,
         };
         let mut out = Outbox::default();
         let parts = start(config, &bound, disk, 1, at(0), &mut out).unwrap();

@@ -31,6 +31,7 @@ fn node() -> Parts {
         host: "n1".to_owned(),
         random: [1; 32],
         kerberos: Arc::new(NoKerberos),
+        remote_storage: None,
     };
     start(config, &bound, disk, 1, at(0), &mut Outbox::default()).unwrap()
 }

@@ -41,6 +41,7 @@ fn start_on(disk: &Arc<dyn Disk>) -> Parts {
         host: "n1".to_owned(),
         random: [1; 32],
         kerberos: Arc::new(NoKerberos),
+        remote_storage: None,
     };
     let mut out = Outbox::default();
     start(config, &bound, disk.clone(), 1, at(0), &mut out).unwrap()

@@ -42,6 +42,7 @@ fn elected(extra: &[(&str, &str)]) -> Quorum {
         host: "here".into(),
         random: [1; 32],
         kerberos: Arc::new(NoKerberos),
+        remote_storage: None,
     };
     let parts = start(config, &bound, disk, 5, at(0), &mut Outbox::default());
     parts.expect("it starts").quorum

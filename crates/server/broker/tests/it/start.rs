@@ -29,6 +29,7 @@ fn bound() -> Bound {
         host: "n1".to_owned(),
         random: [1; 32],
         kerberos: Arc::new(NoKerberos),
+        remote_storage: None,
     }
 }
 

@@ -283,6 +283,7 @@ impl Edge {
             }
             Post::Large(answer) => self.run_aside(Aside::Large, Work::Large(answer)),
             Post::Call(call) => send(senders.calls_in(call.lane).send(Some(*call))),
+            Post::Remote(_) => todo!(),
             Post::WaiterDeadline => send(senders.waiters.send(true)),
             Post::BrokerEpoch(epoch) => self.broker.view.set_broker_epoch(epoch),
             Post::Unfenced => {

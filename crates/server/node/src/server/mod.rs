@@ -103,6 +103,7 @@ pub fn run_with(
         host: crate::os::host::advertised(&config),
         random: limits::random().map_err(no_randomness)?,
         kerberos: milena_kerberos::system(),
+        remote_storage: None,
     };
     let seed = limits::seed().map_err(no_randomness)?;
     let mut out = Outbox::default();

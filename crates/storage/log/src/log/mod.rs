@@ -11,6 +11,7 @@ mod repeats;
 mod replace;
 mod roll;
 mod snapshots;
+mod tiered;
 mod truncate;
 mod unflushed;
 
@@ -35,6 +36,7 @@ pub use close::{Closed, Unsynced};
 pub use delete::{Dropped, Retained};
 pub use flush::Flush;
 pub use open::{OpenHints, Opened};
+pub use tiered::{ClosedSegment, SegmentSummary};
 use unflushed::Unflushed;
 
 /// Segments by base offset. There is always at least one.

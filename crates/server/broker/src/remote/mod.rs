@@ -1,0 +1,22 @@
+//! The state of tiered storage that handlers and mailboxes share.
+
+use std::sync::Arc;
+
+use milena_tiered::{Catalog, RemoteStorage};
+
+/// A broker's access to remote segments.
+#[derive(Debug)]
+pub struct Remote {
+    /// `None` if tiered storage is disabled.
+    pub storage: Option<Arc<RemoteStorage>>,
+    pub catalog: Arc<Catalog>,
+}
+
+impl Remote {
+    pub fn new(storage: Option<Arc<RemoteStorage>>) -> Remote {
+        Remote {
+            storage,
+            catalog: Arc::default(),
+        }
+    }
+}

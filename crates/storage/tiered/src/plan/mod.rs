@@ -1,0 +1,1 @@
+//! Decides which segments are uploaded and deleted.
