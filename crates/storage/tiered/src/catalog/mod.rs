@@ -1,40 +1,46 @@
 //! The remote segments of each partition, as the result of replaying `__remote_log_metadata`.
-#![allow(unused_variables)]
+//!
+//! A [`Shard`] replays one partition of that topic into a [`RemoteLog`] for each of its user partitions. The
+//! [`Catalog`] holds the logs that are loaded, for readers on other threads.
 
-use milena_base::{Epoch, Offset, TopicIdPartition};
-use milena_log::LeaderEpochs;
+mod record;
+mod remote_log;
+mod shard;
+pub mod snapshot;
+#[cfg(test)]
+pub(crate) mod testing;
 
-use crate::SegmentMetadata;
+use std::collections::BTreeMap;
+use std::sync::RwLock;
+
+use milena_base::TopicIdPartition;
+
+pub use record::{MetadataRecord, RecordError, SegmentUpdate, TOPIC, partition_for};
+pub use remote_log::{Entry, RemoteLog};
+pub use shard::{Position, Replayed, Shard};
 
 /// The remote logs of a broker's partitions. One mailbox writes it, and any thread reads it.
 #[derive(Debug, Default)]
-pub struct Catalog {}
+pub struct Catalog {
+    logs: RwLock<BTreeMap<TopicIdPartition, RemoteLog>>,
+}
 
 impl Catalog {
     /// The partition's remote segments, or `None` until its metadata is loaded.
     pub fn log(&self, partition: TopicIdPartition) -> Option<RemoteLog> {
-        todo!()
-    }
-}
-
-/// An immutable view of one partition's remote segments. Cloning it is cheap.
-#[derive(Clone, Debug)]
-pub struct RemoteLog {}
-
-impl RemoteLog {
-    /// The finished segment that holds `offset` in `epoch`.
-    pub fn segment_at(&self, epoch: Epoch, offset: Offset) -> Option<SegmentMetadata> {
-        todo!()
+        let logs = self.logs.read().expect("no panic while held");
+        logs.get(&partition).cloned()
     }
 
-    /// The finished segments that belong to the log with these epochs and this end, and that end at or after `from`,
-    /// in ascending order. They may overlap, because replicas roll at different offsets.
-    pub fn lineage<'a>(
-        &'a self,
-        epochs: &'a LeaderEpochs,
-        log_end: Offset,
-        from: Offset,
-    ) -> impl Iterator<Item = SegmentMetadata> + Send + 'a {
-        std::iter::from_fn(|| todo!())
+    /// Makes a log visible to readers.
+    pub fn publish(&self, log: RemoteLog) {
+        let mut logs = self.logs.write().expect("no panic while held");
+        logs.insert(log.partition(), log);
+    }
+
+    /// Marks a partition's metadata as not loaded.
+    pub fn withdraw(&self, partition: TopicIdPartition) {
+        let mut logs = self.logs.write().expect("no panic while held");
+        logs.remove(&partition);
     }
 }

@@ -1,0 +1,323 @@
+//! The remote segments of one partition.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use milena_base::{BrokerId, Epoch, Offset, Plant, Timestamp, TopicIdPartition, Uuid, planted};
+use milena_log::{EpochEntry, LeaderEpochs};
+
+use crate::{SegmentId, SegmentMetadata, SegmentState};
+
+/// A change copies one chunk and the list of chunks, so that readers can keep the previous version.
+pub(super) const CHUNK_ENTRIES_MAX: usize = 256;
+
+/// A segment in compact form: 72 bytes, unless it has several epochs or custom metadata.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    pub id: Uuid,
+    pub start: Offset,
+    /// The last offset, inclusive.
+    pub end: Offset,
+    pub max_timestamp: Timestamp,
+    pub event_timestamp: Timestamp,
+    pub size: u32,
+    pub broker: BrokerId,
+    pub state: SegmentState,
+    pub is_txn_index_empty: bool,
+    pub(super) last_epoch: Epoch,
+    /// `None` if `last_epoch` begins at `start` and there is no custom metadata.
+    pub(super) extra: Option<Arc<Extra>>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Extra {
+    /// Empty if the entry's last epoch begins at its start.
+    pub epochs: Box<[EpochEntry]>,
+    pub custom_metadata: Option<Box<[u8]>>,
+}
+
+impl Entry {
+    pub(super) fn new(segment: &SegmentMetadata) -> Entry {
+        let is_plain =
+            matches!(segment.epochs[..], [only] if only.start_offset == segment.start_offset);
+        let epochs = if is_plain { &[] } else { &segment.epochs[..] };
+        let mut entry = Entry {
+            id: segment.id.id,
+            start: segment.start_offset,
+            end: segment.end_offset,
+            max_timestamp: segment.max_timestamp,
+            event_timestamp: segment.event_timestamp,
+            size: segment.size,
+            broker: segment.broker,
+            state: segment.state,
+            is_txn_index_empty: segment.is_txn_index_empty,
+            last_epoch: segment.epochs.last().map_or(Epoch::NONE, |last| last.epoch),
+            extra: None,
+        };
+        entry.set_extra(epochs.into(), segment.custom_metadata.as_deref());
+        entry
+    }
+
+    pub(super) fn set_extra(&mut self, epochs: Box<[EpochEntry]>, custom_metadata: Option<&[u8]>) {
+        let is_needed = !epochs.is_empty() || custom_metadata.is_some();
+        self.extra = is_needed.then(|| {
+            Arc::new(Extra {
+                epochs,
+                custom_metadata: custom_metadata.map(Box::from),
+            })
+        });
+    }
+
+    pub(super) fn listed_epochs(&self) -> &[EpochEntry] {
+        self.extra.as_ref().map_or(&[], |extra| &extra.epochs)
+    }
+
+    pub(super) fn custom_metadata(&self) -> Option<&[u8]> {
+        self.extra.as_ref()?.custom_metadata.as_deref()
+    }
+
+    pub fn is_finished(&self) -> bool {
+        self.state == SegmentState::CopyFinished
+    }
+
+    pub fn last_epoch(&self) -> Epoch {
+        self.last_epoch
+    }
+
+    fn epochs(&self) -> impl Iterator<Item = EpochEntry> + '_ {
+        let listed = self.listed_epochs();
+        let implied = listed.is_empty().then_some(EpochEntry {
+            epoch: self.last_epoch,
+            start_offset: self.start,
+        });
+        listed.iter().copied().chain(implied)
+    }
+
+    /// Each epoch that has records in this segment, with its first and last offset.
+    fn runs(&self) -> impl Iterator<Item = (Epoch, Offset, Offset)> + '_ {
+        let ends = self.epochs().skip(1).map(|next| next.start_offset - 1);
+        let runs = self.epochs().zip(ends.chain([self.end]));
+        let runs = runs.map(|(entry, last)| (entry.epoch, entry.start_offset, last));
+        runs.filter(|(_, first, last)| first <= last)
+    }
+
+    /// Whether all records of this segment, from the first of `epochs` on, are records of that log.
+    pub fn is_in_lineage(&self, epochs: &LeaderEpochs, log_end: Offset) -> bool {
+        let Some(earliest) = epochs.earliest().map(|entry| entry.start_offset) else {
+            return false;
+        };
+        let agrees = |(epoch, first, last): (Epoch, Offset, Offset)| {
+            last < earliest
+                || epochs.epoch_for(first.max(earliest)) == Some(epoch)
+                    && epochs.epoch_for(last) == Some(epoch)
+        };
+        (earliest..log_end).contains(&self.end)
+            && (self.runs().all(agrees) || planted(Plant::ForeignLineage))
+    }
+
+    /// Whether any record of this segment may belong to the log. After an unclean election, the beginning of a segment
+    /// can be the only copy of its records although the rest was truncated.
+    pub fn may_share_records(&self, epochs: &LeaderEpochs) -> bool {
+        let Some(earliest) = epochs.earliest().map(|entry| entry.start_offset) else {
+            return true;
+        };
+        let mut runs = self.runs();
+        runs.any(|(epoch, first, last)| {
+            last < earliest || epochs.epoch_for(first.max(earliest)) == Some(epoch)
+        })
+    }
+
+    fn finished_bytes(&self) -> u64 {
+        if self.is_finished() {
+            self.size.into()
+        } else {
+            0
+        }
+    }
+
+    fn key(&self) -> (Offset, Uuid) {
+        (self.start, self.id)
+    }
+}
+
+/// An immutable view of one partition's remote segments. Cloning it is cheap.
+#[derive(Clone, Debug)]
+pub struct RemoteLog {
+    topic: Arc<str>,
+    partition: TopicIdPartition,
+    /// Ordered by start offset and id. No chunk is empty.
+    chunks: Arc<Vec<Arc<Vec<Entry>>>>,
+    len: usize,
+    size_bytes: u64,
+    /// No segment ends further than this after its start.
+    span_max: i64,
+}
+
+impl RemoteLog {
+    pub fn empty(topic: Arc<str>, partition: TopicIdPartition) -> RemoteLog {
+        RemoteLog {
+            topic,
+            partition,
+            chunks: Arc::default(),
+            len: 0,
+            size_bytes: 0,
+            span_max: 0,
+        }
+    }
+
+    pub fn topic(&self) -> &Arc<str> {
+        &self.topic
+    }
+
+    pub fn partition(&self) -> TopicIdPartition {
+        self.partition
+    }
+
+    /// The number of segments in any state.
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// The size of the finished segments.
+    pub fn size_bytes(&self) -> u64 {
+        self.size_bytes
+    }
+
+    /// The finished segment that holds `offset` in `epoch`. Among several, that of the latest leader is preferred.
+    pub fn segment_at(&self, epoch: Epoch, offset: Offset) -> Option<SegmentMetadata> {
+        let holds = |(of, first, last)| of == epoch && (first..=last).contains(&offset);
+        let candidates = self.entries(offset).take_while(|e| e.start <= offset);
+        let found = candidates.filter(|entry| entry.is_finished() && entry.runs().any(holds));
+        let best = found.max_by_key(|entry| (entry.last_epoch, entry.end))?;
+        Some(self.metadata(best))
+    }
+
+    /// The finished segments that belong to the log with these epochs and this end, and that end at or after `from`,
+    /// in ascending order. They may overlap, because replicas roll at different offsets.
+    pub fn lineage<'a>(
+        &'a self,
+        epochs: &'a LeaderEpochs,
+        log_end: Offset,
+        from: Offset,
+    ) -> impl Iterator<Item = SegmentMetadata> + Send + 'a {
+        let entries = self.lineage_entries(epochs, log_end, from);
+        entries.map(|entry| self.metadata(entry))
+    }
+
+    /// Like [`RemoteLog::lineage`], without allocating.
+    pub fn lineage_entries<'a>(
+        &'a self,
+        epochs: &'a LeaderEpochs,
+        log_end: Offset,
+        from: Offset,
+    ) -> impl Iterator<Item = &'a Entry> + Send + 'a {
+        let entries = self.entries(from).take_while(move |e| e.start < log_end);
+        entries.filter(move |entry| entry.is_finished() && entry.is_in_lineage(epochs, log_end))
+    }
+
+    /// The segments in any state that end at or after `from`, ordered by their start.
+    pub fn entries(&self, from: Offset) -> impl Iterator<Item = &Entry> + Send {
+        let first = Offset(from.0.saturating_sub(self.span_max));
+        let (chunk, at) = self.locate((first, Uuid::ZERO));
+        let head = self.chunks.get(chunk).map_or(&[][..], |c| &c[at..]);
+        let tail = self.chunks.get(chunk + 1..).unwrap_or_default();
+        let all = head.iter().chain(tail.iter().flat_map(|c| c.iter()));
+        all.filter(move |entry| entry.end >= from)
+    }
+
+    pub fn get(&self, start: Offset, id: Uuid) -> Option<&Entry> {
+        let (chunk, at) = self.locate((start, id));
+        let entry = self.chunks.get(chunk)?.get(at);
+        entry.filter(|entry| entry.key() == (start, id))
+    }
+
+    /// Expands one of this log's entries.
+    pub fn metadata(&self, entry: &Entry) -> SegmentMetadata {
+        SegmentMetadata {
+            id: SegmentId {
+                topic: self.topic.clone(),
+                partition: self.partition,
+                id: entry.id,
+            },
+            start_offset: entry.start,
+            end_offset: entry.end,
+            broker: entry.broker,
+            max_timestamp: entry.max_timestamp,
+            event_timestamp: entry.event_timestamp,
+            epochs: entry.epochs().collect(),
+            size: entry.size,
+            custom_metadata: entry.custom_metadata().map(Bytes::copy_from_slice),
+            state: entry.state,
+            is_txn_index_empty: entry.is_txn_index_empty,
+        }
+    }
+
+    /// The chunk and index at which an entry with this key is or would be inserted.
+    fn locate(&self, key: (Offset, Uuid)) -> (usize, usize) {
+        let after = self.chunks.partition_point(|chunk| chunk[0].key() <= key);
+        let chunk = after.saturating_sub(1);
+        let entries = self.chunks.get(chunk).map_or(&[][..], |c| &c[..]);
+        (chunk, entries.partition_point(|entry| entry.key() < key))
+    }
+
+    /// Inserts an entry, or replaces the one with the same start and id.
+    pub(super) fn put(&mut self, entry: Entry) {
+        let (index, at) = self.locate(entry.key());
+        let is_known = self.get(entry.start, entry.id).is_some();
+        let is_last = index + 1 == self.chunks.len();
+        if self.is_empty() || is_last && at == CHUNK_ENTRIES_MAX {
+            return self.push_chunk(vec![entry]);
+        }
+        self.span_max = self.span_max.max(entry.end - entry.start);
+        let chunks = Arc::make_mut(&mut self.chunks);
+        let chunk = Arc::make_mut(&mut chunks[index]);
+        self.size_bytes += entry.finished_bytes();
+        if is_known {
+            self.size_bytes -= chunk[at].finished_bytes();
+            chunk[at] = entry;
+            return;
+        }
+        self.len += 1;
+        if chunk.len() == chunk.capacity() {
+            // Doubling would waste a quarter of the memory.
+            chunk.reserve_exact(8);
+        }
+        chunk.insert(at, entry);
+        if chunk.len() > CHUNK_ENTRIES_MAX {
+            let upper = chunk.split_off(CHUNK_ENTRIES_MAX / 2);
+            chunk.shrink_to_fit();
+            chunks.insert(index + 1, Arc::new(upper));
+        }
+    }
+
+    /// Appends entries, which must be ordered, follow all others, and not be empty.
+    pub(super) fn push_chunk(&mut self, entries: Vec<Entry>) {
+        let spans = entries.iter().map(|entry| entry.end - entry.start);
+        self.span_max = spans.fold(self.span_max, i64::max);
+        self.len += entries.len();
+        self.size_bytes += entries.iter().map(Entry::finished_bytes).sum::<u64>();
+        Arc::make_mut(&mut self.chunks).push(Arc::new(entries));
+    }
+
+    pub(super) fn chunks(&self) -> impl Iterator<Item = &[Entry]> {
+        self.chunks.iter().map(|chunk| &chunk[..])
+    }
+
+    pub(super) fn remove(&mut self, start: Offset, id: Uuid) {
+        if self.get(start, id).is_none() {
+            return;
+        }
+        let (index, at) = self.locate((start, id));
+        let chunks = Arc::make_mut(&mut self.chunks);
+        let chunk = Arc::make_mut(&mut chunks[index]);
+        self.size_bytes -= chunk.remove(at).finished_bytes();
+        self.len -= 1;
+        if chunk.is_empty() {
+            chunks.remove(index);
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Chooses the remote segments to delete.
+
+use milena_base::{Offset, Timestamp};
+use milena_config::TopicSettings;
+
+use super::LocalLog;
+use crate::catalog::Entry;
+use crate::{RemoteLog, SegmentState};
+
+/// The limits of a partition across both tiers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Retention {
+    pub ms: Option<i64>,
+    pub bytes: Option<u64>,
+}
+
+impl Retention {
+    pub fn of(topic: &TopicSettings) -> Retention {
+        if !topic.cleanup_policy.delete {
+            return Retention::default();
+        }
+        Retention {
+            ms: topic.retention_ms,
+            bytes: topic.retention_bytes.and_then(|b| u64::try_from(b).ok()),
+        }
+    }
+}
+
+/// What a leader deletes. It must raise its log start first.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Expiry<'a> {
+    pub log_start: Offset,
+    /// In ascending order, so that an interrupted deletion leaves no gap.
+    pub segments: Vec<&'a Entry>,
+}
+
+/// Applies retention, and collects the segments that the log does not need. `unsent_bytes` is the size of the local
+/// segments that have no record in remote storage.
+pub fn expire<'a>(
+    remote: &'a RemoteLog,
+    local: &LocalLog,
+    unsent_bytes: u64,
+    retention: Retention,
+    now: Timestamp,
+) -> Expiry<'a> {
+    let log_start = retained_from(remote, local, unsent_bytes, retention, now);
+    let entries = remote.entries(Offset::ZERO);
+    // A segment of a later epoch shows that this leader was replaced, so its own log proves nothing about it.
+    let known = entries.filter(|entry| entry.last_epoch() <= local.leader_epoch);
+    let segments = known.filter(|entry| is_unneeded(entry, remote, local, log_start));
+    Expiry {
+        log_start,
+        segments: segments.collect(),
+    }
+}
+
+/// The log start after retention.
+fn retained_from(
+    remote: &RemoteLog,
+    local: &LocalLog,
+    unsent_bytes: u64,
+    retention: Retention,
+    now: Timestamp,
+) -> Offset {
+    let mut excess = retention.bytes.map_or(0, |bytes_max| {
+        let remote_bytes: u64 = distinct(remote, local).map(|(_, bytes)| bytes).sum();
+        (remote_bytes + unsent_bytes).saturating_sub(bytes_max)
+    });
+    let mut log_start = local.log_start;
+    for (entry, bytes) in distinct(remote, local) {
+        let newest = match entry.max_timestamp {
+            Timestamp::NONE => entry.event_timestamp,
+            newest => newest,
+        };
+        let age_ms = now.0.saturating_sub(newest.0);
+        let is_old = retention.ms.is_some_and(|ms| age_ms >= ms);
+        let is_excess = excess > 0 && excess >= bytes;
+        // Local records before a gap are not uploaded yet, and their age is unknown.
+        let skips_local = entry.start > log_start.max(local.local_start);
+        if !(is_old || is_excess) || skips_local || entry.end >= local.last_stable {
+            break;
+        }
+        excess = excess.saturating_sub(bytes);
+        log_start = entry.end + 1;
+    }
+    log_start
+}
+
+/// The segments of the lineage that add records, each with an estimate of the bytes that it adds. Counting overlaps
+/// twice would delete records that `retention.bytes` allows.
+fn distinct<'a>(
+    remote: &'a RemoteLog,
+    local: &'a LocalLog,
+) -> impl Iterator<Item = (&'a Entry, u64)> {
+    let mut next = local.log_start;
+    let lineage = remote.lineage_entries(&local.epochs, local.log_end, next);
+    lineage.filter_map(move |entry| {
+        let end = entry.end + 1;
+        let added = u128::try_from(end - next.max(entry.start)).ok()?;
+        next = end;
+        let bytes = u128::from(entry.size) * added / (end - entry.start) as u128;
+        (added > 0).then_some((entry, bytes as u64))
+    })
+}
+
+fn is_unneeded(entry: &Entry, remote: &RemoteLog, local: &LocalLog, log_start: Offset) -> bool {
+    let precedes_history = local.epochs.earliest().is_some_and(|earliest| {
+        earliest.start_offset <= log_start && entry.last_epoch() < earliest.epoch
+    });
+    if entry.end < log_start || precedes_history {
+        return true;
+    }
+    match entry.state {
+        SegmentState::CopyFinished => false,
+        // The uploader may still record the segment as finished just before the deletion is recorded, and replicas may
+        // then delete their local copies. That is harmless only if other segments hold the same records.
+        SegmentState::CopyStarted => {
+            is_covered(entry.start.max(log_start), entry.end, remote, local)
+        }
+        SegmentState::DeleteStarted | SegmentState::DeleteFinished => true,
+    }
+}
+
+/// Whether finished segments of the lineage hold every offset from `first` to `last`.
+fn is_covered(first: Offset, last: Offset, remote: &RemoteLog, local: &LocalLog) -> bool {
+    let mut next = first;
+    for entry in remote.lineage_entries(&local.epochs, local.log_end, first) {
+        if entry.start > next || next > last {
+            break;
+        }
+        next = next.max(entry.end + 1);
+    }
+    next > last
+}

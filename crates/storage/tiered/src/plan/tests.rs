@@ -1,0 +1,187 @@
+use milena_base::{Epoch, Offset, Timestamp};
+use milena_log::{LeaderEpochs, SegmentSummary};
+use proptest::prelude::*;
+
+use super::*;
+use crate::SegmentMetadata;
+use crate::catalog::testing::{log_in, log_of, segment, shard_of, step};
+
+fn local(log_start: i64, local_start: i64, log_end: i64, starts: &[(i32, i64)]) -> LocalLog {
+    let mut epochs = LeaderEpochs::default();
+    for (epoch, offset) in starts {
+        epochs.assign(Epoch(*epoch), Offset(*offset));
+    }
+    epochs.truncate_from_start(Offset(log_start));
+    LocalLog {
+        log_start: Offset(log_start),
+        local_start: Offset(local_start),
+        last_stable: Offset(log_end),
+        log_end: Offset(log_end),
+        leader_epoch: epochs.latest().unwrap().epoch,
+        epochs,
+    }
+}
+
+/// Segments of 100 records in epoch 0.
+fn hundreds(count: i64) -> Vec<SegmentMetadata> {
+    let one = |n: i64| segment(n as u64, 100 * n, 100 * n + 99, &[(0, 100 * n)]);
+    (0..count).map(one).collect()
+}
+
+fn starts(expiry: &Expiry<'_>) -> (i64, Vec<i64>) {
+    let starts = expiry.segments.iter().map(|entry| entry.start.0);
+    (expiry.log_start.0, starts.collect())
+}
+
+fn unneeded(remote: &RemoteLog, local: &LocalLog) -> Vec<i64> {
+    let expiry = expire(remote, local, 0, Retention::default(), Timestamp(0));
+    starts(&expiry).1
+}
+
+#[test]
+fn an_upload_waits_for_the_last_stable_offset_and_the_copy_lag() {
+    let summary = |n: i64| SegmentSummary {
+        base: Offset(100 * n),
+        next_base: (n < 2).then_some(Offset(100 * n + 100)),
+        size: 1000,
+        max_timestamp: Timestamp(500),
+    };
+    let segments = [0, 1, 2].map(summary);
+    let next = |stable, highest: Option<i64>, ms, bytes| {
+        let mut log = local(0, 0, 250, &[(0, 0)]);
+        log.last_stable = Offset(stable);
+        let lag = CopyLag { ms, bytes };
+        let next = next_upload(&segments, &log, highest.map(Offset), lag, Timestamp(600));
+        next.map(|segment| segment.base.0)
+    };
+    assert_eq!(next(99, None, Some(0), None), None);
+    assert_eq!(next(100, None, Some(0), None), Some(0));
+    assert_eq!(next(250, Some(150), Some(0), None), Some(100));
+    assert_eq!(next(250, Some(199), Some(0), None), None);
+    assert_eq!(next(250, None, Some(101), Some(2001)), None);
+    assert_eq!(next(250, None, Some(100), Some(2001)), Some(0));
+    assert_eq!(next(250, None, Some(101), Some(2000)), Some(0));
+    let waiting = backlog(&segments, &local(120, 120, 250, &[(0, 0)]), None);
+    assert_eq!((waiting.segments, waiting.bytes), (1, 1000));
+}
+
+#[test]
+fn retention_counts_both_tiers_and_overlaps_once() {
+    let mut segments = hundreds(4);
+    segments.push(segment(9, 50, 249, &[(0, 50)]));
+    let (remote, log) = (log_of(&segments), local(0, 400, 450, &[(0, 0)]));
+    let apply = |ms, bytes| {
+        let retention = Retention { ms, bytes };
+        starts(&expire(&remote, &log, 500, retention, Timestamp(1000)))
+    };
+    assert_eq!(apply(None, Some(3501)), (0, vec![]));
+    assert_eq!(apply(None, Some(3500)), (100, vec![0]));
+    assert_eq!(apply(Some(751), None), (250, vec![0, 50, 100]));
+}
+
+#[test]
+fn a_new_leader_starts_at_the_first_offset_that_it_can_serve() {
+    let remote = log_of(&hundreds(4)[2..]);
+    let first =
+        |remote, local_start| first_available(remote, &local(0, local_start, 500, &[(0, 0)]));
+    assert_eq!(first(&remote, 400), Offset(200));
+    assert_eq!(first(&remote, 150), Offset(150));
+    assert_eq!(first(&log_of(&[]), 400), Offset(400));
+}
+
+#[test]
+fn an_abandoned_upload_is_deleted_only_after_it_was_replaced() {
+    let (mut shard, log) = (
+        shard_of(&hundreds(1)),
+        local(0, 0, 300, &[(0, 0), (1, 300)]),
+    );
+    let abandoned = segment(8, 100, 219, &[(0, 100)]);
+    shard.apply(&step(&abandoned, SegmentState::CopyStarted));
+    for replacement in &hundreds(3)[1..] {
+        assert_eq!(unneeded(&log_in(&shard), &log), [0; 0]);
+        shard.apply(&step(replacement, SegmentState::CopyStarted));
+        shard.apply(&step(replacement, SegmentState::CopyFinished));
+    }
+    assert_eq!(unneeded(&log_in(&shard), &log), [100]);
+}
+
+#[test]
+fn a_truncated_history_is_deleted_once_the_log_start_passes_it() {
+    let remote = log_of(&hundreds(3));
+    let epochs = [(0, 0), (1, 150)];
+    let elected = local(0, 0, 400, &epochs);
+    assert_eq!(highest_remote(&remote, &elected), Some(Offset(99)));
+    assert_eq!(unneeded(&remote, &elected), [0; 0]);
+    assert_eq!(unneeded(&remote, &local(120, 120, 400, &epochs)), [0]);
+    let past = local(150, 150, 400, &epochs);
+    assert_eq!(unneeded(&remote, &past), [0, 100, 200]);
+}
+
+#[test]
+fn a_replaced_leader_keeps_the_segments_of_its_successor() {
+    let remote = log_of(&[segment(1, 0, 99, &[(4, 0)])]);
+    assert_eq!(unneeded(&remote, &local(200, 200, 300, &[(3, 0)])), [0; 0]);
+}
+
+/// The log has epochs 0, 2 and 4. The other history diverges from it at offset 60.
+const OWN: [(i32, i64); 3] = [(0, 0), (2, 60), (4, 130)];
+const OTHER: [(i32, i64); 3] = [(0, 0), (1, 80), (3, 120)];
+
+/// A remote log with overlaps, gaps, unfinished segments and two histories, and the ranges that really hold the log.
+fn mixed() -> impl Strategy<Value = (RemoteLog, Vec<(u64, i64, i64)>)> {
+    let one = (0..180_i64, 1..60_i64, 0..5_u8, 0..5_u8);
+    prop::collection::vec(one, 0..30).prop_map(|drawn| {
+        let (mut shard, mut valid) = (shard_of(&[]), Vec::new());
+        for (id, (start, len, history, state)) in (0_u64..).zip(drawn) {
+            let end = (start + len).min(199);
+            let of = local(0, 0, 200, if history == 0 { &OTHER } else { &OWN });
+            let mut new = segment(id, start, end, &[]);
+            new.epochs = segment_epochs(&of.epochs, Offset(start), Offset(end + 1));
+            shard.apply(&step(&new, SegmentState::CopyStarted));
+            match state {
+                0 => {}
+                1 => shard.apply(&step(&new, SegmentState::DeleteStarted)),
+                _ => shard.apply(&step(&new, SegmentState::CopyFinished)),
+            }
+            if state > 1 && (history != 0 || end < 60) {
+                valid.push((id, start, end));
+            }
+        }
+        (log_in(&shard), valid)
+    })
+}
+
+proptest! {
+    #[test]
+    fn the_highest_remote_offset_ends_the_uploaded_prefix((remote, valid) in mixed(), from in 0..200_i64) {
+        let is_uploaded = |offset: &i64| valid.iter().any(|(_, start, end)| (start..=end).contains(&offset));
+        let expected = (from..).find(|offset| !is_uploaded(offset)).unwrap() - 1;
+        let highest = highest_remote(&remote, &local(0, from, 200, &OWN));
+        prop_assert_eq!(highest.map_or(from - 1, |highest| highest.0), expected);
+    }
+
+    #[test]
+    fn nothing_that_the_log_needs_is_deleted(
+        (remote, valid) in mixed(),
+        log_start in 0..200_i64,
+        ms in prop::option::of(0..300_i64),
+        bytes in prop::option::of(0..2500_u64),
+    ) {
+        let log = local(log_start, log_start, 200, &OWN);
+        let expiry = expire(&remote, &log, 0, Retention { ms, bytes }, Timestamp(200));
+        let from = expiry.log_start.0;
+        let is_uploaded = |offset: &i64| valid.iter().any(|(_, start, end)| (start..=end).contains(&offset));
+        prop_assert!((log_start..from).all(|offset| is_uploaded(&offset)));
+        if from > log_start && ms.is_none_or(|ms| 200 - (from - 1) < ms) {
+            let retained = 10 * (from..200).filter(is_uploaded).count() as u64;
+            prop_assert!(bytes.is_some_and(|bytes| retained >= bytes));
+        }
+        for entry in expiry.segments.iter().filter(|entry| entry.end.0 >= from) {
+            let is_valid = valid.iter().any(|(id, ..)| segment(*id, 0, 0, &[]).id.id == entry.id);
+            prop_assert!(!is_valid);
+            if entry.state == SegmentState::CopyStarted && entry.is_in_lineage(&log.epochs, log.log_end) {
+                prop_assert!((entry.start.0.max(from)..=entry.end.0).all(|offset| is_uploaded(&offset)));
+            }
+        }
+    }
+}
