@@ -114,6 +114,13 @@ macro_rules! each_mailbox {
                 stop: $crate::SurveyEvent::Stop,
                 new: |s| $crate::Surveyor::new(s.broker.clone()),
             }
+            tiering: $crate::Tiering {
+                post: Tiering($crate::TieringEvent),
+                thread: "tiering",
+                runs: Alone,
+                stop: $crate::TieringEvent::Stop,
+                new: |s| $crate::Tiering::new(s.broker.clone(), s.prng.fork()),
+            }
         }
     };
 }

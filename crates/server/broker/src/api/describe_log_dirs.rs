@@ -1,9 +1,10 @@
-//! DescribeLogDirs (KIP-113). v4: total and usable bytes. v5: whether the directory is cordoned.
+//! DescribeLogDirs (KIP-113). v4: total and usable bytes. v5: whether the directory is cordoned. Milena's tagged fields
+//! report the state of tiered storage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_base::{ErrorCode, TopicIdPartition};
+use milena_base::{ErrorCode, Instant, TopicIdPartition};
 use milena_log::LogReader;
 use milena_protocol::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -54,21 +55,29 @@ pub(super) fn handle(
         let (total, free) = space.map_or((-1, -1), |s| (s.total as i64, s.free as i64));
         DescribeLogDirsResult {
             log_dir: path,
-            topics: topics(&hosted, index, &wanted),
+            topics: topics(broker, &hosted, index, &wanted),
             total_bytes: total,
             usable_bytes: free,
             is_cordoned: dir.is_cordoned(),
             ..DescribeLogDirsResult::default()
         }
     });
+    let health = broker.view.counts.tiering.health();
+    let age_ms =
+        |at: Option<Instant>| at.map_or(-1, |at| caller.now.mono.since(at).as_millis() as i64);
+    let (failed_at, error) = health.last_error.clone().unzip();
     caller.answer(&DescribeLogDirsResponse {
         results: results.collect(),
+        remote_storage_error: error.map(Str::from),
+        remote_storage_error_age_ms: age_ms(failed_at),
+        remote_storage_outage_ms: age_ms(health.failing_since(caller.now.mono)),
         ..DescribeLogDirsResponse::default()
     })
 }
 
 /// The replicas in one log directory, including future replicas.
 fn topics(
+    broker: &Broker,
     hosted: &[(TopicIdPartition, Arc<Hosted>)],
     dir: usize,
     wanted: &PartitionFilter,
@@ -83,7 +92,7 @@ fn topics(
         if !wanted.as_ref().is_none_or(asked) {
             continue;
         }
-        let current = (hosted.dir() == dir).then(|| current(hosted));
+        let current = (hosted.dir() == dir).then(|| current(broker, hosted));
         let future = hosted.future().filter(|future| future.dir == dir);
         let future = future.map(|future| copy(hosted, &future.reader));
         for partition in current.into_iter().chain(future) {
@@ -100,10 +109,13 @@ fn topics(
         .collect()
 }
 
-fn current(hosted: &Hosted) -> DescribeLogDirsPartition {
+fn current(broker: &Broker, hosted: &Hosted) -> DescribeLogDirsPartition {
+    let tiers = broker.view.counts.tiering.partition(hosted.partition.id);
     DescribeLogDirsPartition {
         partition_index: hosted.partition.name.partition,
         partition_size: hosted.partition.reader().size_bytes() as i64,
+        remote_size: tiers.map_or(-1, |tiers| tiers.remote.bytes as i64),
+        pending_upload_size: tiers.map_or(-1, |tiers| tiers.copy_lag.bytes as i64),
         ..DescribeLogDirsPartition::default()
     }
 }
@@ -114,5 +126,6 @@ fn copy(hosted: &Hosted, copy: &LogReader) -> DescribeLogDirsPartition {
         partition_size: copy.size_bytes() as i64,
         offset_lag: hosted.partition.reader().log_end() - copy.log_end(),
         is_future_key: true,
+        ..DescribeLogDirsPartition::default()
     }
 }

@@ -14,6 +14,7 @@ pub(crate) mod mailboxes;
 pub(crate) mod quorum;
 pub(crate) mod requests;
 pub(crate) mod shares;
+pub(crate) mod tiering;
 pub(crate) mod topics;
 pub(crate) mod waits;
 
@@ -28,6 +29,7 @@ use mailboxes::MailboxCounts;
 use quorum::{ChannelCounts, QuorumCounts};
 use requests::RequestCounts;
 use shares::ShareCounts;
+use tiering::TieringCounts;
 use topics::TopicCounts;
 use waits::WaitCounts;
 
@@ -48,6 +50,7 @@ pub struct Counts {
     pub(crate) quorum_mailbox: MailboxCounts,
     pub(crate) metadata_mailbox: MailboxCounts,
     pub(crate) shares: ShareCounts,
+    pub(crate) tiering: TieringCounts,
 }
 
 impl Counts {

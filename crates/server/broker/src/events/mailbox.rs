@@ -11,6 +11,7 @@ use super::reply::Outbox;
 use super::share_state::ShareStateEvent;
 use super::survey::SurveyEvent;
 use super::task::RemoteTask;
+use super::tiering::TieringEvent;
 
 /// A synchronous owner of state: events in, effects out, time as an argument.
 pub trait Mailbox {
@@ -118,4 +119,6 @@ impl Asker {
         GroupsEvent::EndOffsetResult(answer).into()
     });
     pub const SURVEY: Asker = Asker::new("Survey", |answer| SurveyEvent::Answered(answer).into());
+    pub const TIERING: Asker =
+        Asker::new("Tiering", |answer| TieringEvent::Answered(answer).into());
 }

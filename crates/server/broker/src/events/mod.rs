@@ -12,5 +12,6 @@ pub(crate) mod reply;
 pub(crate) mod share_state;
 pub(crate) mod survey;
 pub(crate) mod task;
+pub(crate) mod tiering;
 pub(crate) mod upkeep;
 pub(crate) mod verification;

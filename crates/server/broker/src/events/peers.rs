@@ -56,6 +56,10 @@ pub enum Lane {
     ShareState,
     /// End offset lookups for consumer lag monitoring.
     Survey,
+    /// Fetches of `__remote_log_metadata`, which wait for records.
+    RemoteMetadataFetch,
+    /// Writes and offset lookups in `__remote_log_metadata`.
+    RemoteMetadata,
 }
 
 impl Lane {
@@ -72,6 +76,8 @@ impl Lane {
             Lane::Verification => format!("broker-{node}-add-partitions-to-txn"),
             Lane::ShareState => format!("broker-{node}-share-state"),
             Lane::Survey => format!("broker-{node}-survey"),
+            Lane::RemoteMetadataFetch => format!("__remote_log_metadata_client_{node}_consumer"),
+            Lane::RemoteMetadata => format!("__remote_log_metadata_client_{node}_producer"),
         }
     }
 

@@ -21,6 +21,7 @@ mod ahead;
 mod elections;
 mod first;
 mod logs;
+mod tiering;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -123,6 +124,7 @@ impl Publisher {
         self.broker.view.set_image(image.clone());
         self.tell_of_roles(delta.partitions(), out);
         self.tell_groups_of_topics(delta, out);
+        self.notify_tiering(delta, out);
         let mut deleted = Vec::new();
         for topic in delta.deleted_topics() {
             deleted.push(topic.id);
@@ -443,7 +445,10 @@ impl Mailbox for Publisher {
 
     fn step(&mut self, event: MetadataEvent, now: Now, out: &mut Outbox) {
         let loaded = match event {
-            MetadataEvent::Batch { records, last } => self.loader.load_batch(&records, last),
+            MetadataEvent::Batch { records, last } => self
+                .loader
+                .load_batch(&records, last)
+                .inspect(|deltas| self.report_recorded_deletions(deltas, out)),
             MetadataEvent::Snapshot { records, last } => self
                 .loader
                 .load_snapshot(records, last)

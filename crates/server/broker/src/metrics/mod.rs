@@ -20,6 +20,7 @@ mod replicas;
 mod requests;
 mod server;
 mod shares;
+mod tiering;
 mod topics;
 mod waiting;
 mod watched;
@@ -51,6 +52,7 @@ pub fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     mailboxes::collect(broker, now.mono, sink);
     controller::collect(broker, now, sink);
     shares::collect(broker, sink);
+    tiering::collect(broker, now.mono, sink);
     topics::collect(broker, sink);
     groups::collect(broker, now, sink);
     watched::collect(broker, sink);

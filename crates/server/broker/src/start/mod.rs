@@ -103,6 +103,7 @@ pub fn start(
     out: &mut Outbox,
 ) -> Result<Parts, StartError> {
     check_selector(&config)?;
+    crate::tiering::check(&config).map_err(StartError)?;
     let taken = logins::of_listeners(&config, bound)?;
     let peer_logins = PeerLogins::of(&config, bound.random, &bound.kerberos);
     let peer_logins = peer_logins.map_err(StartError)?;

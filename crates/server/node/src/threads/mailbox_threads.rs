@@ -34,6 +34,9 @@ impl MailboxThreads {
         M::Event: Send,
     {
         let (sender, events) = channel();
+        if mailbox.is_finished() {
+            return sender; // its feature is disabled
+        }
         let start = move |edge| Ok(threads::mailbox(name, edge, events, mailbox));
         self.starts.push(Box::new(start));
         sender

@@ -1,0 +1,128 @@
+//! Uploads, deletions and the health of tiered storage.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use milena_base::{Instant, TopicIdPartition};
+use milena_tiered::plan::Backlog;
+
+/// An outage without a further failure for this long has ended, because nothing is being retried.
+const OUTAGE_IDLE_MAX: Duration = Duration::from_secs(900);
+/// The period that the throttle times cover.
+const THROTTLE_WINDOW: Duration = Duration::from_secs(60);
+
+/// The state of a tiered partition that this broker leads, or whose deleted topic it cleans up.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Tiers {
+    /// The bytes of finished segments, and the number of segments in any state.
+    pub remote: Backlog,
+    pub copy_lag: Backlog,
+    pub delete_lag: Backlog,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Traffic {
+    pub copy_bytes: u64,
+    pub copy_requests: u64,
+    pub copy_errors: u64,
+    pub delete_requests: u64,
+    pub delete_errors: u64,
+}
+
+/// Activities that fail and recover independently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Activity {
+    Upload,
+    Delete,
+    ReadMetadata,
+    WriteMetadata,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Outage {
+    pub since: Instant,
+    pub last_failure: Instant,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Health {
+    pub outages: BTreeMap<Activity, Outage>,
+    pub last_error: Option<(Instant, String)>,
+}
+
+impl Health {
+    pub fn outage(&self, activity: Activity, now: Instant) -> Option<Outage> {
+        let outage = self.outages.get(&activity).copied();
+        outage.filter(|outage| now.since(outage.last_failure) < OUTAGE_IDLE_MAX)
+    }
+
+    /// The beginning of the oldest outage that has not ended.
+    pub fn failing_since(&self, now: Instant) -> Option<Instant> {
+        let current = self.outages.keys().filter_map(|of| self.outage(*of, now));
+        current.map(|outage| outage.since).min()
+    }
+}
+
+/// Recent waits for the copy quota.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Throttled {
+    since: Instant,
+    pub count: u32,
+    pub total: Duration,
+    pub longest: Duration,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct State {
+    pub partitions: BTreeMap<TopicIdPartition, (Arc<str>, Tiers)>,
+    pub total: Traffic,
+    pub topics: BTreeMap<Arc<str>, Traffic>,
+    pub health: Health,
+    /// The hosted tiered partitions whose metadata is not loaded or not current.
+    pub loading: usize,
+    /// The share of upload and deletion slots that are free.
+    pub idle_ratio: f64,
+    throttled: Throttled,
+}
+
+impl State {
+    pub fn count(&mut self, topic: &Arc<str>, add: impl Fn(&mut Traffic)) {
+        add(&mut self.total);
+        add(self.topics.entry(topic.clone()).or_default());
+    }
+
+    pub fn throttled(&self, now: Instant) -> Throttled {
+        if now.since(self.throttled.since) < THROTTLE_WINDOW {
+            return self.throttled;
+        }
+        Throttled {
+            since: now,
+            ..Throttled::default()
+        }
+    }
+
+    pub fn record_throttle(&mut self, wait: Duration, now: Instant) {
+        self.throttled = self.throttled(now);
+        self.throttled.count += 1;
+        self.throttled.total += wait;
+        self.throttled.longest = self.throttled.longest.max(wait);
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct TieringCounts(Mutex<State>);
+
+impl TieringCounts {
+    pub fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().expect("no panic while held")
+    }
+
+    pub fn health(&self) -> Health {
+        self.lock().health.clone()
+    }
+
+    pub fn partition(&self, id: TopicIdPartition) -> Option<Tiers> {
+        self.lock().partitions.get(&id).map(|(_, tiers)| *tiers)
+    }
+}

@@ -1,0 +1,31 @@
+//! The events of the mailbox that uploads and deletes remote segments.
+
+use bytes::Bytes;
+use milena_base::TopicIdPartition;
+use milena_tiered::RemoteError;
+
+use super::peers::PeerAnswer;
+
+#[derive(Debug)]
+pub enum TieringEvent {
+    /// Metadata was published, in which the roles or the configuration of these partitions changed.
+    Published(Vec<TopicIdPartition>),
+    /// Committed metadata records deleted the topics of these partitions.
+    TopicsDeleted(Vec<TopicIdPartition>),
+    /// The result of a request for the metadata topic.
+    Answered(PeerAnswer),
+    /// The partitions of the metadata topic that this broker leads may have new records.
+    Readable,
+    /// An upload ended. The result is the segment's custom metadata.
+    Uploaded {
+        job: u64,
+        result: Result<Option<Bytes>, RemoteError>,
+    },
+    /// The objects of the job's first `count` segments are deleted.
+    Deleted {
+        job: u64,
+        count: usize,
+        error: Option<RemoteError>,
+    },
+    Stop,
+}

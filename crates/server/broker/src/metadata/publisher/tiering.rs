@@ -1,0 +1,49 @@
+//! Reports metadata changes to the mailbox of tiered storage.
+
+use milena_base::TopicIdPartition;
+use milena_metadata::{ConfigResource, Delta, Topic};
+
+use super::Publisher;
+use crate::events::reply::Outbox;
+use crate::events::tiering::TieringEvent;
+
+impl Publisher {
+    pub(super) fn notify_tiering(&self, delta: &Delta, out: &mut Outbox) {
+        if self.broker.remote.storage.is_none() {
+            return;
+        }
+        let (topics, changes) = (&delta.image().topics, delta.changes());
+        let moved = delta.partitions();
+        let moved = moved.map(|change| TopicIdPartition::new(change.topic_id, change.partition));
+        let mut changed: Vec<TopicIdPartition> = moved.collect();
+        let configs = || changes.configs.iter();
+        if configs().any(|resource| resource.kind == ConfigResource::BROKER) {
+            changed.extend(topics.iter().flat_map(|topic| partitions(topic)));
+        } else {
+            let named = configs().filter(|resource| resource.kind == ConfigResource::TOPIC);
+            let named = named.filter_map(|resource| topics.named(&resource.name));
+            changed.extend(named.flat_map(|topic| partitions(topic)));
+        }
+        if !changed.is_empty() || !changes.configs.is_empty() || !self.published_once {
+            out.post(TieringEvent::Published(changed));
+        }
+    }
+
+    /// Reports the topics that a batch of records deleted, also before the first image is published. A topic that is
+    /// merely missing from a snapshot is never reported, because the controllers may have lost it.
+    pub(super) fn report_recorded_deletions(&self, deltas: &[Delta], out: &mut Outbox) {
+        if self.broker.remote.storage.is_none() {
+            return;
+        }
+        let topics = deltas.iter().flat_map(Delta::deleted_topics);
+        let deleted: Vec<_> = topics.flat_map(|topic| partitions(topic)).collect();
+        if !deleted.is_empty() {
+            out.post(TieringEvent::TopicsDeleted(deleted));
+        }
+    }
+}
+
+fn partitions(topic: &Topic) -> impl Iterator<Item = TopicIdPartition> + '_ {
+    let indexes = topic.partitions.keys();
+    indexes.map(|index| TopicIdPartition::new(topic.id, *index))
+}

@@ -1,0 +1,192 @@
+//! Uploads, deletions, lag and sizes of tiered storage, and its health. Sizes and lag come from partition leaders.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use milena_base::Instant;
+use milena_metrics::{Family, Kind, Label, Sink};
+
+use crate::broker::Broker;
+use crate::counts::tiering::{Activity, Tiers, Traffic};
+
+type Column<T> = (Family<'static>, fn(&T) -> u64);
+
+static METERS: [Column<Traffic>; 5] = [
+    (
+        Family::meter(
+            "kafka_server_brokertopicmetrics_remotecopybytes_total",
+            "kafka.server:type=BrokerTopicMetrics,name=RemoteCopyBytesPerSec",
+            "Bytes of segments that were uploaded.",
+        ),
+        |traffic| traffic.copy_bytes,
+    ),
+    (
+        Family::meter(
+            "kafka_server_brokertopicmetrics_remotecopyrequests_total",
+            "kafka.server:type=BrokerTopicMetrics,name=RemoteCopyRequestsPerSec",
+            "Segment uploads that were started.",
+        ),
+        |traffic| traffic.copy_requests,
+    ),
+    (
+        Family::meter(
+            "kafka_server_brokertopicmetrics_remotecopyerrors_total",
+            "kafka.server:type=BrokerTopicMetrics,name=RemoteCopyErrorsPerSec",
+            "Segment uploads that failed.",
+        ),
+        |traffic| traffic.copy_errors,
+    ),
+    (
+        Family::meter(
+            "kafka_server_brokertopicmetrics_remotedeleterequests_total",
+            "kafka.server:type=BrokerTopicMetrics,name=RemoteDeleteRequestsPerSec",
+            "Attempts to delete a remote segment.",
+        ),
+        |traffic| traffic.delete_requests,
+    ),
+    (
+        Family::meter(
+            "kafka_server_brokertopicmetrics_remotedeleteerrors_total",
+            "kafka.server:type=BrokerTopicMetrics,name=RemoteDeleteErrorsPerSec",
+            "Failed attempts to delete a remote segment.",
+        ),
+        |traffic| traffic.delete_errors,
+    ),
+];
+
+static GAUGES: [Column<Tiers>; 6] = [
+    (
+        Family::gauge(
+            "kafka_server_brokertopicmetrics_remotecopylagbytes",
+            "kafka.server:type=BrokerTopicMetrics,name=RemoteCopyLagBytes",
+            "Bytes of closed segments that are not uploaded yet.",
+        ),
+        |tiers| tiers.copy_lag.bytes,
+    ),
+    (
+        Family::gauge(
+            "kafka_server_brokertopicmetrics_remotecopylagsegments",
+            "kafka.server:type=BrokerTopicMetrics,name=RemoteCopyLagSegments",
+            "Closed segments that are not uploaded yet.",
+        ),
+        |tiers| tiers.copy_lag.segments,
+    ),
+    (
+        Family::gauge(
+            "kafka_server_brokertopicmetrics_remotedeletelagbytes",
+            "kafka.server:type=BrokerTopicMetrics,name=RemoteDeleteLagBytes",
+            "Bytes of remote segments that await deletion.",
+        ),
+        |tiers| tiers.delete_lag.bytes,
+    ),
+    (
+        Family::gauge(
+            "kafka_server_brokertopicmetrics_remotedeletelagsegments",
+            "kafka.server:type=BrokerTopicMetrics,name=RemoteDeleteLagSegments",
+            "Remote segments that await deletion.",
+        ),
+        |tiers| tiers.delete_lag.segments,
+    ),
+    (
+        Family::gauge(
+            "kafka_server_brokertopicmetrics_remotelogsizebytes",
+            "kafka.server:type=BrokerTopicMetrics,name=RemoteLogSizeBytes",
+            "Bytes in remote storage, before the store's compression.",
+        ),
+        |tiers| tiers.remote.bytes,
+    ),
+    (
+        Family::gauge(
+            "kafka_server_brokertopicmetrics_remotelogmetadatacount",
+            "kafka.server:type=BrokerTopicMetrics,name=RemoteLogMetadataCount",
+            "Remote segments in any state.",
+        ),
+        |tiers| tiers.remote.segments,
+    ),
+];
+
+static IDLE: Family = Family::gauge(
+    "kafka_log_remote_remotelogmanager_remotelogmanagertasksavgidlepercent",
+    "kafka.log.remote:type=RemoteLogManager,name=RemoteLogManagerTasksAvgIdlePercent",
+    "The share of upload and deletion slots that are free, from 0 to 1.",
+);
+static THROTTLE_AVG: Family = Family::attribute(
+    Kind::Gauge,
+    "kafka_server_remotelogmanager_remote_copy_throttle_time_avg",
+    "kafka.server:type=RemoteLogManager",
+    "remote-copy-throttle-time-avg",
+    "The average recent wait for the copy quota, in milliseconds.",
+);
+static THROTTLE_MAX: Family = Family::attribute(
+    Kind::Gauge,
+    "kafka_server_remotelogmanager_remote_copy_throttle_time_max",
+    "kafka.server:type=RemoteLogManager",
+    "remote-copy-throttle-time-max",
+    "The longest recent wait for the copy quota, in milliseconds.",
+);
+static OUTAGE: Family = Family::own(
+    Kind::Gauge,
+    "milena_remote_storage_outage_seconds",
+    "How long an activity of tiered storage has been failing; 0 if its last attempt succeeded.",
+);
+static LOADING: Family = Family::own(
+    Kind::Gauge,
+    "milena_remote_storage_loading_partitions",
+    "Tiered partitions that wait for their remote segment metadata.",
+);
+
+const ACTIVITIES: [(Activity, &str); 4] = [
+    (Activity::Upload, "upload"),
+    (Activity::Delete, "delete"),
+    (Activity::ReadMetadata, "read_metadata"),
+    (Activity::WriteMetadata, "write_metadata"),
+];
+
+pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
+    if broker.remote.storage.is_none() {
+        return;
+    }
+    let state = broker.view.counts.tiering.lock();
+    let (total, topics) = (state.total, state.topics.clone());
+    let partitions: Vec<(Arc<str>, Tiers)> = state.partitions.values().cloned().collect();
+    let (health, throttled) = (state.health.clone(), state.throttled(now));
+    let (loading, idle_ratio) = (state.loading, state.idle_ratio);
+    drop(state);
+    for (family, value) in &METERS {
+        let topics = topics.iter().map(|(name, of)| (&**name, value(of)));
+        by_topic(sink, family, value(&total), topics);
+    }
+    for (family, value) in &GAUGES {
+        let mut sums: BTreeMap<&str, u64> = BTreeMap::new();
+        for (name, tiers) in &partitions {
+            *sums.entry(name).or_default() += value(tiers);
+        }
+        by_topic(sink, family, sums.values().sum(), sums.into_iter());
+    }
+    sink.one(&IDLE, idle_ratio);
+    let average = throttled.total / throttled.count.max(1);
+    sink.one(&THROTTLE_AVG, average.as_millis() as f64);
+    sink.one(&THROTTLE_MAX, throttled.longest.as_millis() as f64);
+    sink.one(&LOADING, loading as f64);
+    if sink.family(&OUTAGE) {
+        for (activity, name) in ACTIVITIES {
+            let outage = health.outage(activity, now);
+            let seconds = outage.map_or(0.0, |outage| now.since(outage.since).as_secs_f64());
+            sink.series(&[("activity", Label::Text(name))], seconds);
+        }
+    }
+}
+
+fn by_topic<'a>(
+    sink: &mut dyn Sink,
+    family: &Family<'_>,
+    total: u64,
+    topics: impl Iterator<Item = (&'a str, u64)>,
+) {
+    if sink.family(family) {
+        sink.series(&[], total as f64);
+        for (name, value) in topics {
+            sink.series(&[("topic", Label::Text(name))], value as f64);
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Records failures for metrics and DescribeLogDirs, and logs outages at a bounded rate.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_base::Instant;
+use tracing::{info, warn};
+
+use crate::counts::tiering::{Activity, Outage};
+use crate::view::View;
+
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(super) struct Reporter {
+    view: Arc<View>,
+    logged_at: BTreeMap<Activity, Instant>,
+    /// The outages that were logged, whose end is therefore logged too.
+    announced: BTreeSet<Activity>,
+}
+
+impl Reporter {
+    pub fn new(view: Arc<View>) -> Reporter {
+        Reporter {
+            view,
+            logged_at: BTreeMap::new(),
+            announced: BTreeSet::new(),
+        }
+    }
+
+    pub fn failed(&mut self, activity: Activity, error: &str, now: Instant) {
+        let message = format!("Tiered storage cannot {}: {error}", action(activity));
+        let mut counts = self.view.counts.tiering.lock();
+        let since = counts.health.outage(activity, now).map_or(now, |o| o.since);
+        let outage = Outage {
+            since,
+            last_failure: now,
+        };
+        counts.health.outages.insert(activity, outage);
+        counts.health.last_error = Some((now, message.clone()));
+        drop(counts);
+        let logged_at = self.logged_at.get(&activity);
+        if logged_at.is_none_or(|at| now.since(*at) >= LOG_INTERVAL) {
+            self.logged_at.insert(activity, now);
+            self.announced.insert(activity);
+            let failing_seconds = now.since(since).as_secs();
+            warn!(
+                failing_seconds,
+                "{message}. The broker retries, and keeps all segments that are not uploaded."
+            );
+        }
+    }
+
+    pub fn succeeded(&mut self, activity: Activity, now: Instant) {
+        let counts = &self.view.counts.tiering;
+        let outage = counts.lock().health.outages.remove(&activity);
+        if let Some(outage) = outage
+            && self.announced.remove(&activity)
+        {
+            let outage_seconds = now.since(outage.since).as_secs();
+            info!(
+                outage_seconds,
+                "Tiered storage can {} again.",
+                action(activity)
+            );
+        }
+    }
+}
+
+fn action(activity: Activity) -> &'static str {
+    match activity {
+        Activity::Upload => "upload segments",
+        Activity::Delete => "delete remote segments",
+        Activity::ReadMetadata => "read __remote_log_metadata",
+        Activity::WriteMetadata => "write to __remote_log_metadata",
+    }
+}

@@ -1,0 +1,602 @@
+//! Uploads and deletions. Each writes a first record, works in the object store, and writes a last record. A record
+//! counts only once it has been read back.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_base::{Epoch, ErrorCode, Instant, Now, TopicIdPartition, Uuid, reached};
+use milena_log::ClosedSegment;
+use milena_tiered::SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
+use milena_tiered::catalog::MetadataRecord;
+use milena_tiered::{RemoteError, SegmentId, SegmentMetadata, SegmentState, plan};
+use tracing::debug;
+
+use super::Manager;
+use super::options::{Backoff, may_delete};
+use super::topic::explain;
+use super::tracking::Mode;
+use crate::counts::tiering::Activity;
+use crate::events::mailbox::Post;
+use crate::events::reply::Outbox;
+use crate::events::task::RemoteTask;
+use crate::events::tiering::TieringEvent;
+
+/// A partition returns to the end of the queue after this many deletions.
+const DELETION_SEGMENTS_MAX: usize = 32;
+/// Further failed uploads are deleted once a later upload has replaced them.
+const DISCARDS_MAX: usize = 10_000;
+/// A record that has not been read back after this long is written again.
+const REWRITE_AFTER: Duration = Duration::from_secs(10);
+
+/// Partitions that wait for a slot, in order of arrival.
+#[derive(Debug, Default)]
+pub(super) struct Pool {
+    queue: VecDeque<TopicIdPartition>,
+    queued: BTreeSet<TopicIdPartition>,
+    /// Follows the failures of the store, so that an outage costs one attempt per backoff and not one per partition.
+    pub backoff: Backoff,
+}
+
+impl Pool {
+    pub fn enqueue(&mut self, id: TopicIdPartition) {
+        if self.queued.insert(id) {
+            self.queue.push_back(id);
+        }
+    }
+
+    fn dequeue(&mut self) -> Option<TopicIdPartition> {
+        self.queue
+            .pop_front()
+            .inspect(|id| _ = self.queued.remove(id))
+    }
+
+    fn has_slot(&self, running: usize, running_max: usize, now: Instant) -> bool {
+        let slots = if self.backoff.failures > 0 {
+            1
+        } else {
+            running_max
+        };
+        running < slots && now >= self.backoff.until
+    }
+
+    /// Jobs that fail together count as one failure.
+    fn is_first_failure(&self, now: Instant) -> bool {
+        now >= self.backoff.until
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Upload(Epoch),
+    /// Deletes segments that the partition's mode made unnecessary.
+    Expire(Mode),
+    /// Deletes a failed upload of this process.
+    Discard,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Phase {
+    /// Waits until the segments are read back in this state.
+    Recording {
+        state: SegmentState,
+        write_at: Instant,
+        deadline: Instant,
+    },
+    /// A task works in the object store.
+    Storing,
+    /// The task is still running, but its result is ignored.
+    Cancelled,
+}
+
+#[derive(Debug)]
+pub(super) struct Job {
+    partition: TopicIdPartition,
+    kind: Kind,
+    phase: Phase,
+    segments: Vec<SegmentMetadata>,
+    /// The files of an upload that has not begun.
+    files: Option<ClosedSegment>,
+}
+
+impl Job {
+    pub fn deadline(&self) -> Instant {
+        match self.phase {
+            Phase::Recording {
+                write_at, deadline, ..
+            } => write_at.min(deadline),
+            Phase::Storing | Phase::Cancelled => Instant::NEVER,
+        }
+    }
+
+    fn is_upload(&self) -> bool {
+        matches!(self.kind, Kind::Upload(_))
+    }
+}
+
+impl Manager {
+    pub(super) fn start_jobs(&mut self, now: Now, out: &mut Outbox) {
+        let running = |manager: &Manager, is_upload: bool| {
+            let jobs = manager.jobs.values();
+            jobs.filter(|job| job.is_upload() == is_upload).count()
+        };
+        while self
+            .uploads
+            .has_slot(running(self, true), self.options.uploads_max, now.mono)
+            && !self.uploads.queue.is_empty()
+            && self.is_within_quota(now.mono)
+            && let Some(id) = self.uploads.dequeue()
+        {
+            self.start_upload(id, now, out);
+        }
+        while self.options.may_delete
+            && self
+                .deletions
+                .has_slot(running(self, false), self.options.deletions_max, now.mono)
+        {
+            let prefers_discard = self.deletions.queue.is_empty() || self.prng.chance(1, 2);
+            if prefers_discard && let Some(segment) = self.discards.pop_front() {
+                self.add_job(Kind::Discard, vec![segment], None, now);
+            } else if let Some(id) = self.deletions.dequeue() {
+                self.start_deletion(id, now);
+            } else {
+                break;
+            }
+        }
+    }
+
+    fn is_within_quota(&mut self, now: Instant) -> bool {
+        let quota = self.options.copy_bytes_per_second_max as f64;
+        let wait = self.copy_rate.wait(quota, self.options.copy_windows, now);
+        if !wait.is_zero() && now >= self.throttled_until {
+            self.throttled_until = now + wait;
+            self.broker
+                .view
+                .counts
+                .tiering
+                .lock()
+                .record_throttle(wait, now);
+        }
+        wait.is_zero()
+    }
+
+    fn start_upload(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) -> Option<()> {
+        let tracked = self.tracked.get(&id)?;
+        let (Mode::Leader(epoch), Some(lag)) = (tracked.mode, tracked.copy_lag) else {
+            return None;
+        };
+        let is_busy = self
+            .jobs
+            .values()
+            .any(|job| job.partition == id && job.is_upload());
+        if is_busy || tracked.upload_backoff.until > now.mono || !self.options.may_upload {
+            return None;
+        }
+        let (topic, view) = (tracked.topic.clone(), self.refresh(id, out)?);
+        let next = plan::next_upload(
+            &view.segments,
+            &view.local,
+            view.highest_remote,
+            lag,
+            now.wall,
+        )?;
+        let next_base = next.next_base?;
+        let begun = self.broker.partitions.begin_in(&view.hosted);
+        let files = view
+            .hosted
+            .partition
+            .with_log(|log| log.closed_segment(next.base))?;
+        drop(begun);
+        let files = files.map_err(|fault| self.broker.partitions.on_fault(fault, out));
+        let files = files.ok()??;
+        // A replica is truncated only as a follower, so the files are those of the view if the epoch is unchanged.
+        self.led(id, epoch)?;
+        let segment = SegmentMetadata {
+            id: SegmentId {
+                topic,
+                partition: id,
+                id: Uuid::random(&mut self.prng),
+            },
+            start_offset: next.base,
+            end_offset: next_base - 1,
+            broker: self.broker.view.node(),
+            max_timestamp: next.max_timestamp,
+            event_timestamp: now.wall,
+            epochs: plan::segment_epochs(&view.local.epochs, next.base, next_base),
+            size: next.size,
+            custom_metadata: None,
+            state: CopyStarted,
+            is_txn_index_empty: files.txn_index.is_none(),
+        };
+        self.copy_rate
+            .record(next.size.into(), self.options.copy_windows, now.mono);
+        self.add_job(Kind::Upload(epoch), vec![segment], Some(files), now);
+        Some(())
+    }
+
+    fn start_deletion(&mut self, id: TopicIdPartition, now: Now) {
+        let is_busy = |job: &Job| job.partition == id && matches!(job.kind, Kind::Expire(_));
+        let remote = self.remote_log(id);
+        let Some(tracked) = self.tracked.get_mut(&id) else {
+            return;
+        };
+        if self.jobs.values().any(is_busy) {
+            return;
+        }
+        let mut segments = Vec::new();
+        while segments.len() < DELETION_SEGMENTS_MAX
+            && let Some((start, id, size)) = tracked.expired.pop_front()
+        {
+            tracked.expired_bytes -= u64::from(size);
+            segments.extend(remote.get(start, id).map(|entry| remote.metadata(entry)));
+        }
+        let kind = Kind::Expire(tracked.mode);
+        self.add_job(kind, segments, None, now);
+    }
+
+    fn add_job(
+        &mut self,
+        kind: Kind,
+        segments: Vec<SegmentMetadata>,
+        files: Option<ClosedSegment>,
+        now: Now,
+    ) {
+        let Some(first) = segments.first() else {
+            return;
+        };
+        let state = if files.is_some() {
+            CopyStarted
+        } else {
+            DeleteStarted
+        };
+        let job = Job {
+            partition: first.id.partition,
+            kind,
+            phase: self.recording(state, now),
+            segments,
+            files,
+        };
+        self.last_job += 1;
+        self.jobs.insert(self.last_job, job);
+    }
+
+    fn recording(&self, state: SegmentState, now: Now) -> Phase {
+        Phase::Recording {
+            state,
+            write_at: now.mono,
+            deadline: now.mono + self.topic.options.consume_wait,
+        }
+    }
+
+    /// Whether the reason for a job still holds.
+    fn may_continue(&self, job: &Job) -> bool {
+        let mode = self.tracked.get(&job.partition).map(|tracked| tracked.mode);
+        let leads = |epoch| self.led(job.partition, epoch).is_some();
+        match job.kind {
+            Kind::Upload(epoch) => {
+                self.options.may_upload && mode == Some(Mode::Leader(epoch)) && leads(epoch)
+            }
+            Kind::Expire(reason) => self.options.may_delete && mode == Some(reason),
+            Kind::Discard => self.options.may_delete,
+        }
+    }
+
+    /// Whether tiering was enabled again while the deletion of finished segments is about to be recorded.
+    pub(super) fn is_purge_unrecorded(&self, id: TopicIdPartition) -> bool {
+        self.jobs.values().any(|job| {
+            job.partition == id
+                && matches!(job.kind, Kind::Expire(Mode::Disabled(_)))
+                && matches!(
+                    job.phase,
+                    Phase::Recording {
+                        state: DeleteStarted,
+                        ..
+                    }
+                )
+        })
+    }
+
+    fn state_of(&self, segment: &SegmentMetadata) -> Option<SegmentState> {
+        let log = self.topic.log(segment.id.partition)?;
+        Some(log.get(segment.start_offset, segment.id.id)?.state)
+    }
+
+    /// Whether the segment has reached or passed this state.
+    fn is_recorded(&self, segment: &SegmentMetadata, state: SegmentState) -> bool {
+        match self.state_of(segment) {
+            Some(found) => found >= state,
+            None => state != CopyStarted,
+        }
+    }
+
+    pub(super) fn advance_jobs(&mut self, now: Now, out: &mut Outbox) {
+        for number in Vec::from_iter(self.jobs.keys().copied()) {
+            let job = &self.jobs[&number];
+            let Phase::Recording {
+                state,
+                write_at,
+                deadline,
+            } = job.phase
+            else {
+                continue;
+            };
+            if job
+                .segments
+                .iter()
+                .all(|segment| self.is_recorded(segment, state))
+            {
+                self.on_recorded(number, state, now, out);
+            } else if now.mono >= deadline {
+                let error = "a record was not read back within remote.log.metadata.consume.wait.ms";
+                self.health.failed(Activity::WriteMetadata, error, now.mono);
+                self.abort(number, now);
+            } else if now.mono >= write_at {
+                self.write_records(number, state, now);
+            }
+        }
+    }
+
+    fn write_records(&mut self, number: u64, state: SegmentState, now: Now) {
+        let (job, me) = (&self.jobs[&number], self.broker.view.node());
+        if state != DeleteFinished && !self.may_continue(job) {
+            self.jobs.remove(&number);
+            return;
+        }
+        let missing = job
+            .segments
+            .iter()
+            .filter(|segment| !self.is_recorded(segment, state));
+        let records =
+            missing.map(|segment| MetadataRecord::transition(segment, state, me, now.wall));
+        match records.map(|record| record.encode()).collect() {
+            Ok(values) => {
+                self.topic.write(job.partition, Some(number), values);
+                self.set_write_time(number, Instant::NEVER);
+            }
+            Err(error) => {
+                let error = format!("{}: {error}", job.segments[0].id.topic);
+                self.health
+                    .failed(Activity::WriteMetadata, &error, now.mono);
+                self.abort(number, now);
+            }
+        }
+    }
+
+    fn set_write_time(&mut self, number: u64, at: Instant) {
+        let phase = self.jobs.get_mut(&number).map(|job| &mut job.phase);
+        if let Some(Phase::Recording { write_at, .. }) = phase {
+            *write_at = at;
+        }
+    }
+
+    pub(super) fn on_written(&mut self, job: Option<u64>, result: Result<(), ErrorCode>, now: Now) {
+        let Err(code) = result else {
+            if let Some(number) = job {
+                // A record that was appended locally is lost if the shard's leader changes before it is committed.
+                self.set_write_time(number, now.mono + REWRITE_AFTER);
+            }
+            return;
+        };
+        self.health
+            .failed(Activity::WriteMetadata, &explain(code), now.mono);
+        let phase = job.and_then(|number| Some((number, self.jobs.get(&number)?.phase)));
+        match phase {
+            // Only a finished upload is worth holding a slot for.
+            Some((
+                number,
+                Phase::Recording {
+                    state: CopyFinished,
+                    ..
+                },
+            )) => {
+                self.set_write_time(number, now.mono + self.options.retry.first);
+            }
+            Some((number, Phase::Recording { .. })) => self.abort(number, now),
+            _ => {}
+        }
+    }
+
+    fn on_recorded(&mut self, number: u64, state: SegmentState, now: Now, out: &mut Outbox) {
+        self.health.succeeded(Activity::WriteMetadata, now.mono);
+        let mut job = self.jobs.remove(&number).expect("the job is running");
+        match (state, job.files.take()) {
+            (CopyStarted, Some(files)) if self.may_continue(&job) => {
+                out.post(self.upload_task(number, job.segments[0].clone(), files));
+            }
+            (DeleteStarted, _) => out.post(self.deletion_task(number, job.segments.clone())),
+            (CopyFinished, _) if self.state_of(&job.segments[0]) == Some(CopyFinished) => {
+                return self.on_copy_finished(&job);
+            }
+            // Leadership moved, or another broker has deleted the segment and may have missed its objects.
+            (CopyStarted | CopyFinished, _) => return self.discard(job.segments),
+            (DeleteFinished, _) => return self.on_delete_finished(&job, now),
+        }
+        job.phase = Phase::Storing;
+        self.jobs.insert(number, job);
+    }
+
+    fn upload_task(&self, job: u64, segment: SegmentMetadata, files: ClosedSegment) -> Post {
+        let mut counts = self.broker.view.counts.tiering.lock();
+        counts.count(&segment.id.topic, |traffic| traffic.copy_requests += 1);
+        let storage = self.storage.clone();
+        Post::Remote(RemoteTask(Box::pin(async move {
+            let result = storage.upload(&segment, files).await;
+            TieringEvent::Uploaded { job, result }.into()
+        })))
+    }
+
+    fn deletion_task(&self, job: u64, segments: Vec<SegmentMetadata>) -> Post {
+        let (storage, view) = (self.storage.clone(), self.broker.view.clone());
+        Post::Remote(RemoteTask(Box::pin(async move {
+            let (mut count, mut error) = (0, None);
+            while error.is_none() && count < segments.len() && may_delete(view.layers().current()) {
+                error = storage.delete(&segments[count]).await.err();
+                count += usize::from(error.is_none());
+            }
+            TieringEvent::Deleted { job, count, error }.into()
+        })))
+    }
+
+    /// Removes the job whose task has ended, and returns it unless it was cancelled.
+    fn take_stored(&mut self, number: u64) -> Option<Job> {
+        let job = self.jobs.remove(&number);
+        job.filter(|job| matches!(job.phase, Phase::Storing))
+    }
+
+    pub(super) fn on_uploaded(
+        &mut self,
+        number: u64,
+        result: Result<Option<Bytes>, RemoteError>,
+        now: Now,
+    ) {
+        let Some(mut job) = self.take_stored(number) else {
+            return;
+        };
+        let is_store_failure = matches!(result, Err(RemoteError::Store(_)));
+        job.segments[0].custom_metadata = result.clone().unwrap_or_default();
+        let custom_bytes = job.segments[0]
+            .custom_metadata
+            .as_ref()
+            .map_or(0, Bytes::len);
+        let is_too_large = custom_bytes > self.options.custom_metadata_bytes_max;
+        if !self.may_continue(&job) {
+            // In Apache Kafka's reader, a late record would displace the segments of the next leader.
+            reached("an upload ends after its leader has resigned");
+            return self.discard(job.segments);
+        }
+        let error = match result {
+            Err(error) => error.to_string(),
+            Ok(_) if is_too_large => format!(
+                "the custom metadata has {custom_bytes} bytes, which exceeds remote.log.metadata.custom.metadata.max.bytes"
+            ),
+            Ok(_) => {
+                self.uploads.backoff = Backoff::default();
+                self.health.succeeded(Activity::Upload, now.mono);
+                job.phase = self.recording(CopyFinished, now);
+                self.jobs.insert(number, job);
+                return;
+            }
+        };
+        if (is_store_failure || is_too_large) && self.uploads.is_first_failure(now.mono) {
+            self.uploads
+                .backoff
+                .fail(self.options.retry, &mut self.prng, now.mono);
+        }
+        let id = &job.segments[0].id;
+        let error = format!("{}-{}: {error}", id.topic, id.partition.partition);
+        self.health.failed(Activity::Upload, &error, now.mono);
+        let counts = &self.broker.view.counts.tiering;
+        counts
+            .lock()
+            .count(&id.topic, |traffic| traffic.copy_errors += 1);
+        self.retry_later(&job, now);
+        self.discard(job.segments);
+    }
+
+    fn on_copy_finished(&mut self, job: &Job) {
+        let segment = &job.segments[0];
+        debug!(topic = %segment.id.topic, partition = job.partition.partition, start = segment.start_offset.0,
+            end = segment.end_offset.0, bytes = segment.size, "Uploaded a segment.");
+        if let Some(tracked) = self.tracked.get_mut(&job.partition) {
+            let (counts, bytes) = (&self.broker.view.counts.tiering, u64::from(segment.size));
+            counts
+                .lock()
+                .count(&segment.id.topic, |traffic| traffic.copy_bytes += bytes);
+            tracked.upload_backoff = Backoff::default();
+            self.uploads.enqueue(job.partition);
+        }
+    }
+
+    pub(super) fn on_deleted(
+        &mut self,
+        number: u64,
+        count: usize,
+        error: Option<RemoteError>,
+        now: Now,
+    ) {
+        let Some(mut job) = self.take_stored(number) else {
+            return;
+        };
+        let (topic, errors) = (job.segments[0].id.topic.clone(), u64::from(error.is_some()));
+        self.broker
+            .view
+            .counts
+            .tiering
+            .lock()
+            .count(&topic, |traffic| {
+                traffic.delete_requests += count as u64 + errors;
+                traffic.delete_errors += errors;
+            });
+        if let Some(error) = error {
+            if self.deletions.is_first_failure(now.mono) {
+                self.deletions
+                    .backoff
+                    .fail(self.options.retry, &mut self.prng, now.mono);
+            }
+            let error = format!("{topic}-{}: {error}", job.partition.partition);
+            self.health.failed(Activity::Delete, &error, now.mono);
+        } else if count > 0 {
+            self.deletions.backoff = Backoff::default();
+            self.health.succeeded(Activity::Delete, now.mono);
+        }
+        let remaining = job.segments.split_off(count);
+        if !remaining.is_empty() {
+            self.retry_later(&job, now);
+        }
+        if job.kind == Kind::Discard {
+            self.discard(remaining);
+        }
+        if count > 0 {
+            job.phase = self.recording(DeleteFinished, now);
+            self.jobs.insert(number, job);
+        }
+    }
+
+    fn on_delete_finished(&mut self, job: &Job, now: Now) {
+        debug!(topic = %job.segments[0].id.topic, partition = job.partition.partition,
+            segments = job.segments.len(), "Deleted remote segments.");
+        if let Some(tracked) = self.tracked.get_mut(&job.partition)
+            && tracked.delete_backoff.until <= now.mono
+        {
+            tracked.delete_backoff = Backoff::default();
+            self.deletions.enqueue(job.partition);
+        }
+    }
+
+    /// Queues uploads for deletion. Their last record was never written or had no effect, so no replica relies on them.
+    fn discard(&mut self, segments: Vec<SegmentMetadata>) {
+        self.discards.extend(segments);
+        self.discards.truncate(DISCARDS_MAX);
+    }
+
+    /// Ends a job whose record may or may not have been written. The partition's next inspection finds what remains.
+    fn abort(&mut self, number: u64, now: Now) {
+        if let Some(job) = self.jobs.remove(&number) {
+            self.retry_later(&job, now);
+        }
+    }
+
+    fn retry_later(&mut self, job: &Job, now: Now) {
+        let Some(tracked) = self.tracked.get_mut(&job.partition) else {
+            return;
+        };
+        let backoff = match job.kind {
+            Kind::Upload(_) => &mut tracked.upload_backoff,
+            Kind::Expire(_) => &mut tracked.delete_backoff,
+            Kind::Discard => return,
+        };
+        backoff.fail(self.options.retry, &mut self.prng, now.mono);
+        let until = backoff.until;
+        self.inspect_by(job.partition, until);
+    }
+
+    /// Abandons all jobs, because the replayed metadata can no longer show whether their records were written.
+    pub(super) fn cancel_jobs(&mut self) {
+        self.discards.clear();
+        self.jobs.retain(|_, job| {
+            let is_running = !matches!(job.phase, Phase::Recording { .. });
+            job.phase = Phase::Cancelled;
+            is_running
+        });
+    }
+}

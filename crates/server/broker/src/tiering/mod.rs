@@ -1,0 +1,238 @@
+//! The remote log manager: the mailbox that uploads and deletes remote segments and records them in
+//! `__remote_log_metadata`. `milena_tiered::plan` makes the decisions.
+//!
+//! - `topic` replays and writes the metadata topic.
+//! - `tracking` follows each partition's role and configuration, and inspects it periodically.
+//! - `jobs` takes an upload or a deletion through its records and its work in the object store.
+
+mod deleted;
+mod health;
+mod jobs;
+mod options;
+mod topic;
+mod tracking;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::mem;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_base::{Instant, Now, Prng, TopicIdPartition};
+use milena_quota::Rate;
+use milena_tiered::{RemoteStorage, SegmentMetadata};
+
+use crate::broker::Broker;
+use crate::counts::tiering::Activity;
+use crate::events::mailbox::Mailbox;
+use crate::events::reply::Outbox;
+use crate::events::tiering::TieringEvent;
+use deleted::PendingDeletions;
+use health::Reporter;
+use jobs::{Job, Pool};
+pub(crate) use options::check;
+use options::{Options, TopicOptions};
+use topic::MetadataTopic;
+use tracking::Tracked;
+
+/// The mailbox of tiered storage. It is finished from the start on a node without tiered storage.
+pub struct Tiering(Option<Box<Manager>>);
+
+impl Tiering {
+    pub fn new(broker: Broker, prng: Prng) -> Tiering {
+        let is_broker = broker.view.layers().current().is_broker();
+        let storage = broker.remote.storage.clone().filter(|_| is_broker);
+        Tiering(storage.map(|storage| Box::new(Manager::new(broker, storage, prng))))
+    }
+}
+
+impl Mailbox for Tiering {
+    type Event = TieringEvent;
+
+    fn step(&mut self, event: TieringEvent, now: Now, out: &mut Outbox) {
+        let Some(manager) = &mut self.0 else { return };
+        match event {
+            TieringEvent::Published(changed) => manager.on_published(&changed, now),
+            TieringEvent::TopicsDeleted(deleted) => manager.on_topics_deleted(&deleted, now),
+            TieringEvent::Answered(answer) => manager.topic.on_answer(answer, now.mono),
+            TieringEvent::Readable => manager.topic.on_readable(),
+            TieringEvent::Uploaded { job, result } => manager.on_uploaded(job, result, now),
+            TieringEvent::Deleted { job, count, error } => {
+                manager.on_deleted(job, count, error, now);
+            }
+            TieringEvent::Stop => {
+                manager.topic.save();
+                self.0 = None;
+            }
+        }
+        self.tick(now, out);
+    }
+
+    fn tick(&mut self, now: Now, out: &mut Outbox) {
+        if let Some(manager) = &mut self.0 {
+            manager.advance(now, out);
+        }
+    }
+
+    fn deadline(&self) -> Instant {
+        self.0.as_ref().map_or(Instant::NEVER, |m| m.deadline)
+    }
+
+    fn is_finished(&self) -> bool {
+        self.0.is_none()
+    }
+}
+
+struct Manager {
+    broker: Broker,
+    storage: Arc<RemoteStorage>,
+    options: Options,
+    prng: Prng,
+    /// Whether the first metadata image is published.
+    is_started: bool,
+    topic: MetadataTopic,
+    pending: PendingDeletions,
+    tracked: BTreeMap<TopicIdPartition, Tracked>,
+    /// The partitions that wait for a ticket, by shard and ticket.
+    loading: BTreeMap<usize, BTreeMap<u64, TopicIdPartition>>,
+    /// The next inspection of each partition.
+    timers: BTreeSet<(Instant, TopicIdPartition)>,
+    jobs: BTreeMap<u64, Job>,
+    last_job: u64,
+    uploads: Pool,
+    deletions: Pool,
+    /// Uploads of this process that will never be recorded as finished.
+    discards: VecDeque<SegmentMetadata>,
+    copy_rate: Rate,
+    throttled_until: Instant,
+    health: Reporter,
+    deadline: Instant,
+}
+
+impl Manager {
+    fn new(broker: Broker, storage: Arc<RemoteStorage>, prng: Prng) -> Manager {
+        let layers = broker.view.layers();
+        let config = layers.current();
+        let topic_options = TopicOptions::parse(config).expect("checked at startup");
+        let path = config.metadata_log_dir().join(deleted::FILE);
+        Manager {
+            storage,
+            options: Options::of(config),
+            prng,
+            is_started: false,
+            topic: MetadataTopic::new(broker.clone(), topic_options),
+            pending: PendingDeletions::new(path, &broker.view.settings.cluster_id),
+            tracked: BTreeMap::new(),
+            loading: BTreeMap::new(),
+            timers: BTreeSet::new(),
+            jobs: BTreeMap::new(),
+            last_job: 0,
+            uploads: Pool::default(),
+            deletions: Pool::default(),
+            discards: VecDeque::new(),
+            copy_rate: Rate::default(),
+            throttled_until: Instant::ZERO,
+            health: Reporter::new(broker.view.clone()),
+            deadline: Instant::NEVER,
+            broker,
+        }
+    }
+
+    fn on_published(&mut self, changed: &[TopicIdPartition], now: Now) {
+        self.options = Options::of(self.broker.view.layers().current());
+        if self.topic.follow_metadata() {
+            self.reload(now);
+        }
+        if !mem::replace(&mut self.is_started, true) {
+            self.pending.load(&*self.broker.partitions.dirs.disk);
+            let deleted = Vec::from_iter(mem::take(&mut self.pending.partitions));
+            self.on_topics_deleted(&deleted, now);
+        }
+        self.track(changed, now);
+    }
+
+    fn on_topics_deleted(&mut self, deleted: &[TopicIdPartition], now: Now) {
+        let has_metadata = self
+            .broker
+            .view
+            .topic_id(milena_tiered::catalog::TOPIC)
+            .is_some();
+        if !self.is_started || has_metadata {
+            self.pending.partitions.extend(deleted);
+        }
+        if self.is_started {
+            self.pending.save(&*self.broker.partitions.dirs.disk);
+            self.track(deleted, now);
+        }
+    }
+
+    /// Does all work that is possible now, and sets the deadline.
+    fn advance(&mut self, now: Now, out: &mut Outbox) {
+        self.deadline = Instant::NEVER;
+        if !self.is_started || self.broker.partitions.is_stopping() {
+            return;
+        }
+        let is_needed = || self.tracked.values().any(Tracked::is_tiered);
+        self.topic.create(is_needed, now, out);
+        // The first call reads local records, and the second one sends the writes that follow from them.
+        self.topic.send(now, out);
+        self.apply_changes(now, out);
+        self.inspect_due(now, out);
+        self.start_jobs(now, out);
+        self.advance_jobs(now, out);
+        self.topic.send(now, out);
+        self.topic.save_if_due(now.mono);
+        self.report(now.mono);
+        let waits = [
+            self.uploads.backoff.until,
+            self.deletions.backoff.until,
+            self.throttled_until,
+        ];
+        let waits = waits.into_iter().filter(|at| *at > now.mono);
+        let timer = self.timers.first().map(|(at, _)| *at);
+        let soon = self
+            .has_work()
+            .then_some(now.mono + Duration::from_millis(1));
+        let times = waits.chain(timer).chain(soon);
+        let times = times.chain(self.jobs.values().map(Job::deadline));
+        self.deadline = times.fold(self.topic.deadline(now.mono), Instant::min);
+    }
+
+    /// Whether the last steps of `advance` left work for its first steps.
+    fn has_work(&self) -> bool {
+        let changes = &self.topic.changes;
+        let is_reached = |(index, tickets): (&usize, &BTreeMap<u64, _>)| {
+            let first = tickets.keys().next();
+            first.is_some_and(|ticket| *ticket <= self.topic.reached(*index))
+        };
+        changes.is_reset
+            || !changes.partitions.is_empty()
+            || !changes.writes.is_empty()
+            || self.loading.iter().any(is_reached)
+    }
+
+    fn apply_changes(&mut self, now: Now, out: &mut Outbox) {
+        let changes = mem::take(&mut self.topic.changes);
+        if changes.is_reset {
+            self.reload(now);
+        }
+        for (job, result) in changes.writes {
+            self.on_written(job, result, now);
+        }
+        for id in changes.partitions {
+            self.on_segments_changed(id, now, out);
+        }
+        self.finish_loading(now, out);
+        self.advance_jobs(now, out);
+    }
+
+    fn report(&mut self, now: Instant) {
+        match self.topic.problem(now) {
+            Some(problem) => self.health.failed(Activity::ReadMetadata, &problem, now),
+            None => self.health.succeeded(Activity::ReadMetadata, now),
+        }
+        let slots = self.options.uploads_max + self.options.deletions_max;
+        let mut counts = self.broker.view.counts.tiering.lock();
+        counts.idle_ratio = slots.saturating_sub(self.jobs.len()) as f64 / slots as f64;
+        counts.loading = self.loading.values().map(BTreeMap::len).sum();
+    }
+}

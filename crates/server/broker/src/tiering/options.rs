@@ -1,0 +1,240 @@
+//! The broker configuration of uploads, deletions and the metadata topic.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use milena_base::{Instant, Prng};
+use milena_config::NodeConfig;
+use milena_metadata::Image;
+use milena_quota::Windows;
+use tracing::warn;
+
+const MANAGER: &str =
+    "org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager";
+const PARTITIONS: &str = "remote.log.metadata.topic.num.partitions";
+const REPLICATION: &str = "remote.log.metadata.topic.replication.factor";
+const RETENTION: &str = "remote.log.metadata.topic.retention.ms";
+const MIN_ISR: &str = "remote.log.metadata.topic.min.isr";
+const CONSUME_WAIT: &str = "remote.log.metadata.consume.wait.ms";
+const REPLICATION_DEFAULT: i16 = 3;
+
+/// Rejects an invalid configuration at startup, and warns about keys that have no effect.
+pub(crate) fn check(config: &NodeConfig) -> Result<(), String> {
+    if !config.has_remote_storage() || !config.is_broker() {
+        return Ok(());
+    }
+    let class = config.text("remote.log.metadata.manager.class.name");
+    if let Some(class) = class.filter(|class| *class != MANAGER) {
+        return Err(format!(
+            "remote.log.metadata.manager.class.name is {class}, but only {MANAGER} is supported"
+        ));
+    }
+    let prefix = prefix(config);
+    let used = [PARTITIONS, REPLICATION, RETENTION, MIN_ISR, CONSUME_WAIT];
+    let is_unused = |key: &str| key.strip_prefix(prefix).is_some_and(|k| !used.contains(&k));
+    let mut ignored: Vec<&str> = config.originals().keys().map(String::as_str).collect();
+    ignored.retain(|key| is_unused(key));
+    let listener = config.text("remote.log.metadata.manager.listener.name");
+    if listener.is_some_and(|name| !name.eq_ignore_ascii_case(config.inter_broker_listener())) {
+        ignored.push("remote.log.metadata.manager.listener.name");
+    }
+    if !ignored.is_empty() {
+        warn!(
+            "Ignoring {}: brokers access __remote_log_metadata through the inter-broker listener with their own \
+             credentials, and retry indefinitely.",
+            ignored.join(", ")
+        );
+    }
+    TopicOptions::parse(config).map(drop)
+}
+
+fn prefix(config: &NodeConfig) -> &str {
+    let prefix = config.text("remote.log.metadata.manager.impl.prefix");
+    prefix.unwrap_or_default()
+}
+
+/// The `rlmm.config.` keys.
+#[derive(Clone, Debug, Default)]
+pub(super) struct TopicOptions {
+    pub partitions: usize,
+    pub retention_ms: i64,
+    /// How long a write may take until it is read back.
+    pub consume_wait: Duration,
+    /// The full name of the key of `replication`.
+    pub replication_key: String,
+    replication: Option<i16>,
+    min_isr: Option<i16>,
+}
+
+impl TopicOptions {
+    pub fn parse(config: &NodeConfig) -> Result<TopicOptions, String> {
+        let number = |name: &str, range: RangeInclusive<i64>| {
+            let key = format!("{}{name}", prefix(config));
+            let parse = |text: &String| {
+                let (min, max) = (range.start(), range.end());
+                let value = text.trim().parse().ok().filter(|v| range.contains(v));
+                value.ok_or_else(|| format!("{key} must be from {min} to {max}, but is {text}"))
+            };
+            config.originals().get(&key).map(parse).transpose()
+        };
+        let replicas = |name| number(name, 1..=i16::MAX.into()).map(|n| n.map(|n| n as i16));
+        let consume_wait_ms = number(CONSUME_WAIT, 1..=i32::MAX.into())?.unwrap_or(120_000);
+        Ok(TopicOptions {
+            partitions: number(PARTITIONS, 1..=10_000)?.unwrap_or(50) as usize,
+            retention_ms: number(RETENTION, -1..=i64::MAX)?.unwrap_or(-1),
+            consume_wait: Duration::from_millis(consume_wait_ms as u64),
+            replication_key: format!("{}{REPLICATION}", prefix(config)),
+            replication: replicas(REPLICATION)?,
+            min_isr: replicas(MIN_ISR)?,
+        })
+    }
+
+    /// The replication factor and `min.insync.replicas` of a new metadata topic.
+    pub fn replicas(&self, config: &NodeConfig, image: &Image) -> (i16, i16) {
+        let default = || match config.text("remote.storage.url") {
+            Some(_) => planned_brokers(config, image).min(REPLICATION_DEFAULT as usize) as i16,
+            None => REPLICATION_DEFAULT,
+        };
+        let replication = self.replication.unwrap_or_else(default);
+        let min_isr = self.min_isr.unwrap_or((replication - 1).clamp(1, 2));
+        (replication, min_isr)
+    }
+}
+
+/// The number of brokers that the cluster is meant to have. The registered ones are only a lower bound, because others
+/// may not have started yet.
+fn planned_brokers(config: &NodeConfig, image: &Image) -> usize {
+    const OFFSETS: &str = "offsets.topic.replication.factor";
+    let may_grow = config.boolean("controller.quorum.auto.join.enable");
+    let stated = if config.is_set(OFFSETS) {
+        config.int(OFFSETS)
+    } else if config.is_controller() && !may_grow {
+        config.int("default.replication.factor")
+    } else {
+        REPLICATION_DEFAULT.into()
+    };
+    // The peers of a combined node are usually brokers too.
+    let controllers = [
+        config.voters().len(),
+        config.bootstrap_servers().len(),
+        image.cluster.controllers.len(),
+    ];
+    let peers = controllers.into_iter().filter(|_| config.is_controller());
+    let registered = image.cluster.brokers.len();
+    peers.fold(registered.max(stated.max(1) as usize), usize::max)
+}
+
+/// The `remote.*` keys of the broker, some of which are dynamic.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Options {
+    pub interval: Duration,
+    pub uploads_max: usize,
+    pub deletions_max: usize,
+    pub copy_bytes_per_second_max: i64,
+    pub copy_windows: Windows,
+    pub custom_metadata_bytes_max: usize,
+    pub upload_age_ms_max: Option<i64>,
+    pub may_upload: bool,
+    pub may_delete: bool,
+    pub retry: Retry,
+}
+
+impl Options {
+    pub fn of(config: &NodeConfig) -> Options {
+        let count = |key| config.int(key).max(0) as usize;
+        let window_seconds = count("remote.log.manager.copy.quota.window.size.seconds");
+        let upload_age_ms = config.long("remote.storage.upload.max.age.ms");
+        Options {
+            interval: config.millis("remote.log.manager.task.interval.ms"),
+            uploads_max: count("remote.log.manager.copier.thread.pool.size"),
+            deletions_max: count("remote.log.manager.expiration.thread.pool.size"),
+            copy_bytes_per_second_max: config.long("remote.log.manager.copy.max.bytes.per.second"),
+            copy_windows: Windows {
+                count: count("remote.log.manager.copy.quota.window.num"),
+                each: Duration::from_secs(window_seconds as u64),
+            },
+            custom_metadata_bytes_max: count("remote.log.metadata.custom.metadata.max.bytes"),
+            upload_age_ms_max: (upload_age_ms >= 0).then_some(upload_age_ms),
+            may_upload: !config.boolean("remote.storage.read.only"),
+            may_delete: may_delete(config),
+            retry: Retry {
+                first: config.millis("remote.log.manager.task.retry.backoff.ms"),
+                longest: config.millis("remote.log.manager.task.retry.backoff.max.ms"),
+                jitter: config.double("remote.log.manager.task.retry.jitter"),
+            },
+        }
+    }
+}
+
+pub(super) fn may_delete(config: &NodeConfig) -> bool {
+    config.boolean("remote.storage.deletion.enable") && !config.boolean("remote.storage.read.only")
+}
+
+/// The bounds of an exponential backoff.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Retry {
+    pub first: Duration,
+    pub longest: Duration,
+    pub jitter: f64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Backoff {
+    pub failures: u32,
+    /// The earliest time of the next attempt.
+    pub until: Instant,
+}
+
+impl Backoff {
+    pub fn fail(&mut self, retry: Retry, prng: &mut Prng, now: Instant) {
+        let wait = retry.first.saturating_mul(1 << self.failures.min(20));
+        let spread = prng.below(2001) as f64 / 1000.0 - 1.0;
+        self.until = now + wait.min(retry.longest).mul_f64(1.0 + retry.jitter * spread);
+        self.failures = self.failures.saturating_add(1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_config::Properties;
+
+    use super::*;
+
+    const COMBINED: &str =
+        "process.roles=broker,controller\nlisteners=PLAINTEXT://n1:1,CONTROLLER://n1:2\n";
+    const BROKER: &str = "process.roles=broker\nlisteners=PLAINTEXT://n1:1\nnode.id=9\n";
+    const ONE: &str = "controller.quorum.voters=1@n1:2\n";
+    const THREE: &str = "controller.quorum.voters=1@n1:2,2@n2:2,3@n3:2\n";
+
+    fn config(lines: &[&str]) -> NodeConfig {
+        let common =
+            "node.id=1\ncontroller.listener.names=CONTROLLER\nremote.storage.url=file:///bucket\n";
+        let text = [common, &lines.concat()].concat();
+        let properties = Properties::parse(text.as_bytes()).unwrap();
+        NodeConfig::from_properties(&properties).unwrap().0
+    }
+
+    #[test]
+    fn the_first_broker_of_a_larger_cluster_does_not_choose_one_replica() {
+        let replicas = |lines: &[&str]| {
+            let config = config(lines);
+            let options = TopicOptions::parse(&config).unwrap();
+            options.replicas(&config, &Image::default())
+        };
+        let one_replica = "offsets.topic.replication.factor=1\n";
+        assert_eq!(replicas(&[COMBINED, ONE]), (1, 1));
+        assert_eq!(replicas(&[COMBINED, THREE]), (3, 2));
+        assert_eq!(replicas(&[COMBINED, THREE, one_replica]), (3, 2));
+        assert_eq!(replicas(&[BROKER, ONE]), (3, 2));
+        assert_eq!(replicas(&[BROKER, ONE, one_replica]), (1, 1));
+        let two = format!("rlmm.config.{REPLICATION}=2\n");
+        assert_eq!(replicas(&[COMBINED, THREE, &two]), (2, 1));
+    }
+
+    #[test]
+    fn an_invalid_value_names_its_key() {
+        let line = format!("rlmm.config.{PARTITIONS}=0\n");
+        let error = check(&config(&[COMBINED, ONE, &line])).unwrap_err();
+        assert!(error.starts_with(&format!("rlmm.config.{PARTITIONS} must")));
+    }
+}

@@ -1,0 +1,124 @@
+//! Accesses the shards that this broker leads. A broker may be unable to connect to its own advertised address.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use milena_base::{ErrorCode, Now, Offset, TopicIdPartition};
+use milena_log::{AppendOrigin, ReadError};
+use milena_records::ValidBatch;
+
+use super::{FETCH_WAIT, MetadataTopic, Query, SHARD_FETCH_BYTES_MAX};
+use crate::events::reply::Outbox;
+use crate::events::tiering::TieringEvent;
+use crate::partitions::hosted::Hosted;
+use crate::waiting::parked::{Cause, Parked, Place};
+
+impl MetadataTopic {
+    fn hosted(&self, index: usize) -> Result<Arc<Hosted>, ErrorCode> {
+        let partitions = &self.broker.partitions;
+        let id = TopicIdPartition::new(self.id.unwrap_or_default(), index as i32);
+        let hosted = partitions.find(id)?;
+        if partitions.is_silent(&hosted) {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        Ok(hosted)
+    }
+
+    /// The caller does not wait for the replicas, because the records can be read back only once they are committed.
+    pub(super) fn append_local(
+        &self,
+        index: usize,
+        batch: ValidBatch,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<(), ErrorCode> {
+        let hosted = self.hosted(index)?;
+        let begun = self.broker.partitions.begin_in(&hosted);
+        let partition = &hosted.partition;
+        let appended = partition.append_as_leader(batch, true, AppendOrigin::Client, now);
+        drop(begun);
+        let appended = self.broker.waiting.appended(&hosted, appended, out);
+        appended.map(drop).map_err(|(code, _)| code)
+    }
+
+    pub(super) fn look_up_local(&self, query: Query) -> Result<Offset, ErrorCode> {
+        let hosted = self.hosted(query.index)?;
+        let role = hosted.partition.leader_for(query.epoch.0)?;
+        let offsets = hosted.partition.offsets();
+        match query.ticket {
+            None => Ok(offsets.log_start),
+            Some(_) if offsets.high_watermark < role.epoch_start => {
+                Err(ErrorCode::OffsetNotAvailable)
+            }
+            Some(_) => Ok(offsets.high_watermark),
+        }
+    }
+
+    /// Reads the shards, and then waits until one of them has more records.
+    pub(super) fn fetch_local(&mut self, queries: &[Query], now: Now, out: &mut Outbox) {
+        let Some(topic_id) = self.id.filter(|_| !queries.is_empty()) else {
+            return;
+        };
+        let mut positions = Vec::new();
+        for query in queries {
+            let result = self.read(*query, out);
+            self.on_fetched(*query, result, now.mono);
+            let reader = &self.readers[query.index];
+            if reader.retry_at <= now.mono {
+                let id = TopicIdPartition::new(topic_id, query.index as i32);
+                positions.push((id, reader.fetch_offset()));
+            }
+        }
+        let causes = positions.iter().map(|(id, _)| Cause::Partition(*id));
+        let (causes, deadline) = (causes.collect(), now.mono + FETCH_WAIT);
+        let waiting = &self.broker.waiting;
+        waiting.park(Watch(positions), None, causes, deadline, out);
+    }
+
+    fn read(&self, query: Query, out: &mut Outbox) -> Result<Bytes, ErrorCode> {
+        let hosted = self.hosted(query.index)?;
+        hosted.partition.leader_for(query.epoch.0)?;
+        let offsets = hosted.partition.offsets();
+        if !(offsets.log_start..=offsets.log_end).contains(&query.offset) {
+            return Err(ErrorCode::OffsetOutOfRange);
+        }
+        if query.offset >= offsets.high_watermark {
+            return Ok(Bytes::new());
+        }
+        let _begun = self.broker.partitions.begin_in(&hosted);
+        let (reader, bound) = (hosted.partition.reader(), offsets.high_watermark);
+        let slice = match reader.read(query.offset, SHARD_FETCH_BYTES_MAX, bound, true) {
+            Ok(slice) => slice,
+            Err(ReadError::Fault(fault)) => {
+                self.broker.partitions.on_fault(fault, out);
+                return Err(ErrorCode::KafkaStorageError);
+            }
+            Err(_) => return Err(ErrorCode::KafkaStorageError),
+        };
+        let bytes = slice
+            .file
+            .as_ref()
+            .map_or(Ok(Vec::new()), |file| file.read());
+        let bytes = bytes.map_err(|_| ErrorCode::KafkaStorageError)?;
+        Ok(bytes.into())
+    }
+
+    pub fn on_readable(&mut self) {
+        self.fetching.remove(&self.broker.view.node());
+    }
+}
+
+/// Waits until a high watermark passes its offset.
+struct Watch(Vec<(TopicIdPartition, Offset)>);
+
+impl Parked for Watch {
+    fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
+        let has_more = |(id, offset): &(TopicIdPartition, Offset)| {
+            let hosted = place.waiting.partitions.hosted_open(*id);
+            hosted.is_some_and(|hosted| hosted.partition.high_watermark() > *offset)
+        };
+        if (place.expired || self.0.iter().any(has_more)) && place.leave() {
+            out.post(TieringEvent::Readable);
+        }
+    }
+}

@@ -1,0 +1,382 @@
+//! This broker's client of `__remote_log_metadata`. Kafka class: `TopicBasedRemoteLogMetadataManager`.
+//!
+//! Every broker replays all partitions of the topic, called shards here, so that a reassigned replica needs no replay
+//! and any broker can clean up after a deleted topic. A shard that this broker leads is accessed directly (`local`),
+//! and the others through Kafka's client APIs (`peers`).
+//!
+//! To learn that its copy is current, the mailbox takes a ticket ([`MetadataTopic::barrier`]). The ticket is reached
+//! once the replay passes an end offset that the leader reported after the ticket was taken. A fetch cannot provide
+//! that offset, because a new leader's high watermark may lag behind committed records (KIP-207).
+
+mod local;
+mod opening;
+mod peers;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_base::{
+    BrokerId, Epoch, ErrorCode, Instant, Now, Offset, Timestamp, TopicIdPartition, Uuid,
+};
+use milena_records::{BatchBuilder, Compression, NewRecord, ValidBatch, batches};
+use milena_tiered::RemoteLog;
+use milena_tiered::catalog::{Position, Replayed, Shard, TOPIC, partition_for};
+use tracing::warn;
+
+use super::options::TopicOptions;
+use crate::broker::Broker;
+use crate::events::reply::Outbox;
+
+/// How long a fetch waits for records.
+const FETCH_WAIT: Duration = Duration::from_millis(500);
+const SHARD_FETCH_BYTES_MAX: u32 = 256 << 10;
+const BATCH_BYTES_MAX: usize = 128 << 10;
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+/// Shorter failures are usual during a leader change, and are not reported.
+const FAILURE_GRACE: Duration = Duration::from_secs(10);
+
+/// What happened since the mailbox last looked.
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    pub partitions: BTreeSet<TopicIdPartition>,
+    /// Whether a shard lost its state, and replays from the beginning.
+    pub is_reset: bool,
+    /// The results of writes, with their jobs.
+    pub writes: Vec<(Option<u64>, Result<(), ErrorCode>)>,
+}
+
+/// A shard and the progress of its replay.
+#[derive(Debug, Default)]
+struct Reader {
+    shard: Shard,
+    leader: Option<(BrokerId, Epoch)>,
+    /// Whether the current leader is known to have the last batch that was replayed.
+    is_verified: bool,
+    /// Whether a fetch was out of range, so that the log start offset must be looked up.
+    needs_start: bool,
+    is_looking_up: bool,
+    /// The latest ticket that was taken, and the latest that was reached.
+    taken: u64,
+    reached: u64,
+    /// A ticket and the offset at which it is reached.
+    target: Option<(u64, Offset)>,
+    retry_at: Instant,
+    failure: Option<(Instant, ErrorCode)>,
+    outgoing: VecDeque<(Option<u64>, Vec<Bytes>)>,
+    is_writing: bool,
+}
+
+impl Reader {
+    /// Until the last batch is verified, it is fetched again.
+    fn fetch_offset(&self) -> Offset {
+        let Position { next, last_crc } = self.shard.position;
+        next - i64::from(!self.is_verified && last_crc.is_some())
+    }
+
+    fn needs_lookup(&self) -> bool {
+        let needs_end = self.target.is_none() && self.reached < self.taken;
+        !self.is_looking_up && (self.needs_start || needs_end)
+    }
+
+    fn fail(&mut self, code: ErrorCode, now: Instant) {
+        self.failure = Some((self.failure.map_or(now, |(since, _)| since), code));
+        self.retry_at = now + RETRY_BACKOFF;
+    }
+
+    fn check_target(&mut self) {
+        let position = self.shard.position;
+        let is_trusted = self.is_verified || position.last_crc.is_none();
+        if let Some((ticket, _)) = self
+            .target
+            .take_if(|(_, end)| is_trusted && position.next >= *end)
+        {
+            self.reached = ticket;
+        }
+    }
+}
+
+/// One shard's part of a request, with the state in which it was sent.
+#[derive(Clone, Copy, Debug)]
+struct Query {
+    index: usize,
+    epoch: Epoch,
+    /// The fetch offset, or for a lookup the position.
+    offset: Offset,
+    /// The ticket of an end offset lookup.
+    ticket: Option<u64>,
+}
+
+pub(super) struct MetadataTopic {
+    broker: Broker,
+    pub options: TopicOptions,
+    /// `None` until the topic exists.
+    id: Option<Uuid>,
+    readers: Vec<Reader>,
+    calls: BTreeMap<u64, peers::Call>,
+    last_tag: u64,
+    /// The leaders with an outstanding fetch.
+    fetching: BTreeSet<BrokerId>,
+    opening: opening::State,
+    pub changes: Changes,
+}
+
+impl MetadataTopic {
+    pub fn new(broker: Broker, options: TopicOptions) -> MetadataTopic {
+        MetadataTopic {
+            broker,
+            id: None,
+            readers: (0..options.partitions).map(|_| Reader::default()).collect(),
+            options,
+            calls: BTreeMap::new(),
+            last_tag: 0,
+            fetching: BTreeSet::new(),
+            opening: opening::State::default(),
+            changes: Changes::default(),
+        }
+    }
+
+    pub fn is_open(&self) -> bool {
+        self.id.is_some()
+    }
+
+    pub fn index_of(&self, partition: TopicIdPartition) -> usize {
+        partition_for(partition, self.readers.len())
+    }
+
+    pub fn shard_of(&self, partition: TopicIdPartition) -> &Shard {
+        &self.readers[self.index_of(partition)].shard
+    }
+
+    pub fn log(&self, partition: TopicIdPartition) -> Option<&RemoteLog> {
+        self.shard_of(partition).log(partition)
+    }
+
+    /// The partitions that have segments.
+    pub fn partitions(&self) -> impl Iterator<Item = TopicIdPartition> {
+        let logs = self.readers.iter().flat_map(|reader| reader.shard.logs());
+        logs.map(RemoteLog::partition)
+    }
+
+    /// Whether this broker leads the shard of a partition.
+    pub fn is_led_here(&self, partition: TopicIdPartition) -> bool {
+        let leader = self.readers[self.index_of(partition)].leader;
+        leader.is_some_and(|(leader, _)| leader == self.broker.view.node())
+    }
+
+    /// Takes a ticket that is reached once all records that are committed now have been replayed.
+    pub fn barrier(&mut self, index: usize) -> u64 {
+        self.readers[index].taken += 1;
+        self.readers[index].taken
+    }
+
+    pub fn reached(&self, index: usize) -> u64 {
+        self.readers[index].reached
+    }
+
+    /// Queues records of one partition. The result appears in [`Changes::writes`]. A failed write may have taken effect.
+    pub fn write(&mut self, partition: TopicIdPartition, job: Option<u64>, values: Vec<Bytes>) {
+        let index = self.index_of(partition);
+        self.readers[index].outgoing.push_back((job, values));
+    }
+
+    /// The reason why the topic has been unreadable for a while, if it has.
+    pub fn problem(&self, now: Instant) -> Option<String> {
+        if !self.is_open() {
+            return self.opening.problem(now);
+        }
+        self.readers.iter().enumerate().find_map(|(index, reader)| {
+            let (since, code) = reader.failure?;
+            (now.since(since) >= FAILURE_GRACE)
+                .then(|| format!("partition {index}: {}", explain(code)))
+        })
+    }
+
+    /// The next time at which [`MetadataTopic::send`] has work to do without an event.
+    pub fn deadline(&self, now: Instant) -> Instant {
+        let retries = self.readers.iter().map(|reader| reader.retry_at);
+        let times = retries.chain([self.opening.retry_at]);
+        times.filter(|at| *at > now).min().unwrap_or(Instant::NEVER)
+    }
+
+    /// Sends all writes, lookups and fetches that are due.
+    pub fn send(&mut self, now: Now, out: &mut Outbox) {
+        let mut lookups: BTreeMap<BrokerId, Vec<Query>> = BTreeMap::new();
+        let mut fetches = lookups.clone();
+        for index in 0..self.readers.len() {
+            self.send_writes(index, now, out);
+            let reader = &mut self.readers[index];
+            if self.id.is_none() || reader.retry_at > now.mono {
+                continue;
+            }
+            let Some((leader, epoch)) = reader.leader else {
+                reader.fail(ErrorCode::LeaderNotAvailable, now.mono);
+                continue;
+            };
+            let query = |offset, ticket| Query {
+                index,
+                epoch,
+                offset,
+                ticket,
+            };
+            if reader.needs_lookup() {
+                reader.is_looking_up = true;
+                let ticket = (!reader.needs_start).then_some(reader.taken);
+                let query = query(reader.shard.position.next, ticket);
+                lookups.entry(leader).or_default().push(query);
+            }
+            if !reader.needs_start && !self.fetching.contains(&leader) {
+                let query = query(reader.fetch_offset(), None);
+                fetches.entry(leader).or_default().push(query);
+            }
+        }
+        let me = self.broker.view.node();
+        self.fetching.extend(fetches.keys());
+        self.fetch_local(&fetches.remove(&me).unwrap_or_default(), now, out);
+        for query in lookups.remove(&me).unwrap_or_default() {
+            let result = self.look_up_local(query);
+            self.on_lookup(query, result, now.mono);
+        }
+        for (leader, queries) in lookups {
+            self.look_up_at(leader, queries, now, out);
+        }
+        for (leader, queries) in fetches {
+            self.fetch_from(leader, queries, now, out);
+        }
+    }
+
+    fn send_writes(&mut self, index: usize, now: Now, out: &mut Outbox) {
+        while let Some((jobs, batch)) = next_batch(&mut self.readers[index], now) {
+            let result = match self.readers[index].leader {
+                None => Err(ErrorCode::LeaderNotAvailable),
+                Some((leader, _)) if leader == self.broker.view.node() => {
+                    self.append_local(index, batch, now, out)
+                }
+                Some((leader, _)) => return self.produce_to(leader, index, jobs, &batch, now, out),
+            };
+            self.on_written(index, jobs, result);
+        }
+    }
+
+    fn on_written(&mut self, index: usize, jobs: Vec<Option<u64>>, result: Result<(), ErrorCode>) {
+        self.readers[index].is_writing = false;
+        let results = jobs.into_iter().map(|job| (job, result));
+        self.changes.writes.extend(results);
+    }
+
+    fn on_lookup(&mut self, query: Query, result: Result<Offset, ErrorCode>, now: Instant) {
+        let reader = &mut self.readers[query.index];
+        reader.is_looking_up = false;
+        if reader.leader.is_none_or(|(_, epoch)| epoch != query.epoch) {
+            return;
+        }
+        match (result, query.ticket) {
+            (Err(code), _) => reader.fail(code, now),
+            (Ok(end), Some(_)) if end < query.offset => self.reset(query.index, Offset::ZERO),
+            (Ok(end), Some(ticket)) => reader.target = Some((ticket, end)),
+            (Ok(start), None) if start == reader.shard.position.next => {
+                (reader.needs_start, reader.is_verified) = (false, true);
+            }
+            (Ok(start), None) => self.reset(query.index, start),
+        }
+        self.readers[query.index].check_target();
+    }
+
+    fn on_fetched(&mut self, query: Query, result: Result<Bytes, ErrorCode>, now: Instant) {
+        let reader = &mut self.readers[query.index];
+        let is_same_leader = reader.leader.is_some_and(|(_, epoch)| epoch == query.epoch);
+        if !is_same_leader || reader.fetch_offset() != query.offset {
+            return;
+        }
+        let result = result.and_then(|bytes| self.replay(query.index, bytes));
+        let reader = &mut self.readers[query.index];
+        match result {
+            // A fetch can succeed while the lookup keeps failing.
+            Ok(()) if reader.target.is_none() && reader.reached < reader.taken => {}
+            Ok(()) => reader.failure = None,
+            Err(code) => {
+                reader.needs_start = code == ErrorCode::OffsetOutOfRange;
+                reader.fail(code, now);
+            }
+        }
+        reader.check_target();
+    }
+
+    fn replay(&mut self, index: usize, bytes: Bytes) -> Result<(), ErrorCode> {
+        let mut replayed = Replayed::default();
+        let reader = &mut self.readers[index];
+        let Position { next, last_crc } = reader.shard.position;
+        if !reader.is_verified
+            && let Some(Ok(first)) = batches(bytes.clone()).next()
+        {
+            let found = (first.header().next_offset(), Some(first.header().crc()));
+            if last_crc.is_some() && found != (next, last_crc) {
+                self.reset(index, Offset::ZERO);
+                return Ok(());
+            }
+            reader.is_verified = true;
+        }
+        let result =
+            batches(bytes).try_for_each(|batch| reader.shard.replay(&batch?, &mut replayed));
+        self.opening.unsaved_records += replayed.records;
+        self.changes.partitions.extend(replayed.changed);
+        if let Some((offset, error)) = replayed.skipped {
+            warn!(
+                partition = index,
+                offset = offset.0,
+                "Skipping a record of {TOPIC}: {error}"
+            );
+        }
+        result.map_err(|error| error.code())
+    }
+
+    /// Forgets a shard whose log has another history than the one that was replayed, and starts again at `start`.
+    fn reset(&mut self, index: usize, start: Offset) {
+        let reader = &mut self.readers[index];
+        if reader.shard.position.last_crc.is_some() {
+            warn!(
+                partition = index,
+                offset = reader.shard.position.next.0,
+                "{TOPIC} no longer has the last record that this broker read, so the partition is replayed."
+            );
+            self.changes.is_reset = true;
+        }
+        reader.shard = Shard::default();
+        reader.shard.position.next = start;
+        (reader.needs_start, reader.target) = (false, None);
+    }
+}
+
+/// Takes queued records for one request. A shard has one request in flight, which keeps its records in order.
+fn next_batch(reader: &mut Reader, now: Now) -> Option<(Vec<Option<u64>>, ValidBatch)> {
+    if reader.is_writing || reader.outgoing.is_empty() {
+        return None;
+    }
+    reader.is_writing = true;
+    let (mut jobs, mut builder) = (Vec::new(), BatchBuilder::new(Compression::None));
+    while builder.written_bytes() < BATCH_BYTES_MAX
+        && let Some((job, values)) = reader.outgoing.pop_front()
+    {
+        jobs.push(job);
+        for value in &values {
+            let record = NewRecord {
+                timestamp: now.wall.max(Timestamp(0)),
+                value: Some(value),
+                ..NewRecord::default()
+            };
+            builder.append(record).expect("the batch is small");
+        }
+    }
+    Some((jobs, builder.build()))
+}
+
+/// An error of the metadata topic, with its remedy if there is one.
+pub(super) fn explain(code: ErrorCode) -> String {
+    match code {
+        ErrorCode::TopicAuthorizationFailed => format!(
+            "{} (the brokers' principal needs READ and WRITE on the topic)",
+            code.name()
+        ),
+        _ => code.name().to_owned(),
+    }
+}

@@ -1,0 +1,203 @@
+//! Creates the metadata topic, follows its leaders, and loads and saves the local snapshot.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use milena_base::{BrokerId, Epoch, Instant, Now, Uuid};
+use milena_controller::ControllerAnswer;
+use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use milena_tiered::catalog::snapshot::{self, Origin};
+use milena_tiered::catalog::{Shard, TOPIC};
+use tracing::{info, warn};
+
+use super::{FAILURE_GRACE, MetadataTopic, Reader};
+use crate::events::ask::Then;
+use crate::events::reply::Outbox;
+use crate::view::auto_create::creation_of;
+
+const CREATE_INTERVAL: Duration = Duration::from_secs(1);
+/// A snapshot is written after this many records, which bounds the replay after a crash.
+const UNSAVED_RECORDS_MAX: usize = 50_000;
+const SAVE_INTERVAL_MIN: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    pub retry_at: Instant,
+    pub unsaved_records: usize,
+    save_at: Instant,
+    /// Since when the topic is needed but not usable, and why.
+    missing: Option<(Instant, String)>,
+    refusal: Arc<Refusal>,
+}
+
+impl State {
+    pub fn problem(&self, now: Instant) -> Option<String> {
+        let (since, reason) = self.missing.as_ref()?;
+        (now.since(*since) >= FAILURE_GRACE).then(|| reason.clone())
+    }
+}
+
+/// The controller's last reason for not creating the topic.
+#[derive(Debug, Default)]
+struct Refusal(Mutex<Option<String>>);
+
+impl Then for Refusal {
+    fn answered(self: Arc<Self>, answer: ControllerAnswer, _: &mut Outbox) {
+        if let ControllerAnswer::CreateTopics(body) = answer {
+            let message = body.topics.first().and_then(|t| t.error_message.as_deref());
+            *self.0.lock().expect("no panic while held") = message.map(str::to_owned);
+        }
+    }
+}
+
+impl MetadataTopic {
+    /// Applies the published metadata. Returns whether the topic was opened, closed or replaced.
+    pub fn follow_metadata(&mut self) -> bool {
+        let image = self.broker.view.image();
+        let topic = image.topics.named(TOPIC);
+        // With another count, records would be looked for in the wrong shards.
+        let topic = topic.filter(|topic| topic.partitions.len() == self.readers.len());
+        let is_replaced = self.id != topic.map(|topic| topic.id);
+        if is_replaced {
+            self.open(topic.map(|topic| topic.id));
+        }
+        for (index, reader) in (0..).zip(&mut self.readers) {
+            let assigned = topic.and_then(|topic| topic.partitions.get(&index));
+            let assigned = assigned.filter(|assigned| assigned.has_leader());
+            let leader = assigned.map(|a| (BrokerId(a.leader), Epoch(a.leader_epoch)));
+            if reader.leader != leader {
+                (reader.leader, reader.is_verified, reader.target) = (leader, false, None);
+                reader.retry_at = Instant::ZERO;
+            }
+        }
+        is_replaced
+    }
+
+    fn open(&mut self, id: Option<Uuid>) {
+        self.id = id;
+        self.calls.clear();
+        let me = self.broker.view.node();
+        self.fetching.retain(|leader| *leader == me);
+        self.opening = State::default();
+        let mut shards = id.and_then(|id| self.load(id)).into_iter().flatten();
+        self.readers.fill_with(|| Reader {
+            shard: shards.next().unwrap_or_default(),
+            ..Reader::default()
+        });
+    }
+
+    /// Requests the topic if it does not exist and `is_needed` returns true.
+    pub fn create(&mut self, is_needed: impl FnOnce() -> bool, now: Now, out: &mut Outbox) {
+        if self.is_open() || self.opening.retry_at > now.mono {
+            return;
+        }
+        if !is_needed() {
+            self.opening.missing = None;
+            return;
+        }
+        self.opening.retry_at = now.mono + CREATE_INTERVAL;
+        let reason = self.request_creation(now, out);
+        let since = self.opening.missing.as_ref().map_or(now.mono, |m| m.0);
+        self.opening.missing = Some((since, reason));
+    }
+
+    /// Returns the reason to report if the topic stays unusable.
+    fn request_creation(&self, now: Now, out: &mut Outbox) -> String {
+        let (view, options) = (&self.broker.view, &self.options);
+        let image = view.image();
+        if let Some(topic) = image.topics.named(TOPIC) {
+            let (found, expected) = (topic.partitions.len(), options.partitions);
+            return format!(
+                "it has {found} partitions, but remote.log.metadata.topic.num.partitions is {expected}"
+            );
+        }
+        let (replication, min_isr) = options.replicas(view.layers().current(), &image);
+        let brokers = image.cluster.brokers.values();
+        let active = brokers.filter(|broker| broker.is_active()).count();
+        if active < replication as usize {
+            return format!(
+                "creating it needs {replication} active brokers, but there are {active}; start the others, or set {}",
+                options.replication_key
+            );
+        }
+        let configs = [
+            ("cleanup.policy", "delete".to_owned()),
+            ("retention.ms", options.retention_ms.to_string()),
+            ("retention.bytes", "-1".to_owned()),
+            ("min.insync.replicas", min_isr.to_string()),
+            ("remote.storage.enable", "false".to_owned()),
+            ("unclean.leader.election.enable", "false".to_owned()),
+        ];
+        // Without other replicas, a power failure could lose a record after its local segment was deleted.
+        let flush = (replication == 1).then(|| ("flush.messages", "1".to_owned()));
+        let config = |(name, value): (&'static str, String)| CreatableTopicConfig {
+            name: name.into(),
+            value: Some(value.into()),
+        };
+        let topic = CreatableTopic {
+            name: TOPIC.into(),
+            num_partitions: options.partitions as i32,
+            replication_factor: replication,
+            configs: configs.into_iter().chain(flush).map(config).collect(),
+            ..CreatableTopic::default()
+        };
+        if let Some(request) = creation_of(view, [topic], now) {
+            view.ask_controller(request, Some(self.opening.refusal.clone()), out);
+        }
+        let refusal = self.opening.refusal.0.lock().expect("no panic while held");
+        let refusal = refusal.as_deref().unwrap_or("no response");
+        format!("the controller has not created it: {refusal}")
+    }
+
+    fn snapshot(&self, topic_id: Uuid) -> (PathBuf, Origin<'_>) {
+        let view = &self.broker.view;
+        let path = view
+            .layers()
+            .current()
+            .metadata_log_dir()
+            .join(snapshot::FILE);
+        let origin = Origin {
+            cluster_id: &view.settings.cluster_id,
+            topic_id,
+            shards: self.readers.len(),
+        };
+        (path, origin)
+    }
+
+    fn load(&self, topic_id: Uuid) -> Option<Vec<Shard>> {
+        let (path, origin) = self.snapshot(topic_id);
+        let result = snapshot::read(&*self.broker.partitions.dirs.disk, &path, origin);
+        let ignore = |error| {
+            warn!(
+                "Replaying {TOPIC}, because {} is unusable: {error}.",
+                path.display()
+            )
+        };
+        let shards = result.map_err(ignore).ok()??;
+        let logs = shards.iter().flat_map(Shard::logs);
+        let segments: usize = logs.map(|log| log.len()).sum();
+        info!(segments, "Loaded the snapshot of {TOPIC}.");
+        Some(shards)
+    }
+
+    pub fn save_if_due(&mut self, now: Instant) {
+        if self.opening.unsaved_records >= UNSAVED_RECORDS_MAX && now >= self.opening.save_at {
+            self.opening.save_at = now + SAVE_INTERVAL_MIN;
+            self.save();
+        }
+    }
+
+    /// Writes the snapshot, unless it is current.
+    pub fn save(&mut self) {
+        let Some(topic_id) = self.id.filter(|_| self.opening.unsaved_records > 0) else {
+            return;
+        };
+        let (path, origin) = self.snapshot(topic_id);
+        let shards = self.readers.iter().map(|reader| &reader.shard);
+        match snapshot::write(&*self.broker.partitions.dirs.disk, &path, origin, shards) {
+            Ok(()) => self.opening.unsaved_records = 0,
+            Err(error) => warn!("Cannot write the snapshot of {TOPIC}: {error}"),
+        }
+    }
+}

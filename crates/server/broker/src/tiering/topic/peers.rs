@@ -1,0 +1,191 @@
+//! Accesses the shards that other brokers lead, which may be Apache Kafka's.
+//!
+//! Writes are not idempotent. A repeated record either repeats a transition or is an invalid one, and Kafka's reader
+//! accepts both. At worst it revives a deleted segment as an unfinished upload, which is then deleted again.
+
+use std::time::Duration;
+
+use milena_base::{BrokerId, ErrorCode, Instant, Now, Offset};
+use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
+use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
+use milena_protocol::{FetchRequest, ListOffsetsRequest, ProduceRequest, Records, Request};
+use milena_records::ValidBatch;
+use milena_tiered::catalog::TOPIC;
+
+use super::{FETCH_WAIT, MetadataTopic, Query, SHARD_FETCH_BYTES_MAX};
+use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall};
+use crate::events::reply::Outbox;
+
+const REPLICATION_TIMEOUT_MS: i32 = 15_000;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+const FETCH_BYTES_MAX: i32 = 16 << 20;
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+
+/// A request in flight.
+#[derive(Debug)]
+pub(super) enum Call {
+    Produce(usize, Vec<Option<u64>>),
+    Lookup(Vec<Query>),
+    Fetch(BrokerId, Vec<Query>),
+}
+
+impl MetadataTopic {
+    pub(super) fn produce_to(
+        &mut self,
+        leader: BrokerId,
+        index: usize,
+        jobs: Vec<Option<u64>>,
+        batch: &ValidBatch,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let request = ProduceRequest {
+            acks: -1,
+            timeout_ms: REPLICATION_TIMEOUT_MS,
+            topic_data: vec![TopicProduceData {
+                name: TOPIC.into(),
+                topic_id: self.id.unwrap_or_default(),
+                partition_data: vec![PartitionProduceData {
+                    index: index as i32,
+                    records: Some(Records::Bytes(batch.to_bytes())),
+                }],
+            }],
+            ..ProduceRequest::default()
+        };
+        self.call(leader, request, Call::Produce(index, jobs), now, out);
+    }
+
+    pub(super) fn look_up_at(
+        &mut self,
+        leader: BrokerId,
+        queries: Vec<Query>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let partition = |query: &Query| ListOffsetsPartition {
+            partition_index: query.index as i32,
+            current_leader_epoch: query.epoch.0,
+            timestamp: query.ticket.map_or(EARLIEST, |_| LATEST),
+        };
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            topics: vec![ListOffsetsTopic {
+                name: TOPIC.into(),
+                partitions: queries.iter().map(partition).collect(),
+            }],
+            ..ListOffsetsRequest::default()
+        };
+        self.call(leader, request, Call::Lookup(queries), now, out);
+    }
+
+    pub(super) fn fetch_from(
+        &mut self,
+        leader: BrokerId,
+        queries: Vec<Query>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let partition = |query: &Query| FetchPartition {
+            partition: query.index as i32,
+            current_leader_epoch: query.epoch.0,
+            fetch_offset: query.offset.0,
+            partition_max_bytes: SHARD_FETCH_BYTES_MAX as i32,
+            ..FetchPartition::default()
+        };
+        let request = FetchRequest {
+            max_wait_ms: FETCH_WAIT.as_millis() as i32,
+            min_bytes: 1,
+            max_bytes: FETCH_BYTES_MAX,
+            topics: vec![FetchTopic {
+                topic: TOPIC.into(),
+                topic_id: self.id.unwrap_or_default(),
+                partitions: queries.iter().map(partition).collect(),
+            }],
+            ..FetchRequest::default()
+        };
+        self.call(leader, request, Call::Fetch(leader, queries), now, out);
+    }
+
+    fn call(
+        &mut self,
+        leader: BrokerId,
+        request: impl Request,
+        call: Call,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let lane = match call {
+            Call::Fetch(..) => Lane::RemoteMetadataFetch,
+            Call::Produce(..) | Call::Lookup(_) => Lane::RemoteMetadata,
+        };
+        self.last_tag += 1;
+        self.calls.insert(self.last_tag, call);
+        let (to, deadline) = (PeerAddress::Broker(leader), now.mono + REQUEST_TIMEOUT);
+        out.call(PeerCall::new(
+            to,
+            lane,
+            request,
+            deadline,
+            Asker::TIERING,
+            self.last_tag,
+        ));
+    }
+
+    pub fn on_answer(&mut self, answer: PeerAnswer, now: Instant) {
+        match self.calls.remove(&answer.tag) {
+            Some(Call::Produce(index, jobs)) => {
+                let topics = answer
+                    .decode::<ProduceRequest>()
+                    .unwrap_or_default()
+                    .responses;
+                let first = topics.iter().flat_map(|t| &t.partition_responses).next();
+                let result = checked(first, |partition| partition.error_code);
+                self.on_written(index, jobs, result.map(drop));
+            }
+            Some(Call::Lookup(queries)) => {
+                let topics = answer
+                    .decode::<ListOffsetsRequest>()
+                    .unwrap_or_default()
+                    .topics;
+                for query in queries {
+                    let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+                    let found = partitions.find(|p| p.partition_index == query.index as i32);
+                    let result = checked(found, |partition| partition.error_code);
+                    let offset = result.and_then(|partition| match partition.offset {
+                        ..0 => Err(ErrorCode::OffsetNotAvailable),
+                        offset => Ok(Offset(offset)),
+                    });
+                    self.on_lookup(query, offset, now);
+                }
+            }
+            Some(Call::Fetch(leader, queries)) => {
+                self.fetching.remove(&leader);
+                let topics = answer
+                    .decode::<FetchRequest>()
+                    .unwrap_or_default()
+                    .responses;
+                for query in queries {
+                    let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+                    let found = partitions.find(|p| p.partition_index == query.index as i32);
+                    let records = checked(found, |partition| partition.error_code).map(|found| {
+                        let bytes = found.records.as_ref().and_then(Records::as_bytes);
+                        bytes.cloned().unwrap_or_default()
+                    });
+                    self.on_fetched(query, records, now);
+                }
+            }
+            None => {} // the request was for an earlier topic
+        }
+    }
+}
+
+/// A partition's part of a response, or its error. The part is missing if the request failed.
+fn checked<T>(part: Option<&T>, code: impl Fn(&T) -> i16) -> Result<&T, ErrorCode> {
+    let part = part.ok_or(ErrorCode::NetworkException)?;
+    match ErrorCode::from_code(code(part)) {
+        Some(ErrorCode::None) => Ok(part),
+        code => Err(code.unwrap_or(ErrorCode::UnknownServerError)),
+    }
+}

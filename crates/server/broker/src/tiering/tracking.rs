@@ -1,0 +1,522 @@
+//! Follows the partitions that have or may get remote segments, and finds their uploads and deletions.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use milena_base::{
+    Epoch, Instant, Now, Offset, Plant, Timestamp, TopicIdPartition, Uuid, planted, reached,
+};
+use milena_config::TopicSettings;
+use milena_log::{LeaderEpochs, Log, SegmentSummary};
+use milena_metadata::{ConfigResource, Image, Topic};
+use milena_tiered::RemoteLog;
+use milena_tiered::catalog::{Entry, MetadataRecord};
+use milena_tiered::plan::{self, Backlog, CopyLag, LocalLog, Retention};
+use tracing::info;
+
+use super::Manager;
+use super::options::Backoff;
+use crate::counts::tiering::Tiers;
+use crate::events::reply::Outbox;
+use crate::partitions::hosted::Hosted;
+
+/// The number of partitions that are inspected before the next event is handled.
+const INSPECTIONS_MAX: usize = 256;
+/// The leader of a shard cleans up after its deleted topics. Because it may be an Apache Kafka broker, which does not,
+/// any broker takes over after this many task intervals without progress.
+const TAKEOVER_INTERVALS: u32 = 4;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mode {
+    Follower,
+    Leader(Epoch),
+    /// This broker leads, and tiering was disabled with `remote.log.delete.on.disable` (KIP-950).
+    Disabled(Epoch),
+    /// The deletion of the topic is recorded.
+    Deleted,
+}
+
+pub(super) struct Tracked {
+    pub topic: Arc<str>,
+    pub mode: Mode,
+    /// `None` if copying is disabled.
+    pub copy_lag: Option<CopyLag>,
+    retention: Retention,
+    /// The ticket that must be reached before the partition's metadata is current for its mode.
+    ticket: Option<u64>,
+    inspect_at: Instant,
+    changed_at: Instant,
+    /// The segments to delete, with their total size.
+    pub expired: VecDeque<(Offset, Uuid, u32)>,
+    pub expired_bytes: u64,
+    pub upload_backoff: Backoff,
+    pub delete_backoff: Backoff,
+}
+
+impl Tracked {
+    pub fn is_tiered(&self) -> bool {
+        matches!(self.mode, Mode::Follower | Mode::Leader(_))
+    }
+
+    pub fn is_current(&self) -> bool {
+        self.ticket.is_none()
+    }
+}
+
+/// A leader's log at one moment.
+pub(super) struct LeaderView {
+    pub hosted: Arc<Hosted>,
+    pub local: LocalLog,
+    pub highest_remote: Option<Offset>,
+    pub segments: Vec<SegmentSummary>,
+}
+
+impl Manager {
+    /// Applies the roles and the configuration of these partitions.
+    pub(super) fn track(&mut self, ids: &[TopicIdPartition], now: Now) {
+        let image = self.broker.view.image();
+        let mut cached: Option<(Uuid, Option<TopicSettings>)> = None;
+        for id in ids {
+            let Some(topic) = image.topics.get(id.topic_id) else {
+                self.track_missing(*id, now);
+                continue;
+            };
+            self.pending.remove(*id, &*self.broker.partitions.dirs.disk);
+            if cached.as_ref().is_none_or(|(of, _)| *of != topic.id) {
+                cached = Some((topic.id, self.remote_settings(&image, topic)));
+            }
+            let settings = cached.as_ref().and_then(|(_, settings)| settings.as_ref());
+            let mode = settings.and_then(|settings| self.mode_of(topic, id.partition, settings));
+            let Some((mode, settings)) = mode.zip(settings) else {
+                self.untrack(*id);
+                continue;
+            };
+            let tracked = self.set_mode(*id, &topic.name, mode, now);
+            tracked.copy_lag = CopyLag::of(settings);
+            tracked.retention = Retention::of(settings);
+        }
+    }
+
+    /// The settings of a topic that has any key of tiered storage. Resolving settings is too slow for all topics.
+    fn remote_settings(&self, image: &Image, topic: &Topic) -> Option<TopicSettings> {
+        let own = image.configs.get(&ConfigResource::topic(&topic.name));
+        let is_remote = own.keys().any(|key| key.starts_with("remote."));
+        is_remote.then(|| self.broker.view.topic_settings(image, &topic.name))
+    }
+
+    fn mode_of(&self, topic: &Topic, index: i32, settings: &TopicSettings) -> Option<Mode> {
+        let (assigned, me) = (topic.partitions.get(&index)?, self.broker.view.node().0);
+        let led = (assigned.leader == me).then_some(Epoch(assigned.leader_epoch));
+        if settings.remote_storage_enable {
+            let is_hosted = assigned.replicas.contains(&me);
+            is_hosted.then(|| led.map_or(Mode::Follower, Mode::Leader))
+        } else {
+            led.filter(|_| settings.remote_log_delete_on_disable)
+                .map(Mode::Disabled)
+        }
+    }
+
+    /// Handles a partition whose topic is not in the cluster metadata. That alone does not prove a deletion.
+    fn track_missing(&mut self, id: TopicIdPartition, now: Now) {
+        let name = self.topic.log(id).map(|log| log.topic().clone());
+        if self.is_deletion_recorded(id) || self.pending.partitions.contains(&id) {
+            self.set_mode(id, &name.unwrap_or_default(), Mode::Deleted, now);
+        } else {
+            self.untrack(id);
+        }
+    }
+
+    fn is_deletion_recorded(&self, id: TopicIdPartition) -> bool {
+        self.topic.shard_of(id).is_deleted(id)
+            || self.topic.log(id).is_some() && planted(Plant::SweepUnknownTopic)
+    }
+
+    fn set_mode(
+        &mut self,
+        id: TopicIdPartition,
+        topic: &str,
+        mode: Mode,
+        now: Now,
+    ) -> &mut Tracked {
+        if self.tracked.get(&id).is_none_or(|old| old.mode != mode) {
+            // Readers keep the segments across a change of leader.
+            if matches!(mode, Mode::Follower | Mode::Leader(_)) {
+                self.forget(id);
+            } else {
+                self.untrack(id);
+            }
+            let index = self.topic.index_of(id);
+            let ticket = self.topic.barrier(index);
+            self.loading.entry(index).or_default().insert(ticket, id);
+            let tracked = Tracked {
+                topic: topic.into(),
+                mode,
+                copy_lag: None,
+                retention: Retention::default(),
+                ticket: Some(ticket),
+                inspect_at: Instant::NEVER,
+                changed_at: now.mono,
+                expired: VecDeque::new(),
+                expired_bytes: 0,
+                upload_backoff: Backoff::default(),
+                delete_backoff: Backoff::default(),
+            };
+            self.tracked.insert(id, tracked);
+        }
+        self.tracked.get_mut(&id).expect("inserted above")
+    }
+
+    fn forget(&mut self, id: TopicIdPartition) -> Option<Tracked> {
+        let tracked = self.tracked.remove(&id)?;
+        self.timers.remove(&(tracked.inspect_at, id));
+        let loading = self.loading.get_mut(&self.topic.index_of(id));
+        if let Some((loading, ticket)) = loading.zip(tracked.ticket) {
+            loading.remove(&ticket);
+        }
+        self.broker
+            .view
+            .counts
+            .tiering
+            .lock()
+            .partitions
+            .remove(&id);
+        Some(tracked)
+    }
+
+    fn untrack(&mut self, id: TopicIdPartition) {
+        let Some(tracked) = self.forget(id) else {
+            return;
+        };
+        self.broker.remote.catalog.withdraw(id);
+        let siblings =
+            TopicIdPartition::new(id.topic_id, 0)..=TopicIdPartition::new(id.topic_id, i32::MAX);
+        if self.tracked.range(siblings).next().is_none() {
+            self.broker
+                .view
+                .counts
+                .tiering
+                .lock()
+                .topics
+                .remove(&tracked.topic);
+        }
+    }
+
+    /// Starts again after replayed metadata was discarded or replaced.
+    pub(super) fn reload(&mut self, now: Now) {
+        self.cancel_jobs();
+        let mut ids: Vec<TopicIdPartition> = self.tracked.keys().copied().collect();
+        for id in &ids {
+            self.untrack(*id);
+        }
+        ids.extend(
+            self.topic
+                .partitions()
+                .filter(|id| self.is_deletion_recorded(*id)),
+        );
+        self.track(&ids, now);
+    }
+
+    /// Activates the partitions whose tickets are reached.
+    pub(super) fn finish_loading(&mut self, now: Now, out: &mut Outbox) {
+        let mut loaded = Vec::new();
+        for (index, tickets) in &mut self.loading {
+            while let Some(first) = tickets.first_entry()
+                && *first.key() <= self.topic.reached(*index)
+            {
+                loaded.push(first.remove());
+            }
+        }
+        for id in loaded {
+            let Some(tracked) = self.tracked.get_mut(&id) else {
+                continue;
+            };
+            tracked.ticket = None;
+            if tracked.is_tiered() {
+                self.broker.remote.catalog.publish(self.remote_log(id));
+                self.refresh(id, out);
+                self.broker.waiting.wake(id, out);
+            }
+            self.inspect_by(id, now.mono);
+        }
+    }
+
+    pub(super) fn remote_log(&self, id: TopicIdPartition) -> RemoteLog {
+        self.topic.log(id).cloned().unwrap_or_else(|| {
+            let topic = self.tracked.get(&id).map(|tracked| tracked.topic.clone());
+            RemoteLog::empty(topic.unwrap_or_default(), id)
+        })
+    }
+
+    pub(super) fn on_segments_changed(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
+        if !self.tracked.contains_key(&id) && self.is_deletion_recorded(id) {
+            self.track(&[id], now);
+        }
+        let catalog = &self.broker.remote.catalog;
+        if catalog.log(id).is_some() {
+            catalog.publish(self.remote_log(id));
+        }
+        let Some(tracked) = self.tracked.get_mut(&id).filter(|t| t.is_current()) else {
+            return;
+        };
+        tracked.changed_at = now.mono;
+        if tracked.is_tiered() {
+            self.refresh(id, out);
+        } else if tracked.expired.is_empty() {
+            self.inspect_by(id, now.mono);
+        }
+    }
+
+    /// Moves a partition's next inspection forward to `at`.
+    pub(super) fn inspect_by(&mut self, id: TopicIdPartition, at: Instant) {
+        if let Some(tracked) = self.tracked.get_mut(&id)
+            && tracked.is_current()
+            && at < tracked.inspect_at
+        {
+            self.timers.remove(&(tracked.inspect_at, id));
+            self.timers.insert((at, id));
+            tracked.inspect_at = at;
+        }
+    }
+
+    pub(super) fn inspect_due(&mut self, now: Now, out: &mut Outbox) {
+        for _ in 0..INSPECTIONS_MAX {
+            let Some((at, id)) = self
+                .timers
+                .first()
+                .copied()
+                .filter(|(at, _)| *at <= now.mono)
+            else {
+                return;
+            };
+            self.timers.remove(&(at, id));
+            let Some(tracked) = self.tracked.get_mut(&id) else {
+                continue;
+            };
+            tracked.inspect_at = Instant::NEVER;
+            let mode = tracked.mode;
+            self.inspect_by(id, now.mono + self.options.interval);
+            match mode {
+                Mode::Follower => drop(self.refresh(id, out)),
+                Mode::Leader(_) => self.inspect_leader(id, now, out),
+                Mode::Disabled(_) => self.expire_all(id, now),
+                Mode::Deleted => self.inspect_deleted(id, now),
+            }
+        }
+    }
+
+    /// The partition's replica, if this broker still leads it in this epoch.
+    pub(super) fn led(&self, id: TopicIdPartition, epoch: Epoch) -> Option<Arc<Hosted>> {
+        let hosted = self.broker.partitions.hosted(id)?;
+        hosted
+            .partition
+            .leader_for(epoch.0)
+            .is_ok()
+            .then_some(hosted)
+    }
+
+    /// Sets the highest remote offset of a tiered replica. For a leader, also updates the log start and the metrics, and
+    /// returns its log.
+    pub(super) fn refresh(&mut self, id: TopicIdPartition, out: &mut Outbox) -> Option<LeaderView> {
+        let mode = self.tracked.get(&id).filter(|t| t.is_current())?.mode;
+        if self.is_purge_unrecorded(id) {
+            return None;
+        }
+        let (partitions, remote) = (self.broker.partitions.clone(), self.remote_log(id));
+        let hosted = partitions.hosted(id)?;
+        let begun = partitions.begin_unless_silent(&hosted)?;
+        // The lock keeps a truncation from coming between the computation and its use.
+        let (mut local, highest_remote) = hosted.partition.with_log(|log| {
+            let local = local_log(&hosted, log);
+            let highest_remote = plan::highest_remote(&remote, &local);
+            log.set_highest_remote(highest_remote);
+            (local, highest_remote)
+        })?;
+        let Mode::Leader(epoch) = mode else {
+            return None;
+        };
+        self.led(id, epoch)?;
+        let first = plan::first_available(&remote, &local);
+        if first > local.log_start && self.raise_log_start(&hosted, first, out) {
+            reached("a leader raises the log start to its first remote segment");
+            local = hosted.partition.with_log(|log| local_log(&hosted, log))?;
+        }
+        let segments = hosted.partition.reader().segment_summaries();
+        let segments = segments
+            .map_err(|fault| partitions.on_fault(fault, out))
+            .ok()?;
+        drop(begun);
+        self.publish_tiers(id, plan::backlog(&segments, &local, highest_remote));
+        Some(LeaderView {
+            hosted,
+            local,
+            highest_remote,
+            segments,
+        })
+    }
+
+    fn publish_tiers(&self, id: TopicIdPartition, copy_lag: Backlog) {
+        let (Some(tracked), remote) = (self.tracked.get(&id), self.remote_log(id)) else {
+            return;
+        };
+        let size = |segments: usize, bytes| Backlog {
+            segments: segments as u64,
+            bytes,
+        };
+        let tiers = Tiers {
+            remote: size(remote.len(), remote.size_bytes()),
+            copy_lag: tracked.copy_lag.map_or(Backlog::default(), |_| copy_lag),
+            delete_lag: size(tracked.expired.len(), tracked.expired_bytes),
+        };
+        let mut counts = self.broker.view.counts.tiering.lock();
+        counts
+            .partitions
+            .insert(id, (remote.topic().clone(), tiers));
+    }
+
+    /// Returns whether the log start is now at least `offset`.
+    fn raise_log_start(&self, hosted: &Hosted, offset: Offset, out: &mut Outbox) -> bool {
+        let is_raised = hosted.partition.delete_records(offset).is_ok();
+        if is_raised {
+            info!(partition = %hosted.partition.name, log_start = offset.0,
+                "Raised the log start offset, because earlier remote segments have expired or are deleted.");
+            // Followers learn the log start from their fetches.
+            self.broker.waiting.wake(hosted.partition.id, out);
+        }
+        is_raised
+    }
+
+    fn inspect_leader(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
+        let Some(view) = self.refresh(id, out) else {
+            return;
+        };
+        let tracked = &self.tracked[&id];
+        if tracked.copy_lag.is_some() && self.options.may_upload {
+            self.roll_if_old(&view.hosted, now, out);
+            self.uploads.enqueue(id);
+        }
+        // While deletion is disabled, expired records stay readable.
+        let may_delete = self.options.may_delete;
+        let retention = if may_delete {
+            tracked.retention
+        } else {
+            Retention::default()
+        };
+        let is_unsent = |segment: &&SegmentSummary| Some(segment.base) > view.highest_remote;
+        let unsent = view.segments.iter().filter(is_unsent);
+        let unsent_bytes = unsent.map(|segment| u64::from(segment.size)).sum();
+        let remote = self.remote_log(id);
+        let expiry = plan::expire(&remote, &view.local, unsent_bytes, retention, now.wall);
+        if expiry.log_start == view.local.log_start
+            || self.raise_log_start(&view.hosted, expiry.log_start, out)
+        {
+            self.set_expired(id, expiry.segments.into_iter(), now);
+            self.publish_tiers(
+                id,
+                plan::backlog(&view.segments, &view.local, view.highest_remote),
+            );
+        }
+    }
+
+    /// Closes the active segment if its records have waited for `remote.storage.upload.max.age.ms`.
+    fn roll_if_old(&self, hosted: &Hosted, now: Now, out: &mut Outbox) {
+        let Some(age_ms) = self.options.upload_age_ms_max else {
+            return;
+        };
+        let before = Timestamp(now.wall.0.saturating_sub(age_ms));
+        let _begun = self.broker.partitions.begin_in(hosted);
+        let rolled = hosted
+            .partition
+            .with_log(|log| log.roll_if_older(before, now.mono));
+        if let Some(Err(fault)) = rolled {
+            self.broker.partitions.on_fault(fault, out);
+        }
+    }
+
+    fn set_expired<'a>(
+        &mut self,
+        id: TopicIdPartition,
+        entries: impl Iterator<Item = &'a Entry>,
+        now: Now,
+    ) {
+        let Some(tracked) = self.tracked.get_mut(&id) else {
+            return;
+        };
+        tracked.expired = entries.map(|e| (e.start, e.id, e.size)).collect();
+        tracked.expired_bytes = tracked.expired.iter().map(|e| u64::from(e.2)).sum();
+        if !tracked.expired.is_empty() && tracked.delete_backoff.until <= now.mono {
+            self.deletions.enqueue(id);
+        }
+    }
+
+    fn expire_all(&mut self, id: TopicIdPartition, now: Now) {
+        let remote = self.remote_log(id);
+        // A leader that was replaced must not delete the uploads of a successor that has enabled tiering again.
+        let epoch_max = match self.tracked[&id].mode {
+            Mode::Disabled(epoch) => epoch,
+            _ => Epoch(i32::MAX),
+        };
+        let entries = remote.entries(Offset::ZERO);
+        self.set_expired(id, entries.filter(|e| e.last_epoch() <= epoch_max), now);
+        if remote.is_empty() {
+            self.broker
+                .view
+                .counts
+                .tiering
+                .lock()
+                .partitions
+                .remove(&id);
+        } else {
+            self.publish_tiers(id, Backlog::default());
+        }
+    }
+
+    fn inspect_deleted(&mut self, id: TopicIdPartition, now: Now) {
+        let topic = self.topic.log(id).map(|log| log.topic().clone());
+        let is_recorded = self.is_deletion_recorded(id);
+        if is_recorded || topic.is_none() {
+            self.pending.remove(id, &*self.broker.partitions.dirs.disk);
+        }
+        let Some(topic) = topic else {
+            return self.untrack(id);
+        };
+        let Some(tracked) = self.tracked.get_mut(&id) else {
+            return;
+        };
+        tracked.topic = topic.clone();
+        let idle = now.mono.since(tracked.changed_at);
+        if !self.topic.is_led_here(id)
+            && idle < self.options.interval.saturating_mul(TAKEOVER_INTERVALS)
+        {
+            return;
+        }
+        if is_recorded {
+            reached("the remote segments of a deleted topic are cleaned up");
+            return self.expire_all(id, now);
+        }
+        let record = MetadataRecord::PartitionDeleted {
+            topic,
+            partition: id,
+            broker: self.broker.view.node(),
+            event_timestamp: now.wall,
+        };
+        if let Ok(value) = record.encode() {
+            self.topic.write(id, None, vec![value]);
+        }
+    }
+}
+
+fn local_log(hosted: &Hosted, log: &Log) -> LocalLog {
+    let (reader, offsets) = (log.reader(), hosted.partition.offsets());
+    let mut epochs = LeaderEpochs::default();
+    for entry in reader.epoch_entries() {
+        epochs.assign(entry.epoch, entry.start_offset);
+    }
+    LocalLog {
+        log_start: offsets.log_start,
+        local_start: reader.local_start(),
+        last_stable: offsets.last_stable,
+        log_end: offsets.log_end,
+        leader_epoch: hosted.partition.role().leader_epoch,
+        epochs,
+    }
+}
