@@ -16,5 +16,7 @@ pub mod store;
 
 pub use catalog::{Catalog, RemoteLog};
 pub use segment::{SegmentId, SegmentMetadata, SegmentState};
-pub use storage::{IndexKind, RecordRange, RemoteError, RemoteRecords, RemoteStorage};
+pub use storage::{
+    IndexKind, RecordRange, RemoteError, RemoteRecords, RemoteStorage, StorageSettings,
+};
 pub use store::{Runtime, Store, StoreError};

@@ -1,11 +1,42 @@
 //! Uploads, reads and deletes remote segments.
-#![allow(unused_variables)]
+//!
+//! A read finds its position in `streams` or in the offset index, takes bytes from `cache`, and verifies them in `scan`.
+//! `download` fills the cache. `upload` writes and deletes objects, and `blob` stores Milena's own backups.
+
+mod blob;
+mod cache;
+mod download;
+mod read;
+mod scan;
+mod settings;
+mod streams;
+#[cfg(test)]
+mod tests;
+mod upload;
+mod waiting;
+
+use std::fmt;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use milena_base::{Offset, Timestamp};
-use milena_log::{AbortedTxn, ClosedSegment, FoundOffset};
+use futures_util::{StreamExt, stream};
+use milena_base::{Instant, Offset, Timestamp, TopicIdPartition};
+use milena_log::{AbortedTxn, ClosedSegment, FoundOffset, TXN_ENTRY_BYTES, parse_txn_index};
 
+pub use crate::objects::IndexKind;
+use crate::objects::{
+    Invalid, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, Manifest, ObjectKeys, partition_directory,
+};
+use crate::store::{ObjectInfo, Runtime, Store, StoreHealth, WatchedStore, lock};
 use crate::{SegmentMetadata, StoreError};
+pub use blob::{BlobReader, BlobWriter};
+use cache::Cache;
+pub use settings::{CompressionMode, ReadLimits, StorageSettings};
+use streams::Streams;
+use waiting::Semaphore;
+
+/// How many manifests a listing downloads at once.
+const LISTING_DOWNLOADS: usize = 16;
 
 /// Why an operation on a remote segment failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -20,16 +51,6 @@ pub enum RemoteError {
     /// Too many reads are pending.
     #[error("too many remote reads are pending")]
     Busy,
-}
-
-/// A file that is stored with a segment's records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum IndexKind {
-    Offset,
-    Timestamp,
-    ProducerSnapshot,
-    LeaderEpoch,
-    Transaction,
 }
 
 /// The batches to read from a segment.
@@ -52,34 +73,109 @@ pub struct RemoteRecords {
     pub next_offset: Option<Offset>,
 }
 
+/// The segments of one partition whose upload is complete, according to the bucket alone.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Listing {
+    /// In the order of their start offsets. They may overlap, or belong to a truncated history.
+    pub segments: Vec<SegmentMetadata>,
+    /// One error for each manifest that is corrupt or whose other objects are missing or too short.
+    pub damaged: Vec<RemoteError>,
+}
+
+/// The use of the cache.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CacheUsage {
+    /// Includes the memory that is reserved for running downloads.
+    pub bytes: usize,
+    pub downloads: usize,
+    pub downloads_max: usize,
+    /// Downloads that wait for memory or for their turn.
+    pub queued: usize,
+}
+
 /// The remote segments of a cluster, with a bounded cache that all readers share. A download completes into the cache
 /// even if its reader has stopped waiting.
-#[derive(Debug)]
-pub struct RemoteStorage {}
+pub struct RemoteStorage(Arc<Shared>);
+
+struct Shared {
+    store: WatchedStore,
+    runtime: Arc<dyn Runtime>,
+    settings: StorageSettings,
+    cache: Mutex<Cache>,
+    streams: Mutex<Streams>,
+    upload_slots: Semaphore,
+    /// When the upload rate limit allows the next write.
+    next_write: Mutex<Instant>,
+}
 
 impl RemoteStorage {
-    /// Writes a segment's objects, and returns its custom metadata.
+    pub fn new(
+        store: Arc<dyn Store>,
+        runtime: Arc<dyn Runtime>,
+        settings: StorageSettings,
+    ) -> RemoteStorage {
+        let masked = settings.masks_prefix.then(|| settings.key_prefix.clone());
+        RemoteStorage(Arc::new(Shared {
+            upload_slots: Semaphore::new(upload::slots(&settings, &*store)),
+            store: WatchedStore::new(store, runtime.clone(), masked),
+            runtime,
+            cache: Mutex::new(Cache::new(settings.cache_bytes, settings.limits)),
+            streams: Mutex::default(),
+            next_write: Mutex::new(Instant::ZERO),
+            settings,
+        }))
+    }
+
+    /// The bucket. Its keys are not relative to [`RemoteStorage::key_prefix`].
+    pub fn store(&self) -> &dyn Store {
+        &self.0.store
+    }
+
+    /// The start of all keys. It need not end with a slash.
+    pub fn key_prefix(&self) -> &str {
+        &self.0.settings.key_prefix
+    }
+
+    pub fn runtime(&self) -> &Arc<dyn Runtime> {
+        &self.0.runtime
+    }
+
+    pub fn health(&self) -> StoreHealth {
+        self.0.store.health()
+    }
+
+    pub fn cache_usage(&self) -> CacheUsage {
+        lock(&self.0.cache).usage()
+    }
+
+    /// Applies the current limits, and frees what has not been used for a long time.
+    pub fn maintain(&self, limits: ReadLimits) {
+        self.0.with_cache(|cache| cache.maintain(limits));
+    }
+
+    /// Writes a segment's objects, and returns its custom metadata. After an error, some objects may exist.
     pub async fn upload(
         &self,
         segment: &SegmentMetadata,
         files: ClosedSegment,
     ) -> Result<Option<Bytes>, RemoteError> {
-        todo!()
+        upload::upload(&self.0, segment, files).await
     }
 
     /// Deletes a segment's objects and the pieces of an interrupted upload. Missing objects are no error.
     pub async fn delete(&self, segment: &SegmentMetadata) -> Result<(), RemoteError> {
-        todo!()
+        upload::delete(&self.0, segment).await
     }
 
-    /// Reads batches, and starts to read ahead. `next` is the segment that a sequential reader needs afterwards.
+    /// Reads batches, and starts to read ahead. `next` is the segment that a sequential reader needs afterwards. The
+    /// result may be shorter than `range` allows, but it is empty only if no batch qualifies.
     pub async fn read(
         &self,
         segment: &SegmentMetadata,
         next: Option<&SegmentMetadata>,
         range: RecordRange,
     ) -> Result<RemoteRecords, RemoteError> {
-        todo!()
+        read::read(&self.0, segment, next, range).await
     }
 
     /// Like [`RemoteStorage::read`], but returns `None` instead of waiting. Network threads call this.
@@ -89,7 +185,7 @@ impl RemoteStorage {
         next: Option<&SegmentMetadata>,
         range: RecordRange,
     ) -> Option<RemoteRecords> {
-        todo!()
+        read::read_cached(&self.0, segment, next, range)
     }
 
     /// One of a segment's files, as Kafka stores it locally. Only the transaction index can be absent.
@@ -98,12 +194,26 @@ impl RemoteStorage {
         segment: &SegmentMetadata,
         kind: IndexKind,
     ) -> Result<Option<Bytes>, RemoteError> {
-        todo!()
+        self.0.index(segment, kind).await
     }
 
     /// The transactions whose abort markers are in this segment.
     pub async fn aborted(&self, segment: &SegmentMetadata) -> Result<Vec<AbortedTxn>, RemoteError> {
-        todo!()
+        if segment.is_txn_index_empty {
+            return Ok(Vec::new());
+        }
+        let bytes = self.index(segment, IndexKind::Transaction).await?;
+        let bytes = bytes.unwrap_or_default();
+        let offsets = segment.start_offset..=segment.end_offset;
+        let fits =
+            |txn: &AbortedTxn| offsets.contains(&txn.last_offset) && txn.first_offset <= txn.last_offset;
+        match parse_txn_index(&bytes) {
+            Ok(txns) if txns.len() * TXN_ENTRY_BYTES == bytes.len() && txns.iter().all(fits) => Ok(txns),
+            _ => {
+                let reason = Invalid("its transaction index does not fit the segment".into());
+                Err(self.0.reject(segment, ObjectKeys::indexes, reason))
+            }
+        }
     }
 
     /// The first record at or after `from` whose timestamp is at least `timestamp`.
@@ -113,6 +223,111 @@ impl RemoteStorage {
         timestamp: Timestamp,
         from: Offset,
     ) -> Result<Option<FoundOffset>, RemoteError> {
-        todo!()
+        read::find_timestamp(&self.0, segment, timestamp, from).await
+    }
+
+    /// Lists a partition's segments from their manifests, without `__remote_log_metadata`.
+    pub async fn list_segments(
+        &self,
+        topic: &str,
+        partition: TopicIdPartition,
+    ) -> Result<Listing, RemoteError> {
+        let directory = self.key_prefix().to_owned() + &partition_directory(topic, partition);
+        let mut sizes = std::collections::BTreeMap::new();
+        let mut add = |object: ObjectInfo| {
+            sizes.insert(object.key, object.size);
+        };
+        self.0.store.list(&directory, &mut add).await?;
+        let keys = sizes.keys().filter(|key| key.ends_with(MANIFEST_SUFFIX));
+        let size_of = |key: String| sizes.get(&key).copied();
+        let reads: Vec<_> = keys.map(|key| self.listed_segment(key, &size_of)).collect();
+        let mut reads = stream::iter(reads).buffered(LISTING_DOWNLOADS);
+        let mut listing = Listing::default();
+        while let Some(result) = reads.next().await {
+            match result {
+                Ok(segment) => listing.segments.push(segment),
+                Err(error @ RemoteError::Corrupt { .. }) => listing.damaged.push(error),
+                // The segment was deleted after the listing.
+                Err(RemoteError::Store(StoreError::NotFound(_))) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(listing)
+    }
+
+    async fn listed_segment(
+        &self,
+        key: &str,
+        size_of: &(dyn Fn(String) -> Option<u64> + Sync),
+    ) -> Result<SegmentMetadata, RemoteError> {
+        let corrupt = |reason| self.0.corrupt(key, reason);
+        let bytes = self.0.store.get(key, MANIFEST_BYTES_MAX).await?;
+        let (manifest, segment) = Manifest::parse_with_segment(&bytes).map_err(corrupt)?;
+        let keys = ObjectKeys::new(self.key_prefix(), &segment);
+        if keys.manifest() != key {
+            return Err(corrupt(Invalid("it describes another segment".into())));
+        }
+        if size_of(keys.log()) < Some(manifest.log_bytes())
+            || size_of(keys.indexes()) < Some(manifest.indexes_bytes())
+        {
+            let reason = "the objects that it describes are missing or truncated";
+            return Err(corrupt(Invalid(reason.into())));
+        }
+        Ok(segment)
+    }
+
+    /// Starts a blob under `key`, which includes the prefix. It is compressed, and encrypted if segments are.
+    pub async fn write_blob(&self, key: &str) -> Result<BlobWriter, RemoteError> {
+        BlobWriter::start(self.0.clone(), key).await
+    }
+
+    /// Opens a blob that [`RemoteStorage::write_blob`] has written.
+    pub async fn read_blob(&self, key: &str) -> Result<BlobReader, RemoteError> {
+        BlobReader::open(self.0.clone(), key).await
+    }
+
+    /// Checks that the bucket exists and permits everything that tiered storage needs. `name` must be unique to this
+    /// node. Unless `may_write` is set, nothing is written or deleted.
+    pub async fn probe(&self, name: &str, may_write: bool) -> Result<(), StoreError> {
+        let store = &self.0.store;
+        let directory = format!("{}milena-probe/", self.key_prefix());
+        let key = format!("{directory}{name}");
+        store.list(&directory, &mut drop).await?;
+        if !may_write {
+            return match store.get(&key, 1024).await {
+                Ok(_) | Err(StoreError::NotFound(_)) => Ok(()),
+                Err(error) => Err(error),
+            };
+        }
+        store.put(&key, Bytes::from_static(b"probe")).await?;
+        let read = store.get(&key, 1024).await;
+        store.delete(&key).await?;
+        read.map(drop)
+    }
+}
+
+impl Shared {
+    fn corrupt(&self, key: &str, Invalid(reason): Invalid) -> RemoteError {
+        let key = self.store.masked(key);
+        RemoteError::Corrupt { key, reason }
+    }
+
+    /// Drops a segment from the cache, because any of its downloads may be the corrupt one, and returns the error.
+    fn reject(
+        self: &Arc<Self>,
+        segment: &SegmentMetadata,
+        object: fn(&ObjectKeys) -> String,
+        reason: Invalid,
+    ) -> RemoteError {
+        self.with_cache(|cache| cache.forget(cache::segment_key(segment)));
+        let keys = ObjectKeys::recorded(&self.settings.key_prefix, segment);
+        let keys = keys.unwrap_or_else(|_| ObjectKeys::new(&self.settings.key_prefix, segment));
+        self.corrupt(&object(&keys), reason)
+    }
+}
+
+impl fmt::Debug for RemoteStorage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("RemoteStorage").field(&self.0.store).finish()
     }
 }

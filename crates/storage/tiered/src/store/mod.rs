@@ -1,12 +1,21 @@
 //! The ports through which tiered storage reaches an object store, timers and randomness.
 
+mod sim_runtime;
+mod sim_store;
+mod watched;
+
 use std::fmt;
 use std::ops::Range;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 pub use futures_util::future::BoxFuture;
 use milena_base::Now;
+
+pub use sim_runtime::SimRuntime;
+pub use sim_store::{SimCounts, SimFaults, SimStore};
+pub use watched::{Failure, Operation, OperationCounts, StoreHealth, WatchedStore};
 
 /// Why a request to the object store failed. Messages never contain credentials.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -19,6 +28,13 @@ pub enum StoreError {
     /// The store is unreachable, slow or overloaded. The request may have taken effect.
     #[error("{0}")]
     Unavailable(String),
+}
+
+impl StoreError {
+    /// The error of [`Store::get`] for an object that exceeds its limit.
+    pub fn too_large(key: &str, bytes_max: u64) -> StoreError {
+        StoreError::Refused(format!("the object {key} is larger than {bytes_max} bytes"))
+    }
 }
 
 pub type StoreResult<'a, T> = BoxFuture<'a, Result<T, StoreError>>;
@@ -36,6 +52,11 @@ pub trait Store: fmt::Debug + Send + Sync {
 
     /// Starts an object that is written in pieces. It is visible only once it is complete.
     fn start_upload<'a>(&'a self, key: &'a str) -> StoreResult<'a, Box<dyn Upload>>;
+
+    /// The most bytes that one [`Upload`] buffers.
+    fn upload_buffer_bytes(&self) -> usize {
+        0
+    }
 
     /// Reads a whole object, and fails if it is larger than `bytes_max`.
     fn get<'a>(&'a self, key: &'a str, bytes_max: u64) -> StoreResult<'a, Bytes>;
@@ -76,4 +97,9 @@ pub trait Runtime: fmt::Debug + Send + Sync {
 
     /// Fills `bytes` with values that are fit for encryption keys.
     fn fill_random(&self, bytes: &mut [u8]);
+}
+
+/// Locks a mutex even if a task has panicked, so that one failed request does not stop all later ones.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

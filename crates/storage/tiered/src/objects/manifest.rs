@@ -1,0 +1,303 @@
+//! The manifest: the JSON object that describes a segment's other two objects.
+
+use std::io;
+
+use milena_base::{BrokerId, Epoch, Offset, Timestamp, TopicIdPartition};
+use milena_log::EpochEntry;
+use serde_json::{Map, Value, json};
+
+use super::{CHUNK_BYTES_MAX, ChunkIndex, Invalid, SEAL_BYTES, WrappedKey, invalid};
+use crate::{SegmentId, SegmentMetadata, SegmentState};
+
+pub(crate) const MANIFEST_BYTES_MAX: u64 = 8 << 20;
+/// Parsed JSON takes about a hundred bytes for each value, however short the value is.
+const VALUES_MAX: usize = 100_000;
+const INDEX_BYTES_MAX: u32 = 256 << 20;
+/// Milena's addition: the CRC-32C of each stored index. The plugin rejects unknown fields everywhere but in
+/// `remoteLogSegmentMetadata`, which it never reads.
+const CHECKSUMS: &str = "indexChecksumsV1";
+
+/// A file that is stored with a segment's records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum IndexKind {
+    Offset,
+    Timestamp,
+    ProducerSnapshot,
+    LeaderEpoch,
+    Transaction,
+}
+
+/// The manifest's names of the kinds, in their order.
+const INDEX_NAMES: [&str; 5] = [
+    "offset",
+    "timestamp",
+    "producerSnapshot",
+    "leaderEpoch",
+    "transaction",
+];
+
+/// The place of a file in the `.indexes` object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct IndexPlace {
+    pub position: u32,
+    pub size: u32,
+    pub checksum: Option<u32>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Manifest {
+    pub chunks: ChunkIndex,
+    /// In the order of [`IndexKind`].
+    pub indexes: [Option<IndexPlace>; 5],
+    pub is_compressed: bool,
+    pub encryption: Option<WrappedKey>,
+}
+
+impl Manifest {
+    pub fn to_json(&self, segment: &SegmentMetadata) -> io::Result<String> {
+        let place = |place: IndexPlace| json!({"position": place.position, "size": place.size});
+        let places = self.indexes.map(|it| it.map_or(Value::Null, place));
+        let indexes: Map<_, _> = INDEX_NAMES.map(String::from).into_iter().zip(places).collect();
+        let encryption = self.encryption.as_ref();
+        let encryption = encryption.map(|key| format!(r#""encryption":{},"#, key.to_json()));
+        let mut metadata = metadata_to_json(segment);
+        metadata[CHECKSUMS] = json!(self.indexes.map(|it| it.and_then(|it| it.checksum)));
+        // The version and the type of the chunk index come first, as the plugin writes them.
+        Ok(format!(
+            r#"{{"version":"1","chunkIndex":{},"segmentIndexes":{},"compression":{},{}"remoteLogSegmentMetadata":{metadata}}}"#,
+            self.chunks.to_json()?,
+            Value::Object(indexes),
+            self.is_compressed,
+            encryption.unwrap_or_default(),
+        ))
+    }
+
+    pub fn parse(bytes: &[u8]) -> Result<Manifest, Invalid> {
+        Manifest::from_json(&parse_json(bytes)?)
+    }
+
+    /// The size of the `.log` object.
+    pub fn log_bytes(&self) -> u64 {
+        self.chunks.stored(&(0..self.chunks.count())).end
+    }
+
+    /// The size of the `.indexes` object.
+    pub fn indexes_bytes(&self) -> u64 {
+        let places = self.indexes.iter().flatten();
+        places.map(|place| u64::from(place.size)).sum()
+    }
+
+    /// Also returns the finished segment that the manifest describes.
+    pub fn parse_with_segment(bytes: &[u8]) -> Result<(Manifest, SegmentMetadata), Invalid> {
+        let json = parse_json(bytes)?;
+        let manifest = Manifest::from_json(&json)?;
+        match metadata_from_json(&json["remoteLogSegmentMetadata"], &manifest) {
+            Some(segment) => Ok((manifest, segment)),
+            None => invalid("its segment metadata is missing or malformed"),
+        }
+    }
+
+    fn from_json(json: &Value) -> Result<Manifest, Invalid> {
+        if json["version"] != "1" {
+            return invalid("its version is not 1");
+        }
+        let Some(is_compressed) = json["compression"].as_bool() else {
+            return invalid("it does not state whether the segment is compressed");
+        };
+        let encryption = WrappedKey::from_json(&json["encryption"])?;
+        let chunks = parse_chunks(&json["chunkIndex"], is_compressed, encryption.is_some())?;
+        Ok(Manifest {
+            chunks,
+            indexes: parse_indexes(json)?,
+            is_compressed,
+            encryption,
+        })
+    }
+}
+
+fn parse_json(bytes: &[u8]) -> Result<Value, Invalid> {
+    let separators = bytes.iter().filter(|byte| b",[{".contains(byte));
+    if separators.count() > VALUES_MAX {
+        return invalid("it has too many values");
+    }
+    serde_json::from_slice(bytes).or_else(|error| invalid(format!("it is not JSON: {error}")))
+}
+
+/// A field that is a Java `int` and not negative.
+fn size(json: &Value, name: &str) -> Result<u32, Invalid> {
+    match json[name].as_u64() {
+        Some(value) if value <= i32::MAX as u64 => Ok(value as u32),
+        _ => invalid(format!("its field {name} is missing or out of range")),
+    }
+}
+
+fn parse_chunks(json: &Value, is_compressed: bool, is_encrypted: bool) -> Result<ChunkIndex, Invalid> {
+    let chunk_bytes = size(json, "originalChunkSize")?;
+    let file_bytes = size(json, "originalFileSize")?;
+    let is_read_whole = is_compressed || is_encrypted;
+    if chunk_bytes == 0 || (is_read_whole && chunk_bytes.min(file_bytes) > CHUNK_BYTES_MAX) {
+        return invalid(format!("its chunks have {chunk_bytes} bytes"));
+    }
+    match (json["type"].as_str(), json["transformedChunks"].as_str()) {
+        (Some("variable"), Some(sizes)) if is_compressed => {
+            ChunkIndex::decode(chunk_bytes, file_bytes, sizes)
+        }
+        (Some("fixed"), None) if !is_compressed => {
+            // The stored sizes follow from the original ones.
+            let overhead = if is_encrypted { SEAL_BYTES } else { 0 };
+            if file_bytes > chunk_bytes && size(json, "transformedChunkSize")? != chunk_bytes + overhead {
+                return invalid("its chunk sizes contradict each other");
+            }
+            Ok(ChunkIndex::fixed(chunk_bytes, file_bytes, overhead))
+        }
+        _ => invalid("the type of its chunk index does not fit its compression"),
+    }
+}
+
+fn parse_indexes(json: &Value) -> Result<[Option<IndexPlace>; 5], Invalid> {
+    let checksums = &json["remoteLogSegmentMetadata"][CHECKSUMS];
+    let mut places = [None; 5];
+    let mut end = 0;
+    for (at, name) in INDEX_NAMES.into_iter().enumerate() {
+        let Some(place) = json["segmentIndexes"].get(name) else {
+            return invalid(format!("it lacks the {name} index"));
+        };
+        if place.is_null() && at == IndexKind::Transaction as usize {
+            continue;
+        }
+        let (position, size) = (size(place, "position")?, size(place, "size")?);
+        if position != end || size > INDEX_BYTES_MAX {
+            return invalid(format!("the place of its {name} index is wrong"));
+        }
+        end += size;
+        let checksum = checksums[at].as_u64().map(|checksum| checksum as u32);
+        places[at] = Some(IndexPlace {
+            position,
+            size,
+            checksum,
+        });
+    }
+    Ok(places)
+}
+
+fn metadata_to_json(segment: &SegmentMetadata) -> Value {
+    let id = &segment.id;
+    let epoch = |entry: &EpochEntry| (entry.epoch.0.to_string(), json!(entry.start_offset.0));
+    let epochs: Map<_, _> = segment.epochs.iter().map(epoch).collect();
+    json!({
+        "remoteLogSegmentId": {
+            "topicIdPartition": {
+                "topicId": id.partition.topic_id.to_string(),
+                "topicPartition": {"topic": &*id.topic, "partition": id.partition.partition},
+            },
+            "id": id.id.to_string(),
+        },
+        "startOffset": segment.start_offset.0,
+        "endOffset": segment.end_offset.0,
+        "maxTimestampMs": segment.max_timestamp.0,
+        "brokerId": segment.broker.0,
+        "eventTimestampMs": segment.event_timestamp.0,
+        "segmentLeaderEpochs": epochs,
+        "txnIdxEmpty": segment.is_txn_index_empty,
+    })
+}
+
+fn metadata_from_json(json: &Value, manifest: &Manifest) -> Option<SegmentMetadata> {
+    let int = |json: &Value| i32::try_from(json.as_i64()?).ok();
+    let id = &json["remoteLogSegmentId"];
+    let partition = &id["topicIdPartition"]["topicPartition"];
+    let topic_id = id["topicIdPartition"]["topicId"].as_str()?.parse().ok()?;
+    let mut epochs = Vec::new();
+    for (epoch, offset) in json["segmentLeaderEpochs"].as_object()? {
+        epochs.push(EpochEntry {
+            epoch: Epoch(epoch.parse().ok()?),
+            start_offset: Offset(offset.as_i64()?),
+        });
+    }
+    epochs.sort_by_key(|entry| entry.epoch);
+    let (start, end) = (json["startOffset"].as_i64()?, json["endOffset"].as_i64()?);
+    let transactions = manifest.indexes[IndexKind::Transaction as usize];
+    let segment = SegmentMetadata {
+        id: SegmentId {
+            topic: partition["topic"].as_str()?.into(),
+            partition: TopicIdPartition::new(topic_id, int(&partition["partition"])?),
+            id: id["id"].as_str()?.parse().ok()?,
+        },
+        start_offset: Offset(start),
+        end_offset: Offset(end),
+        broker: BrokerId(int(&json["brokerId"])?),
+        max_timestamp: Timestamp(json["maxTimestampMs"].as_i64()?),
+        event_timestamp: Timestamp(json["eventTimestampMs"].as_i64()?),
+        epochs,
+        size: manifest.chunks.file_bytes,
+        custom_metadata: None,
+        state: SegmentState::CopyFinished,
+        is_txn_index_empty: transactions.is_none_or(|place| place.size == 0),
+    };
+    (0 <= start && start <= end && end < i64::MAX && !segment.epochs.is_empty()).then_some(segment)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::objects::{CustomField, ObjectKeys, custom_metadata};
+
+    /// Written by version 1.0.0 of the plugin.
+    const PLAIN: &str = r#"{"version":"1",
+        "chunkIndex":{"type":"fixed","originalChunkSize":262144,"originalFileSize":1042384,
+            "transformedChunkSize":262144,"finalTransformedChunkSize":255952},
+        "segmentIndexes":{"offset":{"position":0,"size":120},"timestamp":{"position":120,"size":180},
+            "producerSnapshot":{"position":300,"size":56},"leaderEpoch":{"position":356,"size":8},"transaction":null},
+        "compression":false,
+        "remoteLogSegmentMetadata":{"remoteLogSegmentId":{"topicIdPartition":{"topicId":"9Z8TxjZdREigxGBGXDk3hg",
+            "topicPartition":{"topic":"plain","partition":0}},"id":"8gBSANCBSaatT2j8CFg9PA"},
+            "startOffset":0,"endOffset":1023,"maxTimestampMs":1798235090838,"brokerId":1,
+            "eventTimestampMs":1798238747949,"segmentLeaderEpochs":{"0":0},"txnIdxEmpty":true}}"#;
+
+    #[test]
+    fn the_plugins_manifest_is_written_back_with_only_the_checksums_added() {
+        let manifest = Manifest::parse(PLAIN.as_bytes()).unwrap();
+        let segment = Manifest::parse_with_segment(PLAIN.as_bytes()).unwrap().1;
+        let mut written = parse_json(manifest.to_json(&segment).unwrap().as_bytes()).unwrap();
+        let metadata = written["remoteLogSegmentMetadata"].as_object_mut().unwrap();
+        assert!(metadata.remove(CHECKSUMS).is_some());
+        assert_eq!(written, parse_json(PLAIN.as_bytes()).unwrap());
+    }
+
+    #[test]
+    fn keys_and_custom_metadata_are_the_plugins() {
+        let mut segment = Manifest::parse_with_segment(PLAIN.as_bytes()).unwrap().1;
+        let key = "pre/plain-9Z8TxjZdREigxGBGXDk3hg/0/00000000000000000000-8gBSANCBSaatT2j8CFg9PA.log";
+        assert_eq!(ObjectKeys::new("pre/", &segment).log(), key);
+        let mut fields = BTreeSet::from([CustomField::RemoteSize, CustomField::ObjectPrefix]);
+        let bytes = custom_metadata(&fields, "pre/", &segment, 1_043_477).unwrap();
+        assert_eq!(bytes, &b"\x02\x00\x03\xaa\xb0\x7f\x01\x05\x05pre/"[..]);
+        fields.insert(CustomField::ObjectKey);
+        let bytes = custom_metadata(&fields, "pre/", &segment, 1).unwrap();
+        segment.custom_metadata = Some(bytes.clone());
+        assert_eq!(ObjectKeys::recorded("new/", &segment).unwrap().log(), key);
+        for length in 1..bytes.len() {
+            segment.custom_metadata = Some(bytes.slice(..length));
+            assert!(ObjectKeys::recorded("new/", &segment).is_err(), "{length}");
+        }
+    }
+
+    #[test]
+    fn contradictory_manifests_are_rejected() {
+        for (old, new) in [
+            (r#""version":"1""#, r#""version":"2""#),
+            (r#""originalChunkSize":262144"#, r#""originalChunkSize":0"#),
+            (r#""transformedChunkSize":262144"#, r#""transformedChunkSize":9"#),
+            (r#""originalFileSize":1042384"#, r#""originalFileSize":-1"#),
+            (r#""compression":false"#, r#""compression":true"#),
+            (r#""compression":false"#, r#""compression":false,"encryption":{}"#),
+            (r#""size":180"#, r#""size":181"#),
+            (r#""size":8}"#, r#""size":2000000000}"#),
+            (r#""transaction""#, r#""transactiom""#),
+        ] {
+            assert!(Manifest::parse(PLAIN.replace(old, new).as_bytes()).is_err(), "{new}");
+        }
+    }
+}

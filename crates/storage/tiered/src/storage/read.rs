@@ -1,0 +1,388 @@
+//! Reads batches through the cache, and reads ahead of sequential readers.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_base::{Epoch, Offset, Timestamp};
+use milena_log::{FoundOffset, parse_time_index};
+use milena_records::{LOG_OVERHEAD_BYTES, Limits, batches};
+
+use super::cache::{Cache, DELIVERED_LEASE, Found, Part, SegmentKey, segment_key};
+use super::download::{Job, Layout};
+use super::scan::{Place, Scan, Selected, Step};
+use super::streams::Cursor;
+use super::{IndexKind, RecordRange, RemoteError, RemoteRecords, Shared};
+use crate::objects::{Invalid, ObjectKeys};
+use crate::store::lock;
+use crate::{SegmentMetadata, StoreError};
+
+const DOWNLOAD_BYTES_MIN: usize = 32 << 10;
+/// Also the most that one read returns, unless its first batch is larger.
+const DOWNLOAD_BYTES_MAX: usize = 4 << 20;
+/// Sustains about 500 MB/s if a request takes 50 ms.
+const AHEAD_BYTES_MAX: usize = 28 << 20;
+/// Read-ahead is at most this fraction of what the reader has consumed, so wherever the reader stops, less than a tenth
+/// was downloaded in vain.
+const AHEAD_DIVISOR: u64 = 11;
+/// The bytes that a search for a timestamp reads at once.
+const SEARCH_BYTES: u32 = 64 << 10;
+
+struct Read<'a> {
+    shared: &'a Arc<Shared>,
+    scan: Scan<'a>,
+    key: SegmentKey,
+    place: Place,
+    /// The bytes of the segment from the place on.
+    held: Bytes,
+    /// The size of the allocation that `held` keeps alive.
+    pinned: usize,
+    streak: u64,
+}
+
+pub(super) async fn read(
+    shared: &Arc<Shared>,
+    segment: &SegmentMetadata,
+    next: Option<&SegmentMetadata>,
+    range: RecordRange,
+) -> Result<RemoteRecords, RemoteError> {
+    let (mut read, is_placed) = Read::begin(shared, segment, range);
+    if !is_placed {
+        let index = hint(shared.index(segment, IndexKind::Offset).await)?;
+        read.place = Place::from_index(segment, &index, range.offset);
+    }
+    // Every round adds bytes or moves the place forward, except for the one return to the start.
+    loop {
+        match read.step(0) {
+            Ok(Step::Done(selected)) => return Ok(read.finish(selected, next)),
+            Ok(Step::Need(bytes)) => read.download(bytes).await?,
+            Err(reason) => {
+                let error = shared.reject(segment, ObjectKeys::log, reason);
+                if !read.place.is_hint() {
+                    return Err(error);
+                }
+                (read.place, read.held) = (Place::start(segment), Bytes::new());
+            }
+        }
+    }
+}
+
+pub(super) fn read_cached(
+    shared: &Arc<Shared>,
+    segment: &SegmentMetadata,
+    next: Option<&SegmentMetadata>,
+    range: RecordRange,
+) -> Option<RemoteRecords> {
+    let (mut read, is_placed) = Read::begin(shared, segment, range);
+    if !is_placed {
+        let key = (read.key, Part::Index(IndexKind::Offset));
+        let Found::Ready(index) = shared.with_cache(|cache| cache.metadata(key))? else {
+            return None;
+        };
+        read.place = Place::from_index(segment, &index.into_bytes(), range.offset);
+    }
+    let mut needed = 0;
+    // A few rounds cover a skipped batch and a large first one, and limit the time on a network thread.
+    for _ in 0..4 {
+        // `read` reports a corrupt batch and drops it from the cache.
+        match read.step(needed).ok()? {
+            Step::Done(selected) => return Some(read.finish(selected, next)),
+            Step::Need(bytes) => needed = bytes,
+        }
+    }
+    None
+}
+
+/// An offset or time index only speeds up a search, so a damaged one is treated as empty.
+fn hint(index: Result<Option<Bytes>, RemoteError>) -> Result<Bytes, RemoteError> {
+    match index {
+        Err(RemoteError::Corrupt { .. } | RemoteError::Store(StoreError::NotFound(_))) => Ok(Bytes::new()),
+        index => Ok(index?.unwrap_or_default()),
+    }
+}
+
+impl<'a> Read<'a> {
+    /// Also returns whether the place is known without the index.
+    fn begin(shared: &'a Arc<Shared>, segment: &'a SegmentMetadata, range: RecordRange) -> (Read<'a>, bool) {
+        let (key, now) = (segment_key(segment), shared.runtime.now().mono);
+        let cursor = lock(&shared.streams).begin(key, range.offset, now);
+        if let Some(Cursor { segment, returned, .. }) = cursor.clone() {
+            shared.with_cache(|cache| cache.release(segment, returned, Duration::ZERO));
+        }
+        let place = match &cursor {
+            Some(cursor) if cursor.segment == key => Some(Place::at(cursor.returned.end, cursor.offset)),
+            _ => (range.offset <= segment.start_offset).then(|| Place::start(segment)),
+        };
+        let batch_bytes_max = shared.settings.batch_bytes_max;
+        let read = Read {
+            shared,
+            scan: Scan {
+                segment,
+                range,
+                batch_bytes_max,
+            },
+            key,
+            place: place.unwrap_or(Place::start(segment)),
+            held: Bytes::new(),
+            pinned: 0,
+            streak: cursor.map_or(0, |cursor| cursor.streak),
+        };
+        (read, place.is_some())
+    }
+
+    fn held_end(&self) -> u32 {
+        self.place.position + self.held.len() as u32
+    }
+
+    fn response_bytes(&self) -> usize {
+        (self.scan.range.bytes_max as usize).min(DOWNLOAD_BYTES_MAX)
+    }
+
+    /// The part of the cache for one partition. Half of the cache is divided among those that are being read.
+    fn share(&self) -> usize {
+        self.shared.settings.cache_bytes / 2 / lock(&self.shared.streams).active()
+    }
+
+    fn download_bytes(&self) -> usize {
+        self.response_bytes().min(self.share()).max(DOWNLOAD_BYTES_MIN)
+    }
+
+    /// Takes bytes from the cache, at least `needed` if it has them, and selects batches from them.
+    fn step(&mut self, needed: usize) -> Result<Step, Invalid> {
+        let goal = needed.max(self.response_bytes()) + LOG_OVERHEAD_BYTES;
+        let (key, mut position, mut length) = (self.key, self.held_end(), self.held.len());
+        let mut extents = Vec::new();
+        self.shared.with_cache(|cache| {
+            while length < goal
+                && let Some((start, Found::Ready(value))) = cache.extent(key, position)
+            {
+                let bytes = value.into_bytes();
+                let skip = (position - start) as usize;
+                length += bytes.len() - skip;
+                position = start + bytes.len() as u32;
+                extents.push((bytes, skip));
+            }
+        });
+        self.append(&extents, goal);
+        let before = self.place.position;
+        let step = self.scan.select(&mut self.place, &self.held);
+        self.held = self.held.slice((self.place.position - before) as usize..);
+        if self.place.position > before {
+            let skipped = before..self.place.position;
+            self.shared.with_cache(|cache| cache.release(key, skipped, DELIVERED_LEASE));
+        }
+        step
+    }
+
+    /// Appends extents, each without its first bytes, up to a length of `goal`. One extent alone is not copied.
+    fn append(&mut self, extents: &[(Bytes, usize)], goal: usize) {
+        match extents {
+            [] => {}
+            [(bytes, skip)] if self.held.is_empty() => {
+                self.held = bytes.slice(*skip..bytes.len().min(skip + goal));
+                self.pinned = bytes.len();
+            }
+            _ => {
+                let added: usize = extents.iter().map(|(bytes, skip)| bytes.len() - skip).sum();
+                let length = goal.min(self.held.len() + added);
+                let mut joined = Vec::with_capacity(length);
+                joined.extend_from_slice(&self.held);
+                for (bytes, skip) in extents {
+                    let end = bytes.len().min(skip + length - joined.len());
+                    joined.extend_from_slice(&bytes[*skip..end]);
+                }
+                (self.held, self.pinned) = (joined.into(), length);
+            }
+        }
+    }
+
+    /// Waits for the bytes after those that are held, of which `needed` in all are required.
+    async fn download(&mut self, needed: usize) -> Result<(), RemoteError> {
+        let (shared, key, position) = (self.shared, self.key, self.held_end());
+        // The next batch's size comes along, so that each of a series of large batches takes one request.
+        let needed = needed + LOG_OVERHEAD_BYTES;
+        let mut extent = shared.with_cache(|cache| cache.extent(key, position));
+        if !matches!(extent, Some((_, Found::Ready(_)))) {
+            self.release_held();
+        }
+        if extent.is_none() {
+            let layout = shared.layout(self.scan.segment).await?;
+            let missing = needed.max(self.download_bytes()) - self.held.len();
+            let missing = missing.min(DOWNLOAD_BYTES_MAX).min(shared.settings.cache_bytes / 4);
+            let end = (position + missing.max(1) as u32).min(self.scan.segment.size);
+            extent = Some(shared.with_cache(|cache| request(cache, key, layout, position..end))?);
+        }
+        if let Some((start, found)) = extent {
+            let bytes = found.wait().await?.into_bytes();
+            let goal = needed.max(self.response_bytes() + LOG_OVERHEAD_BYTES);
+            self.append(&[(bytes, (position - start) as usize)], goal);
+        }
+        Ok(())
+    }
+
+    /// Keeps only a copy of an incomplete batch while waiting, so that the cache can reuse the memory of its extents.
+    fn release_held(&mut self) {
+        if self.held.is_empty() {
+            self.held = Bytes::new();
+            return;
+        }
+        self.held = unpinned(self.held.clone(), self.pinned);
+        let (key, held) = (self.key, self.place.position..self.held_end());
+        self.shared.with_cache(|cache| {
+            cache.release(key, held.clone(), DELIVERED_LEASE);
+            cache.split_tail(key, held.start);
+        });
+    }
+
+    fn finish(self, selected: Selected, next: Option<&SegmentMetadata>) -> RemoteRecords {
+        let (key, returned) = (self.key, selected.bytes);
+        let Some(offset) = selected.next_offset else {
+            return RemoteRecords::default();
+        };
+        let streak = self.streak + returned.len() as u64;
+        lock(&self.shared.streams).add(Cursor {
+            segment: key,
+            offset,
+            returned: returned.clone(),
+            streak,
+        });
+        let window = ((streak / AHEAD_DIVISOR) as usize).min(self.share()).min(AHEAD_BYTES_MAX);
+        let ahead = Ahead {
+            download_bytes_min: self.download_bytes().max(window / 4).min(DOWNLOAD_BYTES_MAX) as u32,
+            window: window as u32,
+        };
+        self.shared.with_cache(|cache| {
+            cache.release(key, returned.clone(), DELIVERED_LEASE);
+            cache.split_tail(key, returned.end);
+            ahead.start(cache, self.scan.segment, returned.end, next);
+        });
+        RemoteRecords {
+            batches: unpinned(self.held.slice(..returned.len()), self.pinned),
+            next_offset: Some(offset),
+        }
+    }
+}
+
+/// Copies a small part of a large allocation, so that it does not keep the allocation alive after its eviction.
+fn unpinned(bytes: Bytes, pinned: usize) -> Bytes {
+    if bytes.len() < pinned / 8 {
+        Bytes::copy_from_slice(&bytes)
+    } else {
+        bytes
+    }
+}
+
+/// The extent at the start of `range`, which is requested unless another reader has done so.
+fn request(
+    cache: &mut Cache,
+    key: SegmentKey,
+    layout: Arc<Layout>,
+    range: Range<u32>,
+) -> Result<(u32, Found), RemoteError> {
+    if let Some(extent) = cache.extent(key, range.start) {
+        return Ok(extent);
+    }
+    let range = layout.aligned(cache.first_gap(key, range.clone()).unwrap_or(range));
+    Ok((range.start, cache.request(Job::Records(layout, range))?))
+}
+
+struct Ahead {
+    /// How far to read ahead.
+    window: u32,
+    download_bytes_min: u32,
+}
+
+impl Ahead {
+    fn start(&self, cache: &mut Cache, segment: &SegmentMetadata, position: u32, next: Option<&SegmentMetadata>) {
+        if self.window < self.download_bytes_min {
+            return;
+        }
+        let end = position + self.window;
+        self.fill(cache, segment, position..end);
+        // In a segment that overlaps this one, the reader continues at an unknown position.
+        if let Some(next) = next.filter(|next| next.start_offset > segment.end_offset)
+            && end > segment.size
+        {
+            self.fill(cache, next, 0..end - segment.size);
+        }
+    }
+
+    fn fill(&self, cache: &mut Cache, segment: &SegmentMetadata, range: Range<u32>) {
+        let key = segment_key(segment);
+        let layout = match cache.metadata((key, Part::Manifest)) {
+            Some(Found::Ready(layout)) => layout.into_layout(),
+            Some(Found::Loading(_)) => return,
+            None => {
+                cache.request_ahead(Job::Manifest(Box::new(segment.clone())));
+                return;
+            }
+        };
+        let (unit, mut start) = (layout.unit(), range.start);
+        let end = if range.end < segment.size {
+            range.end / unit * unit
+        } else {
+            segment.size
+        };
+        while let Some(gap) = cache.first_gap(key, start..end) {
+            let piece = gap.start..gap.end.min(gap.start + DOWNLOAD_BYTES_MAX as u32);
+            let piece = layout.aligned(piece);
+            // A short piece at the end of the window waits until it has grown.
+            let is_short = piece.end == end && end < segment.size && (piece.len() as u32) < self.download_bytes_min;
+            start = piece.end;
+            let job = Job::Records(layout.clone(), piece.clone());
+            if is_short || piece.start != gap.start || cache.request_ahead(job).is_none() {
+                return;
+            }
+        }
+    }
+}
+
+pub(super) async fn find_timestamp(
+    shared: &Arc<Shared>,
+    segment: &SegmentMetadata,
+    timestamp: Timestamp,
+    from: Offset,
+) -> Result<Option<FoundOffset>, RemoteError> {
+    let index = hint(shared.index(segment, IndexKind::Timestamp).await)?;
+    let entries = parse_time_index(&index).unwrap_or_default();
+    let earlier = entries.into_iter().rfind(|entry| entry.timestamp < timestamp);
+    let hint = earlier.map(|entry| entry.offset(segment.start_offset));
+    let mut range = RecordRange {
+        offset: from.max(hint.filter(|hint| *hint <= segment.end_offset).unwrap_or(from)),
+        bound: Offset::MAX,
+        bytes_max: SEARCH_BYTES,
+        at_least_one: true,
+    };
+    let mut found = None;
+    while found.is_none() && range.offset <= segment.end_offset {
+        let records = read(shared, segment, None, range).await?;
+        found = first_record(records.batches, timestamp, from)
+            .map_err(|reason| shared.reject(segment, ObjectKeys::log, reason))?;
+        range.offset = records.next_offset.unwrap_or(Offset::MAX);
+    }
+    // No reader continues from here.
+    let key = segment_key(segment);
+    shared.with_cache(|cache| cache.release(key, 0..segment.size, DELIVERED_LEASE));
+    Ok(found)
+}
+
+fn first_record(bytes: Bytes, timestamp: Timestamp, from: Offset) -> Result<Option<FoundOffset>, Invalid> {
+    for batch in batches(bytes).flatten() {
+        if batch.header().max_timestamp() < timestamp {
+            continue;
+        }
+        let epoch = batch.header().leader_epoch();
+        for record in batch.records(Limits::default()) {
+            let record = record.map_err(|error| Invalid(error.to_string()))?;
+            if record.offset >= from && record.timestamp >= timestamp {
+                return Ok(Some(FoundOffset {
+                    offset: record.offset,
+                    timestamp: record.timestamp,
+                    leader_epoch: (epoch != Epoch::NONE).then_some(epoch),
+                }));
+            }
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,169 @@
+//! Walks the batches of a remote segment, and verifies each one before it is returned or skipped.
+//!
+//! A batch's checksum does not cover its base offset, so offsets are checked against the segment and the neighbouring
+//! batches. A gap is possible in a topic that was once compacted; it is accepted only if the next batch confirms it.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use milena_base::{Offset, Plant, planted};
+use milena_log::OFFSET_ENTRY_BYTES;
+use milena_records::{Batch, BatchHeader, LOG_OVERHEAD_BYTES};
+
+use super::RecordRange;
+use crate::SegmentMetadata;
+use crate::objects::{Invalid, invalid};
+
+/// The place of the next batch in a segment.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Place {
+    pub position: u32,
+    /// No batch from here on starts below this offset.
+    expected: Offset,
+    /// The offset of the index entry that led here, until the batch here has confirmed it.
+    hint: Option<Offset>,
+}
+
+pub(super) enum Step {
+    Done(Selected),
+    /// This many bytes from the place on are needed.
+    Need(usize),
+}
+
+#[derive(Default)]
+pub(super) struct Selected {
+    /// The bytes of the segment to return.
+    pub bytes: Range<u32>,
+    pub next_offset: Option<Offset>,
+}
+
+impl Place {
+    pub fn at(position: u32, expected: Offset) -> Place {
+        Place {
+            position,
+            expected,
+            hint: None,
+        }
+    }
+
+    pub fn start(segment: &SegmentMetadata) -> Place {
+        Place::at(0, segment.start_offset)
+    }
+
+    /// The place of an indexed batch that ends below `offset`. That batch is never returned, because nothing before it
+    /// confirms its base offset.
+    pub fn from_index(segment: &SegmentMetadata, index: &[u8], offset: Offset) -> Place {
+        let entry = |bytes: &[u8; OFFSET_ENTRY_BYTES]| {
+            let word = u64::from_be_bytes(*bytes);
+            let offset = segment.start_offset.0.saturating_add((word >> 32) as i64);
+            (Offset(offset), word as u32)
+        };
+        let (entries, _) = index.as_chunks();
+        let below = entries.partition_point(|bytes| entry(bytes).0 < offset);
+        match entries[..below].last().map(entry) {
+            Some((hint, position)) if hint < offset && 0 < position && position < segment.size => Place {
+                position,
+                expected: segment.start_offset,
+                hint: Some(hint),
+            },
+            _ => Place::start(segment),
+        }
+    }
+
+    pub fn is_hint(&self) -> bool {
+        self.hint.is_some()
+    }
+}
+
+pub(super) struct Scan<'a> {
+    pub segment: &'a SegmentMetadata,
+    pub range: RecordRange,
+    pub batch_bytes_max: usize,
+}
+
+enum Next {
+    Batch(BatchHeader, u32),
+    Need(usize),
+}
+
+impl Scan<'_> {
+    /// Selects batches from `bytes`, which start at `place`. The place moves past the batches that are skipped.
+    pub fn select(&self, place: &mut Place, bytes: &Bytes) -> Result<Step, Invalid> {
+        let (base, mut at) = (place.position, *place);
+        let mut next_offset = None;
+        while at.position < self.segment.size {
+            let rest = bytes.slice((at.position - base) as usize..);
+            let selected = (at.position - place.position) as usize;
+            if next_offset.is_some() && self.exceeds(selected, &rest) {
+                break;
+            }
+            let (header, size) = match self.next(&at, &rest) {
+                Ok(Next::Batch(header, size)) => (header, size),
+                // The next read meets the problem first.
+                _ if next_offset.is_some() => break,
+                Ok(Next::Need(bytes)) => return Ok(Step::Need(bytes)),
+                Err(reason) => return Err(reason),
+            };
+            let after = Place::at(at.position + size, header.next_offset());
+            if header.last_offset() < self.range.offset {
+                *place = after;
+            } else if header.base_offset() >= self.range.bound
+                || (!self.range.at_least_one && self.exceeds(selected, &rest))
+            {
+                break;
+            } else {
+                next_offset = Some(after.expected);
+            }
+            at = after;
+        }
+        let bytes = place.position..at.position;
+        Ok(Step::Done(Selected { bytes, next_offset }))
+    }
+
+    fn exceeds(&self, selected: usize, rest: &[u8]) -> bool {
+        prefix(rest).is_some_and(|(_, size)| selected + size > self.range.bytes_max as usize)
+    }
+
+    fn next(&self, at: &Place, bytes: &Bytes) -> Result<Next, Invalid> {
+        let (position, left) = (at.position, (self.segment.size - at.position) as usize);
+        let wrong = |reason: &str| invalid(format!("the batch at position {position} {reason}"));
+        let size = prefix(bytes).map_or(LOG_OVERHEAD_BYTES, |(_, size)| size);
+        if size > left.min(self.batch_bytes_max) {
+            return wrong("has an impossible size");
+        }
+        if bytes.len() < size {
+            return Ok(Next::Need(size));
+        }
+        let Ok(batch) = Batch::parse(bytes.slice(..size)) else {
+            return wrong("is malformed");
+        };
+        if !planted(Plant::UncheckedRemoteRead) && batch.check_crc().is_err() {
+            return wrong("has a wrong checksum");
+        }
+        let header = *batch.header();
+        let (first, last) = (header.base_offset(), header.last_offset());
+        let latest_epoch = self.segment.epochs.last().map(|entry| entry.epoch);
+        if first < at.expected
+            || last < first
+            || last > at.hint.unwrap_or(Offset::MAX).min(self.segment.end_offset)
+            || latest_epoch.is_some_and(|latest| header.leader_epoch() > latest)
+        {
+            return wrong("has offsets or an epoch that do not fit the segment");
+        }
+        if first > at.expected && !at.is_hint() && size + LOG_OVERHEAD_BYTES <= left {
+            match prefix(&bytes[size..]) {
+                None => return Ok(Next::Need(size + LOG_OVERHEAD_BYTES)),
+                Some((next, _)) if next <= last => return wrong("overlaps the next one"),
+                Some(_) => {}
+            }
+        }
+        Ok(Next::Batch(header, size as u32))
+    }
+}
+
+/// The offset and the whole size with which a batch of any format starts.
+fn prefix(bytes: &[u8]) -> Option<(Offset, usize)> {
+    let (offset, rest) = bytes.split_first_chunk()?;
+    let size = u32::from_be_bytes(*rest.first_chunk()?) as usize + LOG_OVERHEAD_BYTES;
+    Some((Offset(i64::from_be_bytes(*offset)), size))
+}
