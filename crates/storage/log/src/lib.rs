@@ -37,11 +37,11 @@ pub use cleaner::{CleanError, CleanStats, CleanStep, Cleanable, CleanerOptions, 
 pub use epochs::{EpochEntry, LeaderEpochs};
 pub use error::{AppendError, Fault, Malformed, ReadError};
 pub use log::{
-    Closed, ClosedSegment, Dropped, Flush, IdStep, Log, LogAppended, OpenHints, Opened, Retained,
+    Closed, ClosedSegment, Dropped, Flush, IdStep, Log, LogAppended, OpenHints, Opened, RemoteState, Retained,
     SegmentSummary, Unsynced,
 };
 pub use log_dir::{LogDir, PartitionDir};
-pub use options::{Cleanup, LogOptions};
+pub use options::{Cleanup, LogOptions, Tiering};
 pub use producers::{
     AppendOrigin, BATCHES_REMEMBERED, BatchCheck, BatchMetadata, CompletedTxn, EndMarker,
     ProducerBatch, ProducerEntry, ProducerState, format_snapshot, parse_snapshot,

@@ -41,6 +41,19 @@ pub struct LogOptions {
     pub file_delete_delay: Duration,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: i64,
+    /// Set if `remote.storage.enable` applies to the log.
+    pub tiering: Option<Tiering>,
+}
+
+/// The options of a log whose older segments are in remote storage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Tiering {
+    /// `local.retention.ms`; `None` keeps local segments of any age.
+    pub local_retention_ms: Option<i64>,
+    /// `local.retention.bytes`; `None` sets no limit.
+    pub local_retention_bytes: Option<u64>,
+    /// Whether no further segments are uploaded. Local segments then expire as in a log that is not tiered.
+    pub is_copy_disabled: bool,
 }
 
 /// `cleanup.policy`. Retention does `delete`, and a [`Cleaning`](crate::Cleaning) does `compact`.
@@ -75,6 +88,7 @@ impl Default for LogOptions {
             delete_retention_ms: 24 * 3_600_000,
             file_delete_delay: Duration::from_secs(60),
             producer_id_expiration_ms: 24 * 3_600_000,
+            tiering: None,
         }
     }
 }

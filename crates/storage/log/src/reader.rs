@@ -9,7 +9,7 @@ use milena_base::{Epoch, Offset, Timestamp, TopicPartition};
 use milena_disk::FileSlice;
 use milena_records::{Batch, Limits};
 
-use crate::epochs::EpochEntry;
+use crate::epochs::{EpochEntry, LeaderEpochs};
 use crate::error::{Fault, ReadError};
 use crate::log::{Segments, Shared};
 use crate::segment::scan::{BatchView, Scan, SmallWindow, read_batch};
@@ -21,7 +21,7 @@ const BATCH_DECOMPRESSED_BYTES_MAX: u64 = 1 << 31;
 /// A reader of one partition's log.
 #[derive(Clone, Debug)]
 pub struct LogReader {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 /// Batches in the file of one segment. The first batch holds the requested offset, or the next offset that exists. The
@@ -148,7 +148,7 @@ impl LogReader {
     }
 
     /// Reads batches from `offset` on, at most `bytes_max` bytes and below `upper_bound`. With `at_least_one`, the
-    /// first batch is complete even if it is larger.
+    /// first batch is complete even if it is larger. Offsets below the local start offset are out of range.
     pub fn read(
         &self,
         offset: Offset,
@@ -166,6 +166,10 @@ impl LogReader {
             return Ok(Slice::empty(offset));
         }
         let segments = self.shared.segments.load_full();
+        // This follows the load, because the local start offset rises before segments are removed.
+        if offset < self.local_start() {
+            return Err(ReadError::OutOfRange);
+        }
         for segment in &segments[floor(&segments, offset)..] {
             let end = self.checked(end_below(segment, upper_bound))?;
             let Some(first) = self.checked(segment.find(offset, end))? else {
@@ -347,6 +351,11 @@ impl LogReader {
     /// All leader epochs, in ascending order.
     pub fn epoch_entries(&self) -> Vec<EpochEntry> {
         self.shared.epochs.load().entries().to_vec()
+    }
+
+    /// The leader epochs, including those of the records in remote storage.
+    pub fn epochs(&self) -> Arc<LeaderEpochs> {
+        self.shared.epochs.load_full()
     }
 
     /// The leader epoch of the record at `offset`.

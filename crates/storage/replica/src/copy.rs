@@ -42,7 +42,7 @@ impl From<AppendError> for CopyError {
 }
 
 /// Copies about `bytes_max` bytes of batches without the partition's lock, and returns the number of bytes copied.
-/// Batches keep their offsets, leader epochs and timestamps.
+/// Batches keep their offsets, leader epochs and timestamps. Only the local part of a tiered log is copied.
 ///
 /// If the log was truncated since the last call, the copy is truncated too. As between a leader and a follower, this is
 /// detected from the leader epochs. They are compared after the read, so that any truncation before the read is
@@ -56,6 +56,12 @@ pub fn copy_some(
     let start = from.log_start();
     if copy.log_end() < start {
         copy.truncate_fully_and_start_at(start, now)?;
+    }
+    if from.is_remote(copy.log_end()) {
+        let Some(state) = from.remote_state()? else {
+            return Ok(0);
+        };
+        copy.start_after_remote(&state, now)?;
     }
     let offset = copy.log_end();
     let read = from.read(offset, bytes_max, Offset::MAX, true);

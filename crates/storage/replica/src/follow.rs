@@ -5,7 +5,7 @@
 //! because two fetchers may briefly copy the same partition.
 
 use milena_base::{Epoch, ErrorCode, Now, Offset, reached};
-use milena_log::{Flush, Log};
+use milena_log::{Flush, Log, RemoteState};
 use milena_records::ValidBatch;
 
 use crate::append::refused;
@@ -163,6 +163,24 @@ impl Partition {
         Ok(())
     }
 
+    /// Drops all local records and continues after those in remote storage, because the leader no longer has the next
+    /// record on its disk.
+    pub fn start_after_remote(
+        &self,
+        position: FetchPosition,
+        state: &RemoteState,
+        now: Now,
+    ) -> Result<(), AppendRefused> {
+        let mut inner = self.lock();
+        let log = self.unchanged(&mut inner, position)?;
+        if state.end <= log.log_end() {
+            return Err(refused(ErrorCode::OffsetOutOfRange));
+        }
+        log.start_after_remote(state, now)?;
+        self.raise_high_watermark(&mut inner, state.end);
+        Ok(())
+    }
+
     fn truncate_locked(
         &self,
         inner: &mut Inner,
@@ -170,7 +188,7 @@ impl Partition {
         offset: Offset,
         now: Now,
     ) -> Result<(), AppendRefused> {
-        self.unchanged(inner, position)?;
+        let offset = self.unchanged(inner, position)?.truncation_target(offset);
         self.lower_high_watermark(inner, offset);
         let high_watermark = self.high_watermark();
         let log = self.following(inner, position.leader_epoch)?;

@@ -1,7 +1,7 @@
 //! Offsets by timestamp (ListOffsets) and by leader epoch (OffsetForLeaderEpoch).
 
 use milena_base::{Epoch, ErrorCode, Offset, Timestamp};
-use milena_log::FoundOffset;
+use milena_log::{FoundOffset, LogReader};
 
 use crate::{Isolation, Partition, ReadRefused};
 
@@ -10,12 +10,16 @@ use crate::{Isolation, Partition, ReadRefused};
 pub enum Lookup {
     /// The end of the readable log, which depends on the client's isolation level.
     Latest,
-    /// The log start offset. It is also the local log start offset, since there is no tiered storage.
+    /// The log start offset.
     Earliest,
+    /// The local log start offset.
+    EarliestLocal,
     /// The record with the largest timestamp.
     MaxTimestamp,
-    /// An offset in tiered storage, which is not supported.
-    Tiered,
+    /// The last offset in remote storage.
+    LatestTiered,
+    /// The first offset that is not uploaded yet (KIP-1023).
+    EarliestPendingUpload,
     /// The first record at or after this time.
     Timestamp(Timestamp),
 }
@@ -49,6 +53,17 @@ impl Partition {
         by: LookedUpBy,
         current_leader_epoch: i32,
     ) -> Result<Option<LookupResult>, ReadRefused> {
+        self.look_up_with(lookup, by, current_leader_epoch, None)
+    }
+
+    /// Like [`Partition::look_up`], with the result of the same search in the records that are only in remote storage.
+    pub fn look_up_with(
+        &self,
+        lookup: Lookup,
+        by: LookedUpBy,
+        current_leader_epoch: i32,
+        remote: Option<FoundOffset>,
+    ) -> Result<Option<LookupResult>, ReadRefused> {
         let role = match by {
             LookedUpBy::Debugger => self.replica_for(current_leader_epoch)?,
             _ => self.leader_for(current_leader_epoch)?,
@@ -67,9 +82,17 @@ impl Partition {
                 Ok(None)
             }
         };
+        let reader = self.reader();
+        let at = |offset| LookupResult {
+            offset,
+            timestamp: Timestamp::NONE,
+            epoch: reader.epoch_for(offset).unwrap_or(Epoch::NONE),
+        };
         let found = match lookup {
-            Lookup::Tiered => return Ok(None),
-            Lookup::Earliest => return Ok(Some(self.reader().earliest().into())),
+            Lookup::EarliestLocal => return Ok(Some(at(reader.local_start()))),
+            Lookup::LatestTiered => return Ok(reader.highest_remote().map(at)),
+            Lookup::EarliestPendingUpload => return Ok(pending_upload(&reader).map(at)),
+            Lookup::Earliest => return Ok(Some(reader.earliest().into())),
             Lookup::Latest => {
                 in_doubt()?;
                 return Ok(Some(LookupResult {
@@ -78,8 +101,13 @@ impl Partition {
                     epoch: role.leader_epoch,
                 }));
             }
-            Lookup::MaxTimestamp => self.reader().max_timestamp()?,
-            Lookup::Timestamp(at) => self.reader().offset_for_timestamp(at)?,
+            Lookup::MaxTimestamp => {
+                let local = reader.max_timestamp()?;
+                let is_larger = |local: &FoundOffset| remote.is_none_or(|remote| local.timestamp > remote.timestamp);
+                local.filter(is_larger).or(remote)
+            }
+            Lookup::Timestamp(_) if remote.is_some() => remote,
+            Lookup::Timestamp(time) => reader.offset_for_timestamp(time)?,
         };
         match found {
             Some(found) if found.offset < bound => Ok(Some(found.into())),
@@ -95,6 +123,15 @@ impl Partition {
     ) -> Result<Option<(Epoch, Offset)>, ErrorCode> {
         self.leader_for(current_leader_epoch)?;
         Ok(self.reader().end_offset_for_epoch(asked))
+    }
+}
+
+/// The first offset that is not uploaded. `None` if the log is not tiered, or if its uploads are not known yet.
+fn pending_upload(log: &LogReader) -> Option<Offset> {
+    let start = log.log_start();
+    match log.highest_remote() {
+        Some(highest) => Some(start.max(highest + 1)),
+        None => (log.is_tiered() && log.local_start() == start).then_some(start),
     }
 }
 

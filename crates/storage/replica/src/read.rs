@@ -2,7 +2,7 @@
 
 use milena_base::{Epoch, ErrorCode, Now, Offset, Plant, planted};
 use milena_disk::FileSlice;
-use milena_log::{Fault, ReadError};
+use milena_log::{Fault, LogReader, ReadError};
 
 use crate::{FetchNote, FollowerFetched, Partition};
 
@@ -57,6 +57,8 @@ pub struct ReadAnswer {
     pub aborted: Option<Vec<(i64, Offset)>>,
     /// Whether the result reaches the reader's bound: the high watermark or the last stable offset.
     pub at_bound: bool,
+    /// Set if a consumer's offset is only in remote storage, from where the caller reads it: the reader's bound.
+    pub remote_bound: Option<Offset>,
 }
 
 /// Why a read failed.
@@ -117,6 +119,9 @@ impl Partition {
         if wanted.offset < answer.log_start || wanted.offset > self.reader().log_end() {
             return Err(ErrorCode::OffsetOutOfRange.into());
         }
+        if self.reader().is_remote(wanted.offset) {
+            return Err(ErrorCode::OffsetMovedToTieredStorage.into());
+        }
         let noted = self.on_fetch(fetch, now)?;
         let mut answer = self.empty_answer();
         self.fill(wanted, &mut answer)?;
@@ -133,6 +138,7 @@ impl Partition {
             log_start: offsets.log_start,
             aborted: None,
             at_bound: false,
+            remote_bound: None,
         }
     }
 
@@ -158,16 +164,15 @@ impl Partition {
             answer.at_bound = true;
             return Ok(());
         }
-        let slice = reader.read(wanted.offset, wanted.bytes_max, bound, wanted.at_least_one)?;
-        if committed && !slice.is_empty() {
-            let aborted = reader.aborted_in_slice(wanted.offset, &slice)?;
-            let pairs = aborted
-                .iter()
-                .map(|txn| (txn.producer_id, txn.first_offset));
-            answer.aborted = Some(pairs.collect());
+        match read_local(&reader, wanted, bound, answer) {
+            // The segment may also have been deleted during the read.
+            Err(ReadError::OutOfRange) if reader.is_remote(wanted.offset) => {
+                isolation.ok_or(ErrorCode::OffsetMovedToTieredStorage)?;
+                answer.remote_bound = Some(bound);
+                Ok(())
+            }
+            read => Ok(read?),
         }
-        answer.slice = slice.file.filter(|file| file.length > 0);
-        Ok(())
     }
 
     fn divergence(
@@ -190,4 +195,23 @@ impl Partition {
         let differs = unknown || end_offset < wanted.offset;
         Ok(differs.then_some(Divergence { epoch, end_offset }))
     }
+}
+
+/// Adds the local batches to `answer`, and their aborted transactions if it has a list for them.
+fn read_local(
+    reader: &LogReader,
+    wanted: PartitionRead,
+    bound: Offset,
+    answer: &mut ReadAnswer,
+) -> Result<(), ReadError> {
+    let slice = reader.read(wanted.offset, wanted.bytes_max, bound, wanted.at_least_one)?;
+    if answer.aborted.is_some() && !slice.is_empty() {
+        let aborted = reader.aborted_in_slice(wanted.offset, &slice)?;
+        let pairs = aborted
+            .iter()
+            .map(|txn| (txn.producer_id, txn.first_offset));
+        answer.aborted = Some(pairs.collect());
+    }
+    answer.slice = slice.file.filter(|file| file.length > 0);
+    Ok(())
 }

@@ -79,8 +79,9 @@ fn lookup(timestamp: i64, version: i16) -> Result<Lookup, ErrorCode> {
         -1 => (Lookup::Latest, 1),
         -2 => (Lookup::Earliest, 1),
         -3 => (Lookup::MaxTimestamp, 7),
-        -4 => (Lookup::Earliest, 8),
-        -5 | -6 => (Lookup::Tiered, if timestamp == -5 { 9 } else { 11 }),
+        -4 => (Lookup::EarliestLocal, 8),
+        -5 => (Lookup::LatestTiered, 9),
+        -6 => (Lookup::EarliestPendingUpload, 11),
         0.. => (Lookup::Timestamp(milena_base::Timestamp(timestamp)), 0),
         _ => return Err(ErrorCode::UnsupportedVersion),
     };

@@ -42,7 +42,7 @@ pub(crate) fn write_recovery_points(dir: &LogDir, rows: &[Row]) -> Result<(), Fa
 pub(crate) fn write_log_starts(dir: &LogDir, rows: &[Row]) -> Result<(), Fault> {
     let moved = rows
         .iter()
-        .filter(|row| row.end.log_start > row.end.first_segment_base);
+        .filter(|row| row.end.is_tiered || row.end.log_start > row.end.first_segment_base);
     dir.write_log_starts(moved.filter_map(|row| row.say(row.end.log_start)))
 }
 
@@ -75,6 +75,7 @@ fn row(hosted: &Arc<Hosted>) -> Option<Row> {
         log_start: log.log_start(),
         first_segment_base: log.first_segment_base(),
         recovery_point: log.recovered_from(),
+        is_tiered: log.options().tiering.is_some(),
     })?;
     Some(Row {
         hosted: hosted.clone(),
@@ -96,6 +97,7 @@ fn future_row(hosted: &Arc<Hosted>, future: &FutureReplica) -> Row {
             recovery_point: reader
                 .recovery_point()
                 .min(reader.segment_base_of(Offset::MAX)),
+            is_tiered: hosted.partition.reader().is_tiered(),
         },
         high_watermark: hosted.partition.high_watermark().min(reader.log_end()),
     }

@@ -211,13 +211,18 @@ fn oldest(hosted: &Arc<Hosted>) -> Option<Timestamp> {
 fn tell(hosted: &Hosted, dropped: Dropped) {
     let name = &hosted.partition.name;
     let (topic, partition) = (name.topic.as_str(), name.partition);
-    let Dropped { first, last, bytes } = dropped;
+    let Dropped { first, last, bytes, is_uploaded } = dropped;
+    let what = if is_uploaded {
+        "the local copy of an uploaded segment"
+    } else {
+        "the oldest segment"
+    };
     warn!(
         topic,
         partition,
         first_offset = first.0,
         last_offset = last.0,
         bytes,
-        "the disk is full: dropped the oldest segment (retention.on.full)"
+        "the disk is full: dropped {what} (retention.on.full)"
     );
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use milena_base::{TopicIdPartition, Uuid};
 use milena_config::{
-    Layers, OwnKey, Owner, RETENTION_ON_FULL, ReleaseDelays, TopicSettings, switch,
+    Layers, NodeConfig, OwnKey, Owner, RETENTION_ON_FULL, ReleaseDelays, TopicSettings, switch,
 };
 use milena_log::LogOptions;
 use milena_metadata::{ConfigResource, Image};
@@ -22,6 +22,29 @@ pub(crate) fn own(image: &Image, resource: &ConfigResource) -> Own {
     set.iter()
         .map(|(k, v)| (k.to_string(), v.to_string()))
         .collect()
+}
+
+/// Resolves the conflicts of `remote.storage.enable=true` that the controller cannot refuse, because they depend on this
+/// broker's configuration. A topic with remote records stays tiered, or its log start offset would skip them.
+fn limit_tiering(settings: &mut TopicSettings, topic: &str, config: &NodeConfig) {
+    if !super::topics::may_be_tiered(topic) {
+        warn!(topic, "ignoring remote.storage.enable: an internal topic is never tiered");
+        settings.remote_storage_enable = false;
+        return;
+    }
+    if settings.cleanup_policy.compact {
+        warn!(topic, "ignoring log.cleanup.policy=compact: a tiered topic is never compacted");
+        settings.cleanup_policy.compact = false;
+    }
+    if !config.has_remote_storage() {
+        warn!(
+            topic,
+            "the topic is tiered, but this broker has no remote storage: it cannot upload segments or read remote \
+             records until remote.storage.url or remote.log.storage.system.enable is set"
+        );
+    }
+    settings.remote_log_copy_disable |=
+        !config.has_remote_storage() || config.boolean("remote.storage.read.only");
 }
 
 impl View {
@@ -77,9 +100,12 @@ impl View {
     pub(crate) fn topic_settings(&self, image: &Image, topic: &str) -> TopicSettings {
         let own = own(image, &ConfigResource::topic(topic));
         let layers = self.layers.load();
-        let (settings, refused) = TopicSettings::resolve_lenient(layers.current(), &own);
+        let (mut settings, refused) = TopicSettings::resolve_lenient(layers.current(), &own);
         for invalid in refused {
             warn!(topic, "ignoring a stored topic config: {}", invalid.0);
+        }
+        if settings.remote_storage_enable {
+            limit_tiering(&mut settings, topic, layers.current());
         }
         settings
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use milena_base::{BrokerId, Prng, TopicIdPartition};
 use milena_config::{CompressionType, TimestampType as ConfiguredTimestamp, TopicSettings};
-use milena_log::{Cleanup, LogOptions};
+use milena_log::{Cleanup, LogOptions, Tiering};
 use milena_records::{CheckOptions, Codec, Compression, Limits, TimestampType};
 
 /// The part of a topic's configuration that a request needs.
@@ -53,6 +53,20 @@ pub(crate) fn log_options(
         delete_retention_ms: settings.delete_retention_ms,
         file_delete_delay: Duration::from_millis(settings.file_delete_delay_ms.max(0) as u64),
         producer_id_expiration_ms,
+        tiering: settings.remote_storage_enable.then(|| tiering(settings)),
+    }
+}
+
+fn tiering(settings: &TopicSettings) -> Tiering {
+    let local = |local: i64, total: Option<i64>| match local {
+        -2 => total,
+        _ => Some(local).filter(|limit| *limit >= 0),
+    };
+    let bytes = local(settings.local_retention_bytes, settings.retention_bytes);
+    Tiering {
+        local_retention_ms: local(settings.local_retention_ms, settings.retention_ms),
+        local_retention_bytes: bytes.map(|bytes| bytes as u64),
+        is_copy_disabled: settings.remote_log_copy_disable,
     }
 }
 

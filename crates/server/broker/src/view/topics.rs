@@ -31,6 +31,11 @@ pub fn is_internal(name: &str) -> bool {
     INTERNAL.contains(&name)
 }
 
+/// Whether `remote.storage.enable` can apply to a topic. Brokers need the others before they can read remote storage.
+pub fn may_be_tiered(name: &str) -> bool {
+    !is_internal(name) && name != "__remote_log_metadata"
+}
+
 /// The error message for an illegal name.
 pub(crate) fn illegal(name: &str) -> String {
     format!("Topic name {name:?} is illegal")

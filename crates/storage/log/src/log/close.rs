@@ -20,6 +20,7 @@ pub struct Closed {
     pub log_start: Offset,
     pub first_segment_base: Offset,
     pub recovery_point: Offset,
+    pub is_tiered: bool,
 }
 
 /// A log that was closed without waiting for the disk. The caller syncs the file system, calls [`Unsynced::rename_staged`], and
@@ -120,6 +121,7 @@ impl Log {
             log_start: self.log_start(),
             first_segment_base: self.first_segment_base(),
             recovery_point: self.recovery_point(),
+            is_tiered: self.options.tiering.is_some(),
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Deletes the oldest records: by age, by size, and below the log start offset. Only whole segments are deleted. A
 //! segment first disappears for readers, then its files are renamed, and after a delay they are removed.
+//!
+//! In a tiered log, local retention deletes only uploaded segments, and the log start offset stays.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -35,6 +37,25 @@ pub struct Dropped {
     pub first: Offset,
     pub last: Offset,
     pub bytes: u64,
+    /// Whether its records are still in remote storage.
+    pub is_uploaded: bool,
+}
+
+/// What the deletion of a segment removes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Removal {
+    /// The records: the log start offset rises.
+    Records,
+    /// The local copy of uploaded records: only the local start offset rises.
+    LocalCopy,
+}
+
+/// The parameters of one retention check.
+#[derive(Clone, Copy)]
+struct Check {
+    now: Now,
+    high_watermark: Offset,
+    removal: Removal,
 }
 
 impl Log {
@@ -43,7 +64,12 @@ impl Log {
         let segments = self.shared.segments.load();
         let goes = segments.len() > 1 && segments[1].base() <= high_watermark;
         let Cleanup { delete, compact } = self.options.cleanup;
-        if !(goes && delete) || compact {
+        let is_allowed = if self.options.tiering.is_some() {
+            goes && self.is_uploaded_below(segments[1].base())
+        } else {
+            goes && delete && !compact
+        };
+        if !is_allowed {
             return Ok(None);
         }
         let age = segments[0].age_timestamp();
@@ -52,7 +78,7 @@ impl Log {
     }
 
     /// Drops the oldest segment, however young it is. The active one stays, and so does one with records at or above the high watermark, and
-    /// everything in a compacted log.
+    /// everything in a compacted log. A tiered log drops only the local copy of an uploaded segment.
     pub fn drop_oldest_segment(
         &mut self,
         now: Now,
@@ -67,8 +93,14 @@ impl Log {
             first: self.log_start().max(segments[0].base()),
             last: segments[1].base() - 1,
             bytes: u64::from(segments[0].size()),
+            is_uploaded: self.options.tiering.is_some(),
         };
-        self.drop_oldest(1, now.mono)?;
+        let removal = if dropped.is_uploaded {
+            Removal::LocalCopy
+        } else {
+            Removal::Records
+        };
+        self.drop_oldest(1, removal, now.mono)?;
         Ok(Some(dropped))
     }
 
@@ -79,26 +111,37 @@ impl Log {
         let mut done = Retained::default();
         let start = self.log_start();
         let why = || format!("they are below the log start offset {start}");
-        self.drop_while(&mut done, now, high_watermark, why, |_, next| {
+        let mut check = Check {
+            now,
+            high_watermark,
+            removal: Removal::Records,
+        };
+        self.drop_while(&mut done, check, why, |_, next| {
             Ok(next.is_some_and(|next| next <= start))
         })?;
-        if !self.options.cleanup.delete {
-            return Ok(done);
-        }
-        if let Some(bytes_max) = self.options.retention_bytes {
+        let options = &self.options;
+        let (prefix, bytes_max, ms_max) = match options.tiering {
+            Some(local) if !local.is_copy_disabled => {
+                check.removal = Removal::LocalCopy;
+                ("local.", local.local_retention_bytes, local.local_retention_ms)
+            }
+            _ if options.cleanup.delete => ("", options.retention_bytes, options.retention_ms),
+            _ => return Ok(done),
+        };
+        if let Some(bytes_max) = bytes_max {
             let mut excess = self.size_bytes().saturating_sub(bytes_max);
-            let why = || format!("retention.bytes is {bytes_max}");
-            self.drop_while(&mut done, now, high_watermark, why, |segment, _| {
+            let why = || format!("{prefix}retention.bytes is {bytes_max}");
+            self.drop_while(&mut done, check, why, |segment, _| {
                 let size = u64::from(segment.size());
                 let goes = excess >= size && excess > 0;
                 excess = excess.saturating_sub(size);
                 Ok(goes)
             })?;
         }
-        if let Some(ms_max) = self.options.retention_ms {
-            let why = || format!("retention.ms is {ms_max}");
+        if let Some(ms_max) = ms_max {
+            let why = || format!("{prefix}retention.ms is {ms_max}");
             let mut from_future = None;
-            self.drop_while(&mut done, now, high_watermark, why, |segment, _| {
+            self.drop_while(&mut done, check, why, |segment, _| {
                 let newest = segment.age_timestamp()?;
                 let time = if newest > now.wall {
                     from_future = Some((segment.base(), newest));
@@ -128,12 +171,12 @@ impl Log {
     fn drop_while(
         &mut self,
         done: &mut Retained,
-        now: Now,
-        high_watermark: Offset,
+        check: Check,
         why: impl FnOnce() -> String,
         mut goes: impl FnMut(&Segment, Option<Offset>) -> std::io::Result<bool>,
     ) -> Result<(), Fault> {
         let segments = self.shared.segments.load_full();
+        let Check { now, high_watermark, removal } = check;
         let mut count = 0;
         for (index, segment) in segments.iter().enumerate() {
             let next = segments.get(index + 1).map(|next| next.base());
@@ -144,6 +187,12 @@ impl Log {
             }
             let goes = goes(segment, next);
             if !self.guard(goes)? {
+                break;
+            }
+            if removal == Removal::LocalCopy && !self.is_uploaded_below(end) {
+                if next.is_none() {
+                    done.rolled = self.roll(now)?; // only a closed segment is uploaded
+                }
                 break;
             }
             count += 1;
@@ -160,12 +209,12 @@ impl Log {
             .iter()
             .map(|segment| u64::from(segment.size()))
             .sum::<u64>();
-        self.drop_oldest(count, now.mono)?;
+        self.drop_oldest(count, removal, now.mono)?;
         done.log_start = self.log_start();
         Ok(())
     }
 
-    fn drop_oldest(&mut self, count: usize, now: Instant) -> Result<(), Fault> {
+    fn drop_oldest(&mut self, count: usize, removal: Removal, now: Instant) -> Result<(), Fault> {
         let mut segments = Segments::clone(&self.shared.segments.load());
         let gone: Segments = segments.drain(..count).collect();
         let start = segments
@@ -174,7 +223,10 @@ impl Log {
         if gone.len() > 1 {
             self.allow_gaps(start)?; // a power cut may bring some of the segments back
         }
-        self.raise_log_start(start);
+        match removal {
+            Removal::Records => self.raise_log_start(start),
+            Removal::LocalCopy => self.raise_local_start(start)?,
+        }
         self.shared.segments.store(Arc::new(segments));
         self.delete_files(&gone, now)
     }

@@ -36,7 +36,8 @@ pub use close::{Closed, Unsynced};
 pub use delete::{Dropped, Retained};
 pub use flush::Flush;
 pub use open::{OpenHints, Opened};
-pub use tiered::{ClosedSegment, SegmentSummary};
+use tiered::Tiers;
+pub use tiered::{ClosedSegment, RemoteState, SegmentSummary};
 use unflushed::Unflushed;
 
 /// Segments by base offset. There is always at least one.
@@ -52,6 +53,7 @@ pub(crate) struct Shared {
     pub epochs: ArcSwap<LeaderEpochs>,
     pub generation: Generation,
     pub unflushed: Unflushed,
+    tiers: Tiers,
     log_start: AtomicI64,
     log_end: AtomicI64,
     recovery_point: AtomicI64,
@@ -175,6 +177,7 @@ impl Log {
 
     /// Uses a new topic configuration from now on.
     pub fn set_options(&mut self, options: LogOptions) {
+        self.set_tiered(options.tiering.is_some());
         self.options = options;
     }
 
@@ -201,7 +204,8 @@ impl Log {
         self.recovery_point().min(indexed)
     }
 
-    /// Base offset of the first segment. The log start offset is written to a checkpoint only if it is larger.
+    /// Base offset of the first segment. The log start offset is written to a checkpoint only if it is larger, or
+    /// if the log is tiered.
     pub fn first_segment_base(&self) -> Offset {
         let segments = self.shared.segments.load();
         segments

@@ -34,7 +34,7 @@ use crate::epochs::LeaderEpochs;
 use crate::error::Fault;
 use crate::log::recover::{Rebuilt, epochs_of, load_producers, recover_segment};
 use crate::log::snapshots::ProducerSnapshots;
-use crate::log::{Log, Segments, Shared, Unflushed, Versions};
+use crate::log::{Log, Segments, Shared, Tiers, Unflushed, Versions};
 use crate::names::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::options::LogOptions;
 use crate::partition_metadata;
@@ -94,6 +94,8 @@ struct LogLoader<'a> {
     gaps_allowed_to: Option<Offset>,
     epochs: LeaderEpochs,
     epochs_dirty: bool,
+    /// Where the leader epoch checkpoint begins; 0 if there is no valid one.
+    epochs_start: Offset,
     producers: Option<ProducerState>,
     recovered: Vec<Offset>,
     /// The last segment that was recovered, if its indexes were rebuilt from the first batch on.
@@ -150,6 +152,7 @@ impl LogLoader<'_> {
             gaps_allowed_to: listing.gaps_allowed_to,
             epochs: LeaderEpochs::default(),
             epochs_dirty: false,
+            epochs_start: Offset::ZERO,
             producers: None,
             recovered: Vec::new(),
             rebuilt: None,
@@ -198,6 +201,7 @@ impl LogLoader<'_> {
             .and_then(|bytes| String::from_utf8(bytes).ok())
             .and_then(|text| parse_epochs(&text).ok());
         if let Some(epochs) = parsed {
+            self.epochs_start = epochs.earliest().map_or(Offset::MAX, |e| e.start_offset);
             self.epochs = epochs;
             return Ok(());
         }
@@ -238,8 +242,19 @@ impl LogLoader<'_> {
         Ok(())
     }
 
-    /// The log start offset. The checkpoint may be older than the last deletion of segments.
+    /// The log start offset. A tiered log may begin before its first segment, but not before its leader epochs, which
+    /// are durable before a local segment is deleted.
     fn start(&self) -> Offset {
+        if self.options.tiering.is_some() {
+            let start = self.epochs_start.min(self.local_start());
+            start.max(self.hints.log_start)
+        } else {
+            self.local_start()
+        }
+    }
+
+    /// The first offset on the disk. The checkpoint may be older than the last deletion of segments.
+    fn local_start(&self) -> Offset {
         let first = self.segments.first();
         first
             .map_or(self.hints.log_start, |first| first.base())
@@ -418,7 +433,7 @@ impl LogLoader<'_> {
         next: Offset,
         topic_id: Option<Uuid>,
     ) -> io::Result<Parts> {
-        let start = self.start();
+        let (start, local_start) = (self.start(), self.local_start());
         let latest = self.epochs.latest();
         self.epochs_dirty |= latest.is_some_and(|latest| latest.start_offset > next);
         // An emptied log keeps its last epoch, although that begins at the log end offset. Without it, an election
@@ -438,7 +453,7 @@ impl LogLoader<'_> {
         let recovery_point = if self.hints.clean {
             next
         } else {
-            self.hints.recovery_point.min(next).max(start)
+            self.hints.recovery_point.min(next).max(local_start)
         };
         let first_unstable = producers.first_unstable_offset();
         let first_unstable = first_unstable.map_or(Offset::NONE, |first| first.max(start));
@@ -459,6 +474,7 @@ impl LogLoader<'_> {
         let unflushed = Unflushed::at_start(self.snapshots.unsynced(), recovered, is_dir_unsynced);
         let shared = Shared {
             unflushed,
+            tiers: Tiers::new(self.options.tiering.is_some(), start, local_start),
             env: Arc::clone(&self.env),
             partition,
             segments: ArcSwap::from_pointee(self.segments),

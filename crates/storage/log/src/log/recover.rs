@@ -101,6 +101,16 @@ pub(crate) fn load_producers(
 ) -> io::Result<ProducerState> {
     let expiration_ms = options.producer_id_expiration_ms;
     let mut state = snapshots.load_latest(env, log_start, end, now.wall, expiration_ms)?;
+    replay_to(segments, &mut state, end)?;
+    Ok(state)
+}
+
+/// Adds the batches from the state's end up to `end` to the producer states.
+pub(crate) fn replay_to(
+    segments: &[Arc<Segment>],
+    state: &mut ProducerState,
+    end: Offset,
+) -> io::Result<()> {
     if state.end() < end {
         let from = state.end();
         let first = segments
@@ -110,11 +120,11 @@ pub(crate) fn load_producers(
             .iter()
             .filter(|segment| segment.base() < end)
         {
-            replay(segment, &mut state, end)?;
+            replay(segment, state, end)?;
         }
         state.set_end(end);
     }
-    Ok(state)
+    Ok(())
 }
 
 /// Adds the batches of a segment, from the state's end up to `end`, to the producer states.

@@ -28,7 +28,8 @@ impl Log {
         if self.log_end() < other.log_end() {
             drop(self.roll_at(other.log_end(), now)?);
         }
-        self.options = other.options.clone();
+        self.set_options(other.options.clone());
+        self.set_highest_remote(other.reader().highest_remote());
         self.advance_log_start(other.log_start());
         let epochs = other.shared.epochs.load_full();
         self.update_epochs(|own| {

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use milena_base::{Offset, Timestamp, reached};
 use milena_disk::{OpenMode, read_all};
 
 use crate::names::FileKind;
-use crate::producers::{ProducerState, format_snapshot, parse_snapshot};
+use crate::producers::{ProducerEntry, ProducerState, format_snapshot, parse_snapshot};
 use crate::segment::{Env, deleted_name};
 
 /// The largest snapshot file, with about a million producers. A file is read as a whole.
@@ -52,6 +52,16 @@ impl UnsyncedSnapshots {
         }
         Ok(())
     }
+}
+
+/// The producers in the snapshot at `offset`; `None` if it is missing or damaged.
+pub(crate) fn read_snapshot(env: &Env, offset: Offset) -> io::Result<Option<Vec<ProducerEntry>>> {
+    let path = |dir: &Path| FileKind::ProducerSnapshot.path(dir, offset);
+    let bytes = match env.in_place(|dir| read_all(&*env.disk, &path(dir), SNAPSHOT_BYTES_MAX)) {
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
+        other => other?,
+    };
+    Ok(bytes.and_then(|bytes| parse_snapshot(&bytes).ok()))
 }
 
 /// The snapshot files of a log.
@@ -159,12 +169,7 @@ impl ProducerSnapshots {
         expiration_ms: i64,
     ) -> io::Result<ProducerState> {
         while let Some(offset) = self.newest(end) {
-            let path = FileKind::ProducerSnapshot.path(&env.dir(), offset);
-            let bytes = match read_all(&*env.disk, &path, SNAPSHOT_BYTES_MAX) {
-                Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
-                other => other?,
-            };
-            if let Some(entries) = bytes.and_then(|bytes| parse_snapshot(&bytes).ok()) {
+            if let Some(entries) = read_snapshot(env, offset)? {
                 self.last = offset;
                 return Ok(ProducerState::from_snapshot(
                     entries,
@@ -186,6 +191,12 @@ impl ProducerSnapshots {
         if state.end() <= self.last {
             return Ok(false);
         }
+        self.write(env, state)?;
+        Ok(true)
+    }
+
+    /// Writes a snapshot, which may be older than the newest one. A later flush syncs it.
+    pub(crate) fn write(&mut self, env: &Env, state: &ProducerState) -> io::Result<()> {
         let path = FileKind::ProducerSnapshot.path(&env.dir(), state.end());
         let file = env.disk.open(&path, OpenMode::Create)?;
         let bytes = format_snapshot(state.entries());
@@ -200,8 +211,8 @@ impl ProducerSnapshots {
         self.offsets.insert(state.end());
         self.written += 1;
         self.unsynced.add(state.end(), self.written);
-        self.last = state.end();
-        Ok(true)
+        self.last = self.last.max(state.end());
+        Ok(())
     }
 
     /// Whether there is a durable snapshot for the producer states at `end`.

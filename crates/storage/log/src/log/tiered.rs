@@ -1,13 +1,26 @@
 //! The local part of a log whose older segments are in remote storage.
-#![allow(unused_variables)]
+//!
+//! The records from the log start offset to the local start offset are only in remote storage. The log still has their
+//! leader epochs, and a producer snapshot at the local start offset, because neither can be rebuilt from local batches.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use bytes::Bytes;
-use milena_base::{Instant, Offset, Timestamp};
+use milena_base::{Instant, Now, Offset, Plant, Timestamp, planted, reached};
 use milena_disk::FileSlice;
 
-use super::Log;
-use crate::error::Fault;
+use super::recover::replay_to;
+use super::snapshots::read_snapshot;
+use super::{Log, Shared};
+use crate::checkpoint::{format_epochs, parse_epochs};
+use crate::epochs::LeaderEpochs;
+use crate::error::{Fault, Malformed};
+use crate::names::FileKind;
+use crate::producers::{ProducerEntry, ProducerState, format_snapshot, parse_snapshot};
 use crate::reader::LogReader;
+use crate::segment::Segment;
 
 /// A local segment, as the upload and retention decisions need it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,36 +45,283 @@ pub struct ClosedSegment {
     pub leader_epochs: Bytes,
 }
 
+/// What a log needs in order to continue after records that are only in remote storage.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RemoteState {
+    /// The offset after those records.
+    pub end: Offset,
+    epochs: LeaderEpochs,
+    producers: Vec<ProducerEntry>,
+}
+
+impl RemoteState {
+    /// Parses the files that were uploaded with the segment that ends before `end`.
+    pub fn parse(end: Offset, leader_epochs: &[u8], producer_snapshot: &[u8]) -> Result<RemoteState, Malformed> {
+        let mut epochs = parse_epochs(&String::from_utf8_lossy(leader_epochs))?;
+        epochs.truncate_from_end(end);
+        if epochs.latest().is_none() {
+            return Err(Malformed(format!("no leader epoch begins below offset {end}")));
+        }
+        Ok(RemoteState {
+            end,
+            epochs,
+            producers: parse_snapshot(producer_snapshot)?,
+        })
+    }
+}
+
+/// The offsets of a tiered log that its writer shares with readers.
+#[derive(Debug)]
+pub(super) struct Tiers {
+    is_tiered: AtomicBool,
+    /// The offset below which local segments were deleted without raising the log start offset.
+    offloaded_to: AtomicI64,
+    /// −1 if it is unknown.
+    highest_remote: AtomicI64,
+}
+
+impl Tiers {
+    pub(super) fn new(is_tiered: bool, log_start: Offset, local_start: Offset) -> Tiers {
+        let offloaded_to = if local_start > log_start { local_start.0 } else { 0 };
+        Tiers {
+            is_tiered: AtomicBool::new(is_tiered),
+            offloaded_to: AtomicI64::new(offloaded_to),
+            highest_remote: AtomicI64::new(-1),
+        }
+    }
+
+    /// Records at and above `offset` will be replaced, so their uploads no longer apply.
+    pub(super) fn truncate_to(&self, offset: Offset) {
+        self.highest_remote.fetch_min(offset.0 - 1, Ordering::AcqRel);
+    }
+
+    /// The log no longer has a remote part.
+    pub(super) fn clear(&self) {
+        self.offloaded_to.store(0, Ordering::Release);
+        self.highest_remote.store(-1, Ordering::Release);
+    }
+}
+
+impl Shared {
+    pub(crate) fn local_start(&self) -> Offset {
+        Offset(self.tiers.offloaded_to.load(Ordering::Acquire)).max(self.log_start())
+    }
+}
+
 impl LogReader {
+    /// Whether `remote.storage.enable` applies to the log.
+    pub fn is_tiered(&self) -> bool {
+        self.shared.tiers.is_tiered.load(Ordering::Acquire)
+    }
+
     /// The first offset on the local disk. It is the log start unless the log is tiered.
     pub fn local_start(&self) -> Offset {
-        todo!()
+        self.shared.local_start()
+    }
+
+    /// Whether the record at `offset` belongs to the log, but is only in remote storage.
+    pub fn is_remote(&self, offset: Offset) -> bool {
+        offset < self.local_start() && offset >= self.log_start()
     }
 
     /// The last offset that is known to be in remote storage.
     pub fn highest_remote(&self) -> Option<Offset> {
-        todo!()
+        let offset = Offset(self.shared.tiers.highest_remote.load(Ordering::Acquire));
+        (offset >= Offset::ZERO).then_some(offset)
     }
 
     /// The local segments in ascending order. This may wait for the disk.
     pub fn segment_summaries(&self) -> Result<Vec<SegmentSummary>, Fault> {
-        todo!()
+        let segments = self.shared.segments.load_full();
+        let mut summaries = Vec::with_capacity(segments.len());
+        for (index, segment) in segments.iter().enumerate() {
+            let max_timestamp = segment.age_timestamp();
+            summaries.push(SegmentSummary {
+                base: segment.base(),
+                next_base: segments.get(index + 1).map(|next| next.base()),
+                size: segment.size(),
+                max_timestamp: max_timestamp.map_err(|error| self.shared.env.fault(error))?,
+            });
+        }
+        Ok(summaries)
+    }
+
+    /// The state at the local start offset, for a copy of the local part. `None` if that offset has just changed.
+    pub fn remote_state(&self) -> Result<Option<RemoteState>, Fault> {
+        let (env, end) = (&self.shared.env, self.local_start());
+        let producers = read_snapshot(env, end).map_err(|error| env.fault(error))?;
+        let mut epochs = LeaderEpochs::clone(&self.epochs());
+        epochs.truncate_from_end(end);
+        Ok((self.local_start() == end).then(|| RemoteState {
+            end,
+            epochs,
+            producers: producers.unwrap_or_default(),
+        }))
     }
 }
 
 impl Log {
     /// Records that the log is uploaded up to and including this offset. Local retention deletes nothing above it.
     pub fn set_highest_remote(&mut self, offset: Option<Offset>) {
-        todo!()
+        let offset = offset.filter(|_| self.options.tiering.is_some());
+        let offset = offset.map_or(Offset::NONE, |offset| offset.min(self.log_end() - 1));
+        let highest_remote = &self.shared.tiers.highest_remote;
+        highest_remote.store(offset.0, Ordering::Release);
+    }
+
+    /// Whether all records below `end` are in remote storage.
+    pub(super) fn is_uploaded_below(&self, end: Offset) -> bool {
+        let highest_remote = self.shared.tiers.highest_remote.load(Ordering::Acquire);
+        highest_remote >= 0 && end.0 - 1 <= highest_remote
+    }
+
+    /// Enables or disables tiering. Without it, the log begins at the local start offset.
+    pub(super) fn set_tiered(&mut self, is_tiered: bool) {
+        if self.shared.tiers.is_tiered.swap(is_tiered, Ordering::AcqRel) == is_tiered {
+            return;
+        }
+        if is_tiered {
+            let start = self.log_start();
+            self.update_epochs(|epochs| epochs.truncate_from_start(start));
+        } else {
+            self.advance_log_start(self.shared.local_start());
+            self.shared.tiers.clear();
+        }
+    }
+
+    /// Raises the local start offset to a segment's base offset, once the state below it is durable.
+    pub(super) fn raise_local_start(&mut self, base: Offset) -> Result<(), Fault> {
+        reached("the local copy of an uploaded segment is deleted");
+        let shared = Arc::clone(&self.shared);
+        let synced = self.producers_at(base);
+        let synced = synced.and_then(|_| shared.unflushed.snapshots.sync(&shared.env, base));
+        self.guard(synced)?;
+        if self.epochs_version.is_dirty() {
+            self.write_epochs()?;
+        }
+        self.sync_file_names()?;
+        shared.tiers.offloaded_to.store(base.0, Ordering::Release);
+        Ok(())
+    }
+
+    /// The producers at a segment's base offset. A missing or damaged snapshot is rebuilt from the one before it.
+    fn producers_at(&mut self, base: Offset) -> io::Result<Vec<ProducerEntry>> {
+        let env = Arc::clone(&self.shared.env);
+        let mut state = ProducerState::starting_at(self.first_segment_base());
+        let mut newest = self.snapshots.newest(base);
+        while let Some(offset) = newest {
+            match read_snapshot(&env, offset)? {
+                Some(entries) if offset == base => return Ok(entries),
+                Some(entries) => {
+                    state = ProducerState::from_snapshot(entries, offset, Timestamp(0), i64::MAX);
+                    break;
+                }
+                None => newest = self.snapshots.newest(offset - 1),
+            }
+        }
+        reached("the producer snapshot of a closed segment is rebuilt");
+        replay_to(&self.shared.segments.load_full(), &mut state, base)?;
+        self.snapshots.write(&env, &state)?;
+        self.shared.unflushed.dir.note();
+        Ok(state.entries().cloned().collect())
     }
 
     /// The files of the closed segment with this base offset, or `None` if there is none. This waits for the disk.
     pub fn closed_segment(&mut self, base: Offset) -> Result<Option<ClosedSegment>, Fault> {
-        todo!()
+        self.check_writable()?;
+        let segments = self.shared.segments.load_full();
+        let at = segments.binary_search_by_key(&base, |segment| segment.base());
+        let Some([segment, next]) = at.ok().and_then(|at| segments.get(at..at + 2)) else {
+            return Ok(None);
+        };
+        let files = self.files_of(segment, next.base());
+        self.guard(files).map(Some)
     }
 
-    /// Rolls the active segment if its first record is older than `before`, so that it can be uploaded.
+    fn files_of(&mut self, segment: &Segment, end: Offset) -> io::Result<ClosedSegment> {
+        segment.write_indexes()?;
+        let mut epochs = LeaderEpochs::clone(&self.shared.epochs.load());
+        epochs.truncate_from_start(self.log_start());
+        epochs.truncate_from_end(end);
+        let producers = self.producers_at(end)?;
+        let txn_index = segment.read_index(FileKind::TxnIndex)?;
+        let (file, generation) = (segment.log_file()?, &self.shared.generation);
+        Ok(ClosedSegment {
+            records: FileSlice::new(file, 0, segment.size(), generation, generation.current()),
+            offset_index: segment.read_index(FileKind::OffsetIndex)?.into(),
+            time_index: segment.read_index(FileKind::TimeIndex)?.into(),
+            txn_index: (!txn_index.is_empty()).then(|| txn_index.into()),
+            producer_snapshot: format_snapshot(producers.iter()).into(),
+            leader_epochs: format_epochs(&epochs).into(),
+        })
+    }
+
+    /// Rolls the active segment if its first record is older than `before`, so that it can be uploaded. The next flush
+    /// includes the closed segment.
     pub fn roll_if_older(&mut self, before: Timestamp, now: Instant) -> Result<bool, Fault> {
-        todo!()
+        if self.active.size() == 0 {
+            return Ok(false);
+        }
+        let (first, written) = (self.active.first_timestamp(), self.active.written_at());
+        let (first, written) = (self.guard(first)?, self.guard(written)?);
+        // The time of the last write applies if the record has no timestamp, or one in the future.
+        let first = first.filter(|first| first.0 >= 0).unwrap_or(written);
+        if first.min(written) >= before {
+            return Ok(false);
+        }
+        // The wall clock is only the new segment's creation time, which matters for records without timestamps.
+        drop(self.roll(Now { mono: now, wall: before })?);
+        Ok(true)
+    }
+
+    /// Removes all local records. The log then continues after the remote records that `state` describes. The log start
+    /// offset never decreases.
+    pub fn start_after_remote(&mut self, state: &RemoteState, now: Now) -> Result<(), Fault> {
+        self.check_writable()?;
+        reached("a log starts after the records in remote storage");
+        let result = self.replace_by_remote(state, now);
+        if result.is_err() {
+            self.broken
+                .get_or_insert_with(|| "starting from remote storage failed".into());
+        }
+        result
+    }
+
+    /// The new segment is created last. After a crash before that, the log opens as a prefix of the old one or as an
+    /// empty one, without the epochs and the snapshot beyond its end.
+    fn replace_by_remote(&mut self, state: &RemoteState, now: Now) -> Result<(), Fault> {
+        let (shared, end) = (Arc::clone(&self.shared), state.end);
+        let earliest = state.epochs.earliest().map_or(end, |e| e.start_offset);
+        let start = earliest.max(self.log_start()).min(end);
+        self.delete_all(now)?;
+        self.update_epochs(|epochs| {
+            epochs.clone_from(&state.epochs);
+            epochs.truncate_from_start(start);
+            true
+        });
+        self.write_epochs()?;
+        let mut entries = state.producers.clone();
+        if planted(Plant::RemoteStartWithoutState) {
+            entries.clear();
+        }
+        let expiration_ms = self.options.producer_id_expiration_ms;
+        self.producers = ProducerState::from_snapshot(entries, end, now.wall, expiration_ms);
+        let written = self.snapshots.write(&shared.env, &self.producers);
+        self.guard(written.and_then(|()| shared.unflushed.snapshots.sync(&shared.env, end)))?;
+        shared.unflushed.dir.note();
+        self.sync_file_names()?;
+        let created = Segment::create(&shared.env, end, &self.options);
+        let segment = Arc::new(self.guard(created)?);
+        shared.unflushed.dir.note();
+        self.sync_file_names()?;
+        shared.tiers.offloaded_to.store(end.0, Ordering::Release);
+        self.lower_ends(end);
+        self.set_log_start(start);
+        self.set_recovery_point(end);
+        self.publish_first_unstable();
+        self.activate(vec![Arc::clone(&segment)], segment, now);
+        self.set_highest_remote(Some(end - 1));
+        self.generation_bump_after_cut();
+        Ok(())
     }
 }

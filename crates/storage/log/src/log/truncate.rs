@@ -21,6 +21,7 @@ impl Log {
             self.update_epochs(|epochs| epochs.truncate_from_end(offset));
             return Ok(false);
         }
+        let offset = self.truncation_target(offset);
         if offset < self.first_segment_base() {
             self.truncate_fully_and_start_at(offset, now)?;
             return Ok(true);
@@ -37,6 +38,16 @@ impl Log {
                 .get_or_insert_with(|| "a truncation failed".into());
         }
         result.map(|()| true)
+    }
+
+    /// The offset to which [`Log::truncate_to`] really truncates. The producer state below the local start offset is
+    /// unknown, so a truncation to there empties the log, and the follower starts from remote storage again.
+    pub fn truncation_target(&self, offset: Offset) -> Offset {
+        if offset < self.shared.local_start() {
+            offset.min(self.log_start())
+        } else {
+            offset
+        }
     }
 
     fn cut(&mut self, offset: Offset, now: Now) -> Result<(), Fault> {
@@ -80,18 +91,15 @@ impl Log {
     ) -> Result<(), Fault> {
         self.check_writable()?;
         reached("a log is emptied and begins at another offset");
-        self.shared.generation.bump();
-        let gone = self.shared.segments.load_full();
+        self.delete_all(now)?;
         let env = Arc::clone(&self.shared.env);
-        self.delete_from_end(&gone, now)?;
-        let cleared = self.snapshots.clear(&env);
-        self.guard(cleared)?;
         let created = Segment::create(&env, base, &self.options);
         let segment = Arc::new(self.guard(created)?);
         segment.set_next_offset(offset);
         self.shared.unflushed.dir.note();
         self.lower_ends(offset);
         self.set_log_start(offset);
+        self.shared.tiers.clear();
         self.set_recovery_point(offset);
         self.activate(vec![Arc::clone(&segment)], segment, now);
         self.update_epochs(|epochs| {
@@ -104,6 +112,15 @@ impl Log {
         self.write_epochs()
     }
 
+    /// Removes the files of all segments and producer snapshots.
+    pub(super) fn delete_all(&mut self, now: Now) -> Result<(), Fault> {
+        self.shared.generation.bump();
+        let gone = self.shared.segments.load_full();
+        self.delete_from_end(&gone, now)?;
+        let cleared = self.snapshots.clear(&self.shared.env);
+        self.guard(cleared)
+    }
+
     /// Removes the segments durably, the last one first. So the log on the disk never has a gap, which a recovery would
     /// not notice below the recovery point.
     fn delete_from_end(&mut self, gone: &[Arc<Segment>], now: Now) -> Result<(), Fault> {
@@ -113,7 +130,8 @@ impl Log {
     }
 
     /// Lowers the offsets that readers and recovery use, before the records are removed.
-    fn lower_ends(&mut self, offset: Offset) {
+    pub(super) fn lower_ends(&mut self, offset: Offset) {
+        self.shared.tiers.truncate_to(offset);
         self.truncated_to = Some(
             self.truncated_to
                 .map_or(offset, |before| before.min(offset)),
@@ -127,7 +145,7 @@ impl Log {
     }
 
     /// A slice that was read between the first change of the generation and the truncation may reach too far.
-    fn generation_bump_after_cut(&mut self) {
+    pub(super) fn generation_bump_after_cut(&mut self) {
         self.shared.generation.bump();
         self.appender = Appender::new(self.appender.created());
     }

@@ -239,6 +239,21 @@ impl Segment {
         (self.offsets.len_bytes(), times)
     }
 
+    /// The entries of one of a closed segment's indexes, in the file's format.
+    pub(crate) fn read_index(&self, kind: FileKind) -> io::Result<Vec<u8>> {
+        let length = match kind {
+            FileKind::OffsetIndex => self.offsets.len_bytes(),
+            FileKind::TimeIndex => u64::from(self.loaded_times()?.count()) * TIME_ENTRY_BYTES as u64,
+            _ => self.txns_len.load(Ordering::Acquire).into(),
+        };
+        let mut bytes = vec![0; length as usize];
+        if length > 0 {
+            let file = self.keep(kind, || self.open(kind))?;
+            file.read_exact_at(&mut bytes, 0)?;
+        }
+        Ok(bytes)
+    }
+
     /// A position in the file from which a scan finds `offset`. It is the beginning of a batch.
     pub(crate) fn position_near(&self, offset: Offset) -> io::Result<u32> {
         Ok(self.scan_near(offset, self.size())?.position())

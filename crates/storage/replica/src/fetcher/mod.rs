@@ -15,6 +15,9 @@
 //! chosen a shorter log, and the follower truncates to 80. Otherwise it requests the log start offset. If that is 150,
 //! the follower drops its log and restarts at 150.
 //!
+//! After OFFSET_MOVED_TO_TIERED_STORAGE, the partition is suspended while the owner starts its log from remote storage
+//! ([`Fetcher::take_suspended`]).
+//!
 //! A partition with an error is excluded from fetches for a backoff period, without affecting the others.
 
 mod session;
@@ -162,6 +165,8 @@ enum FetchState {
     Fetching,
     /// The leader returned OFFSET_OUT_OF_RANGE for a fetch from this position.
     OutOfRange(LeaderOffset, FetchPosition),
+    /// The owner starts the log, which is at this position, from remote storage.
+    Suspended(FetchPosition),
     Failed,
 }
 
@@ -184,6 +189,8 @@ pub struct Fetcher {
     /// Partitions whose log may have changed since their last fetch.
     dirty: BTreeSet<TopicIdPartition>,
     out_of_range: BTreeSet<TopicIdPartition>,
+    /// The partitions that were suspended since the last call of [`Fetcher::take_suspended`].
+    suspended: Vec<(TopicIdPartition, FetchPosition)>,
     delayed: BTreeSet<(Instant, TopicIdPartition)>,
     throttled: BTreeSet<TopicIdPartition>,
     throttled_until: Instant,
@@ -201,6 +208,7 @@ impl Fetcher {
             session: Session::default(),
             dirty: BTreeSet::new(),
             out_of_range: BTreeSet::new(),
+            suspended: Vec::new(),
             delayed: BTreeSet::new(),
             throttled: BTreeSet::new(),
             throttled_until: Instant::NEVER,
@@ -411,6 +419,10 @@ impl Fetcher {
                 self.dirty.insert(id);
                 FollowerAction::Nothing
             }
+            ErrorCode::OffsetMovedToTieredStorage => {
+                self.suspend(id, position);
+                FollowerAction::Nothing
+            }
             ErrorCode::FencedLeaderEpoch => {
                 self.fail(id);
                 FollowerAction::Nothing
@@ -487,16 +499,40 @@ impl Fetcher {
             ActionOutcome::Done { lag } => {
                 progress.lag = Some(lag);
                 match progress.state {
-                    FetchState::OutOfRange(..) => self.fetch_again(id),
+                    FetchState::OutOfRange(..) | FetchState::Suspended(_) => self.fetch_again(id),
                     FetchState::Fetching | FetchState::Failed => drop(self.dirty.insert(id)),
                 }
             }
             ActionOutcome::Again => {
                 progress.may_differ = true; // The truncation to the high watermark may not have happened.
+                if let FetchState::Suspended(_) = progress.state {
+                    progress.state = FetchState::Fetching;
+                }
                 self.pause(id, now);
             }
             ActionOutcome::Failed => self.fail(id),
         }
+    }
+
+    /// Stops fetching a partition until [`Fetcher::on_action_done`], so that its log can start from remote storage.
+    pub fn suspend(&mut self, id: TopicIdPartition, position: FetchPosition) {
+        let progress = self.partitions.get_mut(&id);
+        if let Some(progress) = progress.filter(|p| p.leader_epoch == position.leader_epoch) {
+            progress.state = FetchState::Suspended(position);
+            self.dirty.insert(id);
+            self.suspended.push((id, position));
+        }
+    }
+
+    /// The newly suspended partitions, with the positions of their logs.
+    pub fn take_suspended(&mut self) -> Vec<(TopicIdPartition, FetchPosition)> {
+        std::mem::take(&mut self.suspended)
+    }
+
+    /// Whether the partition is still suspended at this position.
+    pub fn is_suspended(&self, id: TopicIdPartition, position: FetchPosition) -> bool {
+        let progress = self.partitions.get(&id);
+        progress.is_some_and(|progress| progress.state == FetchState::Suspended(position))
     }
 
     fn fetch_again(&mut self, id: TopicIdPartition) {

@@ -395,7 +395,7 @@ impl Machine {
             "latest" => Lookup::Latest,
             "earliest" => Lookup::Earliest,
             "max" => Lookup::MaxTimestamp,
-            "tiered" => Lookup::Tiered,
+            "tiered" => Lookup::LatestTiered,
             at => Lookup::Timestamp(Timestamp(at.parse().unwrap())),
         };
         let isolation = match command.find::<String>("as") {
