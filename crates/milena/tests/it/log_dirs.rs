@@ -34,7 +34,7 @@ const INVALID_REPLICA_ASSIGNMENT: i16 = 39;
 const LOG_DIR_NOT_FOUND: i16 = 57;
 
 /// A node with two log directories; the metadata log is in the first.
-fn two_dirs() -> Home {
+pub fn two_dirs() -> Home {
     let home = Home::unformatted();
     let (first, second) = (home.data(), second(&home));
     fs::create_dir(&second).expect("a second directory");
@@ -52,12 +52,12 @@ fn two_dirs() -> Home {
     home
 }
 
-fn second(home: &Home) -> PathBuf {
+pub fn second(home: &Home) -> PathBuf {
     home.path().join("second")
 }
 
 /// Requests a partition's move to a directory, and returns the error code.
-fn alter(address: &str, topic: &str, partition: i32, dir: &Path) -> i16 {
+pub fn alter(address: &str, topic: &str, partition: i32, dir: &Path) -> i16 {
     let request = AlterReplicaLogDirsRequest {
         dirs: vec![AlterReplicaLogDir {
             path: dir.display().to_string().into(),
@@ -84,7 +84,7 @@ fn lies(address: &str, topic: &str, dir: &Path) -> Option<DescribeLogDirsPartiti
     partitions.find(|partition| partition.partition_index == 0)
 }
 
-fn is_in_service(address: &str, topic: &str, dir: &Path) -> Option<()> {
+pub fn is_in_service(address: &str, topic: &str, dir: &Path) -> Option<()> {
     let found = lies(address, topic, dir)?;
     (!found.is_future_key).then_some(())
 }

@@ -37,6 +37,7 @@ mod recover_quorum;
 mod recovery;
 mod recreated;
 mod refusals;
+mod remote_reads;
 mod replication;
 mod schema_registry;
 mod secure;

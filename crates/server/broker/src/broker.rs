@@ -12,6 +12,7 @@ use crate::events::reply::ConnectionId;
 use crate::partitions::Partitions;
 use crate::partitions::dirs::Dirs;
 use crate::remote::Remote;
+use crate::remote::reads::RemoteReads;
 use crate::shares::Shares;
 use crate::survey::Surveyed;
 use crate::telemetry::Telemetry;
@@ -27,6 +28,7 @@ pub struct Broker {
     pub partitions: Arc<Partitions>,
     pub waiting: Arc<Waiting>,
     pub remote: Arc<Remote>,
+    pub(crate) remote_reads: Arc<RemoteReads>,
     pub shares: Arc<Shares>,
     pub surveyed: Arc<Surveyed>,
     pub telemetry: Arc<Telemetry>,
@@ -39,11 +41,13 @@ impl Broker {
         let view = Arc::new(View::new(settings, config));
         let partitions = Arc::new(Partitions::new(view.clone(), dirs));
         let waiting = Arc::new(Waiting::new(partitions.clone(), prng));
+        let remote_reads = Arc::new(RemoteReads::new(remote.clone(), &waiting));
         Broker {
             view,
             partitions,
             remote,
-            shares: Arc::new(Shares::new(waiting.clone())),
+            shares: Arc::new(Shares::new(waiting.clone(), remote_reads.clone())),
+            remote_reads,
             waiting,
             surveyed: Arc::default(),
             telemetry: Arc::new(telemetry),

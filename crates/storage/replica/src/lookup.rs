@@ -103,7 +103,9 @@ impl Partition {
             }
             Lookup::MaxTimestamp => {
                 let local = reader.max_timestamp()?;
-                let is_larger = |local: &FoundOffset| remote.is_none_or(|remote| local.timestamp > remote.timestamp);
+                let is_larger = |local: &FoundOffset| {
+                    remote.is_none_or(|remote| local.timestamp > remote.timestamp)
+                };
                 local.filter(is_larger).or(remote)
             }
             Lookup::Timestamp(_) if remote.is_some() => remote,

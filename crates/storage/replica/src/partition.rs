@@ -109,7 +109,7 @@ impl Partition {
         high_watermark: Offset,
     ) -> Partition {
         let reader = log.reader();
-        let bounded = high_watermark.clamp(reader.log_start(), reader.log_end());
+        let bounded = high_watermark.clamp(reader.local_start(), reader.log_end());
         // Transactions that ended below the high watermark no longer hold back the last stable offset.
         log.on_high_watermark(bounded);
         Partition {

@@ -3,7 +3,7 @@
 //! fetcher's high watermark.
 //!
 //! On controller listeners, the quorum handles the request. Reads return file slices, which the I/O layer sends. A
-//! fetch that finds less than `min_bytes` is parked.
+//! fetch that finds less than `min_bytes` is parked, and so is one that waits for remote storage.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +26,7 @@ use crate::events::replication::InSyncEvent;
 use crate::events::reply::ReplyTo;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::permit::ReadPermit;
+use crate::remote::reads::{ConsumerRead, ReadKey, RemoteRead, RemoteReads};
 use crate::view::View;
 use crate::view::quotas::{Kind, Share};
 use crate::view::settings::{ListenerKind, Settings};
@@ -90,16 +91,17 @@ pub(super) fn handle(
         reader,
         share,
         context,
+        remote: broker.remote_reads.clone(),
     };
     if caller.to.throttle_time_ms > 0 {
         return fetch.empty_answer(&broker.waiting, caller.to);
     }
     let attempt = fetch.attempt(&broker.waiting, Look::First, out);
-    let waits = request.max_wait_ms > 0 && !fetch.context.is_empty();
-    if !waits || fetch.is_answered_by(&attempt) {
+    let wait = fetch.wait_max(&attempt, request.max_wait_ms);
+    if wait.is_zero() || fetch.context.is_empty() || fetch.is_answered_by(&attempt) {
         return fetch.answer(&broker.waiting, attempt);
     }
-    let deadline = caller.now.mono + Duration::from_millis(request.max_wait_ms as u64);
+    let deadline = caller.now.mono + wait;
     let (of, causes) = (Some(caller.to.connection), fetch.causes(&broker.view));
     broker.waiting.park(fetch, of, causes, deadline, out);
     Reply::Parked
@@ -186,6 +188,7 @@ struct Fetch {
     /// The consumer's quota, if it has one.
     share: Option<Share>,
     context: FetchContext,
+    remote: Arc<RemoteReads>,
 }
 
 impl Parked for Fetch {
@@ -195,6 +198,7 @@ impl Parked for Fetch {
             if place.expired {
                 let waits = &place.waiting.partitions.view.counts.waits;
                 match self.reader {
+                    _ if attempt.waits_for_remote => waits.expired_remote_fetches.one(),
                     Reader::Consumer { .. } => waits.expired_consumer_fetches.one(),
                     Reader::Follower(..) => waits.expired_follower_fetches.one(),
                 }
@@ -210,6 +214,7 @@ impl Parked for Fetch {
 }
 
 /// The result of one attempt to read all requested partitions.
+#[derive(Default)]
 struct Attempt {
     results: Vec<Looked>,
     slices: Vec<FileSlice>,
@@ -218,6 +223,12 @@ struct Attempt {
     bytes: usize,
     /// An error or a diverging epoch is returned immediately.
     must_answer: bool,
+    /// The reads from remote storage, with their sizes.
+    remote: Vec<(Arc<Hosted>, ReadKey, usize)>,
+    /// The most bytes that pending remote reads will return. They limit further remote reads, but not local ones.
+    pending_bytes: usize,
+    /// Whether a remote read is pending or has failed.
+    waits_for_remote: bool,
 }
 
 impl Fetch {
@@ -236,7 +247,16 @@ impl Fetch {
 
     /// Whether the attempt is enough to complete the fetch.
     fn is_answered_by(&self, attempt: &Attempt) -> bool {
-        attempt.must_answer || attempt.bytes >= self.min_bytes
+        let min_bytes = self.min_bytes.max(usize::from(attempt.waits_for_remote));
+        attempt.must_answer || attempt.bytes >= min_bytes
+    }
+
+    fn wait_max(&self, attempt: &Attempt, max_wait_ms: i32) -> Duration {
+        if attempt.waits_for_remote {
+            self.remote.wait_max()
+        } else {
+            Duration::from_millis(max_wait_ms.max(0) as u64)
+        }
     }
 
     fn attempt(&self, waiting: &Waiting, look: Look, out: &mut Outbox) -> Attempt {
@@ -253,10 +273,7 @@ impl Fetch {
         waiting.sessions.watch(&self.context, here);
         let mut attempt = Attempt {
             results: Vec::with_capacity(asked.len()),
-            slices: Vec::new(),
-            read: Vec::new(),
-            bytes: 0,
-            must_answer: false,
+            ..Attempt::default()
         };
         for (asked, found) in asked.into_iter().zip(found) {
             let one = One {
@@ -264,6 +281,7 @@ impl Fetch {
                 waiting,
                 wanted: &asked.wanted,
                 taken: attempt.bytes,
+                pending_bytes: attempt.pending_bytes,
                 look,
             };
             let partition = asked.key.partition;
@@ -274,6 +292,11 @@ impl Fetch {
                     at_rest = rests;
                     attempt.take(partition, answer, hosted)
                 }
+                Ok((Read::Remote(answer, read), hosted)) => {
+                    let bytes_max = asked.wanted.max_bytes.max(0) as usize;
+                    attempt.take_remote(partition, answer, read, bytes_max, hosted)
+                }
+                Ok((Read::Moved(log_start), _)) => attempt.moved(partition, log_start),
                 Ok((Read::At(replica, offsets), _)) => attempt.send_to(partition, replica, offsets),
                 Err(code) => {
                     attempt.must_answer = true;
@@ -319,6 +342,10 @@ impl Fetch {
 
     /// Updates the metrics for outgoing bytes.
     fn count(&self, counts: &TopicCounts, attempt: &Attempt) {
+        for (hosted, key, bytes) in &attempt.remote {
+            hosted.traffic.bytes_out.add(*bytes as u64);
+            self.remote.sent(hosted, *key, *bytes, self.caller.now);
+        }
         for (slice, hosted) in attempt.slices.iter().zip(&attempt.read) {
             match self.reader {
                 Reader::Consumer { .. } => hosted.traffic.bytes_out.add(slice.length.into()),
@@ -369,13 +396,18 @@ struct One<'a> {
     wanted: &'a FetchParameters,
     /// The bytes already read from earlier partitions.
     taken: usize,
+    pending_bytes: usize,
     look: Look,
 }
 
-/// The result of a local read, or the preferred read replica.
+/// The result of reading one partition.
 enum Read {
     /// The flag is true if the reader is caught up, so that nothing changes until the next append or role change.
     Here(ReadAnswer, bool),
+    Remote(ReadAnswer, RemoteRead),
+    /// The follower has to start from remote storage, with this log start offset.
+    Moved(Offset),
+    /// The preferred read replica.
     At(BrokerId, Offsets),
 }
 
@@ -394,7 +426,12 @@ impl One<'_> {
                     log_start: Offset(self.wanted.log_start),
                     broker_epoch: *epoch,
                 };
-                self.replicate(found, &note, out)
+                match self.replicate(found, &note, out) {
+                    Err(ReadRefused::Code(ErrorCode::OffsetMovedToTieredStorage)) => {
+                        Ok(Read::Moved(hosted.partition.offsets().log_start))
+                    }
+                    read => read.map(|(answer, rests)| Read::Here(answer, rests)),
+                }
             }
             Reader::Consumer {
                 from,
@@ -411,14 +448,9 @@ impl One<'_> {
                         .leader_for(self.wanted.current_leader_epoch)?;
                     return Ok(Read::At(replica, hosted.partition.offsets()));
                 }
-                let answer = found.permit.read(&hosted.partition, self.whole(*from));
-                answer.map(|answer| {
-                    let rests = answer.at_bound;
-                    (answer, rests)
-                })
+                self.consume(found, *from, out)
             }
         };
-        let read = read.map(|(answer, rests)| Read::Here(answer, rests));
         read.map_err(|refused| match refused {
             ReadRefused::Code(code) => {
                 hosted.traffic.not_fetched(code);
@@ -427,6 +459,33 @@ impl One<'_> {
             ReadRefused::Fault(fault) => {
                 partitions.on_fault(fault, out);
                 ErrorCode::KafkaStorageError
+            }
+        })
+    }
+
+    fn consume(
+        &self,
+        found: &HostedPartition<'_>,
+        from: ReadFrom,
+        out: &mut Outbox,
+    ) -> Result<Read, ReadRefused> {
+        let left = self
+            .fetch
+            .max_bytes
+            .saturating_sub(self.taken + self.pending_bytes);
+        let is_first = self.taken + self.pending_bytes == 0;
+        let read = ConsumerRead {
+            hosted: &found.hosted,
+            wanted: self.whole(from),
+            remote_bytes_max: left.max(usize::from(is_first)) as u32,
+            now: self.fetch.caller.now,
+        };
+        let local = |wanted| found.permit.read(&found.hosted.partition, wanted);
+        Ok(match self.fetch.remote.read(read, local, out)? {
+            (answer, Some(remote)) => Read::Remote(answer, remote),
+            (answer, None) => {
+                let rests = answer.at_bound;
+                Read::Here(answer, rests)
             }
         })
     }
@@ -525,6 +584,44 @@ impl Attempt {
             preferred_read_replica: replica.0,
             ..PartitionData::default()
         }
+    }
+
+    fn moved(&mut self, partition: i32, log_start: Offset) -> PartitionData {
+        self.must_answer = true;
+        PartitionData {
+            log_start_offset: log_start.0,
+            ..error_data(partition, ErrorCode::OffsetMovedToTieredStorage)
+        }
+    }
+
+    fn take_remote(
+        &mut self,
+        partition: i32,
+        answer: ReadAnswer,
+        read: RemoteRead,
+        bytes_max: usize,
+        hosted: Arc<Hosted>,
+    ) -> PartitionData {
+        let mut data = self.take(partition, answer, hosted.clone());
+        match read {
+            RemoteRead::Records(batches) => {
+                // More records follow, but no append would wake a fetch that waits for `min_bytes`.
+                self.must_answer = true;
+                self.bytes += batches.bytes.len();
+                self.remote.push((hosted, batches.key, batches.bytes.len()));
+                data.records = Some(Records::Bytes(batches.bytes));
+            }
+            RemoteRead::Pending => {
+                self.waits_for_remote = true;
+                self.pending_bytes += bytes_max;
+            }
+            RemoteRead::Skipped => {}
+            RemoteRead::Failed(code) => {
+                self.waits_for_remote = true;
+                data = error_data(partition, code);
+            }
+        }
+        data
     }
 
     fn take(&mut self, partition: i32, answer: ReadAnswer, hosted: Arc<Hosted>) -> PartitionData {

@@ -1,10 +1,14 @@
 //! ListOffsets. v2: isolation level. v4: leader epochs both ways. v6: flexible. v7: -3, the largest timestamp.
 //! v8: -4, the first local offset. v9: -5, the last tiered offset. v10: a timeout. v11: -6, the first offset that is
 //! not tiered yet.
+//!
+//! A request that has to search remote storage is parked until all its searches have finished or it times out.
 
 use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use milena_base::{ErrorCode, Offset};
+use milena_base::{ErrorCode, Now, Offset};
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
@@ -15,6 +19,8 @@ use milena_replica::{Isolation, LookedUpBy, Lookup, ReadRefused};
 use super::{Api, Broker, Caller, On, Outbox, Reply};
 use crate::metadata::log_ends::DEBUGGING_REPLICA;
 use crate::partitions::Partitions;
+use crate::remote::lookups::{LookupOutcome, RemoteLookup};
+use crate::waiting::parked::{Parked, Place};
 
 pub(super) const API: Api = Api {
     on: On::Brokers,
@@ -35,6 +41,7 @@ pub(super) fn handle(
     };
     let twice = named_twice(&request);
     let mut refused_once = BTreeSet::new();
+    let mut searches = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -46,19 +53,127 @@ pub(super) fn handle(
                 true => Err(ErrorCode::InvalidRequest),
                 false => look_up(&broker.partitions, caller, &topic.name, partition, by, out),
             };
-            partitions.push(found.unwrap_or_else(|code| refused(index, code)));
+            let response = match found {
+                Ok(Found::Local(response)) => response,
+                Ok(Found::Remote(search)) => {
+                    searches.push(((topics.len(), partitions.len()), search));
+                    refused(index, ErrorCode::RequestTimedOut)
+                }
+                Err(code) => refused(index, code),
+            };
+            partitions.push(response);
         }
         if !partitions.is_empty() {
             topics.push(ListOffsetsTopicResponse {
-                name: topic.name.clone(),
+                name: topic.name.detached(),
                 partitions,
             });
         }
     }
-    caller.answer(&ListOffsetsResponse {
+    let response = ListOffsetsResponse {
         topics,
         ..ListOffsetsResponse::default()
-    })
+    };
+    if searches.is_empty() {
+        return caller.answer(&response);
+    }
+    park(broker, caller, response, searches, request.timeout_ms, out);
+    Reply::Parked
+}
+
+/// The indexes of a topic and of one of its partitions in the response.
+type Position = (usize, usize);
+
+enum Found {
+    Local(ListOffsetsPartitionResponse),
+    Remote(RemoteLookup),
+}
+
+/// A request whose searches in remote storage are in progress.
+struct Searching {
+    caller: Caller,
+    /// The response, in which unfinished searches have timed out, and their number.
+    state: Mutex<(ListOffsetsResponse, usize)>,
+}
+
+impl Searching {
+    /// Adds a search's result to the response. Returns whether it was the last one.
+    fn finish(
+        &self,
+        at: Position,
+        outcome: LookupOutcome,
+        partitions: &Partitions,
+        out: &mut Outbox,
+    ) -> bool {
+        let (response, unfinished) = &mut *self.state.lock().expect("no panic while held");
+        let topic = &mut response.topics[at.0];
+        let index = topic.partitions[at.1].partition_index;
+        // The ACL may have been removed during the search.
+        let allowed = self.caller.need_describe(&topic.name);
+        let found =
+            allowed.and_then(|()| response_of(index, outcome, &self.caller, partitions, out));
+        topic.partitions[at.1] = found.unwrap_or_else(|code| refused(index, code));
+        *unfinished -= 1;
+        *unfinished == 0
+    }
+
+    fn respond(&self, out: &mut Outbox) {
+        let state = self.state.lock().expect("no panic while held");
+        out.reply(self.caller.to, &state.0);
+    }
+}
+
+impl Parked for Searching {
+    fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
+        if place.expired && place.leave() {
+            place
+                .waiting
+                .partitions
+                .view
+                .counts
+                .waits
+                .expired_remote_lookups
+                .one();
+            self.respond(out);
+        }
+    }
+}
+
+fn park(
+    broker: &Broker,
+    caller: &Caller,
+    response: ListOffsetsResponse,
+    searches: Vec<(Position, RemoteLookup)>,
+    timeout_ms: i32,
+    out: &mut Outbox,
+) {
+    let timeout_ms = if timeout_ms > 0 {
+        timeout_ms.into()
+    } else {
+        broker
+            .view
+            .layers()
+            .current()
+            .long("remote.list.offsets.request.timeout.ms")
+    };
+    let deadline = caller.now.mono + Duration::from_millis(timeout_ms.min(i32::MAX.into()) as u64);
+    let searching = Arc::new(Searching {
+        caller: caller.for_parking(),
+        state: Mutex::new((response, searches.len())),
+    });
+    let of = Some(caller.to.connection);
+    let id = broker
+        .waiting
+        .leave(searching.clone(), of, Vec::new(), deadline, out);
+    for (at, search) in searches {
+        let (searching, waiting) = (searching.clone(), broker.waiting.clone());
+        let then = move |outcome: LookupOutcome, _: Now, out: &mut Outbox| {
+            if searching.finish(at, outcome, &waiting.partitions, out) && waiting.take(id) {
+                searching.respond(out);
+            }
+        };
+        broker.remote_reads.look_up(search, then, out);
+    }
 }
 
 fn named_twice(request: &ListOffsetsRequest) -> BTreeSet<(Str, i32)> {
@@ -99,13 +214,28 @@ fn look_up(
     wanted: &ListOffsetsPartition,
     by: LookedUpBy,
     out: &mut Outbox,
-) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
+) -> Result<Found, ErrorCode> {
     caller.need_describe(topic)?;
     let lookup = lookup(wanted.timestamp, caller.version())?;
     let (_, hosted) = partitions.find_named(topic, wanted.partition_index)?;
-    let found = hosted
-        .partition
-        .look_up(lookup, by, wanted.current_leader_epoch);
+    let epoch = wanted.current_leader_epoch;
+    // The local lookup comes first, so that a segment that is deleted meanwhile leads to a remote search.
+    let found = hosted.partition.look_up(lookup, by, epoch);
+    match RemoteLookup::of(&hosted, lookup, by, epoch) {
+        Some(search) => Ok(Found::Remote(search)),
+        None => {
+            response_of(wanted.partition_index, found, caller, partitions, out).map(Found::Local)
+        }
+    }
+}
+
+fn response_of(
+    partition_index: i32,
+    found: LookupOutcome,
+    caller: &Caller,
+    partitions: &Partitions,
+    out: &mut Outbox,
+) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
     let found = found.map_err(|refused| match refused {
         ReadRefused::Code(ErrorCode::OffsetNotAvailable) if caller.version() < 5 => {
             ErrorCode::LeaderNotAvailable
@@ -117,7 +247,7 @@ fn look_up(
         }
     })?;
     let mut answer = ListOffsetsPartitionResponse {
-        partition_index: wanted.partition_index,
+        partition_index,
         ..ListOffsetsPartitionResponse::default()
     };
     if let Some(found) = found {

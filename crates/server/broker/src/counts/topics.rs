@@ -23,9 +23,10 @@ const ORDINARY: &[ErrorCode] = &[
     ErrorCode::CorruptMessage,
     ErrorCode::KafkaStorageError,
     ErrorCode::OffsetOutOfRange,
+    ErrorCode::OffsetMovedToTieredStorage,
 ];
 
-/// Traffic counters. They fill one cache line.
+/// Traffic counters. They share no cache line with those of another stripe.
 #[repr(align(64))]
 #[derive(Debug, Default)]
 pub struct Traffic {
@@ -40,12 +41,19 @@ pub struct Traffic {
     /// Partition fetches, including those of followers.
     pub fetches: Counter,
     pub failed_fetches: Counter,
+    /// Reads from remote storage, including failed ones.
+    pub remote_fetches: Counter,
+    pub failed_remote_fetches: Counter,
+    pub remote_bytes: Counter,
+    /// Attempts to start a follower from remote storage, including failed ones.
+    pub remote_starts: Counter,
+    pub failed_remote_starts: Counter,
 }
 
 /// One of the counters of [`Traffic`].
 pub(crate) type Field = fn(&Traffic) -> &Counter;
 
-const FIELDS: [Field; 8] = [
+const FIELDS: [Field; 13] = [
     |t| &t.bytes_in,
     |t| &t.messages_in,
     |t| &t.bytes_rejected,
@@ -54,6 +62,11 @@ const FIELDS: [Field; 8] = [
     |t| &t.bytes_out,
     |t| &t.fetches,
     |t| &t.failed_fetches,
+    |t| &t.remote_fetches,
+    |t| &t.failed_remote_fetches,
+    |t| &t.remote_bytes,
+    |t| &t.remote_starts,
+    |t| &t.failed_remote_starts,
 ];
 
 impl Traffic {

@@ -79,6 +79,50 @@ static FAMILIES: [(Family<'static>, Field); 8] = [
     ),
 ];
 
+/// These are exported only if tiered storage is enabled.
+static REMOTE_FAMILIES: [(Family<'static>, Field); 5] = [
+    (
+        meter!(
+            "remotefetchbytes",
+            "RemoteFetchBytes",
+            "Bytes of records from remote storage that were sent to consumers."
+        ),
+        |traffic| &traffic.remote_bytes,
+    ),
+    (
+        meter!(
+            "remotefetchrequests",
+            "RemoteFetchRequests",
+            "Reads from remote storage, including failed ones."
+        ),
+        |traffic| &traffic.remote_fetches,
+    ),
+    (
+        meter!(
+            "remotefetcherrors",
+            "RemoteFetchErrors",
+            "Reads from remote storage that failed."
+        ),
+        |traffic| &traffic.failed_remote_fetches,
+    ),
+    (
+        meter!(
+            "buildremotelogauxstaterequests",
+            "BuildRemoteLogAuxStateRequests",
+            "Attempts to start a follower from remote storage."
+        ),
+        |traffic| &traffic.remote_starts,
+    ),
+    (
+        meter!(
+            "buildremotelogauxstateerrors",
+            "BuildRemoteLogAuxStateErrors",
+            "Attempts to start a follower from remote storage that failed."
+        ),
+        |traffic| &traffic.failed_remote_starts,
+    ),
+];
+
 static REPLICATED_IN: Family<'static> = meter!(
     "replicationbytesin",
     "ReplicationBytesIn",
@@ -93,7 +137,8 @@ static REPLICATED_OUT: Family<'static> = meter!(
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
     let counts = &broker.view.counts.topics;
     let topics = counts.all();
-    for (family, field) in &FAMILIES {
+    let remote = broker.remote.storage.iter().flat_map(|_| &REMOTE_FAMILIES);
+    for (family, field) in FAMILIES.iter().chain(remote) {
         if !sink.family(family) {
             continue;
         }

@@ -15,6 +15,7 @@ mod partitions;
 mod process;
 mod quorum;
 mod quotas;
+mod remote_reads;
 mod replica_manager;
 mod replicas;
 mod requests;
@@ -42,6 +43,7 @@ pub fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     waiting::collect(broker, sink);
     quotas::collect(broker, now.mono, sink);
     broker_topics::collect(broker, sink);
+    remote_reads::collect(broker, now.mono, sink);
     log_dirs::collect(broker, now.mono, sink);
     let replicas = replicas::look(broker);
     replica_manager::collect(broker, &replicas, sink);

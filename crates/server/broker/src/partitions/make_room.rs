@@ -211,7 +211,12 @@ fn oldest(hosted: &Arc<Hosted>) -> Option<Timestamp> {
 fn tell(hosted: &Hosted, dropped: Dropped) {
     let name = &hosted.partition.name;
     let (topic, partition) = (name.topic.as_str(), name.partition);
-    let Dropped { first, last, bytes, is_uploaded } = dropped;
+    let Dropped {
+        first,
+        last,
+        bytes,
+        is_uploaded,
+    } = dropped;
     let what = if is_uploaded {
         "the local copy of an uploaded segment"
     } else {

@@ -1,5 +1,13 @@
 //! The state of tiered storage that handlers and mailboxes share.
 
+mod downloads;
+pub(crate) mod lookups;
+mod memory;
+pub(crate) mod pieces;
+pub(crate) mod reads;
+pub(crate) mod spawn;
+pub(crate) mod state;
+
 use std::sync::Arc;
 
 use milena_tiered::{Catalog, RemoteStorage};

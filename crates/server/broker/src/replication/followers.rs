@@ -7,6 +7,7 @@
 mod answers;
 mod catch_up;
 mod copier;
+mod remote_start;
 mod requests;
 
 use std::collections::BTreeMap;

@@ -14,12 +14,13 @@ use milena_share::{Backlog, SharePartition, Tally};
 
 use super::Shares;
 use super::batches::time_at;
-use super::leader::{deliveries_of, readable_to};
+use super::leader::{deliveries_of, readable_to, remote_start_lookup};
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Post;
 use crate::events::reply::Outbox;
 use crate::events::share_state::ask_state;
 use crate::partitions::hosted::Hosted;
+use crate::remote::lookups::LookupOutcome;
 
 /// How long a request to the share coordinator is retried.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(15);
@@ -121,9 +122,26 @@ impl Deferred for Stored {
 
     fn carry_out(self: Box<Self>, now: Now, out: &mut Outbox) {
         let rules = self.shares.rules(&self.of.group);
+        match remote_start_lookup(&self.read, (&self.hosted, self.epoch), &rules, now) {
+            Some(search) => {
+                let remote = self.shares.registry.remote.clone();
+                remote.look_up(
+                    search,
+                    move |found, now, out| self.count(Some(found), now, out),
+                    out,
+                );
+            }
+            None => self.count(None, now, out),
+        }
+    }
+}
+
+impl Stored {
+    fn count(self, found: Option<LookupOutcome>, now: Now, out: &mut Outbox) {
+        let rules = self.shares.rules(&self.of.group);
         let partitions = &self.shares.waiting.partitions;
         let at = (&*self.hosted, self.epoch);
-        let outcome = deliveries_of(&self.read, at, partitions, &rules, now, out);
+        let outcome = deliveries_of(&self.read, found, at, partitions, &rules, now, out);
         let outcome = outcome.map(|deliveries| {
             let to = readable_to(&self.hosted, &rules).0;
             dated(&self.hosted, deliveries.backlog(to, now))

@@ -29,6 +29,8 @@ use crate::events::reply::Outbox;
 use crate::events::share_state::ask_state;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
+use crate::remote::lookups::{LookupOutcome, RemoteLookup};
+use crate::remote::reads::RemoteReads;
 use crate::waiting::Waiting;
 use crate::waiting::parked::{Cause, Parked, Place, WaiterId};
 
@@ -37,6 +39,8 @@ const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A condition that persists is logged at most this often per share partition.
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
+
+const START_BY: LookedUpBy = LookedUpBy::Consumer(Isolation::ReadUncommitted);
 
 /// See [`Inner::purge_at`].
 const PURGE_AT_MIN: usize = 64;
@@ -84,6 +88,7 @@ impl Inner {
 pub(crate) struct Registry {
     pub leaders: Mutex<BTreeMap<SharePartition, Arc<ShareLeader>>>,
     pub rules: AllRules,
+    pub remote: Arc<RemoteReads>,
 }
 
 impl Registry {
@@ -108,6 +113,8 @@ pub(crate) struct ShareLeader {
 /// An event that is handled on a thread that may read the log.
 enum Event {
     Loaded(Result<StateRead, ErrorCode>),
+    /// The state has no start offset, and this is the result of searching remote storage for one.
+    Located(StateRead, LookupOutcome),
     Written(u64, ErrorCode),
     DeadLetterWritten(DeadLetter),
     /// Time has passed, or the log has changed.
@@ -133,7 +140,8 @@ impl Deferred for LeaderTask {
     fn carry_out(self: Box<Self>, now: Now, out: &mut Outbox) {
         let leader = &self.leader;
         match self.event {
-            Event::Loaded(read) => leader.loaded(read, now, out),
+            Event::Loaded(read) => leader.locate(read, now, out),
+            Event::Located(read, found) => leader.loaded(Ok(read), Some(found), now, out),
             Event::Written(number, error) => leader.written(number, error, now, out),
             Event::DeadLetterWritten(letter) => {
                 leader.inner().letters -= 1;
@@ -263,6 +271,10 @@ impl ShareLeader {
         self.post(Event::Retry, out);
     }
 
+    pub fn remote(&self) -> &Arc<RemoteReads> {
+        &self.registry.remote
+    }
+
     /// The group's current rules.
     pub fn rules(&self) -> Arc<GroupRules> {
         self.registry.rules.of(&self.of.group)
@@ -324,12 +336,35 @@ impl ShareLeader {
         }
     }
 
-    fn loaded(self: &Arc<Self>, read: Result<StateRead, ErrorCode>, now: Now, out: &mut Outbox) {
+    /// Continues with the stored state, after searching remote storage for the start offset if necessary.
+    fn locate(self: &Arc<Self>, read: Result<StateRead, ErrorCode>, now: Now, out: &mut Outbox) {
+        let search =
+            |read| remote_start_lookup(read, (&self.hosted, self.epoch), &self.rules(), now);
+        let search = read.as_ref().ok().and_then(search);
+        match (read, search) {
+            (Ok(read), Some(search)) => {
+                let leader = self.clone();
+                let then = move |found: LookupOutcome, _: Now, out: &mut Outbox| {
+                    leader.post(Event::Located(read, found), out)
+                };
+                self.remote().look_up(search, then, out);
+            }
+            (read, _) => self.loaded(read, None, now, out),
+        }
+    }
+
+    fn loaded(
+        self: &Arc<Self>,
+        read: Result<StateRead, ErrorCode>,
+        found: Option<LookupOutcome>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         let rules = self.rules();
         let partitions = &self.waiting.partitions;
         let begins = read.and_then(|read| {
             let at = (&*self.hosted, self.epoch);
-            let deliveries = deliveries_of(&read, at, partitions, &rules, now, out)?;
+            let deliveries = deliveries_of(&read, found, at, partitions, &rules, now, out)?;
             Ok((deliveries, read))
         });
         let (mut deliveries, read) = match begins {
@@ -526,9 +561,21 @@ pub(super) fn readable_to(hosted: &Hosted, rules: &GroupRules) -> Offset {
     }
 }
 
-/// Builds the delivery state from the share coordinator's response.
+/// The search for a group's start offset, if it has none yet and remote storage may hold it.
+pub(super) fn remote_start_lookup(
+    read: &StateRead,
+    (hosted, epoch): (&Arc<Hosted>, Epoch),
+    rules: &GroupRules,
+    now: Now,
+) -> Option<RemoteLookup> {
+    let search = RemoteLookup::of(hosted, start_lookup(rules.reset, now), START_BY, epoch.0);
+    search.filter(|_| read.start_offset == -1)
+}
+
+/// Builds the delivery state from the share coordinator's response. `found` is the result of [`remote_start_lookup`].
 pub(super) fn deliveries_of(
     read: &StateRead,
+    found: Option<LookupOutcome>,
     at: (&Hosted, Epoch),
     partitions: &Partitions,
     rules: &GroupRules,
@@ -536,7 +583,7 @@ pub(super) fn deliveries_of(
     out: &mut Outbox,
 ) -> Result<Deliveries, ErrorCode> {
     let start = match read.start_offset {
-        -1 => match first_offset(at, rules.reset, now) {
+        -1 => match first_offset(at, rules.reset, found, now) {
             Ok(first) => first,
             Err(ReadRefused::Code(code)) => return Err(code),
             Err(ReadRefused::Fault(fault)) => {
@@ -556,9 +603,19 @@ pub(super) fn deliveries_of(
 fn first_offset(
     (hosted, epoch): (&Hosted, Epoch),
     reset: OffsetReset,
+    found: Option<LookupOutcome>,
     now: Now,
 ) -> Result<i64, ReadRefused> {
-    let lookup = match reset {
+    let look = |lookup| hosted.partition.look_up(lookup, START_BY, epoch.0);
+    let found = match found.unwrap_or_else(|| look(start_lookup(reset, now)))? {
+        None => look(Lookup::Latest)?,
+        found => found,
+    };
+    Ok(found.map_or(0, |found| found.offset.0))
+}
+
+fn start_lookup(reset: OffsetReset, now: Now) -> Lookup {
+    match reset {
         OffsetReset::Latest => Lookup::Latest,
         OffsetReset::Earliest => Lookup::Earliest,
         OffsetReset::Ago(duration) => {
@@ -566,14 +623,7 @@ fn first_offset(
             let since = now.wall.0.saturating_sub(ms).max(0);
             Lookup::Timestamp(Timestamp(since))
         }
-    };
-    let by = LookedUpBy::Consumer(Isolation::ReadUncommitted);
-    let look = |lookup| hosted.partition.look_up(lookup, by, epoch.0);
-    let found = match look(lookup)? {
-        None => look(Lookup::Latest)?,
-        found => found,
-    };
-    Ok(found.map_or(0, |found| found.offset.0))
+    }
 }
 
 /// Converts an error of the share coordinator to the error that a member receives.

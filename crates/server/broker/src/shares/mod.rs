@@ -20,6 +20,7 @@ use milena_share::{Acknowledgement, SharePartition};
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Post;
 use crate::events::reply::{ConnectionId, Outbox};
+use crate::remote::reads::RemoteReads;
 use crate::waiting::Waiting;
 use ack_result::{AckResult, PartitionErrors, Then};
 use group_rules::{AllRules, GroupRules};
@@ -41,12 +42,13 @@ pub(crate) struct PartitionAcks<'a> {
 }
 
 impl Shares {
-    pub(crate) fn new(waiting: Arc<Waiting>) -> Shares {
+    pub(crate) fn new(waiting: Arc<Waiting>, remote: Arc<RemoteReads>) -> Shares {
         let layers = waiting.partitions.view.layers();
         let sessions_max = layers.current().int("group.share.max.share.sessions");
         Shares {
             registry: Arc::new(Registry {
                 leaders: Mutex::default(),
+                remote,
                 rules: AllRules::new(waiting.partitions.view.clone()),
             }),
             waiting,

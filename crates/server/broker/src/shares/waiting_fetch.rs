@@ -17,6 +17,7 @@ use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Post;
 use crate::events::reply::{ConnectionId, Outbox};
 use crate::partitions::permit::ReadPermit;
+use crate::remote::reads::{ConsumerRead, ReadKey, RemoteRead};
 use crate::waiting::Waiting;
 use crate::waiting::parked::{DelayedOperation, Parked, Place, WaiterId};
 
@@ -24,6 +25,8 @@ use crate::waiting::parked::{DelayedOperation, Parked, Place, WaiterId};
 const READS_MAX: usize = 16;
 /// A scan that finds nothing to deliver is repeated with twice as many records, up to this number.
 const SCAN_RECORDS_MAX: i64 = 2000;
+/// The size of a read from remote storage. A member usually acquires much less than its `max_bytes`.
+const REMOTE_BYTES_MAX: u32 = 1 << 20;
 
 /// The parameters of a fetch.
 pub(crate) struct ShareFetchParameters {
@@ -224,7 +227,13 @@ impl WaitingFetch {
             let Some((Some(offset), from)) = next else {
                 continue;
             };
-            let read = self.read(permit, leader, offset, bytes, from);
+            let read = permit.read(
+                &leader.hosted.partition,
+                self.wanted(leader, offset, bytes, from),
+            );
+            if read.as_ref().is_ok_and(|read| read.remote_bound.is_some()) {
+                return true;
+            }
             let slice = read.ok().and_then(|read| read.slice);
             bytes += slice.map_or(0, |slice| slice.length as usize);
         }
@@ -236,23 +245,44 @@ impl WaitingFetch {
         ReadPermit::for_share_consumer(&self.wanted.caller, &leader.of.group, topic)
     }
 
-    fn read(
+    fn wanted(
         &self,
-        permit: ReadPermit<'_>,
         leader: &ShareLeader,
         offset: i64,
         taken: usize,
         from: milena_replica::ReadFrom,
-    ) -> Result<ReadAnswer, ReadRefused> {
-        let wanted = PartitionRead {
+    ) -> PartitionRead {
+        PartitionRead {
             offset: Offset(offset),
             bytes_max: self.wanted.max_bytes.saturating_sub(taken) as u32,
             at_least_one: taken == 0,
             current_leader_epoch: leader.epoch.0,
             last_fetched_epoch: -1,
             from,
+        }
+    }
+
+    /// Reads from either tier. Remote batches that are not available yet are an empty result.
+    fn read(
+        permit: ReadPermit<'_>,
+        leader: &ShareLeader,
+        wanted: PartitionRead,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<(ReadAnswer, Option<ReadKey>), ReadRefused> {
+        let read = ConsumerRead {
+            hosted: &leader.hosted,
+            wanted,
+            remote_bytes_max: REMOTE_BYTES_MAX,
+            now,
         };
-        permit.read(&leader.hosted.partition, wanted)
+        let local = |wanted| permit.read(&leader.hosted.partition, wanted);
+        let (mut answer, remote) = leader.remote().read(read, local, out)?;
+        let Some(RemoteRead::Records(batches)) = remote else {
+            return Ok((answer, None));
+        };
+        answer.slice = Some(batches.slice());
+        Ok((answer, Some(batches.key)))
     }
 
     /// Acquires the available records.
@@ -276,6 +306,14 @@ impl WaitingFetch {
                     records += number;
                     bytes += got.slice.length as usize;
                     found.got.push(got);
+                }
+                // A failed remote read is reported only at the deadline, so that the member does not retry in a busy loop.
+                Ok(None)
+                    if self.wanted.deadline <= now.mono
+                        && leader.hosted.partition.reader().is_tiered() =>
+                {
+                    let failure = leader.remote().recent_failure(leader.id, now);
+                    found.refused.extend(failure.map(|code| (leader.id, code)));
                 }
                 Ok(None) => {}
                 Err(code) => {
@@ -307,7 +345,8 @@ impl WaitingFetch {
             let Some(from) = next.flatten() else {
                 return Ok(None);
             };
-            let read = match self.read(permit, leader, from, taken, rules.read_from()) {
+            let wanted = self.wanted(leader, from, taken, rules.read_from());
+            let (read, remote) = match WaitingFetch::read(permit, leader, wanted, now, out) {
                 Ok(read) => read,
                 // The log has just been trimmed, or is shorter than it was under an earlier leader.
                 Err(ReadRefused::Code(ErrorCode::OffsetOutOfRange)) => return Ok(None),
@@ -326,6 +365,11 @@ impl WaitingFetch {
             }
             let got = self.take(leader, (from, &read), &rules, (records_max, scan_max), now)?;
             leader.settle(now, out);
+            if let (Some((got, _)), Some(key)) = (&got, remote) {
+                leader
+                    .remote()
+                    .sent(&leader.hosted, key, got.slice.length as usize, now);
+            }
             if got.is_some() {
                 return Ok(got);
             }

@@ -28,12 +28,18 @@ pub(crate) fn own(image: &Image, resource: &ConfigResource) -> Own {
 /// broker's configuration. A topic with remote records stays tiered, or its log start offset would skip them.
 fn limit_tiering(settings: &mut TopicSettings, topic: &str, config: &NodeConfig) {
     if !super::topics::may_be_tiered(topic) {
-        warn!(topic, "ignoring remote.storage.enable: an internal topic is never tiered");
+        warn!(
+            topic,
+            "ignoring remote.storage.enable: an internal topic is never tiered"
+        );
         settings.remote_storage_enable = false;
         return;
     }
     if settings.cleanup_policy.compact {
-        warn!(topic, "ignoring log.cleanup.policy=compact: a tiered topic is never compacted");
+        warn!(
+            topic,
+            "ignoring log.cleanup.policy=compact: a tiered topic is never compacted"
+        );
         settings.cleanup_policy.compact = false;
     }
     if !config.has_remote_storage() {

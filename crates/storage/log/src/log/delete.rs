@@ -123,7 +123,11 @@ impl Log {
         let (prefix, bytes_max, ms_max) = match options.tiering {
             Some(local) if !local.is_copy_disabled => {
                 check.removal = Removal::LocalCopy;
-                ("local.", local.local_retention_bytes, local.local_retention_ms)
+                (
+                    "local.",
+                    local.local_retention_bytes,
+                    local.local_retention_ms,
+                )
             }
             _ if options.cleanup.delete => ("", options.retention_bytes, options.retention_ms),
             _ => return Ok(done),
@@ -176,7 +180,11 @@ impl Log {
         mut goes: impl FnMut(&Segment, Option<Offset>) -> std::io::Result<bool>,
     ) -> Result<(), Fault> {
         let segments = self.shared.segments.load_full();
-        let Check { now, high_watermark, removal } = check;
+        let Check {
+            now,
+            high_watermark,
+            removal,
+        } = check;
         let mut count = 0;
         for (index, segment) in segments.iter().enumerate() {
             let next = segments.get(index + 1).map(|next| next.base());

@@ -56,11 +56,17 @@ pub struct RemoteState {
 
 impl RemoteState {
     /// Parses the files that were uploaded with the segment that ends before `end`.
-    pub fn parse(end: Offset, leader_epochs: &[u8], producer_snapshot: &[u8]) -> Result<RemoteState, Malformed> {
+    pub fn parse(
+        end: Offset,
+        leader_epochs: &[u8],
+        producer_snapshot: &[u8],
+    ) -> Result<RemoteState, Malformed> {
         let mut epochs = parse_epochs(&String::from_utf8_lossy(leader_epochs))?;
         epochs.truncate_from_end(end);
         if epochs.latest().is_none() {
-            return Err(Malformed(format!("no leader epoch begins below offset {end}")));
+            return Err(Malformed(format!(
+                "no leader epoch begins below offset {end}"
+            )));
         }
         Ok(RemoteState {
             end,
@@ -82,7 +88,11 @@ pub(super) struct Tiers {
 
 impl Tiers {
     pub(super) fn new(is_tiered: bool, log_start: Offset, local_start: Offset) -> Tiers {
-        let offloaded_to = if local_start > log_start { local_start.0 } else { 0 };
+        let offloaded_to = if local_start > log_start {
+            local_start.0
+        } else {
+            0
+        };
         Tiers {
             is_tiered: AtomicBool::new(is_tiered),
             offloaded_to: AtomicI64::new(offloaded_to),
@@ -92,7 +102,8 @@ impl Tiers {
 
     /// Records at and above `offset` will be replaced, so their uploads no longer apply.
     pub(super) fn truncate_to(&self, offset: Offset) {
-        self.highest_remote.fetch_min(offset.0 - 1, Ordering::AcqRel);
+        self.highest_remote
+            .fetch_min(offset.0 - 1, Ordering::AcqRel);
     }
 
     /// The log no longer has a remote part.
@@ -177,7 +188,13 @@ impl Log {
 
     /// Enables or disables tiering. Without it, the log begins at the local start offset.
     pub(super) fn set_tiered(&mut self, is_tiered: bool) {
-        if self.shared.tiers.is_tiered.swap(is_tiered, Ordering::AcqRel) == is_tiered {
+        if self
+            .shared
+            .tiers
+            .is_tiered
+            .swap(is_tiered, Ordering::AcqRel)
+            == is_tiered
+        {
             return;
         }
         if is_tiered {
@@ -270,7 +287,10 @@ impl Log {
             return Ok(false);
         }
         // The wall clock is only the new segment's creation time, which matters for records without timestamps.
-        drop(self.roll(Now { mono: now, wall: before })?);
+        drop(self.roll(Now {
+            mono: now,
+            wall: before,
+        })?);
         Ok(true)
     }
 
@@ -285,6 +305,32 @@ impl Log {
                 .get_or_insert_with(|| "starting from remote storage failed".into());
         }
         result
+    }
+
+    /// Truncates a log without local records. It started after a remote segment whose end an unclean election has
+    /// discarded. The producers that wrote to that end are forgotten.
+    pub(super) fn truncate_remote_to(&mut self, end: Offset, now: Now) -> Result<(), Fault> {
+        let mut epochs = LeaderEpochs::clone(&self.shared.epochs.load());
+        epochs.truncate_from_end(end);
+        let is_before = |entry: &&ProducerEntry| {
+            entry
+                .last_batch()
+                .is_none_or(|batch| batch.last_offset < end)
+        };
+        let producers = self
+            .producers
+            .entries()
+            .filter(is_before)
+            .cloned()
+            .collect();
+        self.start_after_remote(
+            &RemoteState {
+                end,
+                epochs,
+                producers,
+            },
+            now,
+        )
     }
 
     /// The new segment is created last. After a crash before that, the log opens as a prefix of the old one or as an

@@ -22,6 +22,9 @@ impl Log {
             return Ok(false);
         }
         let offset = self.truncation_target(offset);
+        if self.reader().is_remote(offset) && offset > self.log_start() {
+            return self.truncate_remote_to(offset, now).map(|()| true);
+        }
         if offset < self.first_segment_base() {
             self.truncate_fully_and_start_at(offset, now)?;
             return Ok(true);
@@ -41,9 +44,11 @@ impl Log {
     }
 
     /// The offset to which [`Log::truncate_to`] really truncates. The producer state below the local start offset is
-    /// unknown, so a truncation to there empties the log, and the follower starts from remote storage again.
+    /// unknown, so a truncation to there empties the log, and the follower starts from remote storage again. A log
+    /// without local records has just done so, and would only get the same segment again.
     pub fn truncation_target(&self, offset: Offset) -> Offset {
-        if offset < self.shared.local_start() {
+        let local_start = self.shared.local_start();
+        if offset < local_start && local_start < self.log_end() {
             offset.min(self.log_start())
         } else {
             offset

@@ -243,7 +243,9 @@ impl Segment {
     pub(crate) fn read_index(&self, kind: FileKind) -> io::Result<Vec<u8>> {
         let length = match kind {
             FileKind::OffsetIndex => self.offsets.len_bytes(),
-            FileKind::TimeIndex => u64::from(self.loaded_times()?.count()) * TIME_ENTRY_BYTES as u64,
+            FileKind::TimeIndex => {
+                u64::from(self.loaded_times()?.count()) * TIME_ENTRY_BYTES as u64
+            }
             _ => self.txns_len.load(Ordering::Acquire).into(),
         };
         let mut bytes = vec![0; length as usize];

@@ -11,3 +11,4 @@ mod log_dir;
 mod model;
 mod old;
 mod power;
+mod tiered;

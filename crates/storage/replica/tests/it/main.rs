@@ -8,6 +8,7 @@ mod machine;
 mod publication;
 mod replicas;
 mod stable;
+mod tiered;
 
 #[test]
 fn transcripts() {

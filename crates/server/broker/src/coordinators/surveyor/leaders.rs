@@ -10,9 +10,10 @@ use milena_protocol::{FetchRequest, ListOffsetsRequest, Records, Request, Str};
 use milena_records::{BatchHeader, HEADER_BYTES, TimestampType};
 use milena_replica::{Isolation, PartitionRead, ReadFrom};
 
+use crate::broker::Broker;
 use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall, Unanswered};
 use crate::events::reply::Outbox;
-use crate::partitions::Partitions;
+use crate::remote::reads::{ConsumerRead, RemoteRead};
 use crate::survey::{Growth, Named};
 
 /// The request timeout.
@@ -189,27 +190,42 @@ fn timestamp_in(batch: &[u8]) -> Option<i64> {
 }
 
 /// Like [`Calls::ask_dates`], for a locally led partition. Deleted records get the timestamp of the first remaining
-/// record.
+/// record. A remote record gets its timestamp in a later survey, once it is downloaded.
 pub(super) fn date_here(
-    partitions: &Partitions,
+    broker: &Broker,
     id: TopicIdPartition,
     offsets: &BTreeSet<i64>,
     growth: &mut Growth,
+    now: Now,
+    out: &mut Outbox,
 ) {
-    let Some(hosted) = partitions.hosted(id) else {
+    let Some(hosted) = broker.partitions.hosted(id) else {
         return;
     };
     let start = hosted.partition.offsets().log_start;
     for offset in offsets.iter().take(DATES_HERE_MAX) {
-        let answer = hosted.partition.read(PartitionRead {
+        let wanted = PartitionRead {
             offset: Offset(*offset).max(start),
             bytes_max: HEADER_BYTES as u32,
             at_least_one: true,
             current_leader_epoch: -1,
             last_fetched_epoch: -1,
             from: ReadFrom::Consumer(Isolation::ReadUncommitted),
-        });
-        let header = answer.ok().and_then(|answer| answer.slice);
+        };
+        let read = ConsumerRead {
+            hosted: &hosted,
+            wanted,
+            remote_bytes_max: wanted.bytes_max,
+            now,
+        };
+        let header =
+            match broker
+                .remote_reads
+                .read(read, |wanted| hosted.partition.read(wanted), out)
+            {
+                Ok((_, Some(RemoteRead::Records(batches)))) => Some(batches.slice()),
+                read => read.ok().and_then(|(answer, _)| answer.slice),
+            };
         let header = header.and_then(|slice| slice.head(HEADER_BYTES as u32).read().ok());
         if let Some(timestamp) = header.and_then(|header| timestamp_in(&header)) {
             growth.learned(*offset, timestamp);

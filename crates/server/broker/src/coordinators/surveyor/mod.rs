@@ -257,7 +257,7 @@ impl Surveyor {
             match leader_of(&image, &name) {
                 Some((id, leader)) if leader == self.broker.view.node() => {
                     let growth = survey.partitions.entry(name).or_default();
-                    leaders::date_here(&self.broker.partitions, id, &offsets, growth);
+                    leaders::date_here(&self.broker, id, &offsets, growth, now, out);
                 }
                 // Request one offset now. Later surveys request the others.
                 Some((_, leader)) if leader.0 >= 0 => {

@@ -14,6 +14,7 @@ use milena_replica::fetcher::{
 use milena_replica::{AppendRefused, Divergence, Truncation};
 use tracing::{info, warn};
 
+use super::remote_start::skips_uploaded;
 use crate::broker::Broker;
 use crate::events::peers::Unanswered;
 use crate::events::reply::Outbox;
@@ -212,7 +213,7 @@ impl Copied<'_> {
 }
 
 /// Updates the fetcher after a rejected append or a disk failure.
-fn settle(
+pub(super) fn settle(
     partitions: &Partitions,
     hosted: &Hosted,
     done: Result<i64, AppendRefused>,
@@ -280,6 +281,16 @@ pub(super) fn on_offsets(
         });
         if let Some(settled) = done {
             fetcher.on_action_done(*id, *epoch, settled, now.mono);
+            let has_restarted = matches!(
+                (found, settled),
+                (
+                    OutOfRangeAction::RestartAt { .. },
+                    ActionOutcome::Done { .. }
+                )
+            );
+            if has_restarted && skips_uploaded(&broker.view, &hosted) {
+                fetcher.suspend(*id, FetchPosition::of(&hosted.partition.reader(), *epoch));
+            }
         }
     }
     broker.partitions.write_lowered(&lowered, out);

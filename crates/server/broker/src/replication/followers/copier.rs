@@ -8,6 +8,7 @@ use milena_protocol::{FetchRequest, ListOffsetsRequest};
 use milena_replica::fetcher::{Fetcher, LeaderOffset, LogState, NextRequest};
 
 use super::answers::{on_fetched, on_offsets};
+use super::remote_start::{RemoteStarts, StartRequest};
 use super::requests::{fetch_request, offsets_request};
 use crate::broker::Broker;
 use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall};
@@ -41,6 +42,7 @@ struct Seat {
     fetcher: Fetcher,
     /// The in-flight request and its tag.
     asked: Option<(u64, RequestInFlight)>,
+    starts: RemoteStarts,
 }
 
 /// Replicates partitions from their leaders. Each partition belongs to one fetcher, chosen by leader and partition
@@ -103,6 +105,7 @@ impl Copier {
             let seat = self.seats.entry(place).or_insert_with(|| Seat {
                 fetcher: Fetcher::new(backoff),
                 asked: None,
+                starts: RemoteStarts::default(),
             });
             seat.fetcher.follow(id, epoch);
         }
@@ -139,7 +142,39 @@ impl Copier {
         }
     }
 
+    /// The lane of a fetcher's requests, and the mailbox that receives the responses.
+    fn route(&self, place: Place) -> (Lane, Asker) {
+        match self.role {
+            Role::InSync => (Lane::Fetch(place.1), Asker::FOLLOWERS),
+            Role::CatchUp => (Lane::CatchUp(place.1), Asker::CATCH_UP),
+        }
+    }
+
+    /// Advances the partitions that start from remote storage.
+    fn pump_starts(&mut self, place: Place, now: Now, out: &mut Outbox) {
+        let (lane, asker) = self.route(place);
+        let Some(seat) = self.seats.get_mut(&place) else {
+            return;
+        };
+        let (broker, tag) = (&self.broker, self.next_tag);
+        seat.starts.advance(broker, &mut seat.fetcher, now, out);
+        let Some(request) = seat.starts.next_request(&broker.view, tag) else {
+            return;
+        };
+        self.next_tag += 1;
+        let to = PeerAddress::Broker(place.0);
+        let deadline = now.mono + broker.view.settings.replica_socket_timeout;
+        out.call(match request {
+            StartRequest::Offsets(request) => {
+                PeerCall::new(to, lane, request, deadline, asker, tag)
+            }
+            StartRequest::Epochs(request) => PeerCall::new(to, lane, request, deadline, asker, tag),
+        });
+    }
+
     fn pump_one(&mut self, place: Place, now: Now, out: &mut Outbox) {
+        self.pump_starts(place, now, out);
+        let (lane, asker) = self.route(place);
         let Some(seat) = self.seats.get_mut(&place) else {
             return;
         };
@@ -156,10 +191,6 @@ impl Copier {
         };
         let tag = self.next_tag;
         self.next_tag += 1;
-        let (lane, asker) = match self.role {
-            Role::InSync => (Lane::Fetch(place.1), Asker::FOLLOWERS),
-            Role::CatchUp => (Lane::CatchUp(place.1), Asker::CATCH_UP),
-        };
         let to = PeerAddress::Broker(place.0);
         let deadline = now.mono + broker.view.settings.replica_socket_timeout;
         let call = match order {
@@ -194,6 +225,15 @@ impl Copier {
         now: Now,
         out: &mut Outbox,
     ) -> Vec<(TopicIdPartition, Epoch)> {
+        if let Some((&place, seat)) = self
+            .seats
+            .iter_mut()
+            .find(|(_, seat)| seat.starts.awaits(answer.tag))
+        {
+            seat.starts.on_response(answer);
+            self.pump_one(place, now, out);
+            return Vec::new();
+        }
         let is_asked = |seat: &Seat| {
             let asked = seat.asked.as_ref();
             asked.is_some_and(|(tag, _)| *tag == answer.tag)
@@ -227,7 +267,10 @@ impl Copier {
     }
 
     pub fn deadline(&self) -> Instant {
-        let seats = self.seats.values().map(|seat| seat.fetcher.deadline());
+        let seats = self
+            .seats
+            .values()
+            .map(|seat| seat.fetcher.deadline().min(seat.starts.deadline()));
         seats.min().unwrap_or(Instant::NEVER)
     }
 }

@@ -9,6 +9,7 @@ use milena_share::DeadLetter;
 use tracing::warn;
 
 use crate::events::reply::Outbox;
+use crate::remote::reads::{ConsumerRead, RemoteRead};
 use crate::shares::leader::ShareLeader;
 
 const TOPIC: &str = "__dlq.errors.topic";
@@ -53,7 +54,7 @@ pub(super) fn pack(
         bytes: 0,
     };
     if packing.copies {
-        originals.read(leader, first, packing.bytes_max, out)?;
+        originals.read(leader, first, packing.bytes_max, now, out)?;
     }
     let mut builder = BatchBuilder::new(Codec::NONE);
     let (mut bytes, mut packed) = (0, first - 1);
@@ -126,6 +127,7 @@ impl Originals {
         leader: &ShareLeader,
         first: i64,
         bytes_max: usize,
+        now: Now,
         out: &mut Outbox,
     ) -> Result<(), ErrorCode> {
         let partition = &leader.hosted.partition;
@@ -134,16 +136,28 @@ impl Originals {
         if from > self.last || from >= offsets.log_end.0 {
             return Ok(());
         }
-        let read = partition.read(PartitionRead {
+        let wanted = PartitionRead {
             offset: Offset(from),
             bytes_max: READ_BYTES_MAX,
             at_least_one: true,
             current_leader_epoch: -1,
             last_fetched_epoch: -1,
             from: ReadFrom::Consumer(Isolation::ReadUncommitted),
-        });
-        let slice = match read {
-            Ok(read) => read.slice,
+        };
+        let read = ConsumerRead {
+            hosted: &leader.hosted,
+            wanted,
+            remote_bytes_max: READ_BYTES_MAX,
+            now,
+        };
+        let slice = match leader
+            .remote()
+            .read(read, |wanted| partition.read(wanted), out)
+        {
+            Ok((read, None)) => read.slice,
+            Ok((_, Some(RemoteRead::Records(batches)))) => Some(batches.slice()),
+            Ok((_, Some(RemoteRead::Failed(code)))) => return Err(code),
+            Ok((_, Some(_))) => return Err(ErrorCode::OffsetNotAvailable),
             Err(ReadRefused::Code(code)) => return Err(code),
             Err(ReadRefused::Fault(fault)) => {
                 leader.waiting.partitions.on_fault(fault, out);

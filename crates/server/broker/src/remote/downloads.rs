@@ -1,0 +1,147 @@
+//! The remote reads that are in progress or whose result was not sent yet. Readers of one offset share an entry, so a
+//! client that repeats its fetch starts no further task, and gets the result even if the cache has evicted it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_base::{ErrorCode, Instant, Offset, TopicIdPartition, Uuid};
+
+/// How long a failed read is not repeated.
+const BACKOFF: Duration = Duration::from_secs(1);
+/// The limits of the results that are kept. The newest one is kept whatever its size.
+const KEPT_BYTES_MAX: usize = 16 << 20;
+const KEPT_MAX: usize = 1024;
+/// The maximum number of reads in progress.
+const PENDING_MAX: usize = 1024;
+
+/// Identifies a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ReadKey {
+    pub partition: TopicIdPartition,
+    pub offset: Offset,
+    pub segment: Uuid,
+    pub is_read_committed: bool,
+}
+
+/// Whole batches, and their aborted transactions for a read-committed reader.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Download {
+    pub batches: Bytes,
+    pub aborted: Vec<(i64, Offset)>,
+}
+
+pub(super) type DownloadResult = Result<Download, ErrorCode>;
+
+#[derive(Debug)]
+struct Finished {
+    result: DownloadResult,
+    at: Instant,
+}
+
+impl Finished {
+    fn bytes(&self) -> usize {
+        self.result
+            .as_ref()
+            .map_or(0, |download| download.batches.len())
+    }
+
+    fn applies(&self, now: Instant) -> bool {
+        self.result.is_ok() || now < self.at + BACKOFF
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Downloads {
+    pending: BTreeSet<ReadKey>,
+    finished: BTreeMap<ReadKey, Finished>,
+    bytes: usize,
+}
+
+impl Downloads {
+    /// The result of a read, unless it is a failure whose backoff has passed.
+    pub fn result(&self, key: ReadKey, now: Instant) -> Option<DownloadResult> {
+        let finished = self.finished.get(&key)?;
+        finished.applies(now).then(|| finished.result.clone())
+    }
+
+    /// The error of a read of this partition that has just failed.
+    pub fn recent_failure(&self, partition: TopicIdPartition, now: Instant) -> Option<ErrorCode> {
+        let all = self.finished.iter();
+        let mut recent =
+            all.filter(|(key, finished)| key.partition == partition && finished.applies(now));
+        recent.find_map(|(_, finished)| finished.result.as_ref().err().copied())
+    }
+
+    /// Returns whether the caller must start the read.
+    pub fn begin(&mut self, key: ReadKey) -> bool {
+        self.pending.len() < PENDING_MAX && self.pending.insert(key)
+    }
+
+    /// Keeps a result, and evicts the oldest ones beyond the limits.
+    pub fn finish(&mut self, key: ReadKey, result: DownloadResult, now: Instant) {
+        self.pending.remove(&key);
+        self.remove(key);
+        let finished = Finished { result, at: now };
+        while self.bytes + finished.bytes() > KEPT_BYTES_MAX || self.finished.len() >= KEPT_MAX {
+            let oldest = self.finished.iter().min_by_key(|(_, finished)| finished.at);
+            let Some(oldest) = oldest.map(|(key, _)| *key) else {
+                break;
+            };
+            self.remove(oldest);
+        }
+        self.bytes += finished.bytes();
+        self.finished.insert(key, finished);
+    }
+
+    pub fn remove(&mut self, key: ReadKey) {
+        self.bytes -= self
+            .finished
+            .remove(&key)
+            .map_or(0, |finished| finished.bytes());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(offset: i64) -> ReadKey {
+        ReadKey {
+            partition: TopicIdPartition::new(Uuid::ONE, 0),
+            offset: Offset(offset),
+            segment: Uuid::ONE,
+            is_read_committed: false,
+        }
+    }
+
+    #[test]
+    fn a_read_runs_once_and_is_repeated_only_after_a_backoff() {
+        let (mut downloads, at) = (Downloads::default(), Instant::from_millis);
+        assert!(downloads.begin(key(0)) && !downloads.begin(key(0)));
+        downloads.finish(key(0), Err(ErrorCode::UnknownServerError), at(10));
+        assert_eq!(
+            downloads.result(key(0), at(500)),
+            Some(Err(ErrorCode::UnknownServerError))
+        );
+        assert_eq!(downloads.result(key(0), at(1_010)), None);
+        assert!(downloads.begin(key(0)));
+    }
+
+    #[test]
+    fn unsent_results_are_bounded_but_the_newest_is_kept() {
+        let (mut downloads, at) = (Downloads::default(), Instant::from_millis);
+        for (offset, mebibytes) in [(0, 6), (1, 6), (2, 6), (3, 20)] {
+            let batches = Bytes::from(vec![0; mebibytes << 20]);
+            let download = Download {
+                batches,
+                aborted: Vec::new(),
+            };
+            downloads.finish(key(offset), Ok(download), at(offset as u64));
+            assert!(downloads.result(key(offset), at(9)).is_some());
+            assert_eq!(downloads.result(key(0), at(9)).is_some(), offset < 2);
+        }
+        downloads.remove(key(3));
+        assert_eq!((downloads.bytes, downloads.finished.len()), (0, 0));
+    }
+}

@@ -1,0 +1,129 @@
+//! Looks up offsets by timestamp in logs whose older records are only in remote storage.
+
+use std::sync::Arc;
+
+use milena_base::{Now, Offset, Timestamp, TopicIdPartition};
+use milena_log::{FoundOffset, LogReader};
+use milena_replica::{LookedUpBy, Lookup, LookupResult, ReadRefused};
+
+use super::pieces::{Piece, Unreadable};
+use super::reads::RemoteReads;
+use super::spawn::spawn;
+use crate::events::reply::Outbox;
+use crate::partitions::hosted::Hosted;
+
+pub(crate) type LookupOutcome = Result<Option<LookupResult>, ReadRefused>;
+
+/// A lookup that has to search remote storage.
+pub(crate) struct RemoteLookup {
+    hosted: Arc<Hosted>,
+    lookup: Lookup,
+    by: LookedUpBy,
+    leader_epoch: i32,
+}
+
+impl RemoteLookup {
+    /// `None` if the local log alone has the result, or if the replica refuses the lookup anyway.
+    pub fn of(
+        hosted: &Arc<Hosted>,
+        lookup: Lookup,
+        by: LookedUpBy,
+        leader_epoch: i32,
+    ) -> Option<RemoteLookup> {
+        let (partition, log) = (&hosted.partition, hosted.partition.reader());
+        let is_by_time = matches!(lookup, Lookup::Timestamp(_) | Lookup::MaxTimestamp);
+        let is_needed = is_by_time
+            && log.local_start() > log.log_start()
+            && partition
+                .look_up(Lookup::Earliest, by, leader_epoch)
+                .is_ok();
+        is_needed.then(|| RemoteLookup {
+            hosted: hosted.clone(),
+            lookup,
+            by,
+            leader_epoch,
+        })
+    }
+}
+
+impl RemoteReads {
+    /// Searches both tiers, and calls `then` with the result.
+    pub(crate) fn look_up(
+        self: &Arc<Self>,
+        lookup: RemoteLookup,
+        then: impl FnOnce(LookupOutcome, Now, &mut Outbox) + Send + 'static,
+        out: &mut Outbox,
+    ) {
+        let (reads, hosted) = (self.clone(), lookup.hosted.clone());
+        let dir = hosted.dir();
+        let then = move |result: Result<LookupOutcome, Unreadable>, now: Now, out: &mut Outbox| {
+            let outcome = result.unwrap_or_else(|why| {
+                reads.report(&hosted, "look up an offset in remote storage", &why, now);
+                Err(why.code().into())
+            });
+            then(outcome, now, out);
+        };
+        spawn(dir, self.clone().search(lookup), then, out);
+    }
+
+    async fn search(self: Arc<Self>, wanted: RemoteLookup) -> Result<LookupOutcome, Unreadable> {
+        let partition = &wanted.hosted.partition;
+        loop {
+            let log = LogReader::clone(&partition.reader());
+            let to = log.local_start();
+            let remote = match wanted.lookup {
+                Lookup::Timestamp(time) => self.first_at(partition.id, &log, time, to).await?,
+                _ => self.newest(partition.id, &log, to).await?,
+            };
+            let outcome =
+                partition.look_up_with(wanted.lookup, wanted.by, wanted.leader_epoch, remote);
+            // Otherwise local retention has deleted a segment that neither search has seen.
+            if log.local_start() == to {
+                return Ok(outcome);
+            }
+        }
+    }
+
+    /// The first record below `to` with at least this timestamp.
+    async fn first_at(
+        &self,
+        id: TopicIdPartition,
+        log: &LogReader,
+        time: Timestamp,
+        to: Offset,
+    ) -> Result<Option<FoundOffset>, Unreadable> {
+        let mut from = log.log_start();
+        while from < to {
+            let Piece { segment, end } = self.piece(id, log, from)?;
+            if segment.max_timestamp >= time {
+                let found = self.storage()?.find_timestamp(&segment, time, from).await?;
+                if let Some(found) = found.filter(|found| found.offset < end) {
+                    return Ok(Some(found));
+                }
+            }
+            from = end;
+        }
+        Ok(None)
+    }
+
+    /// The first record below `to` with the largest timestamp, unless a local record has a larger one.
+    async fn newest(
+        &self,
+        id: TopicIdPartition,
+        log: &LogReader,
+        to: Offset,
+    ) -> Result<Option<FoundOffset>, Unreadable> {
+        let (mut from, mut largest) = (log.log_start(), Timestamp::NONE);
+        while from < to {
+            let piece = self.piece(id, log, from)?;
+            largest = largest.max(piece.segment.max_timestamp);
+            from = piece.end;
+        }
+        // A failure of the local search is reported when the caller repeats it.
+        let local = log.max_timestamp().ok().flatten();
+        if largest == Timestamp::NONE || local.is_some_and(|local| local.timestamp > largest) {
+            return Ok(None);
+        }
+        self.first_at(id, log, largest, to).await
+    }
+}

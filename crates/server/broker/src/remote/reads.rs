@@ -1,0 +1,411 @@
+//! Reads the records of a partition that are only in remote storage.
+//!
+//! A read never waits. It is served from the cache, or it starts a task and reports that it is pending. The task keeps
+//! its result in [`Downloads`] and wakes the partition's parked requests, which then read again.
+
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_base::{ErrorCode, Instant, Now, Offset, TopicIdPartition};
+use milena_disk::FileSlice;
+use milena_log::{LogReader, ReadError};
+use milena_metrics::Recent;
+use milena_quota::{Rate, Windows};
+use milena_records::batches;
+use milena_replica::{PartitionRead, ReadAnswer, ReadRefused};
+use milena_tiered::{RecordRange, RemoteError, RemoteStorage, SegmentMetadata};
+use tracing::warn;
+
+use super::Remote;
+pub(crate) use super::downloads::ReadKey;
+use super::downloads::{Download, Downloads};
+use super::pieces::{Piece, Unreadable};
+use super::spawn::spawn;
+use crate::events::reply::Outbox;
+use crate::partitions::hosted::Hosted;
+use crate::view::View;
+use crate::waiting::Waiting;
+
+/// The largest read, apart from one batch. Unlike local records, remote ones are held in memory.
+const READ_BYTES_MAX: u32 = 8 << 20;
+/// Failures are logged at most this often.
+const WARN_INTERVAL: Duration = Duration::from_secs(10);
+/// The size of a batch's base offset and length, which the length does not include.
+const PREFIX_BYTES: usize = 12;
+
+/// The outcome of a read below the local start offset.
+#[derive(Debug)]
+pub(crate) enum RemoteRead {
+    Records(RemoteBatches),
+    /// The batches are being downloaded. The partition's parked requests are woken afterwards.
+    Pending,
+    /// There are no batches for this request, because of a quota or its size limit.
+    Skipped,
+    /// The read failed. The caller delays its response, so that the client does not retry in a busy loop.
+    Failed(ErrorCode),
+}
+
+/// Whole batches from remote storage. The caller reports those that it sends with [`RemoteReads::sent`].
+#[derive(Debug)]
+pub(crate) struct RemoteBatches {
+    pub key: ReadKey,
+    pub bytes: Bytes,
+}
+
+impl RemoteBatches {
+    pub fn slice(&self) -> FileSlice {
+        super::memory::slice_of(self.bytes.clone())
+    }
+}
+
+/// A consumer's read of one partition.
+pub(crate) struct ConsumerRead<'a> {
+    pub hosted: &'a Arc<Hosted>,
+    pub wanted: PartitionRead,
+    /// The most bytes to read from remote storage, apart from the first batch. With 0, nothing is read from there.
+    pub remote_bytes_max: u32,
+    pub now: Now,
+}
+
+/// A broker's reads from remote storage.
+pub struct RemoteReads {
+    pub(super) remote: Arc<Remote>,
+    view: Arc<View>,
+    /// Weak, because parked requests refer to this.
+    waiting: Weak<Waiting>,
+    downloads: Mutex<Downloads>,
+    /// The bytes that count toward `remote.log.manager.fetch.max.bytes.per.second` (KIP-956).
+    rate: Mutex<Rate>,
+    windows: Windows,
+    pub(crate) throttle_time_ms: Recent,
+    quiet_until: Mutex<Instant>,
+}
+
+impl RemoteReads {
+    pub(crate) fn new(remote: Arc<Remote>, waiting: &Arc<Waiting>) -> RemoteReads {
+        let view = waiting.partitions.view.clone();
+        let layers = view.layers();
+        let window = |key: &str| {
+            layers
+                .current()
+                .int(&format!("remote.log.manager.fetch.quota.window.{key}"))
+        };
+        RemoteReads {
+            remote,
+            waiting: Arc::downgrade(waiting),
+            downloads: Mutex::default(),
+            rate: Mutex::default(),
+            throttle_time_ms: Recent::default(),
+            windows: Windows {
+                count: window("num").max(1) as usize,
+                each: Duration::from_secs(window("size.seconds").max(1) as u64),
+            },
+            quiet_until: Mutex::new(Instant::ZERO),
+            view,
+        }
+    }
+
+    fn downloads(&self) -> MutexGuard<'_, Downloads> {
+        self.downloads.lock().expect("no panic while held")
+    }
+
+    pub(super) fn storage(&self) -> Result<&RemoteStorage, Unreadable> {
+        self.remote.storage.as_deref().ok_or(Unreadable::NoStorage)
+    }
+
+    pub(super) fn piece(
+        &self,
+        id: TopicIdPartition,
+        log: &LogReader,
+        offset: Offset,
+    ) -> Result<Piece, Unreadable> {
+        self.storage()?;
+        Piece::at(&self.remote.catalog, id, log, offset)
+    }
+
+    /// How long a fetch waits for a remote read.
+    pub(crate) fn wait_max(&self) -> Duration {
+        let ms = self.view.layers().current().int("remote.fetch.max.wait.ms");
+        Duration::from_millis(ms.max(1) as u64)
+    }
+
+    /// Reads with `local`, which checks the ACLs and the role, and continues in remote storage if the offset is there.
+    pub(crate) fn read(
+        self: &Arc<Self>,
+        mut read: ConsumerRead<'_>,
+        local: impl Fn(PartitionRead) -> Result<ReadAnswer, ReadRefused>,
+        out: &mut Outbox,
+    ) -> Result<(ReadAnswer, Option<RemoteRead>), ReadRefused> {
+        loop {
+            let mut answer = local(read.wanted)?;
+            let Some(bound) = answer.remote_bound else {
+                return Ok((answer, None));
+            };
+            let bytes_max = read
+                .wanted
+                .bytes_max
+                .min(read.remote_bytes_max)
+                .min(READ_BYTES_MAX);
+            let has_room = read.remote_bytes_max > 0 && (bytes_max > 0 || read.wanted.at_least_one);
+            if !has_room || self.is_quota_spent(read.now) {
+                return Ok((answer, Some(RemoteRead::Skipped)));
+            }
+            let range = RecordRange {
+                offset: read.wanted.offset,
+                bound,
+                bytes_max,
+                at_least_one: true,
+            };
+            let (key, end, download) =
+                match self.download(&read, range, answer.aborted.is_some(), out) {
+                    Ok(found) => found,
+                    Err(outcome) => return Ok((answer, Some(outcome))),
+                };
+            if download.batches.is_empty() && end < bound {
+                read.wanted.offset = end; // compaction removed the rest of the segment before it was uploaded
+                continue;
+            }
+            let bytes = whole_batches(
+                &download.batches,
+                bytes_max as usize,
+                read.wanted.at_least_one,
+            );
+            if bytes.is_empty() {
+                return Ok((answer, Some(RemoteRead::Skipped)));
+            }
+            answer.aborted = answer.aborted.map(|_| download.aborted);
+            return Ok((
+                answer,
+                Some(RemoteRead::Records(RemoteBatches { key, bytes })),
+            ));
+        }
+    }
+
+    /// The batches and the end of their piece, if they are available without waiting.
+    fn download(
+        self: &Arc<Self>,
+        read: &ConsumerRead<'_>,
+        mut range: RecordRange,
+        is_read_committed: bool,
+        out: &mut Outbox,
+    ) -> Result<(ReadKey, Offset, Download), RemoteRead> {
+        let (hosted, now) = (read.hosted, read.now);
+        let (id, log) = (
+            hosted.partition.id,
+            LogReader::clone(&hosted.partition.reader()),
+        );
+        let failed = |why: Unreadable| RemoteRead::Failed(self.failed(hosted, &why, now));
+        let Piece { segment, end } = self.piece(id, &log, range.offset).map_err(failed)?;
+        let key = ReadKey {
+            partition: id,
+            offset: range.offset,
+            segment: segment.id.id,
+            is_read_committed,
+        };
+        let finished = self.downloads().result(key, now.mono);
+        if let Some(result) = finished {
+            return Ok((key, end, result.map_err(RemoteRead::Failed)?));
+        }
+        range.bound = range.bound.min(end);
+        let next = log.is_remote(end).then(|| self.piece(id, &log, end).ok());
+        let next = next.flatten().map(|piece| piece.segment);
+        let cached = self
+            .storage()
+            .map_err(failed)?
+            .read_cached(&segment, next.as_ref(), range);
+        if let Some(cached) =
+            cached.filter(|cached| !(is_read_committed && is_transactional(&cached.batches)))
+        {
+            let download = Download {
+                batches: cached.batches,
+                aborted: Vec::new(),
+            };
+            return Ok((key, end, download));
+        }
+        let is_new = self.downloads().begin(key);
+        if is_new {
+            let (reads, hosted) = (self.clone(), hosted.clone());
+            let work = self.clone().fetch(key, log, segment, next, range);
+            let dir = hosted.dir();
+            spawn(
+                dir,
+                work,
+                move |result, now, out| reads.finish(key, &hosted, result, now, out),
+                out,
+            );
+        }
+        Err(RemoteRead::Pending)
+    }
+
+    async fn fetch(
+        self: Arc<Self>,
+        key: ReadKey,
+        log: LogReader,
+        segment: SegmentMetadata,
+        next: Option<SegmentMetadata>,
+        range: RecordRange,
+    ) -> Result<Download, Unreadable> {
+        let records = self.storage()?.read(&segment, next.as_ref(), range).await?;
+        let mut aborted = Vec::new();
+        if let Some(to) = records.next_offset
+            && key.is_read_committed
+            && is_transactional(&records.batches)
+        {
+            aborted = self.aborted(key.partition, &log, range.offset, to).await?;
+        }
+        Ok(Download {
+            batches: records.batches,
+            aborted,
+        })
+    }
+
+    /// The aborted transactions with records between `from` and `to`. Their markers may be in any later segment.
+    async fn aborted(
+        &self,
+        id: TopicIdPartition,
+        log: &LogReader,
+        mut from: Offset,
+        to: Offset,
+    ) -> Result<Vec<(i64, Offset)>, Unreadable> {
+        let mut aborted = Vec::new();
+        loop {
+            if from >= log.local_start() {
+                let local = log.aborted_transactions(from, to);
+                // Otherwise local retention has just deleted the segment.
+                if from >= log.local_start() {
+                    let local = local.map_err(local_failure)?;
+                    aborted.extend(local.iter().map(|txn| (txn.producer_id, txn.first_offset)));
+                    return Ok(aborted);
+                }
+            }
+            let Piece { segment, end } = self.piece(id, log, from)?;
+            if !segment.is_txn_index_empty {
+                let all = self.storage()?.aborted(&segment).await?;
+                for txn in all
+                    .iter()
+                    .filter(|txn| (from..end).contains(&txn.last_offset))
+                {
+                    if txn.first_offset < to {
+                        aborted.push((txn.producer_id, txn.first_offset));
+                    }
+                    if txn.last_stable_offset >= to {
+                        return Ok(aborted);
+                    }
+                }
+            }
+            from = end;
+        }
+    }
+
+    fn finish(
+        &self,
+        key: ReadKey,
+        hosted: &Hosted,
+        result: Result<Download, Unreadable>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let result = result.map_err(|why| self.failed(hosted, &why, now));
+        self.downloads().finish(key, result, now.mono);
+        if let Some(waiting) = self.waiting.upgrade() {
+            waiting.wake(key.partition, out);
+        }
+    }
+
+    /// Counts and logs a failed read, and returns its error code.
+    fn failed(&self, hosted: &Hosted, why: &Unreadable, now: Now) -> ErrorCode {
+        if !why.is_ordinary() {
+            hosted.traffic.remote_fetches.one();
+            hosted.traffic.failed_remote_fetches.one();
+        }
+        self.report(hosted, "read from remote storage", why, now);
+        why.code()
+    }
+
+    /// Logs a failure, unless another one was logged recently.
+    pub(crate) fn report(&self, hosted: &Hosted, what: &str, why: &Unreadable, now: Now) {
+        let mut quiet_until = self.quiet_until.lock().expect("no panic while held");
+        if !why.is_ordinary() && now.mono >= *quiet_until {
+            *quiet_until = now.mono + WARN_INTERVAL;
+            warn!(partition = %hosted.partition.name, "cannot {what}: {why}");
+        }
+    }
+
+    /// The error of a read of this partition that has just failed.
+    pub(crate) fn recent_failure(&self, id: TopicIdPartition, now: Now) -> Option<ErrorCode> {
+        self.downloads().recent_failure(id, now.mono)
+    }
+
+    /// Records that `bytes` of a read were sent, and releases its result.
+    pub(crate) fn sent(&self, hosted: &Hosted, key: ReadKey, bytes: usize, now: Now) {
+        self.downloads().remove(key);
+        hosted.traffic.remote_fetches.one();
+        hosted.traffic.remote_bytes.add(bytes as u64);
+        let mut rate = self.rate.lock().expect("no panic while held");
+        rate.record(bytes as f64, self.windows, now.mono);
+    }
+
+    fn is_quota_spent(&self, now: Now) -> bool {
+        let quota = self
+            .view
+            .layers()
+            .current()
+            .long("remote.log.manager.fetch.max.bytes.per.second");
+        if quota == i64::MAX {
+            return false;
+        }
+        let mut rate = self.rate.lock().expect("no panic while held");
+        let wait = rate.wait(quota as f64, self.windows, now.mono);
+        if !wait.is_zero() {
+            self.throttle_time_ms
+                .record(wait.as_millis() as f64, now.mono);
+        }
+        !wait.is_zero()
+    }
+}
+
+fn local_failure(error: ReadError) -> RemoteError {
+    RemoteError::Local(match error {
+        ReadError::OutOfRange => "it was deleted".into(),
+        ReadError::Corrupt(why) => why,
+        ReadError::Fault(fault) => fault.to_string(),
+    })
+}
+
+fn is_transactional(bytes: &Bytes) -> bool {
+    let mut all = batches(bytes.clone()).map_while(Result::ok);
+    all.any(|batch| batch.header().is_transactional())
+}
+
+/// The batches that fit into `bytes_max`. The read may have been made for a request with another limit.
+fn whole_batches(bytes: &Bytes, bytes_max: usize, at_least_one: bool) -> Bytes {
+    let mut end = 0;
+    while let Some(&[.., a, b, c, d]) = bytes.get(end..end + PREFIX_BYTES) {
+        let next = end + PREFIX_BYTES + u32::from_be_bytes([a, b, c, d]) as usize;
+        if next > bytes.len() || (next > bytes_max && !(at_least_one && end == 0)) {
+            break;
+        }
+        end = next;
+    }
+    bytes.slice(..end)
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_records::{BatchBuilder, Codec, NewRecord};
+
+    use super::*;
+
+    #[test]
+    fn a_result_is_cut_to_whole_batches() {
+        let mut builder = BatchBuilder::new(Codec::NONE);
+        builder.append(NewRecord::default()).expect("it fits");
+        let one = builder.build().to_bytes();
+        let (three, size) = (Bytes::from(one.repeat(3)), one.len());
+        assert_eq!(whole_batches(&three, 3 * size, false).len(), 3 * size);
+        assert_eq!(whole_batches(&three, 3 * size - 1, true).len(), 2 * size);
+        assert_eq!(whole_batches(&three, 1, true).len(), size);
+        assert_eq!(whole_batches(&three, 1, false).len(), 0);
+    }
+}

@@ -1,0 +1,46 @@
+//! Runs a future on the threads of tiered storage, and continues with its result in the broker.
+
+use std::fmt;
+
+use milena_base::Now;
+
+use crate::events::coordinators::Deferred;
+use crate::events::mailbox::Post;
+use crate::events::reply::Outbox;
+use crate::events::task::RemoteTask;
+
+/// Calls `then` with the result of `work`. `dir` is the log directory that `then` may read.
+pub(crate) fn spawn<T: Send + 'static>(
+    dir: usize,
+    work: impl Future<Output = T> + Send + 'static,
+    then: impl FnOnce(T, Now, &mut Outbox) + Send + 'static,
+    out: &mut Outbox,
+) {
+    let task = async move {
+        let result = work.await;
+        let then = move |now: Now, out: &mut Outbox| then(result, now, out);
+        Post::Deferred(Box::new(Continuation { dir, then }))
+    };
+    out.posts.push(Post::Remote(RemoteTask(Box::pin(task))));
+}
+
+struct Continuation<F> {
+    dir: usize,
+    then: F,
+}
+
+impl<F> fmt::Debug for Continuation<F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the result of a remote read")
+    }
+}
+
+impl<F: FnOnce(Now, &mut Outbox) + Send> Deferred for Continuation<F> {
+    fn dir(&self) -> Option<usize> {
+        Some(self.dir)
+    }
+
+    fn carry_out(self: Box<Self>, now: Now, out: &mut Outbox) {
+        (self.then)(now, out);
+    }
+}

@@ -1,0 +1,36 @@
+//! Downloads the state with which a follower continues after a remote segment.
+
+use std::sync::Arc;
+
+use milena_base::{Epoch, Offset, TopicIdPartition};
+use milena_log::RemoteState;
+use milena_tiered::{IndexKind, RemoteError};
+
+use super::Remote;
+use super::pieces::Unreadable;
+
+/// The leader epochs and producers at the end of the segment that holds `offset` in `epoch`.
+pub(crate) async fn state_after(
+    remote: Arc<Remote>,
+    id: TopicIdPartition,
+    epoch: Epoch,
+    offset: Offset,
+) -> Result<RemoteState, Unreadable> {
+    let storage = remote.storage.as_deref().ok_or(Unreadable::NoStorage)?;
+    let log = remote.catalog.log(id).ok_or(Unreadable::NotLoaded)?;
+    let segment = log
+        .segment_at(epoch, offset)
+        .ok_or(Unreadable::NoSegment(offset))?;
+    let epochs = storage.index(&segment, IndexKind::LeaderEpoch).await?;
+    let producers = storage.index(&segment, IndexKind::ProducerSnapshot).await?;
+    let end = segment.end_offset + 1;
+    let state = RemoteState::parse(
+        end,
+        &epochs.unwrap_or_default(),
+        &producers.unwrap_or_default(),
+    );
+    Ok(state.map_err(|malformed| RemoteError::Corrupt {
+        key: format!("with the indexes of segment {}", segment.id.id),
+        reason: malformed.0,
+    })?)
+}

@@ -1,0 +1,387 @@
+//! Starts followers from remote storage, if the leader no longer has their next record on its disk (KIP-405).
+//!
+//! 1. ListOffsets returns the leader's local start offset and its leader epoch. With KIP-1023, an empty follower
+//!    requests the first offset that is not uploaded instead.
+//! 2. OffsetForLeaderEpoch shows whether the record before that offset belongs to an earlier epoch.
+//! 3. The leader epochs and the producer snapshot of the remote segment with that record are downloaded.
+//! 4. The log is emptied, and continues after that segment.
+//!
+//! After any failure, the partition is fetched again after a backoff, and the leader's response starts over.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, TopicIdPartition};
+use milena_log::RemoteState;
+use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use milena_protocol::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use milena_protocol::{ListOffsetsRequest, OffsetForLeaderEpochRequest, Str};
+use milena_replica::fetcher::{ActionOutcome, FetchPosition, Fetcher};
+use tracing::info;
+
+use super::answers::settle;
+use crate::broker::Broker;
+use crate::events::peers::PeerAnswer;
+use crate::events::reply::Outbox;
+use crate::partitions::hosted::Hosted;
+use crate::remote::pieces::Unreadable;
+use crate::remote::spawn::spawn;
+use crate::remote::state::state_after;
+use crate::view::View;
+
+/// The ListOffsets timestamps of the local start offset and of the first offset that is not uploaded.
+const EARLIEST_LOCAL: i64 = -4;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
+/// The maximum number of concurrent downloads of one fetcher.
+const DOWNLOADS_MAX: usize = 16;
+/// How often running downloads are checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The next step of a partition.
+enum Step {
+    /// Request the offset with this ListOffsets timestamp.
+    Offset(i64),
+    /// Request the epoch of the record before this offset, which has this epoch.
+    Epoch(Offset, Epoch),
+    /// Find the segment with this record.
+    Segment(Offset, Epoch),
+    Download(Arc<OnceLock<Result<RemoteState, Unreadable>>>),
+    /// Fetch again after a backoff.
+    Retry,
+}
+
+struct Start {
+    hosted: Arc<Hosted>,
+    position: FetchPosition,
+    step: Step,
+    /// Whether the request in flight includes this partition.
+    is_requested: bool,
+}
+
+/// A request to the leader.
+pub(super) enum StartRequest {
+    Offsets(ListOffsetsRequest),
+    Epochs(OffsetForLeaderEpochRequest),
+}
+
+/// The suspended partitions of one fetcher.
+#[derive(Default)]
+pub(super) struct RemoteStarts {
+    starts: BTreeMap<TopicIdPartition, Start>,
+    /// The tag of the request in flight, and whether it is a ListOffsets request.
+    in_flight: Option<(u64, bool)>,
+    poll_at: Option<Instant>,
+}
+
+/// Whether this follower skips all uploaded records (KIP-1023).
+pub(super) fn skips_uploaded(view: &View, hosted: &Hosted) -> bool {
+    let log = hosted.partition.reader();
+    log.is_tiered()
+        && log.log_end() == log.log_start()
+        && view
+            .layers()
+            .current()
+            .boolean("follower.fetch.last.tiered.offset.enable")
+}
+
+impl RemoteStarts {
+    pub fn deadline(&self) -> Instant {
+        self.poll_at.unwrap_or(Instant::NEVER)
+    }
+
+    /// Performs the steps that need no response from the leader.
+    pub fn advance(&mut self, broker: &Broker, fetcher: &mut Fetcher, now: Now, out: &mut Outbox) {
+        for (id, position) in fetcher.take_suspended() {
+            let Some(hosted) = broker.partitions.hosted(id) else {
+                fetcher.on_action_done(id, position.leader_epoch, ActionOutcome::Again, now.mono);
+                continue;
+            };
+            let timestamp = if skips_uploaded(&broker.view, &hosted) {
+                EARLIEST_PENDING_UPLOAD
+            } else {
+                EARLIEST_LOCAL
+            };
+            let step = Step::Offset(timestamp);
+            self.starts.insert(
+                id,
+                Start {
+                    hosted,
+                    position,
+                    step,
+                    is_requested: false,
+                },
+            );
+        }
+        self.starts.retain(|id, start| {
+            if !fetcher.is_suspended(*id, start.position) {
+                return false;
+            }
+            let outcome = start.outcome(broker, now, out);
+            if let Some(outcome) = outcome {
+                fetcher.on_action_done(*id, start.position.leader_epoch, outcome, now.mono);
+            }
+            outcome.is_none()
+        });
+        let mut downloads = self
+            .starts
+            .values()
+            .filter(|start| matches!(start.step, Step::Download(_)))
+            .count();
+        for start in self.starts.values_mut() {
+            if let Step::Segment(offset, epoch) = start.step
+                && downloads < DOWNLOADS_MAX
+            {
+                start.download(broker, offset, epoch, out);
+                downloads += 1;
+            }
+        }
+        self.poll_at = (downloads > 0).then(|| now.mono + POLL_INTERVAL);
+    }
+
+    /// The next request, which the caller sends with this tag.
+    pub fn next_request(&mut self, view: &View, tag: u64) -> Option<StartRequest> {
+        if self.in_flight.is_some() || self.starts.is_empty() {
+            return None;
+        }
+        let (mut offsets, mut epochs) = (
+            BTreeMap::<Str, Vec<_>>::new(),
+            BTreeMap::<Str, Vec<_>>::new(),
+        );
+        let needs_epochs = self
+            .starts
+            .values()
+            .any(|start| matches!(start.step, Step::Epoch(..)));
+        for (id, start) in &mut self.starts {
+            let (topic, current_leader_epoch) = (start.topic(), start.position.leader_epoch.0);
+            match start.step {
+                Step::Epoch(_, epoch) => {
+                    epochs
+                        .entry(topic)
+                        .or_default()
+                        .push(OffsetForLeaderPartition {
+                            partition: id.partition,
+                            current_leader_epoch,
+                            leader_epoch: epoch.0 - 1,
+                        })
+                }
+                Step::Offset(timestamp) if !needs_epochs => {
+                    offsets
+                        .entry(topic)
+                        .or_default()
+                        .push(ListOffsetsPartition {
+                            partition_index: id.partition,
+                            current_leader_epoch,
+                            timestamp,
+                        })
+                }
+                _ => continue,
+            }
+            start.is_requested = true;
+        }
+        if !needs_epochs && offsets.is_empty() {
+            return None;
+        }
+        self.in_flight = Some((tag, !needs_epochs));
+        let replica_id = view.node().0;
+        Some(if needs_epochs {
+            let topics = epochs
+                .into_iter()
+                .map(|(topic, partitions)| OffsetForLeaderTopic { topic, partitions });
+            StartRequest::Epochs(OffsetForLeaderEpochRequest {
+                replica_id,
+                topics: topics.collect(),
+            })
+        } else {
+            let topics = offsets
+                .into_iter()
+                .map(|(name, partitions)| ListOffsetsTopic { name, partitions });
+            StartRequest::Offsets(ListOffsetsRequest {
+                replica_id,
+                topics: topics.collect(),
+                ..ListOffsetsRequest::default()
+            })
+        })
+    }
+
+    pub fn awaits(&self, tag: u64) -> bool {
+        self.in_flight.is_some_and(|(awaited, _)| awaited == tag)
+    }
+
+    /// Applies the response to the request in flight.
+    pub fn on_response(&mut self, response: PeerAnswer) {
+        let mut found = BTreeMap::new();
+        let mut add = |topic: &Str, partition, code, offset: i64, epoch: i32| {
+            if code == ErrorCode::None.code() && offset >= 0 && epoch >= 0 {
+                found.insert((topic.clone(), partition), (Offset(offset), Epoch(epoch)));
+            }
+        };
+        if self
+            .in_flight
+            .take()
+            .is_some_and(|(_, is_offsets)| is_offsets)
+        {
+            for topic in response
+                .decode::<ListOffsetsRequest>()
+                .unwrap_or_default()
+                .topics
+            {
+                for p in &topic.partitions {
+                    add(
+                        &topic.name,
+                        p.partition_index,
+                        p.error_code,
+                        p.offset,
+                        p.leader_epoch,
+                    );
+                }
+            }
+        } else {
+            for topic in response
+                .decode::<OffsetForLeaderEpochRequest>()
+                .unwrap_or_default()
+                .topics
+            {
+                for p in &topic.partitions {
+                    add(
+                        &topic.topic,
+                        p.partition,
+                        p.error_code,
+                        p.end_offset,
+                        p.leader_epoch,
+                    );
+                }
+            }
+        }
+        for (id, start) in &mut self.starts {
+            if std::mem::take(&mut start.is_requested) {
+                let found = found.get(&(start.topic(), id.partition)).copied();
+                start.step = next_step(&start.step, start.position.offset, found);
+            }
+        }
+    }
+}
+
+/// The step after a response with this offset and epoch, for a follower whose log ends at `log_end`.
+fn next_step(step: &Step, log_end: Offset, found: Option<(Offset, Epoch)>) -> Step {
+    match (step, found) {
+        // The leader does not support KIP-1023, or does not know its uploads yet.
+        (Step::Offset(EARLIEST_PENDING_UPLOAD), None) => Step::Offset(EARLIEST_LOCAL),
+        (Step::Offset(_), Some((offset, _))) if offset <= log_end => Step::Retry,
+        (Step::Offset(_), Some((offset, epoch))) if epoch == Epoch::ZERO => {
+            Step::Segment(offset - 1, epoch)
+        }
+        (Step::Offset(_), Some((offset, epoch))) => Step::Epoch(offset, epoch),
+        (Step::Epoch(offset, epoch), Some((earlier_end, earlier))) => Step::Segment(
+            *offset - 1,
+            if earlier_end >= *offset {
+                earlier
+            } else {
+                *epoch
+            },
+        ),
+        _ => Step::Retry,
+    }
+}
+
+impl Start {
+    fn topic(&self) -> Str {
+        Str::copy(&self.hosted.partition.name.topic)
+    }
+
+    fn download(&mut self, broker: &Broker, offset: Offset, epoch: Epoch, out: &mut Outbox) {
+        self.hosted.traffic.remote_starts.one();
+        let work = state_after(
+            broker.remote.clone(),
+            self.hosted.partition.id,
+            epoch,
+            offset,
+        );
+        let result = Arc::new(OnceLock::new());
+        self.step = Step::Download(result.clone());
+        spawn(
+            self.hosted.dir(),
+            work,
+            move |state, _, _| drop(result.set(state)),
+            out,
+        );
+    }
+
+    /// Installs a finished download. Returns the outcome for the fetcher, or `None` while the start is in progress.
+    fn outcome(&self, broker: &Broker, now: Now, out: &mut Outbox) -> Option<ActionOutcome> {
+        let hosted = &*self.hosted;
+        let state = match &self.step {
+            Step::Retry => return Some(ActionOutcome::Again),
+            Step::Download(result) => result.get()?,
+            _ => return None,
+        };
+        let state = match state {
+            Ok(state) => state,
+            Err(why) => {
+                hosted.traffic.failed_remote_starts.one();
+                broker.remote_reads.report(
+                    hosted,
+                    "start the follower from remote storage",
+                    why,
+                    now,
+                );
+                return Some(ActionOutcome::Again);
+            }
+        };
+        // The local log must be tiered before it gets a remote part. This broker's metadata may lag behind the leader's.
+        let begun = broker.partitions.begin_unless_silent(hosted);
+        if begun.is_none() || !hosted.partition.reader().is_tiered() {
+            return Some(ActionOutcome::Again);
+        }
+        let done = hosted
+            .partition
+            .start_after_remote(self.position, state, now);
+        if done.is_ok() {
+            info!(partition = %hosted.partition.name, local_start = state.end.0, "started the follower from remote storage");
+        }
+        Some(settle(&broker.partitions, hosted, done.map(|()| 1), out))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after(step: Step, found: Option<(i64, i32)>) -> Step {
+        next_step(
+            &step,
+            Offset(10),
+            found.map(|(offset, epoch)| (Offset(offset), Epoch(epoch))),
+        )
+    }
+
+    #[test]
+    fn the_record_before_the_local_start_may_have_an_earlier_epoch() {
+        let asked = || after(Step::Offset(EARLIEST_LOCAL), Some((100, 5)));
+        assert!(matches!(
+            after(asked(), Some((100, 3))),
+            Step::Segment(Offset(99), Epoch(3))
+        ));
+        assert!(matches!(
+            after(asked(), Some((99, 3))),
+            Step::Segment(Offset(99), Epoch(5))
+        ));
+        assert!(matches!(after(asked(), None), Step::Retry));
+    }
+
+    #[test]
+    fn an_unknown_pending_upload_falls_back_to_the_local_start() {
+        let pending = || Step::Offset(EARLIEST_PENDING_UPLOAD);
+        assert!(matches!(
+            after(pending(), None),
+            Step::Offset(EARLIEST_LOCAL)
+        ));
+        assert!(matches!(after(pending(), Some((10, 0))), Step::Retry));
+        assert!(matches!(
+            after(pending(), Some((11, 0))),
+            Step::Segment(Offset(10), Epoch(0))
+        ));
+    }
+}

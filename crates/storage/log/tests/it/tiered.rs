@@ -1,0 +1,242 @@
+//! The local part of a tiered log.
+
+use milena_base::{Epoch, Offset, Timestamp};
+use milena_disk::SimDisk;
+use milena_log::checkpoint::parse_epochs;
+use milena_log::{
+    AppendOrigin, Log, LogOptions, ReadError, RemoteState, Tiering, parse_offset_index,
+    parse_snapshot, parse_time_index, parse_txn_index,
+};
+
+use crate::harness::{Home, append, at, batch, marker, producer_batch, small, try_append};
+
+const LATER: i64 = 1 << 42;
+
+fn tiered() -> LogOptions {
+    LogOptions {
+        tiering: Some(Tiering {
+            local_retention_ms: Some(1),
+            ..Tiering::default()
+        }),
+        ..small()
+    }
+}
+
+/// Three closed segments of ten records, each in its own leader epoch. Producer 7 has a transaction open from offset 0.
+fn filled(home: &Home) -> Log {
+    let mut log = home.open_new();
+    append(&mut log, producer_batch(7, 0, 0, 1, true));
+    for epoch in 0..3 {
+        while log.log_end().0 < 10 * (i64::from(epoch) + 1) {
+            try_append(&mut log, batch(1, 200, 500), epoch, AppendOrigin::Client).unwrap();
+        }
+        drop(log.roll(at(1_000)).unwrap());
+    }
+    log
+}
+
+fn expire(log: &mut Log, highest_remote: Option<i64>) {
+    log.set_highest_remote(highest_remote.map(Offset));
+    drop(log.retention(at(LATER), log.log_end()).unwrap());
+}
+
+/// The log start, local start and log end offsets.
+fn offsets(log: &Log) -> [i64; 3] {
+    [log.log_start(), log.reader().local_start(), log.log_end()].map(|offset| offset.0)
+}
+
+fn state_after(log: &mut Log, base: i64) -> RemoteState {
+    let files = log.closed_segment(Offset(base)).unwrap().unwrap();
+    RemoteState::parse(
+        Offset(base + 10),
+        &files.leader_epochs,
+        &files.producer_snapshot,
+    )
+    .unwrap()
+}
+
+#[test]
+fn local_retention_deletes_only_uploaded_segments_and_keeps_the_log_start() {
+    let mut log = filled(&Home::simulated(&SimDisk::new(1), tiered()));
+    for (highest_remote, local_start) in [(None, 0), (Some(8), 0), (Some(9), 10), (Some(28), 20)] {
+        expire(&mut log, highest_remote);
+        assert_eq!(offsets(&log), [0, local_start, 30]);
+    }
+    let reader = log.reader();
+    assert!(matches!(
+        reader.read(Offset(19), 100, Offset::MAX, true),
+        Err(ReadError::OutOfRange)
+    ));
+    assert!(reader.is_remote(Offset(19)) && !reader.is_remote(Offset(20)));
+    assert_eq!(reader.epoch_for(Offset(5)), Some(Epoch(0)));
+    log.advance_log_start(Offset(15));
+    assert_eq!(offsets(&log), [15, 20, 30]);
+    log.advance_log_start(Offset(25));
+    assert_eq!(offsets(&log), [25, 25, 30]);
+}
+
+#[test]
+fn an_expired_active_segment_is_rolled_but_stays() {
+    let mut log = Home::simulated(&SimDisk::new(1), tiered()).open_new();
+    append(&mut log, batch(3, 10, 500));
+    expire(&mut log, None);
+    assert_eq!(
+        (offsets(&log), log.reader().segment_count()),
+        ([0, 0, 3], 2)
+    );
+    append(&mut log, batch(1, 10, 500));
+    assert!(!log.roll_if_older(Timestamp(-5), at(0).mono).unwrap());
+    assert!(log.roll_if_older(Timestamp(501), at(0).mono).unwrap());
+    assert!(!log.roll_if_older(Timestamp(501), at(0).mono).unwrap());
+}
+
+#[test]
+fn a_full_disk_drops_only_local_copies() {
+    let mut log = filled(&Home::simulated(&SimDisk::new(1), tiered()));
+    log.set_highest_remote(Some(Offset(9)));
+    let mut drop_oldest = || log.drop_oldest_segment(at(1_000), Offset(30)).unwrap();
+    assert!(drop_oldest().unwrap().is_uploaded);
+    assert_eq!(drop_oldest(), None);
+    assert_eq!(offsets(&log), [0, 10, 30]);
+}
+
+#[test]
+fn the_state_of_the_remote_part_survives_a_power_cut() {
+    for seed in 0..20 {
+        let disk = SimDisk::new(seed);
+        let home = Home::simulated(&disk, tiered());
+        let mut log = filled(&home);
+        log.flush(at(0).mono).unwrap();
+        log.advance_log_start(Offset(4));
+        expire(&mut log, Some(19));
+        drop(log);
+        disk.power_cut();
+        let (log, _) = home.open_after_crash(Offset::ZERO, Offset::ZERO);
+        assert_eq!(offsets(&log), [4, 20, 30]);
+        assert_eq!(log.reader().epoch_for(Offset(15)), Some(Epoch(1)));
+        assert_eq!(log.producer(7).unwrap().txn_first_offset, Some(Offset(0)));
+    }
+}
+
+#[test]
+fn disabling_raises_the_log_start_and_enabling_does_not_lower_it() {
+    let disk = SimDisk::new(1);
+    let home = Home::simulated(&disk, tiered());
+    let mut log = filled(&home);
+    expire(&mut log, Some(9));
+    log.set_options(small());
+    assert_eq!(
+        (offsets(&log), log.reader().highest_remote()),
+        ([10, 10, 30], None)
+    );
+    log.set_options(tiered());
+    log.close_cleanly(at(0)).unwrap();
+    assert_eq!(offsets(&home.open_new()), [10, 10, 30]);
+}
+
+#[test]
+fn a_closed_segment_has_its_indexes_epochs_and_a_rebuilt_snapshot() {
+    let home = Home::simulated(&SimDisk::new(1), tiered());
+    let mut log = filled(&home);
+    try_append(&mut log, marker(7, 0, false), 2, AppendOrigin::Coordinator).unwrap();
+    drop(log.roll(at(1_000)).unwrap());
+    for offset in [10, 20] {
+        home.disk
+            .remove_file(&home.dir().join(format!("{offset:020}.snapshot")))
+            .unwrap();
+    }
+    let files = log.closed_segment(Offset(10)).unwrap().unwrap();
+    assert_eq!(
+        files.records.length,
+        log.reader().segment_summaries().unwrap()[1].size
+    );
+    assert!(!parse_offset_index(&files.offset_index).unwrap().is_empty());
+    assert_eq!(parse_time_index(&files.time_index).unwrap().len(), 1);
+    assert_eq!(files.txn_index, None);
+    assert_eq!(
+        parse_snapshot(&files.producer_snapshot).unwrap()[0].txn_first_offset,
+        Some(Offset(0))
+    );
+    let epochs = parse_epochs(std::str::from_utf8(&files.leader_epochs).unwrap()).unwrap();
+    assert_eq!(epochs.entries(), &log.reader().epoch_entries()[..2]);
+    let aborted = log
+        .closed_segment(Offset(30))
+        .unwrap()
+        .unwrap()
+        .txn_index
+        .unwrap();
+    assert_eq!(
+        parse_txn_index(&aborted).unwrap()[0].first_offset,
+        Offset(0)
+    );
+    assert!(
+        log.closed_segment(Offset(31)).unwrap().is_none(),
+        "the active segment"
+    );
+}
+
+#[test]
+fn a_truncation_lowers_the_highest_remote_offset_or_empties_the_log() {
+    let mut log = filled(&Home::simulated(&SimDisk::new(1), tiered()));
+    expire(&mut log, Some(9));
+    log.set_highest_remote(Some(Offset(29)));
+    log.truncate_to(Offset(15), at(0)).unwrap();
+    assert_eq!(
+        (offsets(&log), log.reader().highest_remote()),
+        ([0, 10, 15], Some(Offset(14)))
+    );
+    assert!(log.producer(7).is_some());
+    log.truncate_to(Offset(5), at(0)).unwrap();
+    assert_eq!(
+        (offsets(&log), log.reader().highest_remote()),
+        ([0, 0, 0], None)
+    );
+}
+
+#[test]
+fn a_log_that_started_after_a_diverged_segment_keeps_its_remote_part() {
+    let state = state_after(
+        &mut filled(&Home::simulated(&SimDisk::new(1), tiered())),
+        20,
+    );
+    let mut log = Home::simulated(&SimDisk::new(2), tiered()).open_new();
+    log.start_after_remote(&state, at(1_000)).unwrap();
+    log.truncate_to(Offset(15), at(1_000)).unwrap();
+    assert_eq!(
+        (offsets(&log), log.reader().latest_epoch()),
+        ([0, 15, 15], Some(Epoch(1)))
+    );
+}
+
+#[test]
+fn a_crash_at_any_step_of_starting_from_remote_storage_leaves_a_consistent_log() {
+    let state = state_after(
+        &mut filled(&Home::simulated(&SimDisk::new(1), tiered())),
+        10,
+    );
+    for step in 0..200 {
+        let disk = SimDisk::new(step);
+        let home = Home::simulated(&disk, tiered());
+        let mut log = home.open_new();
+        append(&mut log, producer_batch(7, 0, 0, 1, true));
+        log.flush(at(0).mono).unwrap();
+        disk.crash_at(step + 1);
+        let is_complete = log.start_after_remote(&state, at(1_000)).is_ok();
+        drop(log);
+        disk.disarm();
+        disk.power_cut();
+        let (log, _) = home.open_after_crash(Offset::ZERO, Offset::ZERO);
+        if is_complete || log.log_end() > Offset(1) {
+            assert_eq!(offsets(&log), [0, 20, 20], "step {step}");
+            assert_eq!(log.reader().epoch_for(Offset(19)), Some(Epoch(1)));
+            assert_eq!(log.reader().first_unstable_offset(), Some(Offset(0)));
+        } else {
+            assert!(log.reader().latest_epoch() <= Some(Epoch(0)), "step {step}");
+            assert_eq!(log.producer(7).is_some(), log.log_end() == Offset(1));
+        }
+        if is_complete {
+            return assert!(step > 5);
+        }
+    }
+    panic!("the start never completed");
+}
