@@ -47,6 +47,7 @@ mod slow_requests;
 mod soak;
 mod telemetry;
 mod terminal;
+mod tiered_writes;
 mod tls;
 mod tool_clients;
 mod tools;

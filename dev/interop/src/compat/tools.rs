@@ -62,7 +62,6 @@ const PARTLY: &[(&str, &str)] = &[
         "kafka-jmx",
         "queries `metrics.listener`, and supports the attributes `Count`, `Value` and percentiles",
     ),
-    ("kafka-dump-log", "all but --remote-log-metadata-decoder"),
 ];
 
 /// Scripts that start the server itself.

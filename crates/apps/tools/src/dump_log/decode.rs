@@ -22,6 +22,7 @@ pub enum Decoder {
     Transactions,
     Metadata,
     ShareState,
+    RemoteLogMetadata,
 }
 
 /// Kafka's plain decoders.
@@ -84,6 +85,7 @@ impl Decoder {
                 (key.map(|key| k.text(key)), value.map(|value| v.text(value)))
             }
             Decoder::Metadata => (None, Some(metadata(record))),
+            Decoder::RemoteLogMetadata => (None, Some(super::remote::show(record))),
             _ => self.internal(record).unwrap_or_else(|error| {
                 let offset = record.offset.0;
                 let what = match error {

@@ -57,7 +57,7 @@ pub const SPEC: Spec = Spec {
             "cluster-metadata-decoder",
             "Show records of __cluster_metadata as JSON.",
         ),
-        switch("remote-log-metadata-decoder", "Not supported yet."),
+        switch("remote-log-metadata-decoder", "Show records of __remote_log_metadata as text."),
         switch(
             "share-group-state-decoder",
             "Show records of __share_group_state as JSON.",

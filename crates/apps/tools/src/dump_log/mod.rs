@@ -4,6 +4,7 @@ mod batches;
 mod decode;
 pub(crate) mod flags;
 mod indexes;
+mod remote;
 
 use std::path::{Path, PathBuf};
 
@@ -70,7 +71,7 @@ fn decoder(options: &Options) -> Result<Decoder, String> {
         return Ok(Decoder::ShareState);
     }
     if options.has("remote-log-metadata-decoder") {
-        return Err("--remote-log-metadata-decoder is not supported yet.".into());
+        return Ok(Decoder::RemoteLogMetadata);
     }
     let key = options.value("key-decoder-class")?.unwrap_or_default();
     let value = options.value("value-decoder-class")?.unwrap_or_default();

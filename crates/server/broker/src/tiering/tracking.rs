@@ -507,16 +507,12 @@ impl Manager {
 
 fn local_log(hosted: &Hosted, log: &Log) -> LocalLog {
     let (reader, offsets) = (log.reader(), hosted.partition.offsets());
-    let mut epochs = LeaderEpochs::default();
-    for entry in reader.epoch_entries() {
-        epochs.assign(entry.epoch, entry.start_offset);
-    }
     LocalLog {
         log_start: offsets.log_start,
         local_start: reader.local_start(),
         last_stable: offsets.last_stable,
         log_end: offsets.log_end,
         leader_epoch: hosted.partition.role().leader_epoch,
-        epochs,
+        epochs: LeaderEpochs::clone(&reader.epochs()),
     }
 }

@@ -1,0 +1,431 @@
+//! Tests uploads to remote storage and deletions from it, with a directory as the store.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use milena_protocol::delete_topics_request::DeleteTopicState;
+use milena_protocol::describe_log_dirs_response::DescribeLogDirsPartition;
+use milena_protocol::{
+    DeleteRecordsRequest, DeleteTopicsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse,
+};
+use milena_records::Codec;
+use tempfile::TempDir;
+
+use crate::cluster::until;
+use crate::metrics;
+use crate::node::{Home, Node, TIMEOUT};
+use crate::replication::cluster::Cluster;
+use crate::replication::network::Network;
+use crate::wire::{Wire, batch};
+
+const TOPIC: &str = "tiered";
+const TOPIC_CONFIG: i8 = 2;
+const BROKER_CONFIG: i8 = 4;
+const EARLIEST: i64 = -2;
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
+const SNAPSHOT: &str = "remote-log-metadata-checkpoint";
+/// Each segment holds one record, and its local copy is deleted as soon as that is allowed.
+const CONFIGS: [(&str, &str); 3] = [
+    ("internal.segment.bytes", "2000"),
+    ("remote.storage.enable", "true"),
+    ("local.retention.bytes", "1"),
+];
+
+struct Bucket(TempDir);
+
+impl Bucket {
+    fn new() -> Bucket {
+        let bucket = Bucket(tempfile::tempdir().unwrap());
+        fs::create_dir(bucket.root()).unwrap();
+        bucket
+    }
+
+    fn root(&self) -> PathBuf {
+        self.0.path().join("bucket")
+    }
+
+    fn configure(&self, home: Home) -> Home {
+        let url = format!("file://{}", self.root().display());
+        home.with("remote.storage.url", &url)
+            .with("rlmm.config.remote.log.metadata.topic.num.partitions", "3")
+            .with("remote.log.manager.task.interval.ms", "100")
+            .with("remote.log.manager.task.retry.backoff.ms", "50")
+            .with("remote.log.manager.task.retry.backoff.max.ms", "200")
+            .with("log.retention.check.interval.ms", "100")
+            .with("log.initial.task.delay.ms", "100")
+    }
+
+    /// Replaces the directory with a file, so that every request fails.
+    fn fail(&self) {
+        fs::rename(self.root(), self.0.path().join("away")).unwrap();
+        fs::write(self.root(), "").unwrap();
+    }
+
+    fn recover(&self) {
+        fs::remove_file(self.root()).unwrap();
+        fs::rename(self.0.path().join("away"), self.root()).unwrap();
+    }
+
+    /// The start offsets of the complete segments, if no other objects of segments exist.
+    fn segments(&self) -> Option<Vec<i64>> {
+        let mut names = BTreeSet::new();
+        collect_files(&self.root(), &mut names);
+        names.retain(|name| name.contains("0000000000"));
+        let manifests = names.iter().filter(|name| name.ends_with(".rsm-manifest"));
+        let starts: Vec<i64> = manifests.map(|name| name[..20].parse().unwrap()).collect();
+        (names.len() == 3 * starts.len()).then_some(starts)
+    }
+
+    fn wait_for(&self, home: &Home, starts: std::ops::Range<i64>) {
+        let what = format!("remote segments {starts:?}");
+        let expected = Some(Vec::from_iter(starts));
+        home.within(TIMEOUT, &what, || self.segments() == expected);
+    }
+}
+
+fn collect_files(dir: &Path, names: &mut BTreeSet<String>) {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        if entry.path().is_dir() {
+            collect_files(&entry.path(), names);
+        } else {
+            names.insert(entry.file_name().into_string().unwrap());
+        }
+    }
+}
+
+fn produce(address: &str, count: usize) {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+    let records = batch(&[&[7; 1200]], now.as_millis() as i64, Codec::NONE);
+    let mut wire = Wire::connect(address);
+    wire.wait_for_leaders(TOPIC, 1);
+    for _ in 0..count {
+        assert_eq!(wire.produce(TOPIC, records.clone(), -1).error_code, 0);
+    }
+}
+
+fn offset(address: &str, kind: i64) -> i64 {
+    Wire::connect(address).list_offset(TOPIC, 0, kind).2
+}
+
+fn wait_for_offset(home: &Home, address: &str, kind: i64, expected: i64) {
+    let what = format!("offset {kind} is {expected}");
+    home.within(TIMEOUT, &what, || offset(address, kind) == expected);
+}
+
+fn alter(address: &str, kind: i8, key: &str, value: &str) {
+    let name = if kind == TOPIC_CONFIG { TOPIC } else { "" };
+    let result = Wire::connect(address).alter_config(kind, name, key, Some(value));
+    assert_eq!(result.0, 0, "{result:?}");
+}
+
+fn delete_topic(address: &str) {
+    let request = DeleteTopicsRequest {
+        topics: vec![DeleteTopicState {
+            name: Some(TOPIC.into()),
+            ..DeleteTopicState::default()
+        }],
+        timeout_ms: 10_000,
+        ..DeleteTopicsRequest::default()
+    };
+    let response = Wire::connect(address).call(&request, 6);
+    assert_eq!(response.responses[0].error_code, 0);
+}
+
+fn delete_records(address: &str, offset: i64) {
+    let request = DeleteRecordsRequest {
+        topics: vec![DeleteRecordsTopic {
+            name: TOPIC.into(),
+            partitions: vec![DeleteRecordsPartition {
+                partition_index: 0,
+                offset,
+            }],
+        }],
+        timeout_ms: 10_000,
+    };
+    let response = Wire::connect(address).call(&request, 2);
+    assert_eq!(response.topics[0].partitions[0].error_code, 0);
+}
+
+fn log_dirs(address: &str) -> DescribeLogDirsResponse {
+    Wire::connect(address).call(&DescribeLogDirsRequest { topics: None }, 4)
+}
+
+fn sizes(address: &str) -> DescribeLogDirsPartition {
+    let topics = log_dirs(address).results.remove(0).topics;
+    let topic = topics.into_iter().find(|topic| topic.name == TOPIC);
+    topic.unwrap().partitions.remove(0)
+}
+
+fn wait_for_metric(home: &Home, name: &str, value: u64) {
+    let line = format!("\nkafka_server_brokertopicmetrics_{name} {value}\n");
+    let address = metrics::address(home);
+    let page = || metrics::get(&address, "/metrics", metrics::LOCAL).1;
+    home.within(TIMEOUT, &line, || page().contains(&line));
+}
+
+/// A node whose topic has five records, all of which are only in remote storage.
+fn uploaded(customize: impl FnOnce(Home) -> Home) -> (Bucket, Home, Node) {
+    let bucket = Bucket::new();
+    let home = bucket.configure(Home::new());
+    let home = home.with("remote.storage.upload.max.age.ms", "200");
+    let home = customize(home.with("metrics.listener", "127.0.0.1:0"));
+    let node = home.start();
+    Wire::connect(&node.address).create_topic(TOPIC, 1, &CONFIGS);
+    produce(&node.address, 5);
+    wait_for_offset(&home, &node.address, EARLIEST_LOCAL, 5);
+    assert_eq!(bucket.segments(), Some(vec![0, 1, 2, 3, 4]));
+    (bucket, home, node)
+}
+
+#[test]
+fn uploads_resume_after_a_restart_with_or_without_a_snapshot() {
+    let (bucket, home, mut node) = uploaded(|home| home);
+    wait_for_metric(&home, "remotecopyrequests_total", 5);
+    let snapshot = home.data().join(SNAPSHOT);
+    for round in 0..3 {
+        if round == 1 {
+            node.kill();
+        } else {
+            node.stop();
+        }
+        if round == 2 {
+            let intact = fs::read(&snapshot).unwrap();
+            fs::write(&snapshot, &intact[..intact.len() - 1]).unwrap();
+        }
+        node = home.start();
+        home.wait_for_log(if round == 2 {
+            "it is damaged"
+        } else {
+            "Loaded the snapshot"
+        });
+        produce(&node.address, 1);
+        wait_for_offset(&home, &node.address, EARLIEST_LOCAL, 6 + round);
+        assert_eq!(bucket.segments(), Some(Vec::from_iter(0..6 + round)));
+        assert_eq!(offset(&node.address, EARLIEST), 0);
+    }
+}
+
+#[test]
+fn a_snapshot_that_is_ahead_of_the_metadata_topic_is_discarded() {
+    let (_bucket, home, node) = uploaded(|home| home);
+    node.stop();
+    for index in 0..3 {
+        let dir = home.data().join(format!("__remote_log_metadata-{index}"));
+        fs::remove_dir_all(dir).unwrap();
+    }
+    let node = home.start();
+    home.wait_for_log("no longer has the last record");
+    wait_for_offset(&home, &node.address, EARLIEST, 5);
+}
+
+#[test]
+fn dump_log_prints_the_metadata_records_as_kafka_does() {
+    let key = "rlmm.config.remote.log.metadata.topic.num.partitions";
+    let (_bucket, home, node) = uploaded(|home| home.with(key, "1"));
+    let id = Wire::connect(&node.address).topic_id(TOPIC);
+    let output = Command::new(env!("CARGO_BIN_EXE_milena"))
+        .args(["kafka-dump-log", "--remote-log-metadata-decoder", "--files"])
+        .arg(home.partition_file("__remote_log_metadata", ".log"))
+        .output();
+    let text = String::from_utf8(output.unwrap().stdout).unwrap();
+    let segment =
+        format!("{{remoteLogSegmentId=RemoteLogSegmentId{{topicIdPartition={id}:tiered-0, id=");
+    for (part, count) in [
+        (&*format!("payload: RemoteLogSegmentMetadata{segment}"), 5),
+        (
+            &*format!("payload: RemoteLogSegmentMetadataUpdate{segment}"),
+            5,
+        ),
+        (
+            "}, startOffset=4, endOffset=4, brokerId=1, maxTimestampMs=",
+            1,
+        ),
+        (", segmentLeaderEpochs={0=4}, segmentSizeInBytes=", 1),
+        (
+            "=Optional.empty, state=COPY_SEGMENT_STARTED, txnIdxEmpty=true}",
+            5,
+        ),
+        (", state=COPY_SEGMENT_FINISHED, eventTimestampMs=", 5),
+    ] {
+        assert_eq!(text.matches(part).count(), count, "{part} in {text}");
+    }
+}
+
+#[test]
+fn retention_and_delete_records_remove_objects() {
+    let (bucket, home, node) = uploaded(|home| home);
+    let segment_bytes = sizes(&node.address).remote_size / 5;
+    delete_records(&node.address, 1);
+    bucket.wait_for(&home, 1..5);
+    let limit = (2 * segment_bytes).to_string();
+    alter(&node.address, TOPIC_CONFIG, "retention.bytes", &limit);
+    bucket.wait_for(&home, 3..5);
+    assert_eq!(offset(&node.address, EARLIEST), 3);
+    alter(&node.address, TOPIC_CONFIG, "retention.ms", "1");
+    bucket.wait_for(&home, 5..5);
+    assert_eq!(offset(&node.address, EARLIEST), 5);
+    wait_for_metric(&home, "remotelogmetadatacount", 0);
+}
+
+#[test]
+fn an_outage_keeps_local_segments_and_is_reported() {
+    let (bucket, home, node) = uploaded(|home| home);
+    bucket.fail();
+    produce(&node.address, 2);
+    home.wait_for_log("Tiered storage cannot upload segments");
+    wait_for_metric(&home, "remotecopylagsegments", 2);
+    let (report, sizes) = (log_dirs(&node.address), sizes(&node.address));
+    assert!(report.remote_storage_error.is_some() && report.remote_storage_outage_ms >= 0);
+    assert_eq!(sizes.pending_upload_size, sizes.partition_size);
+    assert_eq!(offset(&node.address, EARLIEST_LOCAL), 5);
+    // The failed uploads are now unknown to the process, like those of another leader.
+    node.kill();
+    bucket.recover();
+    let node = home.start();
+    wait_for_offset(&home, &node.address, EARLIEST_LOCAL, 7);
+    wait_for_metric(&home, "remotelogmetadatacount", 7);
+    bucket.wait_for(&home, 0..7);
+}
+
+#[test]
+fn a_topic_that_is_deleted_during_an_outage_is_cleaned_up_after_a_restart() {
+    let (bucket, home, node) = uploaded(|home| home);
+    bucket.fail();
+    delete_topic(&node.address);
+    home.wait_for_log("Tiered storage cannot delete remote segments");
+    node.kill();
+    let node = home.start();
+    until("an outage", || log_dirs(&node.address).remote_storage_error);
+    bucket.recover();
+    bucket.wait_for(&home, 0..0);
+    home.wait_for_log("Tiered storage can delete remote segments again");
+}
+
+#[test]
+fn disabling_deletes_the_objects_also_across_a_restart() {
+    let (bucket, home, node) = uploaded(|home| home);
+    alter(
+        &node.address,
+        BROKER_CONFIG,
+        "remote.storage.deletion.enable",
+        "false",
+    );
+    alter(
+        &node.address,
+        TOPIC_CONFIG,
+        "remote.log.delete.on.disable",
+        "true",
+    );
+    alter(
+        &node.address,
+        TOPIC_CONFIG,
+        "remote.storage.enable",
+        "false",
+    );
+    node.stop();
+    let node = home.start();
+    wait_for_metric(&home, "remotedeletelagsegments", 5);
+    assert_eq!(offset(&node.address, EARLIEST), 5);
+    alter(
+        &node.address,
+        BROKER_CONFIG,
+        "remote.storage.deletion.enable",
+        "true",
+    );
+    bucket.wait_for(&home, 0..0);
+}
+
+#[test]
+fn nothing_is_deleted_while_deletion_is_disabled() {
+    let (bucket, home, node) =
+        uploaded(|home| home.with("remote.storage.deletion.enable", "false"));
+    alter(&node.address, TOPIC_CONFIG, "retention.ms", "1");
+    delete_records(&node.address, 2);
+    wait_for_metric(&home, "remotedeletelagsegments", 2);
+    produce(&node.address, 1);
+    wait_for_offset(&home, &node.address, LATEST_TIERED, 5);
+    assert_eq!(offset(&node.address, EARLIEST), 2);
+    delete_topic(&node.address);
+    wait_for_metric(&home, "remotedeletelagsegments", 6);
+    assert_eq!(bucket.segments(), Some(Vec::from_iter(0..6)));
+    alter(
+        &node.address,
+        BROKER_CONFIG,
+        "remote.storage.deletion.enable",
+        "true",
+    );
+    bucket.wait_for(&home, 0..0);
+}
+
+#[test]
+fn a_read_only_cluster_neither_uploads_nor_deletes() {
+    let (bucket, home, node) = uploaded(|home| home);
+    node.stop();
+    let home = home.with("remote.storage.read.only", "true");
+    let node = home.start();
+    alter(&node.address, TOPIC_CONFIG, "local.retention.bytes", "-2");
+    produce(&node.address, 3);
+    delete_records(&node.address, 2);
+    wait_for_metric(&home, "remotedeletelagsegments", 2);
+    wait_for_metric(&home, "remotecopyrequests_total", 0);
+    assert_eq!(bucket.segments(), Some(Vec::from_iter(0..5)));
+    alter(
+        &node.address,
+        BROKER_CONFIG,
+        "remote.storage.read.only",
+        "false",
+    );
+    bucket.wait_for(&home, 2..8);
+}
+
+#[test]
+fn a_new_leader_continues_the_uploads_and_any_broker_cleans_up() {
+    let bucket = Bucket::new();
+    let mut cluster = Cluster::start_each(Network::Loopback, |home| {
+        let home = home.with("remote.storage.upload.max.age.ms", "200");
+        bucket.configure(home)
+    });
+    let client = cluster.client();
+    client.create_topic(TOPIC, &[&[1, 2]], 1);
+    let first = cluster.node(1).address.clone();
+    for (key, value) in CONFIGS {
+        alter(&first, TOPIC_CONFIG, key, value);
+    }
+    until("the topic is tiered", || {
+        (sizes(&first).remote_size == 0).then_some(())
+    });
+    produce(&first, 4);
+    bucket.wait_for(&cluster.homes[0], 0..4);
+    wait_for_offset(&cluster.homes[0], &first, EARLIEST_LOCAL, 4);
+    let (metadata, _) = client.topic("__remote_log_metadata").unwrap();
+    assert!(metadata.iter().all(|p| p.replica_nodes.len() == 3));
+    let follower_has_offloaded = || sizes(&cluster.node(2).address).partition_size == 0;
+    cluster.homes[1].within(
+        TIMEOUT,
+        "the follower's local retention",
+        follower_has_offloaded,
+    );
+
+    cluster.stop(1);
+    let second = cluster.node(2).address.clone();
+    produce(&second, 2);
+    wait_for_offset(&cluster.homes[1], &second, LATEST_TIERED, 5);
+    assert_eq!(bucket.segments(), Some(Vec::from_iter(0..6)));
+    assert_eq!(offset(&second, EARLIEST), 0);
+
+    // The last uploader and the store are down when the topic is deleted.
+    cluster.restart(1);
+    until("all replicas in sync", || {
+        client.all_in_sync("__remote_log_metadata")
+    });
+    bucket.fail();
+    cluster.stop(2);
+    delete_topic(&cluster.node(3).address);
+    bucket.recover();
+    bucket.wait_for(&cluster.homes[2], 0..0);
+}
