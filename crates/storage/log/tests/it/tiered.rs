@@ -1,5 +1,7 @@
 //! The local part of a tiered log.
 
+use std::path::Path;
+
 use milena_base::{Epoch, Offset, Timestamp};
 use milena_disk::SimDisk;
 use milena_log::checkpoint::parse_epochs;
@@ -105,6 +107,7 @@ fn the_state_of_the_remote_part_survives_a_power_cut() {
     for seed in 0..20 {
         let disk = SimDisk::new(seed);
         let home = Home::simulated(&disk, tiered());
+        home.disk.sync_dir(Path::new("/")).unwrap();
         let mut log = filled(&home);
         log.flush(at(0).mono).unwrap();
         log.advance_log_start(Offset(4));
@@ -217,6 +220,7 @@ fn a_crash_at_any_step_of_starting_from_remote_storage_leaves_a_consistent_log()
     for step in 0..200 {
         let disk = SimDisk::new(step);
         let home = Home::simulated(&disk, tiered());
+        home.disk.sync_dir(Path::new("/")).unwrap();
         let mut log = home.open_new();
         append(&mut log, producer_batch(7, 0, 0, 1, true));
         log.flush(at(0).mono).unwrap();
