@@ -73,6 +73,10 @@ impl Downloads {
         recent.find_map(|(_, finished)| finished.result.as_ref().err().copied())
     }
 
+    pub fn is_pending(&self, key: ReadKey) -> bool {
+        self.pending.contains(&key)
+    }
+
     /// Returns whether the caller must start the read.
     pub fn begin(&mut self, key: ReadKey) -> bool {
         self.pending.len() < PENDING_MAX && self.pending.insert(key)

@@ -14,7 +14,7 @@ use milena_metrics::Recent;
 use milena_quota::{Rate, Windows};
 use milena_records::batches;
 use milena_replica::{PartitionRead, ReadAnswer, ReadRefused};
-use milena_tiered::{RecordRange, RemoteError, RemoteStorage, SegmentMetadata};
+use milena_tiered::{RecordRange, RemoteError, RemoteRecords, RemoteStorage, SegmentMetadata};
 use tracing::warn;
 
 use super::Remote;
@@ -203,41 +203,39 @@ impl RemoteReads {
             segment: segment.id.id,
             is_read_committed,
         };
-        let finished = self.downloads().result(key, now.mono);
-        if let Some(result) = finished {
+        let downloads = self.downloads();
+        if let Some(result) = downloads.result(key, now.mono) {
             return Ok((key, end, result.map_err(RemoteRead::Failed)?));
         }
+        if downloads.is_pending(key) {
+            return Err(RemoteRead::Pending);
+        }
+        drop(downloads);
         range.bound = range.bound.min(end);
         let next = log.is_remote(end).then(|| self.piece(id, &log, end).ok());
         let next = next.flatten().map(|piece| piece.segment);
-        let cached = self
-            .storage()
-            .map_err(failed)?
-            .read_cached(&segment, next.as_ref(), range);
-        if let Some(cached) =
-            cached.filter(|cached| !(is_read_committed && is_transactional(&cached.batches)))
-        {
-            let download = Download {
-                batches: cached.batches,
-                aborted: Vec::new(),
-            };
-            return Ok((key, end, download));
-        }
+        let storage = self.storage().map_err(failed)?;
+        let cached = match storage.read_cached(&segment, next.as_ref(), range) {
+            Some(RemoteRecords { batches, .. })
+                if !(is_read_committed && is_transactional(&batches)) =>
+            {
+                let aborted = Vec::new();
+                return Ok((key, end, Download { batches, aborted }));
+            }
+            cached => cached,
+        };
         let is_new = self.downloads().begin(key);
         if is_new {
-            let (reads, hosted) = (self.clone(), hosted.clone());
-            let work = self.clone().fetch(key, log, segment, next, range);
-            let dir = hosted.dir();
-            spawn(
-                dir,
-                work,
-                move |result, now, out| reads.finish(key, &hosted, result, now, out),
-                out,
-            );
+            let (reads, hosted, dir) = (self.clone(), hosted.clone(), hosted.dir());
+            let work = self.clone().fetch(key, log, segment, next, range, cached);
+            let then =
+                move |result, now, out: &mut Outbox| reads.finish(key, &hosted, result, now, out);
+            spawn(dir, work, then, out);
         }
         Err(RemoteRead::Pending)
     }
 
+    /// Reads the batches unless they were cached, and then their aborted transactions.
     async fn fetch(
         self: Arc<Self>,
         key: ReadKey,
@@ -245,8 +243,12 @@ impl RemoteReads {
         segment: SegmentMetadata,
         next: Option<SegmentMetadata>,
         range: RecordRange,
+        cached: Option<RemoteRecords>,
     ) -> Result<Download, Unreadable> {
-        let records = self.storage()?.read(&segment, next.as_ref(), range).await?;
+        let records = match cached {
+            Some(records) => records,
+            None => self.storage()?.read(&segment, next.as_ref(), range).await?,
+        };
         let mut aborted = Vec::new();
         if let Some(to) = records.next_offset
             && key.is_read_committed
