@@ -30,6 +30,7 @@ const SPEAKERS: &[&str] = &[
     "milena_group",
     "milena_log",
     "milena_node",
+    "milena_object_store",
     "milena_registry",
     "milena_share",
     "milena_txn",

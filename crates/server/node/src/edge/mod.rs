@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 use milena_base::{LogLimit, NoRoom};
 use milena_broker::{
     Aside, Broker, Caller, ClientEnd, ConnectionId, Lane, ListenerKind, Outbox, PeerAddress,
-    PeerAnswer, Post, QuorumEvent, Reply, ReplyTo, RequestKind,
+    PeerAnswer, Post, QuorumEvent, RemoteTask, Reply, ReplyTo, RequestKind,
 };
 use milena_connection::{Connection, Incoming, Limits, Login};
 use milena_tls::ClientTls;
@@ -283,7 +283,7 @@ impl Edge {
             }
             Post::Large(answer) => self.run_aside(Aside::Large, Work::Large(answer)),
             Post::Call(call) => send(senders.calls_in(call.lane).send(Some(*call))),
-            Post::Remote(_) => todo!(),
+            Post::Remote(task) => self.run_remote(task),
             Post::WaiterDeadline => send(senders.waiters.send(true)),
             Post::BrokerEpoch(epoch) => self.broker.view.set_broker_epoch(epoch),
             Post::Unfenced => {
@@ -302,6 +302,20 @@ impl Edge {
 }
 
 impl Edge {
+    /// Runs a task on the threads of remote storage, and then executes its result.
+    fn run_remote(&self, RemoteTask(task): RemoteTask) {
+        let Some(storage) = &self.broker.remote.storage else {
+            return; // without remote storage, the broker creates no tasks
+        };
+        let edge = self.itself.clone();
+        storage.runtime().spawn(Box::pin(async move {
+            let post = task.await;
+            if let Some(edge) = edge.upgrade() {
+                edge.post(post);
+            }
+        }));
+    }
+
     /// Queues work on the given thread, starting it if necessary.
     pub fn run_aside(&self, aside: Aside, work: Work) {
         let mut queues = self.aside.queues();

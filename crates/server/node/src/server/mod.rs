@@ -4,6 +4,7 @@ mod certificate_watch;
 mod errands;
 mod local_broker;
 mod local_view;
+mod remote_storage;
 mod stopping;
 
 use std::fmt;
@@ -96,6 +97,7 @@ pub fn run_with(
     let files = OpenFiles::of(limits::raise_open_files());
     milena_disk::set_open_files_max(files.logs);
     let certificates = Certificates::read(&config, unresolved).map_err(ServerError)?;
+    let remote = remote_storage::open(&config, clock)?;
     let listeners = bind(&config, standing.as_ref())?;
     let no_randomness = |error| ServerError(format!("cannot generate random bytes: {error}"));
     let bound = Bound {
@@ -103,7 +105,7 @@ pub fn run_with(
         host: crate::os::host::advertised(&config),
         random: limits::random().map_err(no_randomness)?,
         kerberos: milena_kerberos::system(),
-        remote_storage: None,
+        remote_storage: remote.as_ref().map(|remote| remote.storage.clone()),
     };
     let seed = limits::seed().map_err(no_randomness)?;
     let mut out = Outbox::default();
@@ -132,6 +134,9 @@ pub fn run_with(
     certificate_watch::check_changes_of(&node.edge);
     let keep = |standing| zookeeper::keep(node.edge.clone(), standing);
     let keeper = standing.map(keep).transpose().map_err(no_thread)?;
+    if let Some(remote) = &remote {
+        remote_storage::watch(remote, &node.edge);
+    }
     let metrics = metrics::start(&node.edge);
     node.serve(listeners, ready, stop)?;
     drop(metrics);

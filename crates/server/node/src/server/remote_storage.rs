@@ -1,0 +1,81 @@
+//! Opens remote storage, probes it in the background, and logs when it fails and recovers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_config::NodeConfig;
+use milena_object_store::{OpenError, Opened, Settings, environment};
+use milena_tiered::RemoteStorage;
+use milena_tiered::storage::ReadLimits;
+use tokio::time::{Instant, sleep};
+use tracing::{error, info, warn};
+
+use super::ServerError;
+use crate::edge::Edge;
+use crate::os::clock::Clock;
+use crate::os::thread;
+
+const TICK: Duration = Duration::from_secs(1);
+/// How often a failing store is probed, so that its recovery is noticed even if nothing else uses it.
+const PROBE_INTERVAL: Duration = Duration::from_secs(10);
+/// How often a lasting failure is logged again.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(300);
+
+/// Returns `None` unless this node is a broker with tiered storage. No request is sent yet.
+pub fn open(config: &NodeConfig, clock: Clock) -> Result<Option<Opened>, ServerError> {
+    if !config.is_broker() || !config.has_remote_storage() {
+        return Ok(None);
+    }
+    let opened = Settings::of(config, &environment())
+        .and_then(|settings| Opened::new(settings, move || clock.now(), thread::yield_cores))
+        .map_err(|OpenError(reason)| ServerError(reason))?;
+    for warning in &opened.warnings {
+        warn!("{warning}");
+    }
+    Ok(Some(opened))
+}
+
+pub fn watch(remote: &Opened, edge: &Arc<Edge>) {
+    let (storage, location) = (&remote.storage, remote.location.clone());
+    let runtime = storage.runtime();
+    runtime.spawn(Box::pin(maintain(storage.clone(), edge.clone())));
+    runtime.spawn(Box::pin(probe(storage.clone(), edge.clone(), location)));
+}
+
+async fn maintain(storage: Arc<RemoteStorage>, edge: Arc<Edge>) {
+    loop {
+        let limits = ReadLimits::of(edge.broker.view.layers().current());
+        storage.maintain(limits);
+        sleep(TICK).await;
+    }
+}
+
+async fn probe(storage: Arc<RemoteStorage>, edge: Arc<Edge>, location: String) {
+    // Only then is it known whether the cluster is read-only.
+    edge.until_served().await;
+    let name = edge.broker.view.node().0.to_string();
+    let mut reported: Option<Instant> = None;
+    let mut is_first = true;
+    loop {
+        let is_read_only = edge.broker.view.layers().current().boolean("remote.storage.read.only");
+        match storage.probe(&name, !is_read_only).await {
+            Ok(()) if is_first || reported.is_some() => {
+                info!("remote storage at {location} is available");
+                reported = None;
+            }
+            Err(reason) if reported.is_none_or(|at| at.elapsed() >= REMINDER_INTERVAL) => {
+                error!(
+                    "cannot use remote storage: {reason}. Tiered topics keep their segments on the local disks until \
+                     this is fixed; other topics are not affected"
+                );
+                reported = Some(Instant::now());
+            }
+            _ => {}
+        }
+        is_first = false;
+        sleep(PROBE_INTERVAL).await;
+        while reported.is_none() && storage.health().failure().is_none() {
+            sleep(TICK).await;
+        }
+    }
+}

@@ -1,0 +1,362 @@
+//! S3, GCS and Azure behind the store port, with retries, timeouts and errors that are safe to log.
+
+mod http;
+mod incomplete;
+mod providers;
+
+use std::error::Error;
+use std::fmt;
+use std::ops::Range;
+use std::sync::{Arc, Once};
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_tiered::store::{ObjectInfo, Store, StoreError, StoreResult, Upload};
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::multipart::{MultipartStore, PartId};
+use object_store::path::Path;
+use object_store::{
+    Attribute, Attributes, GetOptions, ObjectStore, ObjectStoreExt, PutMultipartOptions, PutOptions,
+};
+
+use crate::OpenError;
+use crate::runtime::random;
+use crate::settings::CloudSettings;
+use http::{BodyLimit, Failure, Http};
+use incomplete::Incomplete;
+
+const ATTEMPTS_MAX: u32 = 5;
+/// The first back-off. It doubles with each attempt, and up to half of it is added at random.
+const BACKOFF: Duration = Duration::from_millis(100);
+const CALL_TIMEOUT: Duration = Duration::from_secs(180);
+
+trait Client: ObjectStore + MultipartStore + PaginatedListStore {}
+
+impl<T: ObjectStore + MultipartStore + PaginatedListStore> Client for T {}
+
+#[derive(Clone)]
+pub(crate) struct CloudStore(Arc<Bucket>);
+
+struct Bucket {
+    client: Arc<dyn Client>,
+    incomplete: Option<Incomplete>,
+    location: String,
+    secrets: Vec<String>,
+    attributes: Attributes,
+    part_bytes: usize,
+    call_timeout: Duration,
+    cannot_abort: Once,
+}
+
+pub(crate) fn open(settings: &CloudSettings) -> Result<CloudStore, OpenError> {
+    let (location, secrets) = (settings.location(), providers::secrets(settings));
+    let (client, incomplete) = providers::build(settings, Http::new(settings))
+        .map_err(|reason| OpenError(format!("cannot open {location}: {}", redacted(reason, &secrets))))?;
+    let mut attributes = Attributes::new();
+    if let Some(class) = &settings.storage_class {
+        attributes.insert(Attribute::StorageClass, class.clone().into());
+    }
+    Ok(CloudStore(Arc::new(Bucket {
+        client,
+        incomplete,
+        location,
+        secrets,
+        attributes,
+        part_bytes: settings.part_bytes,
+        call_timeout: settings.call_timeout.unwrap_or(CALL_TIMEOUT),
+        cannot_abort: Once::new(),
+    })))
+}
+
+fn redacted(text: String, secrets: &[String]) -> String {
+    secrets.iter().fold(text, |text, secret| text.replace(secret, "[hidden]"))
+}
+
+fn causes(error: &object_store::Error) -> impl Iterator<Item = &(dyn Error + 'static)> {
+    std::iter::successors(Some(error as &(dyn Error + 'static)), |error| (*error).source())
+}
+
+fn failure(error: &object_store::Error) -> Option<&Failure> {
+    causes(error).find_map(|cause| cause.downcast_ref::<Failure>())
+}
+
+fn path(key: &str) -> Result<Path, StoreError> {
+    let path = Path::parse(key).ok().filter(|path| !key.is_empty() && path.as_ref() == key);
+    path.ok_or_else(|| StoreError::Refused(format!("the key {} is not a path inside the store", key.escape_debug())))
+}
+
+impl Bucket {
+    /// Repeats a request while the store is unavailable.
+    async fn call<T, F>(&self, key: &str, request: impl Fn() -> F) -> Result<T, StoreError>
+    where
+        F: Future<Output = object_store::Result<T>>,
+    {
+        let attempts = async {
+            let mut attempt = 1;
+            loop {
+                match request().await.map_err(|error| self.classify(key, &error)) {
+                    Err(StoreError::Unavailable(_)) if attempt < ATTEMPTS_MAX => {}
+                    result => return result,
+                }
+                let jitter = 1.0 + (random() % 500) as f64 / 1000.0;
+                tokio::time::sleep((BACKOFF * (1u32 << (attempt - 1))).mul_f64(jitter)).await;
+                attempt += 1;
+            }
+        };
+        let result = tokio::time::timeout(self.call_timeout, attempts).await;
+        result.unwrap_or_else(|_| {
+            let (location, seconds) = (&self.location, self.call_timeout.as_secs_f64());
+            Err(StoreError::Unavailable(format!("{location}: timed out after {seconds} s")))
+        })
+    }
+
+    fn classify(&self, key: &str, error: &object_store::Error) -> StoreError {
+        let failure = failure(error);
+        // The outer messages contain URLs, which may contain signatures.
+        let innermost = causes(error).last().map(ToString::to_string).unwrap_or_default();
+        let reason: String = redacted(innermost, &self.secrets).chars().take(300).collect();
+        let text = format!("{}: {reason}", self.location);
+        match failure {
+            // Any other 404 means that the bucket, the endpoint or the source of credentials is missing.
+            Some(Failure::Status { code, .. }) if ["NoSuchKey", "BlobNotFound"].contains(&code.as_str()) => {
+                StoreError::NotFound(key.to_owned())
+            }
+            Some(Failure::Status { status, code, .. }) => {
+                let is_transient = matches!(status, 408 | 409 | 429 | 500 | 502..)
+                    || ["RequestTimeout", "ExpiredToken", "BadDigest"].contains(&code.as_str());
+                if is_transient {
+                    StoreError::Unavailable(text)
+                } else {
+                    StoreError::Refused(text)
+                }
+            }
+            Some(Failure::TooLarge) => StoreError::Refused(format!("{text} for {key}")),
+            Some(Failure::Misconfigured(_)) => StoreError::Refused(text),
+            Some(Failure::Transport(_)) => StoreError::Unavailable(text),
+            // Azure deletes in a batch, whose results are inside a successful response.
+            None => match error {
+                object_store::Error::NotFound { .. } => StoreError::NotFound(key.to_owned()),
+                _ => StoreError::Unavailable(text),
+            },
+        }
+    }
+
+    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
+        let path = path(key)?;
+        let options = PutOptions::from(self.attributes.clone());
+        let request = || self.client.put_opts(&path, bytes.clone().into(), options.clone());
+        self.call(key, request).await.map(drop)
+    }
+
+    async fn get(&self, key: &str, range: Option<Range<u64>>, bytes_max: u64) -> Result<Bytes, StoreError> {
+        let path = &path(key)?;
+        let mut options = GetOptions {
+            range: range.map(Into::into),
+            ..GetOptions::default()
+        };
+        options.extensions.insert(BodyLimit(bytes_max));
+        let options = &options;
+        let request = move || async move {
+            match self.client.get_opts(path, options.clone()).await {
+                // The range starts at or after the end of the object.
+                Err(error) if matches!(failure(&error), Some(Failure::Status { status: 416, .. })) => Ok(Bytes::new()),
+                result => result?.bytes().await,
+            }
+        };
+        self.call(key, request).await
+    }
+
+    async fn abort(&self, key: &str, id: &str) -> Result<(), StoreError> {
+        let (path, id) = (&path(key)?, &id.to_owned());
+        let request = move || async move {
+            match self.client.abort_multipart(path, id).await {
+                Err(error) if matches!(failure(&error), Some(Failure::Status { status: 404, .. })) => Ok(()),
+                result => result,
+            }
+        };
+        self.call(key, request).await
+    }
+
+    async fn abort_all(&self, key: &str) -> Result<(), StoreError> {
+        let Some(incomplete) = &self.incomplete else {
+            return Ok(());
+        };
+        for id in self.call(key, || incomplete.ids(key)).await? {
+            self.abort(key, &id).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Store for CloudStore {
+    fn put<'a>(&'a self, key: &'a str, bytes: Bytes) -> StoreResult<'a, ()> {
+        Box::pin(self.0.put(key, bytes))
+    }
+
+    fn start_upload<'a>(&'a self, key: &'a str) -> StoreResult<'a, Box<dyn Upload>> {
+        Box::pin(async move {
+            Ok(Box::new(CloudUpload {
+                bucket: self.0.clone(),
+                path: path(key)?,
+                buffer: Vec::new(),
+                id: None,
+                parts: Vec::new(),
+            }) as Box<dyn Upload>)
+        })
+    }
+
+    fn upload_buffer_bytes(&self) -> usize {
+        self.0.part_bytes
+    }
+
+    fn get<'a>(&'a self, key: &'a str, bytes_max: u64) -> StoreResult<'a, Bytes> {
+        Box::pin(self.0.get(key, None, bytes_max))
+    }
+
+    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreResult<'a, Bytes> {
+        if range.is_empty() {
+            return Box::pin(async { Ok(Bytes::new()) });
+        }
+        let length = range.end - range.start;
+        Box::pin(self.0.get(key, Some(range), length))
+    }
+
+    fn delete<'a>(&'a self, key: &'a str) -> StoreResult<'a, ()> {
+        Box::pin(async move {
+            let path = path(key)?;
+            match self.0.call(key, || self.0.client.delete(&path)).await {
+                Err(StoreError::NotFound(_)) => Ok(()),
+                result => result,
+            }
+        })
+    }
+
+    fn abort_uploads<'a>(&'a self, key: &'a str) -> StoreResult<'a, ()> {
+        Box::pin(async move {
+            let result = self.0.abort_all(key).await;
+            // A policy that was written for the plugin lacks this permission, which must not stop retention.
+            let Err(StoreError::Refused(reason)) = result else {
+                return result;
+            };
+            self.0.cannot_abort.call_once(|| {
+                tracing::warn!(
+                    "cannot discard interrupted uploads ({reason}); permit listing and aborting multipart uploads, \
+                     or add a lifecycle rule that aborts them"
+                );
+            });
+            Ok(())
+        })
+    }
+
+    fn list<'a>(
+        &'a self,
+        directory: &'a str,
+        visit: &'a mut (dyn FnMut(ObjectInfo) + Send),
+    ) -> StoreResult<'a, ()> {
+        Box::pin(async move {
+            let prefix = Some(directory).filter(|directory| !directory.is_empty());
+            let mut options = PaginatedListOptions::default();
+            loop {
+                let request = || self.0.client.list_paginated(prefix, options.clone());
+                let page = self.0.call(directory, request).await?;
+                for object in page.result.objects {
+                    let (key, size) = (object.location.to_string(), object.size);
+                    visit(ObjectInfo { key, size });
+                }
+                match page.page_token.filter(|token| !token.is_empty()) {
+                    None => return Ok(()),
+                    token if token == options.page_token => {
+                        let text = format!("{}: a listing repeats its page", self.0.location);
+                        return Err(StoreError::Unavailable(text));
+                    }
+                    token => options.page_token = token,
+                }
+            }
+        })
+    }
+}
+
+impl fmt::Debug for CloudStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.location)
+    }
+}
+
+/// Buffers one part. An object that fits into it is written with a single request.
+struct CloudUpload {
+    bucket: Arc<Bucket>,
+    path: Path,
+    buffer: Vec<u8>,
+    id: Option<String>,
+    parts: Vec<PartId>,
+}
+
+impl CloudUpload {
+    async fn send_part(&mut self) -> Result<(), StoreError> {
+        let (bucket, path) = (&*self.bucket, &self.path);
+        let key: &str = path.as_ref();
+        let id = match &self.id {
+            Some(id) => id.clone(),
+            None => {
+                let options = PutMultipartOptions::from(bucket.attributes.clone());
+                let request = || bucket.client.create_multipart_opts(path, options.clone());
+                bucket.call(key, request).await?
+            }
+        };
+        self.id = Some(id.clone());
+        let (part, number) = (Bytes::from(std::mem::take(&mut self.buffer)), self.parts.len());
+        let request = || bucket.client.put_part(path, &id, number, part.clone().into());
+        let sent = bucket.call(key, request).await?;
+        self.parts.push(sent);
+        // Reusing the buffer avoids page faults and fragmentation.
+        self.buffer = part.try_into_mut().map(Vec::from).unwrap_or_default();
+        self.buffer.clear();
+        Ok(())
+    }
+
+    async fn finish(&mut self) -> Result<(), StoreError> {
+        let Some(id) = self.id.clone() else {
+            let bytes = Bytes::from(std::mem::take(&mut self.buffer));
+            return self.bucket.put(self.path.as_ref(), bytes).await;
+        };
+        self.send_part().await?;
+        let request = || self.bucket.client.complete_multipart(&self.path, &id, self.parts.clone());
+        self.bucket.call(self.path.as_ref(), request).await.map(drop)
+    }
+}
+
+impl Upload for CloudUpload {
+    fn write(&mut self, mut bytes: Bytes) -> StoreResult<'_, ()> {
+        Box::pin(async move {
+            let part_bytes = self.bucket.part_bytes;
+            while !bytes.is_empty() {
+                if self.buffer.len() == part_bytes {
+                    self.send_part().await?;
+                }
+                let room = part_bytes - self.buffer.len();
+                self.buffer.reserve_exact(room);
+                self.buffer.extend_from_slice(&bytes.split_to(room.min(bytes.len())));
+            }
+            Ok(())
+        })
+    }
+
+    fn complete(mut self: Box<Self>) -> StoreResult<'static, ()> {
+        Box::pin(async move {
+            let result = self.finish().await;
+            if result.is_err() {
+                drop(self.abort().await);
+            }
+            result
+        })
+    }
+
+    fn abort(self: Box<Self>) -> StoreResult<'static, ()> {
+        Box::pin(async move {
+            match &self.id {
+                Some(id) => self.bucket.abort(self.path.as_ref(), id).await,
+                None => Ok(()),
+            }
+        })
+    }
+}

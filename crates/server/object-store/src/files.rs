@@ -1,0 +1,297 @@
+//! A store in a directory, usually of a shared file system. An object is written under a temporary name, flushed, and
+//! then renamed, so it is either complete or absent after a crash.
+
+use std::io::{self, ErrorKind};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_disk::{Disk, File, OpenMode, OsDisk};
+use milena_tiered::store::{ObjectInfo, Store, StoreError, StoreResult, Upload};
+
+use crate::runtime::random;
+
+/// The directory of incomplete objects.
+const STAGING: &str = ".uploads";
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// Flushing a whole segment at once would stall the flushes of logs on the same device.
+const UNFLUSHED_BYTES_MAX: u64 = 16 << 20;
+/// How often a rename is tried if its directory is removed concurrently.
+const RENAMES_MAX: usize = 10;
+
+/// Objects as files below a root. The first write creates the root if its parent exists.
+#[derive(Clone, Debug)]
+pub struct FileStore(Arc<Root>);
+
+#[derive(Debug)]
+struct Root {
+    path: PathBuf,
+    /// Once set, a missing root is an outage, such as an unmounted volume, and not an empty store.
+    has_existed: AtomicBool,
+}
+
+impl Root {
+    /// Returns whether the root exists. Only a root that is yet to be created may be missing.
+    fn check(&self) -> io::Result<bool> {
+        if self.path.is_dir() {
+            self.has_existed.store(true, Ordering::Relaxed);
+            return Ok(true);
+        }
+        let is_new = !self.has_existed.load(Ordering::Relaxed) && !self.path.exists();
+        if is_new && self.path.parent().is_some_and(Path::is_dir) {
+            return Ok(false);
+        }
+        Err(io::Error::new(ErrorKind::NotADirectory, "the directory does not exist"))
+    }
+
+    /// Turns a missing file into `None`, unless the root is missing too.
+    fn found<T>(&self, result: io::Result<T>) -> io::Result<Option<T>> {
+        match result {
+            Ok(value) => {
+                self.has_existed.store(true, Ordering::Relaxed);
+                Ok(Some(value))
+            }
+            Err(error) if error.kind() == ErrorKind::NotFound => self.check().map(|_| None),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn place(&self, staged: &Path, path: &Path) -> io::Result<()> {
+        let directory = path.parent().unwrap_or(&self.path);
+        self.check()?;
+        for attempt in 1..=RENAMES_MAX {
+            match std::fs::create_dir_all(directory).and_then(|()| OsDisk.rename(staged, path)) {
+                Err(error) if error.kind() == ErrorKind::NotFound && attempt < RENAMES_MAX => {}
+                result => {
+                    result?;
+                    break;
+                }
+            }
+        }
+        let mut directories = directory.ancestors().take_while(|it| it.starts_with(&self.path));
+        directories.try_for_each(|directory| OsDisk.sync_dir(directory))
+    }
+
+    /// Removes a file and the directories that this leaves empty.
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        if self.found(std::fs::remove_file(path))?.is_none() {
+            return Ok(());
+        }
+        let mut directories = path.ancestors().skip(1);
+        let kept = directories.find(|it| *it == self.path || std::fs::remove_dir(it).is_err());
+        self.found(OsDisk.sync_dir(kept.unwrap_or(&self.path))).map(drop)
+    }
+
+    /// The names in a directory, each with its size if it is a file.
+    fn entries(&self, directory: &str) -> io::Result<Vec<(String, Option<u64>)>> {
+        let mut found = Vec::new();
+        let entries = self.found(std::fs::read_dir(self.path.join(directory)))?;
+        for entry in entries.into_iter().flatten() {
+            let entry = entry?;
+            if let Some(metadata) = self.found(entry.metadata())?
+                && let Ok(name) = entry.file_name().into_string()
+            {
+                found.push((name, (!metadata.is_dir()).then_some(metadata.len())));
+            }
+        }
+        Ok(found)
+    }
+}
+
+impl FileStore {
+    pub fn new(root: PathBuf) -> FileStore {
+        FileStore(Arc::new(Root {
+            path: root,
+            has_existed: AtomicBool::new(false),
+        }))
+    }
+
+    fn path(&self, key: &str) -> Result<PathBuf, StoreError> {
+        let is_name = |part: &str| !["", ".", "..", STAGING].contains(&part) && !part.contains('\0');
+        if !key.split('/').all(is_name) {
+            let key = key.escape_debug();
+            return Err(StoreError::Refused(format!("the key {key} is not a path inside the store")));
+        }
+        Ok(self.0.path.join(key))
+    }
+
+    async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Root) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let root = self.0.clone();
+        let task = tokio::task::spawn_blocking(move || work(&root));
+        let error = match tokio::time::timeout(TIMEOUT, task).await {
+            Ok(Ok(Ok(value))) => return Ok(value),
+            Ok(Ok(Err(error))) => error,
+            Ok(Err(_)) => ErrorKind::Interrupted.into(),
+            Err(_) => ErrorKind::TimedOut.into(),
+        };
+        let text = format!("{}: {error}", self.0.path.display());
+        Err(match error.kind() {
+            ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem | ErrorKind::NotADirectory => {
+                StoreError::Refused(text)
+            }
+            _ => StoreError::Unavailable(text),
+        })
+    }
+
+    async fn open(&self, key: &str) -> Result<(Arc<dyn File>, u64), StoreError> {
+        let path = self.path(key)?;
+        let opened = self.run(move |root| {
+            let file = root.found(OsDisk.open(&path, OpenMode::Read))?;
+            file.map(|file| file.len().map(|size| (file, size))).transpose()
+        });
+        opened.await?.ok_or_else(|| StoreError::NotFound(key.to_owned()))
+    }
+
+    async fn read(&self, file: Arc<dyn File>, range: Range<u64>) -> Result<Bytes, StoreError> {
+        // Allocated here, because the allocator retains freed memory for each thread that has allocated it.
+        let mut bytes = vec![0; range.end.saturating_sub(range.start) as usize];
+        self.run(move |_| file.read_exact_at(&mut bytes, range.start).map(|()| bytes.into()))
+            .await
+    }
+}
+
+/// The start of the temporary names for a key: its FNV-1a hash, because a key can be too long for a file name.
+fn staged_prefix(key: &str) -> String {
+    let hash = key.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
+    });
+    format!("{hash:016x}-")
+}
+
+impl Store for FileStore {
+    fn put<'a>(&'a self, key: &'a str, bytes: Bytes) -> StoreResult<'a, ()> {
+        Box::pin(async move {
+            let mut upload = self.start_upload(key).await?;
+            if let Err(error) = upload.write(bytes).await {
+                drop(upload.abort().await);
+                return Err(error);
+            }
+            upload.complete().await
+        })
+    }
+
+    fn start_upload<'a>(&'a self, key: &'a str) -> StoreResult<'a, Box<dyn Upload>> {
+        Box::pin(async move {
+            let (store, path) = (self.clone(), self.path(key)?);
+            let name = format!("{}{:016x}", staged_prefix(key), random());
+            self.run(move |root| {
+                let (has_existed, staging) = (root.check()?, root.path.join(STAGING));
+                std::fs::create_dir_all(&staging)?;
+                if let Some(parent) = root.path.parent().filter(|_| !has_existed) {
+                    OsDisk.sync_dir(parent)?;
+                }
+                let staged = staging.join(name);
+                Ok(Box::new(FileUpload {
+                    store,
+                    file: OsDisk.open(&staged, OpenMode::CreateNew)?,
+                    staged,
+                    path,
+                    written: 0,
+                }) as Box<dyn Upload>)
+            })
+            .await
+        })
+    }
+
+    fn get<'a>(&'a self, key: &'a str, bytes_max: u64) -> StoreResult<'a, Bytes> {
+        Box::pin(async move {
+            let (file, size) = self.open(key).await?;
+            if size > bytes_max {
+                return Err(StoreError::too_large(key, bytes_max));
+            }
+            self.read(file, 0..size).await
+        })
+    }
+
+    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreResult<'a, Bytes> {
+        Box::pin(async move {
+            let (file, size) = self.open(key).await?;
+            self.read(file, range.start.min(size)..range.end.min(size)).await
+        })
+    }
+
+    fn delete<'a>(&'a self, key: &'a str) -> StoreResult<'a, ()> {
+        Box::pin(async move {
+            let path = self.path(key)?;
+            self.run(move |root| root.remove(&path)).await
+        })
+    }
+
+    fn abort_uploads<'a>(&'a self, key: &'a str) -> StoreResult<'a, ()> {
+        let prefix = staged_prefix(key);
+        Box::pin(self.run(move |root| {
+            for (name, _) in root.entries(STAGING)? {
+                if name.starts_with(&prefix) {
+                    root.found(std::fs::remove_file(root.path.join(STAGING).join(name)))?;
+                }
+            }
+            Ok(())
+        }))
+    }
+
+    fn list<'a>(
+        &'a self,
+        directory: &'a str,
+        visit: &'a mut (dyn FnMut(ObjectInfo) + Send),
+    ) -> StoreResult<'a, ()> {
+        Box::pin(async move {
+            if !directory.is_empty() {
+                self.path(directory.strip_suffix('/').unwrap_or(directory))?;
+            }
+            let mut pending = vec![directory.to_owned()];
+            while let Some(directory) = pending.pop() {
+                let listed = directory.clone();
+                for (name, size) in self.run(move |root| root.entries(&listed)).await? {
+                    let key = format!("{directory}{name}");
+                    match size {
+                        Some(size) => visit(ObjectInfo { key, size }),
+                        None if name == STAGING => {}
+                        None => pending.push(key + "/"),
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+}
+
+struct FileUpload {
+    store: FileStore,
+    file: Arc<dyn File>,
+    staged: PathBuf,
+    path: PathBuf,
+    written: u64,
+}
+
+impl Upload for FileUpload {
+    fn write(&mut self, bytes: Bytes) -> StoreResult<'_, ()> {
+        let (file, position) = (self.file.clone(), self.written);
+        self.written += bytes.len() as u64;
+        let flushes = self.written / UNFLUSHED_BYTES_MAX > position / UNFLUSHED_BYTES_MAX;
+        Box::pin(self.store.run(move |_| {
+            file.write_all_at(&[&bytes], position)?;
+            if flushes { file.sync_data() } else { Ok(()) }
+        }))
+    }
+
+    fn complete(self: Box<Self>) -> StoreResult<'static, ()> {
+        let store = self.store.clone();
+        let work = move |root: &Root| {
+            let placed = self.file.sync_all().and_then(|()| root.place(&self.staged, &self.path));
+            placed.inspect_err(|_| drop(std::fs::remove_file(&self.staged)))
+        };
+        Box::pin(async move { store.run(work).await })
+    }
+
+    fn abort(self: Box<Self>) -> StoreResult<'static, ()> {
+        let FileUpload { store, staged, .. } = *self;
+        let work = move |root: &Root| root.found(std::fs::remove_file(staged)).map(drop);
+        Box::pin(async move { store.run(work).await })
+    }
+}
