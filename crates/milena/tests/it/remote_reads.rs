@@ -148,6 +148,72 @@ fn a_consumer_reads_from_the_start_after_local_deletion_and_restarts() {
 }
 
 #[test]
+fn a_session_reads_remote_and_local_partitions_although_one_of_them_fails() {
+    let home = tiered(Home::new());
+    let (_node, mut wire) = start(&home);
+    let written = write_offloaded(&mut wire);
+    let topics = [TOPIC, "also-tiered", "broken", "local"];
+    for (topic, configs) in topics[1..].iter().zip([&TIERED[..], &TIERED, &[]]) {
+        wire.create_topic(topic, 1, configs);
+        for value in &written {
+            wire.produce(topic, batch(&[value.as_bytes()], now_ms(), Codec::NONE), -1);
+        }
+        until("local deletion", || {
+            (configs.is_empty() || wire.list_offset(topic, 0, -4).2 >= 20).then_some(())
+        });
+    }
+    let mut broken = objects(&home.path().join("store"), ".log");
+    broken.retain(|path| path.to_string_lossy().contains("/broken-"));
+    broken
+        .iter()
+        .for_each(|path| fs::remove_file(path).unwrap());
+    let mut request = fetch_request(&mut wire, TOPIC, 0, 0);
+    request.topics = topics
+        .map(|topic| fetch_request(&mut wire, topic, 0, 0).topics.remove(0))
+        .to_vec();
+    (request.session_epoch, request.max_bytes) = (0, 2_000);
+    let wanted = request.topics.clone();
+    let mut read = [const { Vec::new() }; 4];
+    until("all records", || {
+        let response = wire.call(&request, 17);
+        assert_eq!(response.error_code, 0);
+        (request.session_id, request.session_epoch) =
+            (response.session_id, request.session_epoch + 1);
+        request.topics.clear();
+        for topic in &response.responses {
+            let at = wanted
+                .iter()
+                .position(|wanted| wanted.topic_id == topic.topic_id)
+                .unwrap();
+            assert_ne!(
+                topic.partitions[0].error_code,
+                ErrorCode::OffsetOutOfRange.code()
+            );
+            let mut data = topic.partitions[0].clone();
+            if let Some(Records::Bytes(bytes)) = &mut data.records {
+                bytes.truncate(
+                    batches(bytes.clone())
+                        .map_while(Result::ok)
+                        .map(|batch| batch.header().size().unwrap())
+                        .sum(),
+                );
+            }
+            read[at].extend(values(&data));
+            request.topics.push(wanted[at].clone());
+            request.topics.last_mut().unwrap().partitions[0].fetch_offset = read[at].len() as i64;
+        }
+        [0, 1, 3]
+            .iter()
+            .all(|at| read[*at].len() >= written.len())
+            .then_some(())
+    });
+    assert_eq!(
+        read,
+        [written.clone(), written.clone(), Vec::new(), written]
+    );
+}
+
+#[test]
 fn a_broker_without_remote_storage_refuses_remote_reads_and_loses_nothing() {
     let mut home = tiered(Home::new());
     let (node, mut wire) = start(&home);
@@ -380,6 +446,7 @@ fn follower_starts_from_remote_storage(skips_uploaded: &str, local_retention_byt
             name: TOPIC.into(),
             partition_indexes: vec![0],
         }],
+        ..DescribeProducersRequest::default()
     };
     let producers = &wire.call(&request, 0).topics[0].partitions[0].active_producers;
     assert_eq!(producers[0].producer_id, producer.producer_id);
