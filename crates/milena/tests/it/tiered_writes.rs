@@ -33,7 +33,7 @@ const SNAPSHOT: &str = "remote-log-metadata-checkpoint";
 const CONFIGS: [(&str, &str); 3] = [
     ("internal.segment.bytes", "2000"),
     ("remote.storage.enable", "true"),
-    ("local.retention.bytes", "1"),
+    ("local.retention.bytes", "0"),
 ];
 
 struct Bucket(TempDir);
@@ -215,12 +215,32 @@ fn a_snapshot_that_is_ahead_of_the_metadata_topic_is_discarded() {
     let (_bucket, home, node) = uploaded(|home| home);
     node.stop();
     for index in 0..3 {
-        let dir = home.data().join(format!("__remote_log_metadata-{index}"));
-        fs::remove_dir_all(dir).unwrap();
+        let segment = format!("__remote_log_metadata-{index}/{:020}", 0);
+        for extension in ["log", "index", "timeindex"] {
+            fs::write(home.data().join(&segment).with_extension(extension), "").unwrap();
+        }
     }
     let node = home.start();
     home.wait_for_log("no longer has the last record");
     wait_for_offset(&home, &node.address, EARLIEST, 5);
+}
+
+#[test]
+fn an_idle_segment_is_uploaded_once_its_age_is_limited() {
+    let bucket = Bucket::new();
+    let home = bucket.configure(Home::new());
+    let node = home.start();
+    Wire::connect(&node.address).create_topic(TOPIC, 1, &CONFIGS[..2]);
+    produce(&node.address, 2);
+    bucket.wait_for(&home, 0..1);
+    alter(
+        &node.address,
+        BROKER_CONFIG,
+        "remote.storage.upload.max.age.ms",
+        "100",
+    );
+    wait_for_offset(&home, &node.address, LATEST_TIERED, 1);
+    assert_eq!(offset(&node.address, EARLIEST_LOCAL), 0);
 }
 
 #[test]
@@ -300,7 +320,10 @@ fn a_topic_that_is_deleted_during_an_outage_is_cleaned_up_after_a_restart() {
     home.wait_for_log("Tiered storage cannot delete remote segments");
     node.kill();
     let node = home.start();
-    until("an outage", || log_dirs(&node.address).remote_storage_error);
+    let error = || log_dirs(&node.address).remote_storage_error;
+    until("a failed deletion", || {
+        error().filter(|text| text.contains("cannot delete"))
+    });
     bucket.recover();
     bucket.wait_for(&home, 0..0);
     home.wait_for_log("Tiered storage can delete remote segments again");
@@ -368,7 +391,6 @@ fn a_read_only_cluster_neither_uploads_nor_deletes() {
     node.stop();
     let home = home.with("remote.storage.read.only", "true");
     let node = home.start();
-    alter(&node.address, TOPIC_CONFIG, "local.retention.bytes", "-2");
     produce(&node.address, 3);
     delete_records(&node.address, 2);
     wait_for_metric(&home, "remotedeletelagsegments", 2);

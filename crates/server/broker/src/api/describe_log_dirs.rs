@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_base::{ErrorCode, Instant, TopicIdPartition};
+use milena_base::{ErrorCode, Instant, Now, TopicIdPartition};
 use milena_log::LogReader;
 use milena_protocol::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use milena_protocol::{DescribeLogDirsRequest, DescribeLogDirsResponse, Str};
+use milena_tiered::store::StoreHealth;
 
 use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
 use crate::partitions::hosted::Hosted;
@@ -62,17 +63,38 @@ pub(super) fn handle(
             ..DescribeLogDirsResult::default()
         }
     });
-    let health = broker.view.counts.tiering.health();
-    let age_ms =
-        |at: Option<Instant>| at.map_or(-1, |at| caller.now.mono.since(at).as_millis() as i64);
-    let (failed_at, error) = health.last_error.clone().unzip();
     caller.answer(&DescribeLogDirsResponse {
         results: results.collect(),
-        remote_storage_error: error.map(Str::from),
-        remote_storage_error_age_ms: age_ms(failed_at),
-        remote_storage_outage_ms: age_ms(health.failing_since(caller.now.mono)),
-        ..DescribeLogDirsResponse::default()
+        ..remote_health(broker, caller.now)
     })
+}
+
+/// A response with only the health of tiered storage.
+fn remote_health(broker: &Broker, now: Now) -> DescribeLogDirsResponse {
+    let health = broker.view.counts.tiering.health();
+    let age_ms = |at: Instant| now.mono.since(at).as_millis() as i64;
+    let mut outage_ms = health.failing_since(now.mono).map(age_ms);
+    let mut last_error = health.last_error.map(|(at, error)| (age_ms(at), error));
+    // Reads and the check at startup fail without involving an upload or a deletion.
+    let store = broker
+        .remote
+        .storage
+        .as_ref()
+        .map(|storage| storage.health());
+    if let Some(failure) = store.as_ref().and_then(StoreHealth::failure)
+        && outage_ms.is_none()
+    {
+        let age_ms = (now.wall.0 - failure.since.0).max(0);
+        let error = format!("The object store failed: {}", failure.last_error);
+        (outage_ms, last_error) = (Some(age_ms), Some((age_ms, error)));
+    }
+    let (age_ms, error) = last_error.unzip();
+    DescribeLogDirsResponse {
+        remote_storage_error: error.map(Str::from),
+        remote_storage_error_age_ms: age_ms.unwrap_or(-1),
+        remote_storage_outage_ms: outage_ms.unwrap_or(-1),
+        ..DescribeLogDirsResponse::default()
+    }
 }
 
 /// The replicas in one log directory, including future replicas.

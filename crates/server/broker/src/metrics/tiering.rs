@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use milena_base::Instant;
 use milena_metrics::{Family, Kind, Label, Sink};
+use milena_tiered::store::{Operation, OperationCounts, StoreHealth};
 
 use crate::broker::Broker;
 use crate::counts::tiering::{Activity, Tiers, Traffic};
@@ -105,6 +106,41 @@ static GAUGES: [Column<Tiers>; 6] = [
     ),
 ];
 
+static STORE: [Column<OperationCounts>; 4] = [
+    (
+        Family::own(
+            Kind::Counter,
+            "milena_remote_storage_requests_total",
+            "Calls to the object store. An upload in parts counts once, and retries do not count.",
+        ),
+        |counts| counts.requests,
+    ),
+    (
+        Family::own(
+            Kind::Counter,
+            "milena_remote_storage_errors_total",
+            "Calls to the object store that failed.",
+        ),
+        |counts| counts.errors,
+    ),
+    (
+        Family::own(
+            Kind::Counter,
+            "milena_remote_storage_bytes_total",
+            "Bytes sent to or received from the object store.",
+        ),
+        |counts| counts.bytes,
+    ),
+    (
+        Family::own(
+            Kind::Gauge,
+            "milena_remote_storage_failing",
+            "1 if the last call to the object store failed.",
+        ),
+        |counts| counts.failure.is_some().into(),
+    ),
+];
+
 static IDLE: Family = Family::gauge(
     "kafka_log_remote_remotelogmanager_remotelogmanagertasksavgidlepercent",
     "kafka.log.remote:type=RemoteLogManager,name=RemoteLogManagerTasksAvgIdlePercent",
@@ -143,9 +179,10 @@ const ACTIVITIES: [(Activity, &str); 4] = [
 ];
 
 pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
-    if broker.remote.storage.is_none() {
+    let Some(storage) = &broker.remote.storage else {
         return;
-    }
+    };
+    collect_store(&storage.health(), sink);
     let state = broker.view.counts.tiering.lock();
     let (total, topics) = (state.total, state.topics.clone());
     let partitions: Vec<(Arc<str>, Tiers)> = state.partitions.values().cloned().collect();
@@ -173,6 +210,17 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
             let outage = health.outage(activity, now);
             let seconds = outage.map_or(0.0, |outage| now.since(outage.since).as_secs_f64());
             sink.series(&[("activity", Label::Text(name))], seconds);
+        }
+    }
+}
+
+fn collect_store(health: &StoreHealth, sink: &mut dyn Sink) {
+    for (family, value) in &STORE {
+        if sink.family(family) {
+            for operation in Operation::ALL {
+                let labels = [("operation", Label::Text(operation.name()))];
+                sink.series(&labels, value(health.of(operation)) as f64);
+            }
         }
     }
 }
