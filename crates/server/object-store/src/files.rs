@@ -44,7 +44,10 @@ impl Root {
         if is_new && self.path.parent().is_some_and(Path::is_dir) {
             return Ok(false);
         }
-        Err(io::Error::new(ErrorKind::NotADirectory, "the directory does not exist"))
+        Err(io::Error::new(
+            ErrorKind::NotADirectory,
+            "the directory does not exist",
+        ))
     }
 
     /// Turns a missing file into `None`, unless the root is missing too.
@@ -71,7 +74,9 @@ impl Root {
                 }
             }
         }
-        let mut directories = directory.ancestors().take_while(|it| it.starts_with(&self.path));
+        let mut directories = directory
+            .ancestors()
+            .take_while(|it| it.starts_with(&self.path));
         directories.try_for_each(|directory| OsDisk.sync_dir(directory))
     }
 
@@ -82,7 +87,8 @@ impl Root {
         }
         let mut directories = path.ancestors().skip(1);
         let kept = directories.find(|it| *it == self.path || std::fs::remove_dir(it).is_err());
-        self.found(OsDisk.sync_dir(kept.unwrap_or(&self.path))).map(drop)
+        self.found(OsDisk.sync_dir(kept.unwrap_or(&self.path)))
+            .map(drop)
     }
 
     /// The names in a directory, each with its size if it is a file.
@@ -110,10 +116,13 @@ impl FileStore {
     }
 
     fn path(&self, key: &str) -> Result<PathBuf, StoreError> {
-        let is_name = |part: &str| !["", ".", "..", STAGING].contains(&part) && !part.contains('\0');
+        let is_name =
+            |part: &str| !["", ".", "..", STAGING].contains(&part) && !part.contains('\0');
         if !key.split('/').all(is_name) {
             let key = key.escape_debug();
-            return Err(StoreError::Refused(format!("the key {key} is not a path inside the store")));
+            return Err(StoreError::Refused(format!(
+                "the key {key} is not a path inside the store"
+            )));
         }
         Ok(self.0.path.join(key))
     }
@@ -132,9 +141,9 @@ impl FileStore {
         };
         let text = format!("{}: {error}", self.0.path.display());
         Err(match error.kind() {
-            ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem | ErrorKind::NotADirectory => {
-                StoreError::Refused(text)
-            }
+            ErrorKind::PermissionDenied
+            | ErrorKind::ReadOnlyFilesystem
+            | ErrorKind::NotADirectory => StoreError::Refused(text),
             _ => StoreError::Unavailable(text),
         })
     }
@@ -143,16 +152,22 @@ impl FileStore {
         let path = self.path(key)?;
         let opened = self.run(move |root| {
             let file = root.found(OsDisk.open(&path, OpenMode::Read))?;
-            file.map(|file| file.len().map(|size| (file, size))).transpose()
+            file.map(|file| file.len().map(|size| (file, size)))
+                .transpose()
         });
-        opened.await?.ok_or_else(|| StoreError::NotFound(key.to_owned()))
+        opened
+            .await?
+            .ok_or_else(|| StoreError::NotFound(key.to_owned()))
     }
 
     async fn read(&self, file: Arc<dyn File>, range: Range<u64>) -> Result<Bytes, StoreError> {
         // Allocated here, because the allocator retains freed memory for each thread that has allocated it.
         let mut bytes = vec![0; range.end.saturating_sub(range.start) as usize];
-        self.run(move |_| file.read_exact_at(&mut bytes, range.start).map(|()| bytes.into()))
-            .await
+        self.run(move |_| {
+            file.read_exact_at(&mut bytes, range.start)
+                .map(|()| bytes.into())
+        })
+        .await
     }
 }
 
@@ -212,7 +227,8 @@ impl Store for FileStore {
     fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreResult<'a, Bytes> {
         Box::pin(async move {
             let (file, size) = self.open(key).await?;
-            self.read(file, range.start.min(size)..range.end.min(size)).await
+            self.read(file, range.start.min(size)..range.end.min(size))
+                .await
         })
     }
 
@@ -283,7 +299,10 @@ impl Upload for FileUpload {
     fn complete(self: Box<Self>) -> StoreResult<'static, ()> {
         let store = self.store.clone();
         let work = move |root: &Root| {
-            let placed = self.file.sync_all().and_then(|()| root.place(&self.staged, &self.path));
+            let placed = self
+                .file
+                .sync_all()
+                .and_then(|()| root.place(&self.staged, &self.path));
             placed.inspect_err(|_| drop(std::fs::remove_file(&self.staged)))
         };
         Box::pin(async move { store.run(work).await })

@@ -47,11 +47,18 @@ impl Opened {
         on_thread_start: fn(),
     ) -> Result<Opened, OpenError> {
         let store = settings.store()?;
-        let threads = Threads::start(on_thread_start)
-            .map_err(|error| OpenError(format!("cannot start the threads of remote storage: {error}")))?;
+        let threads = Threads::start(on_thread_start).map_err(|error| {
+            OpenError(format!(
+                "cannot start the threads of remote storage: {error}"
+            ))
+        })?;
         Ok(Opened {
             location: settings.location(),
-            storage: Arc::new(RemoteStorage::new(store, threads.port(Box::new(clock)), settings.storage)),
+            storage: Arc::new(RemoteStorage::new(
+                store,
+                threads.port(Box::new(clock)),
+                settings.storage,
+            )),
             warnings: settings.warnings,
             threads,
         })

@@ -57,7 +57,12 @@ async fn probe(storage: Arc<RemoteStorage>, edge: Arc<Edge>, location: String) {
     let mut reported: Option<Instant> = None;
     let mut is_first = true;
     loop {
-        let is_read_only = edge.broker.view.layers().current().boolean("remote.storage.read.only");
+        let is_read_only = edge
+            .broker
+            .view
+            .layers()
+            .current()
+            .boolean("remote.storage.read.only");
         match storage.probe(&name, !is_read_only).await {
             Ok(()) if is_first || reported.is_some() => {
                 info!("remote storage at {location} is available");

@@ -48,9 +48,10 @@ fn explanation(code: &str, region: &str) -> String {
     let meaning = match code {
         "" => return String::new(),
         "NoSuchBucket" | "ContainerNotFound" => "the bucket does not exist",
-        "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "AuthenticationFailed" | "InvalidToken" => {
-            "the credentials are wrong"
-        }
+        "InvalidAccessKeyId"
+        | "SignatureDoesNotMatch"
+        | "AuthenticationFailed"
+        | "InvalidToken" => "the credentials are wrong",
         "AccessDenied" | "AuthorizationFailure" | "AuthorizationPermissionMismatch" => {
             "the credentials are wrong or lack a permission"
         }
@@ -67,12 +68,13 @@ impl From<Error> for Failure {
         match error {
             Error::TooLarge(_) => Failure::TooLarge,
             // The location may contain a signature.
-            Error::Redirect { .. } => {
-                Failure::Misconfigured("the server redirects; check the endpoint and the region".into())
-            }
-            Error::InvalidRequest(_) | Error::TlsConfig(_) | Error::UntrustedCertificate | Error::NotTls => {
-                Failure::Misconfigured(error.to_string())
-            }
+            Error::Redirect { .. } => Failure::Misconfigured(
+                "the server redirects; check the endpoint and the region".into(),
+            ),
+            Error::InvalidRequest(_)
+            | Error::TlsConfig(_)
+            | Error::UntrustedCertificate
+            | Error::NotTls => Failure::Misconfigured(error.to_string()),
             _ => Failure::Transport(error.to_string()),
         }
     }
@@ -107,11 +109,17 @@ impl Http {
 
     pub async fn send(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
         let (head, body) = request.into_parts();
-        let misconfigured = |what: &str| Failure::Misconfigured(format!("the request has an invalid {what}"));
+        let misconfigured =
+            |what: &str| Failure::Misconfigured(format!("the request has an invalid {what}"));
         let url = Url::parse(&head.uri.to_string()).map_err(|_| misconfigured("URL"))?;
-        let body = body.collect().await.map_err(|_| misconfigured("body"))?.to_bytes();
+        let body = body
+            .collect()
+            .await
+            .map_err(|_| misconfigured("body"))?
+            .to_bytes();
         let limit = head.extensions.get::<BodyLimit>().map(|limit| limit.0);
-        let transfer = (body.len() as u64).saturating_add(limit.unwrap_or(0)) / BYTES_PER_SECOND_MIN;
+        let transfer =
+            (body.len() as u64).saturating_add(limit.unwrap_or(0)) / BYTES_PER_SECOND_MIN;
         let limit = limit.unwrap_or(RESPONSE_BYTES_MAX);
         let timeout = ATTEMPT_TIMEOUT + Duration::from_secs(transfer.min(3600));
         let mut request = Request::new(head.method, url)
@@ -126,7 +134,9 @@ impl Http {
         if !response.status().is_success() {
             return Err(rejection(response).await);
         }
-        let length = response.header("content-length").and_then(|it| it.parse().ok());
+        let length = response
+            .header("content-length")
+            .and_then(|it| it.parse().ok());
         let length: u64 = length.filter(|length| *length <= limit).unwrap_or(0);
         let mut bytes = Vec::with_capacity(length as usize);
         while let Some(chunk) = response.chunk().await? {
@@ -144,7 +154,9 @@ impl Http {
 
 async fn rejection(response: Response) -> Failure {
     let word = |text: Option<&str>| {
-        let is_word = |it: &&str| it.len() <= 60 && it.chars().all(|it| it.is_ascii_alphanumeric() || it == '-');
+        let is_word = |it: &&str| {
+            it.len() <= 60 && it.chars().all(|it| it.is_ascii_alphanumeric() || it == '-')
+        };
         text.filter(is_word).map(str::to_owned)
     };
     let status = response.status().as_u16();

@@ -49,8 +49,11 @@ impl Incomplete {
         let body = response.into_body().bytes().await.map_err(generic)?;
         let body = String::from_utf8_lossy(&body);
         let text = |upload: &str, name: &str| elements(upload, name).next().map(unescaped);
-        let uploads = elements(&body, "Upload").filter(|upload| text(upload, "Key").as_deref() == Some(key));
-        Ok(uploads.filter_map(|upload| text(upload, "UploadId")).collect())
+        let uploads =
+            elements(&body, "Upload").filter(|upload| text(upload, "Key").as_deref() == Some(key));
+        Ok(uploads
+            .filter_map(|upload| text(upload, "UploadId"))
+            .collect())
     }
 }
 
@@ -75,5 +78,9 @@ fn unescaped(text: &str) -> String {
         ("&#39;", "'"),
         ("&amp;", "&"),
     ];
-    entities.iter().fold(text.to_owned(), |text, (entity, plain)| text.replace(entity, plain))
+    entities
+        .iter()
+        .fold(text.to_owned(), |text, (entity, plain)| {
+            text.replace(entity, plain)
+        })
 }

@@ -50,8 +50,13 @@ struct Bucket {
 
 pub(crate) fn open(settings: &CloudSettings) -> Result<CloudStore, OpenError> {
     let (location, secrets) = (settings.location(), providers::secrets(settings));
-    let (client, incomplete) = providers::build(settings, Http::new(settings))
-        .map_err(|reason| OpenError(format!("cannot open {location}: {}", redacted(reason, &secrets))))?;
+    let (client, incomplete) =
+        providers::build(settings, Http::new(settings)).map_err(|reason| {
+            OpenError(format!(
+                "cannot open {location}: {}",
+                redacted(reason, &secrets)
+            ))
+        })?;
     let mut attributes = Attributes::new();
     if let Some(class) = &settings.storage_class {
         attributes.insert(Attribute::StorageClass, class.clone().into());
@@ -69,11 +74,15 @@ pub(crate) fn open(settings: &CloudSettings) -> Result<CloudStore, OpenError> {
 }
 
 fn redacted(text: String, secrets: &[String]) -> String {
-    secrets.iter().fold(text, |text, secret| text.replace(secret, "[hidden]"))
+    secrets
+        .iter()
+        .fold(text, |text, secret| text.replace(secret, "[hidden]"))
 }
 
 fn causes(error: &object_store::Error) -> impl Iterator<Item = &(dyn Error + 'static)> {
-    std::iter::successors(Some(error as &(dyn Error + 'static)), |error| (*error).source())
+    std::iter::successors(Some(error as &(dyn Error + 'static)), |error| {
+        (*error).source()
+    })
 }
 
 fn failure(error: &object_store::Error) -> Option<&Failure> {
@@ -81,8 +90,15 @@ fn failure(error: &object_store::Error) -> Option<&Failure> {
 }
 
 fn path(key: &str) -> Result<Path, StoreError> {
-    let path = Path::parse(key).ok().filter(|path| !key.is_empty() && path.as_ref() == key);
-    path.ok_or_else(|| StoreError::Refused(format!("the key {} is not a path inside the store", key.escape_debug())))
+    let path = Path::parse(key)
+        .ok()
+        .filter(|path| !key.is_empty() && path.as_ref() == key);
+    path.ok_or_else(|| {
+        StoreError::Refused(format!(
+            "the key {} is not a path inside the store",
+            key.escape_debug()
+        ))
+    })
 }
 
 impl Bucket {
@@ -106,19 +122,29 @@ impl Bucket {
         let result = tokio::time::timeout(self.call_timeout, attempts).await;
         result.unwrap_or_else(|_| {
             let (location, seconds) = (&self.location, self.call_timeout.as_secs_f64());
-            Err(StoreError::Unavailable(format!("{location}: timed out after {seconds} s")))
+            Err(StoreError::Unavailable(format!(
+                "{location}: timed out after {seconds} s"
+            )))
         })
     }
 
     fn classify(&self, key: &str, error: &object_store::Error) -> StoreError {
         let failure = failure(error);
         // The outer messages contain URLs, which may contain signatures.
-        let innermost = causes(error).last().map(ToString::to_string).unwrap_or_default();
-        let reason: String = redacted(innermost, &self.secrets).chars().take(300).collect();
+        let innermost = causes(error)
+            .last()
+            .map(ToString::to_string)
+            .unwrap_or_default();
+        let reason: String = redacted(innermost, &self.secrets)
+            .chars()
+            .take(300)
+            .collect();
         let text = format!("{}: {reason}", self.location);
         match failure {
             // Any other 404 means that the bucket, the endpoint or the source of credentials is missing.
-            Some(Failure::Status { code, .. }) if ["NoSuchKey", "BlobNotFound"].contains(&code.as_str()) => {
+            Some(Failure::Status { code, .. })
+                if ["NoSuchKey", "BlobNotFound"].contains(&code.as_str()) =>
+            {
                 StoreError::NotFound(key.to_owned())
             }
             Some(Failure::Status { status, code, .. }) => {
@@ -144,11 +170,19 @@ impl Bucket {
     async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
         let path = path(key)?;
         let options = PutOptions::from(self.attributes.clone());
-        let request = || self.client.put_opts(&path, bytes.clone().into(), options.clone());
+        let request = || {
+            self.client
+                .put_opts(&path, bytes.clone().into(), options.clone())
+        };
         self.call(key, request).await.map(drop)
     }
 
-    async fn get(&self, key: &str, range: Option<Range<u64>>, bytes_max: u64) -> Result<Bytes, StoreError> {
+    async fn get(
+        &self,
+        key: &str,
+        range: Option<Range<u64>>,
+        bytes_max: u64,
+    ) -> Result<Bytes, StoreError> {
         let path = &path(key)?;
         let mut options = GetOptions {
             range: range.map(Into::into),
@@ -159,7 +193,11 @@ impl Bucket {
         let request = move || async move {
             match self.client.get_opts(path, options.clone()).await {
                 // The range starts at or after the end of the object.
-                Err(error) if matches!(failure(&error), Some(Failure::Status { status: 416, .. })) => Ok(Bytes::new()),
+                Err(error)
+                    if matches!(failure(&error), Some(Failure::Status { status: 416, .. })) =>
+                {
+                    Ok(Bytes::new())
+                }
                 result => result?.bytes().await,
             }
         };
@@ -170,7 +208,11 @@ impl Bucket {
         let (path, id) = (&path(key)?, &id.to_owned());
         let request = move || async move {
             match self.client.abort_multipart(path, id).await {
-                Err(error) if matches!(failure(&error), Some(Failure::Status { status: 404, .. })) => Ok(()),
+                Err(error)
+                    if matches!(failure(&error), Some(Failure::Status { status: 404, .. })) =>
+                {
+                    Ok(())
+                }
                 result => result,
             }
         };
@@ -304,8 +346,15 @@ impl CloudUpload {
             }
         };
         self.id = Some(id.clone());
-        let (part, number) = (Bytes::from(std::mem::take(&mut self.buffer)), self.parts.len());
-        let request = || bucket.client.put_part(path, &id, number, part.clone().into());
+        let (part, number) = (
+            Bytes::from(std::mem::take(&mut self.buffer)),
+            self.parts.len(),
+        );
+        let request = || {
+            bucket
+                .client
+                .put_part(path, &id, number, part.clone().into())
+        };
         let sent = bucket.call(key, request).await?;
         self.parts.push(sent);
         // Reusing the buffer avoids page faults and fragmentation.
@@ -320,8 +369,15 @@ impl CloudUpload {
             return self.bucket.put(self.path.as_ref(), bytes).await;
         };
         self.send_part().await?;
-        let request = || self.bucket.client.complete_multipart(&self.path, &id, self.parts.clone());
-        self.bucket.call(self.path.as_ref(), request).await.map(drop)
+        let request = || {
+            self.bucket
+                .client
+                .complete_multipart(&self.path, &id, self.parts.clone())
+        };
+        self.bucket
+            .call(self.path.as_ref(), request)
+            .await
+            .map(drop)
     }
 }
 
@@ -335,7 +391,8 @@ impl Upload for CloudUpload {
                 }
                 let room = part_bytes - self.buffer.len();
                 self.buffer.reserve_exact(room);
-                self.buffer.extend_from_slice(&bytes.split_to(room.min(bytes.len())));
+                self.buffer
+                    .extend_from_slice(&bytes.split_to(room.min(bytes.len())));
             }
             Ok(())
         })

@@ -60,12 +60,15 @@ fn entries<K: FromStr>(
 ) -> Result<Vec<(K, String)>, String> {
     let is_credential = |name: &str| CREDENTIAL_NAMES.iter().any(|part| name.contains(part));
     let has_credentials = settings.options.keys().any(|name| is_credential(name));
-    let has_endpoint = settings.options.keys().any(|name| name.contains("endpoint"));
+    let has_endpoint = settings
+        .options
+        .keys()
+        .any(|name| name.contains("endpoint"));
     let mut named = Vec::new();
     for (name, value) in &settings.environment {
         let name = name.to_ascii_lowercase();
-        let is_replaced =
-            (has_credentials && is_credential(&name)) || (has_endpoint && name == "aws_endpoint_url_s3");
+        let is_replaced = (has_credentials && is_credential(&name))
+            || (has_endpoint && name == "aws_endpoint_url_s3");
         if (name.starts_with(variable_prefix) || name == "identity_endpoint")
             && !is_replaced
             && let Some(key) = name.parse().ok().filter(is_supported)
@@ -75,7 +78,9 @@ fn entries<K: FromStr>(
     }
     for (name, value) in &settings.options {
         let Some(key) = name.parse().ok().filter(is_supported) else {
-            return Err(format!("{OPTION_PREFIX}{name} is not an option of this store"));
+            return Err(format!(
+                "{OPTION_PREFIX}{name} is not an option of this store"
+            ));
         };
         named.push((format!("the option {name}"), key, value.as_str()));
     }
@@ -83,17 +88,27 @@ fn entries<K: FromStr>(
     for (name, _, value) in &named {
         check_value(name, value)?;
     }
-    Ok(named.into_iter().map(|(_, key, value)| (key, value.to_owned())).collect())
+    Ok(named
+        .into_iter()
+        .map(|(_, key, value)| (key, value.to_owned()))
+        .collect())
 }
 
 /// `object_store` panics on values that cannot be part of a URL or header.
 fn check_value(name: &str, value: &str) -> Result<(), String> {
     let lowercase = name.to_ascii_lowercase();
-    let is_url = (lowercase.contains("endpoint") && !lowercase.contains("use_")) || lowercase.contains("base_url");
+    let is_url = (lowercase.contains("endpoint") && !lowercase.contains("use_"))
+        || lowercase.contains("base_url");
     if is_url && (Url::parse(value).is_err() || value.contains('?')) {
-        return Err(format!("{name} must be an http:// or https:// URL without credentials or a query"));
+        return Err(format!(
+            "{name} must be an http:// or https:// URL without credentials or a query"
+        ));
     }
-    if lowercase.ends_with("region") && !value.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it)) {
+    if lowercase.ends_with("region")
+        && !value
+            .chars()
+            .all(|it| it.is_ascii_alphanumeric() || "-_".contains(it))
+    {
         return Err(format!("{name} is not a region"));
     }
     if !lowercase.contains("service_account_key") && value.contains(char::is_control) {
@@ -112,11 +127,14 @@ fn no_retries() -> RetryConfig {
 fn s3(settings: &CloudSettings, http: Http) -> Built {
     use AmazonS3ConfigKey as Key;
     let mut builder = AmazonS3Builder::new().with_disable_bulk_delete(true);
-    let entries = entries::<Key>(settings, "aws_", |key| !matches!(key, Key::Client(_) | Key::Bucket))?;
+    let entries = entries::<Key>(settings, "aws_", |key| {
+        !matches!(key, Key::Client(_) | Key::Bucket)
+    })?;
     let has = |wanted: Key| entries.iter().any(|(key, _)| *key == wanted);
     let has_endpoint = has(Key::Endpoint) || has(Key::S3Endpoint);
     // A dot in the bucket's name would not match the wildcard certificate.
-    builder = builder.with_virtual_hosted_style_request(!has_endpoint && !settings.bucket.contains('.'));
+    builder =
+        builder.with_virtual_hosted_style_request(!has_endpoint && !settings.bucket.contains('.'));
     let has_source = settings.credentials_file.is_some()
         || [
             Key::AccessKeyId,
@@ -138,8 +156,13 @@ fn s3(settings: &CloudSettings, http: Http) -> Built {
         builder = builder.with_credentials(Arc::new(CredentialsFile(path.clone())));
     }
     let value = |key| builder.get_config_value(&key);
-    let is_true = |key| value(key).is_some_and(|it| ["true", "1", "on", "yes", "y"].contains(&&*it.to_lowercase()));
-    let (bucket, region) = (&settings.bucket, value(Key::Region).unwrap_or("us-east-1".into()));
+    let is_true = |key| {
+        value(key).is_some_and(|it| ["true", "1", "on", "yes", "y"].contains(&&*it.to_lowercase()))
+    };
+    let (bucket, region) = (
+        &settings.bucket,
+        value(Key::Region).unwrap_or("us-east-1".into()),
+    );
     let endpoint = value(Key::S3Endpoint).or(value(Key::Endpoint));
     let url = match (endpoint, is_true(Key::VirtualHostedStyleRequest)) {
         (Some(endpoint), true) => format!("{}/", endpoint.trim_end_matches('/')),
@@ -158,14 +181,23 @@ fn s3(settings: &CloudSettings, http: Http) -> Built {
 fn gcs(settings: &CloudSettings, http: Http) -> Built {
     use GoogleConfigKey as Key;
     let mut builder = GoogleCloudStorageBuilder::new();
-    for (key, value) in entries::<Key>(settings, "google_", |key| !matches!(key, Key::Client(_) | Key::Bucket))? {
+    for (key, value) in entries::<Key>(settings, "google_", |key| {
+        !matches!(key, Key::Client(_) | Key::Bucket)
+    })? {
         builder = builder.with_config(key, value);
     }
     let base = builder.get_config_value(&Key::BaseUrl);
-    let base = base.as_deref().unwrap_or("https://storage.googleapis.com").trim_end_matches('/');
+    let base = base
+        .as_deref()
+        .unwrap_or("https://storage.googleapis.com")
+        .trim_end_matches('/');
     let url = format!("{base}/{}", settings.bucket);
-    let is_anonymous = builder.get_config_value(&Key::SkipSignature).is_some_and(|it| it == "true");
-    let builder = builder.with_bucket_name(&settings.bucket).with_retry(no_retries());
+    let is_anonymous = builder
+        .get_config_value(&Key::SkipSignature)
+        .is_some_and(|it| it == "true");
+    let builder = builder
+        .with_bucket_name(&settings.bucket)
+        .with_retry(no_retries());
     let client = builder.with_http_connector(http.clone()).build();
     let client = client.map_err(|error| error.to_string())?;
     let signer = (!is_anonymous).then(|| Signer::Google(client.credentials().clone()));
@@ -179,7 +211,9 @@ fn azure(settings: &CloudSettings, http: Http) -> Built {
     for (key, value) in entries(settings, "azure_", is_supported)? {
         builder = builder.with_config(key, value);
     }
-    let builder = builder.with_container_name(&settings.bucket).with_retry(no_retries());
+    let builder = builder
+        .with_container_name(&settings.bucket)
+        .with_retry(no_retries());
     let client = builder.with_http_connector(http).build();
     // Azure has no request that discards uncommitted blocks. It drops them after seven days.
     Ok((Arc::new(client.map_err(|error| error.to_string())?), None))
@@ -196,7 +230,8 @@ impl CredentialProvider for CredentialsFile {
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
         let read = || -> Result<AwsCredential, String> {
             let bytes = std::fs::read(&self.0).map_err(|error| error.to_string())?;
-            let properties = Properties::parse(&bytes).map_err(|_| "it is not a properties file")?;
+            let properties =
+                Properties::parse(&bytes).map_err(|_| "it is not a properties file")?;
             let get = |key| {
                 let value = properties.get(key).map(|value| value.trim().to_owned());
                 value.filter(|value| !value.is_empty() && !value.contains(char::is_control))
@@ -207,9 +242,15 @@ impl CredentialProvider for CredentialsFile {
                 token: get("aws.session.token"),
             })
         };
-        read().map(Arc::new).map_err(|reason| object_store::Error::Generic {
-            store: "S3",
-            source: format!("cannot read the credentials in {}: {reason}", self.0.display()).into(),
-        })
+        read()
+            .map(Arc::new)
+            .map_err(|reason| object_store::Error::Generic {
+                store: "S3",
+                source: format!(
+                    "cannot read the credentials in {}: {reason}",
+                    self.0.display()
+                )
+                .into(),
+            })
     }
 }

@@ -16,8 +16,12 @@ pub(super) struct Keys {
 impl Keys {
     pub fn below(config: &NodeConfig, prefix: &str) -> Keys {
         let originals = config.originals().iter();
-        let values = originals
-            .filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.trim().to_owned())));
+        let values = originals.filter_map(|(name, value)| {
+            Some((
+                name.strip_prefix(prefix)?.to_owned(),
+                value.trim().to_owned(),
+            ))
+        });
         Keys {
             prefix: prefix.to_owned(),
             values: values.collect(),
@@ -28,7 +32,9 @@ impl Keys {
     /// Accepts dots for underscores, because a container's variables are converted to dots.
     pub fn with_underscores(mut self) -> Keys {
         let values = self.take_all().into_iter();
-        self.values = values.map(|(name, value)| (name.replace(['.', '-'], "_"), value)).collect();
+        self.values = values
+            .map(|(name, value)| (name.replace(['.', '-'], "_"), value))
+            .collect();
         self
     }
 
@@ -46,19 +52,28 @@ impl Keys {
     }
 
     pub fn require(&mut self, name: &str) -> Result<String, OpenError> {
-        self.take(name).ok_or_else(|| self.error(name, "it must be set"))
+        self.take(name)
+            .ok_or_else(|| self.error(name, "it must be set"))
     }
 
     pub fn boolean(&mut self, name: &str) -> Result<Option<bool>, OpenError> {
-        let value = self.take(name).map(|text| text.to_ascii_lowercase().parse());
-        value.transpose().map_err(|_| self.error(name, "it must be true or false"))
+        let value = self
+            .take(name)
+            .map(|text| text.to_ascii_lowercase().parse());
+        value
+            .transpose()
+            .map_err(|_| self.error(name, "it must be true or false"))
     }
 
     pub fn is_true(&mut self, name: &str) -> Result<bool, OpenError> {
         Ok(self.boolean(name)?.unwrap_or(false))
     }
 
-    pub fn number(&mut self, name: &str, range: RangeInclusive<u64>) -> Result<Option<u64>, OpenError> {
+    pub fn number(
+        &mut self,
+        name: &str,
+        range: RangeInclusive<u64>,
+    ) -> Result<Option<u64>, OpenError> {
         match self.take(name).map(|text| text.parse()) {
             None => Ok(None),
             Some(Ok(value)) if range.contains(&value) => Ok(Some(value)),
@@ -71,18 +86,24 @@ impl Keys {
 
     pub fn list(&mut self, name: &str) -> Vec<String> {
         let text = self.take(name).unwrap_or_default();
-        let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
+        let items = text
+            .split(',')
+            .map(str::trim)
+            .filter(|item| !item.is_empty());
         items.map(str::to_owned).collect()
     }
 
     pub fn warn(&mut self, name: &str, reason: &str) {
         let prefix = &self.prefix;
-        self.warnings.push(format!("{prefix}{name} has no effect: {reason}"));
+        self.warnings
+            .push(format!("{prefix}{name} has no effect: {reason}"));
     }
 
     /// Warns about all remaining keys that start with `start`.
     pub fn ignore(&mut self, start: &str, reason: &str) {
-        let ignored = self.values.extract_if(.., |name, _| name.starts_with(start));
+        let ignored = self
+            .values
+            .extract_if(.., |name, _| name.starts_with(start));
         for (name, _) in ignored.collect::<Vec<_>>() {
             self.warn(&name, reason);
         }

@@ -63,8 +63,14 @@ pub(crate) struct CloudSettings {
 
 impl Settings {
     /// Reads the settings and the encryption keys. `environment` may provide credentials.
-    pub fn of(config: &NodeConfig, environment: &BTreeMap<String, String>) -> Result<Settings, OpenError> {
-        if let Some(class) = config.text(MANAGER_CLASS).filter(|class| *class != PLUGIN_CLASS) {
+    pub fn of(
+        config: &NodeConfig,
+        environment: &BTreeMap<String, String>,
+    ) -> Result<Settings, OpenError> {
+        if let Some(class) = config
+            .text(MANAGER_CLASS)
+            .filter(|class| *class != PLUGIN_CLASS)
+        {
             return Err(OpenError(format!(
                 "{MANAGER_CLASS}: Milena cannot load {class}; it implements only {PLUGIN_CLASS}"
             )));
@@ -73,14 +79,19 @@ impl Settings {
         let mut keys = Keys::below(config, prefix.unwrap_or("rsm.config."));
         let mut storage = plugin::storage_settings(&mut keys)?;
         storage.cache_bytes = config.long("remote.storage.cache.bytes") as usize;
-        storage.custom_metadata_bytes_max = config.int("remote.log.metadata.custom.metadata.max.bytes") as usize;
+        storage.custom_metadata_bytes_max =
+            config.int("remote.log.metadata.custom.metadata.max.bytes") as usize;
         let request_bytes_max = config.int("socket.request.max.bytes") as usize;
         storage.batch_bytes_max = storage.batch_bytes_max.max(request_bytes_max);
         storage.limits = ReadLimits::of(config);
-        let new_cloud = |provider, bucket| CloudSettings::new(provider, bucket, config, environment);
+        let new_cloud =
+            |provider, bucket| CloudSettings::new(provider, bucket, config, environment);
         let mut backend = match config.text(URL) {
             Some(_) if keys.take("storage.backend.class").is_some() => {
-                return Err(keys.error("storage.backend.class", &format!("set either this or {URL}, not both")));
+                return Err(keys.error(
+                    "storage.backend.class",
+                    &format!("set either this or {URL}, not both"),
+                ));
             }
             Some(url) => {
                 let (backend, prefix) = parse_url(url.trim(), &new_cloud)?;
@@ -132,14 +143,19 @@ fn parse_url(url: &str, new_cloud: NewCloud) -> Result<(Backend, String), OpenEr
         _ => return error("it must start with s3://, gs://, az:// or file:///"),
     };
     if rest.contains(['@', '?', '#']) {
-        return error("it must contain only a bucket and a prefix; set credentials in remote.storage.option.*");
+        return error(
+            "it must contain only a bucket and a prefix; set credentials in remote.storage.option.*",
+        );
     }
     let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
     let prefix = match prefix.trim_end_matches('/') {
         "" => String::new(),
         prefix => format!("{prefix}/"),
     };
-    Ok((Backend::Cloud(new_cloud(provider, bucket.to_owned())?), prefix))
+    Ok((
+        Backend::Cloud(new_cloud(provider, bucket.to_owned())?),
+        prefix,
+    ))
 }
 
 fn check_prefix(prefix: &str) -> Result<(), OpenError> {
@@ -164,7 +180,9 @@ impl CloudSettings {
             let reason = "the bucket name of remote storage must consist of letters, digits, '-', '_' and '.'";
             return Err(OpenError(reason.into()));
         }
-        let ca_bundle = environment.get("AWS_CA_BUNDLE").filter(|_| provider == Provider::S3);
+        let ca_bundle = environment
+            .get("AWS_CA_BUNDLE")
+            .filter(|_| provider == Provider::S3);
         Ok(Box::new(CloudSettings {
             provider,
             bucket,
@@ -190,7 +208,8 @@ impl CloudSettings {
     }
 
     fn set(&mut self, option: &str, value: Option<String>) {
-        self.options.extend(value.map(|value| (option.to_owned(), value)));
+        self.options
+            .extend(value.map(|value| (option.to_owned(), value)));
     }
 
     /// Applies `remote.storage.option.*`. Opening the store checks the names that are not Milena's own.
@@ -198,7 +217,11 @@ impl CloudSettings {
         if let Some(bytes) = options.number("part_bytes", PART_BYTES)? {
             self.part_bytes = bytes as usize;
         }
-        let mut millis = |name| options.number(name, MILLIS).map(|it| it.map(Duration::from_millis));
+        let mut millis = |name| {
+            options
+                .number(name, MILLIS)
+                .map(|it| it.map(Duration::from_millis))
+        };
         self.call_timeout = millis("timeout_ms")?.or(self.call_timeout);
         self.attempt_timeout = millis("attempt_timeout_ms")?.or(self.attempt_timeout);
         self.ca_bundle = options.take("ca_bundle").or(self.ca_bundle.take());
@@ -211,7 +234,10 @@ impl CloudSettings {
             Provider::Gcs => self.set("base_url", options.take("endpoint")),
             Provider::Azure => self.apply_connection_string(options, "connection_string")?,
         }
-        options.ignore("allow_http", "the scheme of the endpoint selects HTTP or HTTPS");
+        options.ignore(
+            "allow_http",
+            "the scheme of the endpoint selects HTTP or HTTPS",
+        );
         self.options.extend(options.take_all());
         Ok(())
     }
@@ -220,8 +246,12 @@ impl CloudSettings {
         let Some(text) = keys.take(key) else {
             return Ok(());
         };
-        let pairs = text.split(';').filter_map(|pair| pair.trim().split_once('='));
-        let pairs: BTreeMap<_, _> = pairs.map(|(name, value)| (name.to_ascii_lowercase(), value)).collect();
+        let pairs = text
+            .split(';')
+            .filter_map(|pair| pair.trim().split_once('='));
+        let pairs: BTreeMap<_, _> = pairs
+            .map(|(name, value)| (name.to_ascii_lowercase(), value))
+            .collect();
         let get = |name: &str| pairs.get(name).map(|value| (*value).to_owned());
         let account = get("accountname");
         let endpoint = get("blobendpoint").or_else(|| {
@@ -230,7 +260,8 @@ impl CloudSettings {
             Some(format!("{scheme}://{}.blob.{suffix}", account.as_ref()?))
         });
         if endpoint.is_none() || get("accountkey").or(get("sharedaccesssignature")).is_none() {
-            let reason = "it needs AccountName or BlobEndpoint, and AccountKey or SharedAccessSignature";
+            let reason =
+                "it needs AccountName or BlobEndpoint, and AccountKey or SharedAccessSignature";
             return Err(keys.error(key, reason));
         }
         // With an endpoint and a signature, the account name is required but not used.

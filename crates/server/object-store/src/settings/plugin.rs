@@ -17,13 +17,19 @@ const BACKEND_PACKAGE: &str = "io.aiven.kafka.tieredstorage.storage.";
 const CREDENTIALS_PACKAGE: &str = "software.amazon.awssdk.auth.credentials.";
 
 pub(super) fn storage_settings(keys: &mut Keys) -> Result<StorageSettings, OpenError> {
-    if keys.take("segment.format").is_some_and(|format| !format.eq_ignore_ascii_case("kafka")) {
+    if keys
+        .take("segment.format")
+        .is_some_and(|format| !format.eq_ignore_ascii_case("kafka"))
+    {
         return Err(keys.error("segment.format", "only the format kafka is supported"));
     }
     let defaults = StorageSettings::default();
     let chunk_bytes = keys.number("chunk.size", 1024..=CHUNK_BYTES_MAX.into())?;
     let rate = keys.number("upload.rate.limit.bytes.per.second", 1..=i64::MAX as u64)?;
-    keys.ignore("fetch.", "Milena has one cache in memory, whose size is remote.storage.cache.bytes");
+    keys.ignore(
+        "fetch.",
+        "Milena has one cache in memory, whose size is remote.storage.cache.bytes",
+    );
     keys.ignore("metrics.", "Milena does not export the plugin's metrics");
     let fields = keys.list("custom.metadata.fields.include");
     let field = |name: &String| match name.as_str() {
@@ -50,7 +56,10 @@ pub(super) fn storage_settings(keys: &mut Keys) -> Result<StorageSettings, OpenE
 
 fn compression(keys: &mut Keys) -> Result<CompressionMode, OpenError> {
     const HEURISTIC: &str = "compression.heuristic.enabled";
-    match (keys.is_true("compression.enabled")?, keys.is_true(HEURISTIC)?) {
+    match (
+        keys.is_true("compression.enabled")?,
+        keys.is_true(HEURISTIC)?,
+    ) {
         (false, false) => Ok(CompressionMode::Never),
         (true, false) => Ok(CompressionMode::Always),
         (true, true) => Ok(CompressionMode::Heuristic),
@@ -73,10 +82,15 @@ fn key_ring(keys: &mut Keys) -> Result<Option<KeyRing>, OpenError> {
                 .map_err(|error| keys.error(&name, &format!("cannot read the file: {error}")))
         };
         let (public, private) = (read("public")?, read("private")?);
-        pairs.push(KeyPairPem { id, public, private });
+        pairs.push(KeyPairPem {
+            id,
+            public,
+            private,
+        });
     }
     let ring = KeyRing::new(&active, &pairs);
-    ring.map(Some).map_err(|error| keys.error("encryption.key.pairs", &error.to_string()))
+    ring.map(Some)
+        .map_err(|error| keys.error("encryption.key.pairs", &error.to_string()))
 }
 
 pub(super) fn backend(keys: &mut Keys, new_cloud: NewCloud) -> Result<Backend, OpenError> {
@@ -87,7 +101,10 @@ pub(super) fn backend(keys: &mut Keys, new_cloud: NewCloud) -> Result<Backend, O
     let mut cloud;
     match class.strip_prefix(BACKEND_PACKAGE) {
         Some("filesystem.FileSystemStorage") => {
-            keys.ignore("storage.overwrite.enabled", "the key of a segment is never reused");
+            keys.ignore(
+                "storage.overwrite.enabled",
+                "the key of a segment is never reused",
+            );
             let root = std::path::absolute(keys.require("storage.root")?);
             let root = root.map_err(|error| keys.error("storage.root", &error.to_string()))?;
             return Ok(Backend::Files(root));
@@ -102,7 +119,10 @@ pub(super) fn backend(keys: &mut Keys, new_cloud: NewCloud) -> Result<Backend, O
             gcs(keys, &mut cloud)?;
         }
         Some("azure.AzureBlobStorage") => {
-            cloud = new_cloud(Provider::Azure, keys.require("storage.azure.container.name")?)?;
+            cloud = new_cloud(
+                Provider::Azure,
+                keys.require("storage.azure.container.name")?,
+            )?;
             azure(keys, &mut cloud)?;
         }
         _ => return Err(keys.error(CLASS, &format!("Milena does not implement {class}"))),
@@ -136,13 +156,21 @@ fn s3(keys: &mut Keys, cloud: &mut CloudSettings) -> Result<(), OpenError> {
     {
         // As in the AWS SDK, the bucket becomes part of the host name.
         let path = url.path_and_query().trim_end_matches('/');
-        endpoint = Some(format!("{}://{}.{}{path}", url.scheme(), cloud.bucket, url.authority()));
+        endpoint = Some(format!(
+            "{}://{}.{}{path}",
+            url.scheme(),
+            cloud.bucket,
+            url.authority()
+        ));
         cloud.set("virtual_hosted_style_request", Some("true".into()));
     }
     cloud.set("endpoint", endpoint);
     part_bytes(keys, "storage.s3.multipart.upload.part.size", cloud)?;
     cloud.storage_class = keys.take("storage.s3.storage.class");
-    let mut millis = |name| keys.number(name, MILLIS).map(|it| it.map(Duration::from_millis));
+    let mut millis = |name| {
+        keys.number(name, MILLIS)
+            .map(|it| it.map(Duration::from_millis))
+    };
     cloud.call_timeout = millis("storage.s3.api.call.timeout")?;
     cloud.attempt_timeout = millis("storage.s3.api.call.attempt.timeout")?;
     if keys.is_true("storage.aws.checksum.check.enabled")? {
@@ -159,7 +187,10 @@ fn s3(keys: &mut Keys, cloud: &mut CloudSettings) -> Result<(), OpenError> {
 fn aws_credentials(keys: &mut Keys, cloud: &mut CloudSettings) -> Result<(), OpenError> {
     const CLASS: &str = "storage.aws.credentials.provider.class";
     cloud.set("access_key_id", keys.take("storage.aws.access.key.id"));
-    cloud.set("secret_access_key", keys.take("storage.aws.secret.access.key"));
+    cloud.set(
+        "secret_access_key",
+        keys.take("storage.aws.secret.access.key"),
+    );
     cloud.set("session_token", keys.take("storage.aws.session.token"));
     cloud.credentials_file = keys.take("storage.aws.credentials.file").map(Into::into);
     let Some(class) = keys.take(CLASS) else {
@@ -182,7 +213,10 @@ fn gcs(keys: &mut Keys, cloud: &mut CloudSettings) -> Result<(), OpenError> {
     let json = keys.take("storage.gcs.credentials.json");
     let path = keys.take("storage.gcs.credentials.path");
     // As in the plugin, declining the default credentials without giving others means anonymous access.
-    if keys.boolean("storage.gcs.credentials.default")? == Some(false) && json.is_none() && path.is_none() {
+    if keys.boolean("storage.gcs.credentials.default")? == Some(false)
+        && json.is_none()
+        && path.is_none()
+    {
         cloud.set("skip_signature", Some("true".into()));
     }
     cloud.set("service_account_key", json);

@@ -23,7 +23,10 @@ pub(crate) struct ChunkIndex {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Stored {
-    Fixed { each: u32, last: u32 },
+    Fixed {
+        each: u32,
+        last: u32,
+    },
     /// The position after each chunk in the object.
     Variable(Vec<u64>),
 }
@@ -185,7 +188,11 @@ pub(crate) fn decompress(frame: &[u8], bytes_max: usize) -> Result<Vec<u8>, Inva
 }
 
 /// Appends at most `bytes_max` bytes to `output`.
-pub(crate) fn decompress_into(frame: &[u8], bytes_max: usize, output: &mut Vec<u8>) -> Result<(), Invalid> {
+pub(crate) fn decompress_into(
+    frame: &[u8],
+    bytes_max: usize,
+    output: &mut Vec<u8>,
+) -> Result<(), Invalid> {
     let start = output.len();
     output.resize(start + bytes_max, 0);
     let size = zstd::bulk::decompress_to_buffer(frame, &mut output[start..])

@@ -91,10 +91,13 @@ impl KeyRing {
         let (mut key, mut aad) = ([0; KEY_BYTES], vec![0; 32]);
         runtime.fill_random(&mut key);
         runtime.fill_random(&mut aad);
-        let (pair, public) = (self.active.clone(), self.pairs[&self.active].as_public_key());
+        let (pair, public) = (
+            self.active.clone(),
+            self.pairs[&self.active].as_public_key(),
+        );
         let wrapped = public.oaep_encrypt_with_rng::<Sha3_512, _>(&mut Random(runtime), &key);
-        let wrapped =
-            wrapped.or_else(|error| invalid(format!("the key pair {pair} cannot encrypt: {error}")))?;
+        let wrapped = wrapped
+            .or_else(|error| invalid(format!("the key pair {pair} cannot encrypt: {error}")))?;
         let data_key = DataKey::new(&key, aad.clone())?;
         let key = wrapped;
         Ok((data_key, WrappedKey { pair, key, aad }))
@@ -110,7 +113,8 @@ impl KeyRing {
         runtime: &dyn Runtime,
     ) -> Result<DataKey, Invalid> {
         let key = self.pairs.get(&wrapped.pair).and_then(|private| {
-            let key = private.oaep_decrypt_with_rng::<Sha3_512, _>(&mut Random(runtime), &wrapped.key);
+            let key =
+                private.oaep_decrypt_with_rng::<Sha3_512, _>(&mut Random(runtime), &wrapped.key);
             key.ok()
         });
         match key {
@@ -133,7 +137,9 @@ impl fmt::Debug for KeyRing {
 fn der(pem: &str) -> Option<Vec<u8>> {
     let (_, rest) = pem.split_once("-----BEGIN ")?;
     let body = rest.split("-----").nth(1)?;
-    STANDARD.decode(body.split_whitespace().collect::<String>()).ok()
+    STANDARD
+        .decode(body.split_whitespace().collect::<String>())
+        .ok()
 }
 
 impl WrappedKey {

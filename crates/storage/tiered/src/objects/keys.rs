@@ -62,7 +62,10 @@ pub(crate) fn partition_directory(topic: &str, partition: TopicIdPartition) -> S
 
 fn main_path(segment: &SegmentMetadata) -> String {
     let directory = partition_directory(&segment.id.topic, segment.id.partition);
-    format!("{directory}{:020}-{}", segment.start_offset.0, segment.id.id)
+    format!(
+        "{directory}{:020}-{}",
+        segment.start_offset.0, segment.id.id
+    )
 }
 
 /// The chosen fields as a section of tagged fields. `remote_bytes` is the size of all three objects.

@@ -57,7 +57,11 @@ impl Manifest {
     pub fn to_json(&self, segment: &SegmentMetadata) -> io::Result<String> {
         let place = |place: IndexPlace| json!({"position": place.position, "size": place.size});
         let places = self.indexes.map(|it| it.map_or(Value::Null, place));
-        let indexes: Map<_, _> = INDEX_NAMES.map(String::from).into_iter().zip(places).collect();
+        let indexes: Map<_, _> = INDEX_NAMES
+            .map(String::from)
+            .into_iter()
+            .zip(places)
+            .collect();
         let encryption = self.encryption.as_ref();
         let encryption = encryption.map(|key| format!(r#""encryption":{},"#, key.to_json()));
         let mut metadata = metadata_to_json(segment);
@@ -131,7 +135,11 @@ fn size(json: &Value, name: &str) -> Result<u32, Invalid> {
     }
 }
 
-fn parse_chunks(json: &Value, is_compressed: bool, is_encrypted: bool) -> Result<ChunkIndex, Invalid> {
+fn parse_chunks(
+    json: &Value,
+    is_compressed: bool,
+    is_encrypted: bool,
+) -> Result<ChunkIndex, Invalid> {
     let chunk_bytes = size(json, "originalChunkSize")?;
     let file_bytes = size(json, "originalFileSize")?;
     let is_read_whole = is_compressed || is_encrypted;
@@ -145,7 +153,9 @@ fn parse_chunks(json: &Value, is_compressed: bool, is_encrypted: bool) -> Result
         (Some("fixed"), None) if !is_compressed => {
             // The stored sizes follow from the original ones.
             let overhead = if is_encrypted { SEAL_BYTES } else { 0 };
-            if file_bytes > chunk_bytes && size(json, "transformedChunkSize")? != chunk_bytes + overhead {
+            if file_bytes > chunk_bytes
+                && size(json, "transformedChunkSize")? != chunk_bytes + overhead
+            {
                 return invalid("its chunk sizes contradict each other");
             }
             Ok(ChunkIndex::fixed(chunk_bytes, file_bytes, overhead))
@@ -269,7 +279,8 @@ mod tests {
     #[test]
     fn keys_and_custom_metadata_are_the_plugins() {
         let mut segment = Manifest::parse_with_segment(PLAIN.as_bytes()).unwrap().1;
-        let key = "pre/plain-9Z8TxjZdREigxGBGXDk3hg/0/00000000000000000000-8gBSANCBSaatT2j8CFg9PA.log";
+        let key =
+            "pre/plain-9Z8TxjZdREigxGBGXDk3hg/0/00000000000000000000-8gBSANCBSaatT2j8CFg9PA.log";
         assert_eq!(ObjectKeys::new("pre/", &segment).log(), key);
         let mut fields = BTreeSet::from([CustomField::RemoteSize, CustomField::ObjectPrefix]);
         let bytes = custom_metadata(&fields, "pre/", &segment, 1_043_477).unwrap();
@@ -289,15 +300,24 @@ mod tests {
         for (old, new) in [
             (r#""version":"1""#, r#""version":"2""#),
             (r#""originalChunkSize":262144"#, r#""originalChunkSize":0"#),
-            (r#""transformedChunkSize":262144"#, r#""transformedChunkSize":9"#),
+            (
+                r#""transformedChunkSize":262144"#,
+                r#""transformedChunkSize":9"#,
+            ),
             (r#""originalFileSize":1042384"#, r#""originalFileSize":-1"#),
             (r#""compression":false"#, r#""compression":true"#),
-            (r#""compression":false"#, r#""compression":false,"encryption":{}"#),
+            (
+                r#""compression":false"#,
+                r#""compression":false,"encryption":{}"#,
+            ),
             (r#""size":180"#, r#""size":181"#),
             (r#""size":8}"#, r#""size":2000000000}"#),
             (r#""transaction""#, r#""transactiom""#),
         ] {
-            assert!(Manifest::parse(PLAIN.replace(old, new).as_bytes()).is_err(), "{new}");
+            assert!(
+                Manifest::parse(PLAIN.replace(old, new).as_bytes()).is_err(),
+                "{new}"
+            );
         }
     }
 }

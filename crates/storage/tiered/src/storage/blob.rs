@@ -38,7 +38,10 @@ pub struct BlobWriter {
 }
 
 impl BlobWriter {
-    pub(super) async fn start(shared: Arc<Shared>, object: &str) -> Result<BlobWriter, RemoteError> {
+    pub(super) async fn start(
+        shared: Arc<Shared>,
+        object: &str,
+    ) -> Result<BlobWriter, RemoteError> {
         let (key, wrapped) = shared.new_data_key()?.unzip();
         let mut upload = shared.store.start_upload(object).await?;
         upload.write([MAGIC, &[VERSION]].concat().into()).await?;
@@ -84,7 +87,11 @@ impl BlobWriter {
         let mut payload = compress(&self.pending).map_err(local)?;
         self.pending.clear();
         if let Some(key) = &self.key {
-            payload = key.seal(payload, &context(self.frames, is_last), &*self.shared.runtime);
+            payload = key.seal(
+                payload,
+                &context(self.frames, is_last),
+                &*self.shared.runtime,
+            );
         }
         self.write_frame(payload, is_last).await
     }
@@ -129,8 +136,10 @@ impl BlobReader {
             _ => invalid("it is not one of Milena's blobs"),
         })?;
         let (header, _) = reader.next_frame(HEADER_JSON_BYTES_MAX).await?;
-        let header = serde_json::from_slice::<Value>(&header).or_else(|_| invalid("its header is not JSON"));
-        let wrapped = reader.checked(header.and_then(|it| WrappedKey::from_json(&it["encryption"])))?;
+        let header =
+            serde_json::from_slice::<Value>(&header).or_else(|_| invalid("its header is not JSON"));
+        let wrapped =
+            reader.checked(header.and_then(|it| WrappedKey::from_json(&it["encryption"])))?;
         reader.key = reader.shared.data_key(object, wrapped.as_ref())?;
         Ok(reader)
     }
@@ -165,7 +174,10 @@ impl BlobReader {
         }
         let payload = self.take(length).await?;
         if crc32c_append(crc32c(&context(self.frames, is_last)), &payload) != checksum {
-            return self.checked(invalid(format!("its frame {} has a wrong checksum", self.frames)));
+            return self.checked(invalid(format!(
+                "its frame {} has a wrong checksum",
+                self.frames
+            )));
         }
         self.frames += 1;
         Ok((payload, is_last))

@@ -324,7 +324,9 @@ impl Cache {
     /// A chunk or an index that is too large for this cache is downloaded alone, because it could otherwise never be read.
     fn may_exceed(&mut self, cost: usize) -> bool {
         let quarter = self.bytes_max / 4;
-        let may = cost > 3 * quarter && self.downloads == 0 && self.bytes[Class::Leased as usize] <= quarter;
+        let may = cost > 3 * quarter
+            && self.downloads == 0
+            && self.bytes[Class::Leased as usize] <= quarter;
         while may && self.evict() {}
         may
     }
@@ -361,10 +363,12 @@ impl Cache {
         starts: Range<u32>,
     ) -> impl DoubleEndedIterator<Item = Range<u32>> {
         let keys = (segment, Part::Records(starts.start))..(segment, Part::Records(starts.end));
-        self.entries.range(keys).filter_map(|(key, entry)| match key.1 {
-            Part::Records(start) => Some(start..entry.end),
-            _ => None,
-        })
+        self.entries
+            .range(keys)
+            .filter_map(|(key, entry)| match key.1 {
+                Part::Records(start) => Some(start..entry.end),
+                _ => None,
+            })
     }
 
     fn extent_at(&self, segment: SegmentKey, position: u32) -> Option<Range<u32>> {

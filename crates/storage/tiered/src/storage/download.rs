@@ -13,8 +13,8 @@ use super::cache::{
 };
 use super::{IndexKind, RemoteError, Shared};
 use crate::objects::{
-    DataKey, IndexPlace, Invalid, MANIFEST_BYTES_MAX, Manifest, ObjectKeys, WrappedKey, decompress_into,
-    invalid,
+    DataKey, IndexPlace, Invalid, MANIFEST_BYTES_MAX, Manifest, ObjectKeys, WrappedKey,
+    decompress_into, invalid,
 };
 use crate::store::{Store, lock};
 use crate::{SegmentMetadata, StoreError};
@@ -108,9 +108,9 @@ impl Layout {
             return invalid("the checksum of an index is wrong");
         }
         match &self.key {
-            Some(key) if !stored.is_empty() => {
-                Ok(Bytes::copy_from_slice(key.open(&mut Vec::from(stored), &[])?))
-            }
+            Some(key) if !stored.is_empty() => Ok(Bytes::copy_from_slice(
+                key.open(&mut Vec::from(stored), &[])?,
+            )),
             _ => Ok(stored),
         }
     }
@@ -136,7 +136,9 @@ impl Job {
     pub fn cost(&self) -> usize {
         match self {
             Job::Manifest(_) => MANIFEST_COST,
-            Job::Index(layout, _, place) => place.size as usize * (1 + usize::from(layout.key.is_some())),
+            Job::Index(layout, _, place) => {
+                place.size as usize * (1 + usize::from(layout.key.is_some()))
+            }
             Job::Records(layout, range) if layout.is_plain() => range.len(),
             Job::Records(layout, range) => {
                 let stored = layout.stored(range);
@@ -241,11 +243,15 @@ impl Shared {
     async fn download(&self, job: &Job) -> Outcome {
         let (key, decoded) = match job {
             Job::Manifest(segment) => {
-                return Ok(Value::Layout(Arc::new(self.download_layout(segment).await?)));
+                return Ok(Value::Layout(Arc::new(
+                    self.download_layout(segment).await?,
+                )));
             }
             Job::Index(layout, _, place) => {
                 let (key, start) = (layout.keys.indexes(), u64::from(place.position));
-                let stored = self.exactly(&key, start..start + u64::from(place.size)).await?;
+                let stored = self
+                    .exactly(&key, start..start + u64::from(place.size))
+                    .await?;
                 (key, layout.decode_index(*place, stored))
             }
             Job::Records(layout, range) => {
@@ -285,7 +291,9 @@ impl Shared {
         };
         let manifest = Manifest::parse(&bytes).map_err(corrupt)?;
         if manifest.chunks.file_bytes != segment.size {
-            return Err(corrupt(Invalid("its size differs from the segment's".into())));
+            return Err(corrupt(Invalid(
+                "its size differs from the segment's".into(),
+            )));
         }
         Ok(Layout {
             segment: segment_key(segment),
@@ -307,7 +315,8 @@ impl Shared {
         let ring = self.settings.encryption.as_ref();
         let Some(ring) = ring.filter(|ring| ring.has(wrapped)) else {
             let (object, pair) = (self.store.masked(object), wrapped.pair());
-            let text = format!("the object {object} needs the key pair {pair}, which is not configured");
+            let text =
+                format!("the object {object} needs the key pair {pair}, which is not configured");
             return Err(StoreError::Refused(text).into());
         };
         let key = ring.unwrap_key(wrapped, &*self.runtime);

@@ -205,10 +205,13 @@ impl RemoteStorage {
         let bytes = self.index(segment, IndexKind::Transaction).await?;
         let bytes = bytes.unwrap_or_default();
         let offsets = segment.start_offset..=segment.end_offset;
-        let fits =
-            |txn: &AbortedTxn| offsets.contains(&txn.last_offset) && txn.first_offset <= txn.last_offset;
+        let fits = |txn: &AbortedTxn| {
+            offsets.contains(&txn.last_offset) && txn.first_offset <= txn.last_offset
+        };
         match parse_txn_index(&bytes) {
-            Ok(txns) if txns.len() * TXN_ENTRY_BYTES == bytes.len() && txns.iter().all(fits) => Ok(txns),
+            Ok(txns) if txns.len() * TXN_ENTRY_BYTES == bytes.len() && txns.iter().all(fits) => {
+                Ok(txns)
+            }
             _ => {
                 let reason = Invalid("its transaction index does not fit the segment".into());
                 Err(self.0.reject(segment, ObjectKeys::indexes, reason))

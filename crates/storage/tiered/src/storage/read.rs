@@ -97,21 +97,32 @@ pub(super) fn read_cached(
 /// An offset or time index only speeds up a search, so a damaged one is treated as empty.
 fn hint(index: Result<Option<Bytes>, RemoteError>) -> Result<Bytes, RemoteError> {
     match index {
-        Err(RemoteError::Corrupt { .. } | RemoteError::Store(StoreError::NotFound(_))) => Ok(Bytes::new()),
+        Err(RemoteError::Corrupt { .. } | RemoteError::Store(StoreError::NotFound(_))) => {
+            Ok(Bytes::new())
+        }
         index => Ok(index?.unwrap_or_default()),
     }
 }
 
 impl<'a> Read<'a> {
     /// Also returns whether the place is known without the index.
-    fn begin(shared: &'a Arc<Shared>, segment: &'a SegmentMetadata, range: RecordRange) -> (Read<'a>, bool) {
+    fn begin(
+        shared: &'a Arc<Shared>,
+        segment: &'a SegmentMetadata,
+        range: RecordRange,
+    ) -> (Read<'a>, bool) {
         let (key, now) = (segment_key(segment), shared.runtime.now().mono);
         let cursor = lock(&shared.streams).begin(key, range.offset, now);
-        if let Some(Cursor { segment, returned, .. }) = cursor.clone() {
+        if let Some(Cursor {
+            segment, returned, ..
+        }) = cursor.clone()
+        {
             shared.with_cache(|cache| cache.release(segment, returned, Duration::ZERO));
         }
         let place = match &cursor {
-            Some(cursor) if cursor.segment == key => Some(Place::at(cursor.returned.end, cursor.offset)),
+            Some(cursor) if cursor.segment == key => {
+                Some(Place::at(cursor.returned.end, cursor.offset))
+            }
             _ => (range.offset <= segment.start_offset).then(|| Place::start(segment)),
         };
         let batch_bytes_max = shared.settings.batch_bytes_max;
@@ -145,7 +156,9 @@ impl<'a> Read<'a> {
     }
 
     fn download_bytes(&self) -> usize {
-        self.response_bytes().min(self.share()).max(DOWNLOAD_BYTES_MIN)
+        self.response_bytes()
+            .min(self.share())
+            .max(DOWNLOAD_BYTES_MIN)
     }
 
     /// Takes bytes from the cache, at least `needed` if it has them, and selects batches from them.
@@ -170,7 +183,8 @@ impl<'a> Read<'a> {
         self.held = self.held.slice((self.place.position - before) as usize..);
         if self.place.position > before {
             let skipped = before..self.place.position;
-            self.shared.with_cache(|cache| cache.release(key, skipped, DELIVERED_LEASE));
+            self.shared
+                .with_cache(|cache| cache.release(key, skipped, DELIVERED_LEASE));
         }
         step
     }
@@ -209,7 +223,9 @@ impl<'a> Read<'a> {
         if extent.is_none() {
             let layout = shared.layout(self.scan.segment).await?;
             let missing = needed.max(self.download_bytes()) - self.held.len();
-            let missing = missing.min(DOWNLOAD_BYTES_MAX).min(shared.settings.cache_bytes / 4);
+            let missing = missing
+                .min(DOWNLOAD_BYTES_MAX)
+                .min(shared.settings.cache_bytes / 4);
             let end = (position + missing.max(1) as u32).min(self.scan.segment.size);
             extent = Some(shared.with_cache(|cache| request(cache, key, layout, position..end))?);
         }
@@ -247,9 +263,14 @@ impl<'a> Read<'a> {
             returned: returned.clone(),
             streak,
         });
-        let window = ((streak / AHEAD_DIVISOR) as usize).min(self.share()).min(AHEAD_BYTES_MAX);
+        let window = ((streak / AHEAD_DIVISOR) as usize)
+            .min(self.share())
+            .min(AHEAD_BYTES_MAX);
         let ahead = Ahead {
-            download_bytes_min: self.download_bytes().max(window / 4).min(DOWNLOAD_BYTES_MAX) as u32,
+            download_bytes_min: self
+                .download_bytes()
+                .max(window / 4)
+                .min(DOWNLOAD_BYTES_MAX) as u32,
             window: window as u32,
         };
         self.shared.with_cache(|cache| {
@@ -294,7 +315,13 @@ struct Ahead {
 }
 
 impl Ahead {
-    fn start(&self, cache: &mut Cache, segment: &SegmentMetadata, position: u32, next: Option<&SegmentMetadata>) {
+    fn start(
+        &self,
+        cache: &mut Cache,
+        segment: &SegmentMetadata,
+        position: u32,
+        next: Option<&SegmentMetadata>,
+    ) {
         if self.window < self.download_bytes_min {
             return;
         }
@@ -328,7 +355,9 @@ impl Ahead {
             let piece = gap.start..gap.end.min(gap.start + DOWNLOAD_BYTES_MAX as u32);
             let piece = layout.aligned(piece);
             // A short piece at the end of the window waits until it has grown.
-            let is_short = piece.end == end && end < segment.size && (piece.len() as u32) < self.download_bytes_min;
+            let is_short = piece.end == end
+                && end < segment.size
+                && (piece.len() as u32) < self.download_bytes_min;
             start = piece.end;
             let job = Job::Records(layout.clone(), piece.clone());
             if is_short || piece.start != gap.start || cache.request_ahead(job).is_none() {
@@ -346,10 +375,15 @@ pub(super) async fn find_timestamp(
 ) -> Result<Option<FoundOffset>, RemoteError> {
     let index = hint(shared.index(segment, IndexKind::Timestamp).await)?;
     let entries = parse_time_index(&index).unwrap_or_default();
-    let earlier = entries.into_iter().rfind(|entry| entry.timestamp < timestamp);
+    let earlier = entries
+        .into_iter()
+        .rfind(|entry| entry.timestamp < timestamp);
     let hint = earlier.map(|entry| entry.offset(segment.start_offset));
     let mut range = RecordRange {
-        offset: from.max(hint.filter(|hint| *hint <= segment.end_offset).unwrap_or(from)),
+        offset: from.max(
+            hint.filter(|hint| *hint <= segment.end_offset)
+                .unwrap_or(from),
+        ),
         bound: Offset::MAX,
         bytes_max: SEARCH_BYTES,
         at_least_one: true,
@@ -367,7 +401,11 @@ pub(super) async fn find_timestamp(
     Ok(found)
 }
 
-fn first_record(bytes: Bytes, timestamp: Timestamp, from: Offset) -> Result<Option<FoundOffset>, Invalid> {
+fn first_record(
+    bytes: Bytes,
+    timestamp: Timestamp,
+    from: Offset,
+) -> Result<Option<FoundOffset>, Invalid> {
     for batch in batches(bytes).flatten() {
         if batch.header().max_timestamp() < timestamp {
             continue;

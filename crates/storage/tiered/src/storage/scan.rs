@@ -61,11 +61,13 @@ impl Place {
         let (entries, _) = index.as_chunks();
         let below = entries.partition_point(|bytes| entry(bytes).0 < offset);
         match entries[..below].last().map(entry) {
-            Some((hint, position)) if hint < offset && 0 < position && position < segment.size => Place {
-                position,
-                expected: segment.start_offset,
-                hint: Some(hint),
-            },
+            Some((hint, position)) if hint < offset && 0 < position && position < segment.size => {
+                Place {
+                    position,
+                    expected: segment.start_offset,
+                    hint: Some(hint),
+                }
+            }
             _ => Place::start(segment),
         }
     }

@@ -59,7 +59,9 @@ impl Streams {
         if cursors.len() == CURSORS_MAX {
             // Prefer a cursor that its reader has left behind, so that a fast reader does not displace a slow one.
             let is_continued = |old: &Cursor| {
-                let continues = |it: &Cursor| it.segment == old.segment && it.returned.start == old.returned.end;
+                let continues = |it: &Cursor| {
+                    it.segment == old.segment && it.returned.start == old.returned.end
+                };
                 cursors.iter().any(continues)
             };
             let victim = cursors.iter().position(is_continued);

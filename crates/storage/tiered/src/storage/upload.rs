@@ -89,13 +89,20 @@ fn checked_custom_metadata(
     remote_bytes: u64,
 ) -> Result<Option<Bytes>, StoreError> {
     let settings = &shared.settings;
-    let bytes = custom_metadata(&settings.custom_fields, &settings.key_prefix, segment, remote_bytes);
+    let bytes = custom_metadata(
+        &settings.custom_fields,
+        &settings.key_prefix,
+        segment,
+        remote_bytes,
+    );
     match bytes {
-        Some(bytes) if bytes.len() > settings.custom_metadata_bytes_max => Err(StoreError::Refused(format!(
-            "the custom metadata has {} bytes, but remote.log.metadata.custom.metadata.max.bytes is {}",
-            bytes.len(),
-            settings.custom_metadata_bytes_max
-        ))),
+        Some(bytes) if bytes.len() > settings.custom_metadata_bytes_max => {
+            Err(StoreError::Refused(format!(
+                "the custom metadata has {} bytes, but remote.log.metadata.custom.metadata.max.bytes is {}",
+                bytes.len(),
+                settings.custom_metadata_bytes_max
+            )))
+        }
         bytes => Ok(bytes),
     }
 }
@@ -105,7 +112,8 @@ fn is_compressed(mode: CompressionMode, records: &FileSlice) -> Result<bool, Rem
         return Ok(mode == CompressionMode::Always);
     }
     let bytes = records.head(HEADER_BYTES as u32).read().map_err(local)?;
-    Ok(BatchHeader::parse(&bytes).is_some_and(|header| header.compression() == Ok(Compression::None)))
+    Ok(BatchHeader::parse(&bytes)
+        .is_some_and(|header| header.compression() == Ok(Compression::None)))
 }
 
 struct Encoder<'a> {
@@ -115,7 +123,11 @@ struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
-    async fn write_records(&self, records: &FileSlice, upload: &mut dyn Upload) -> Result<ChunkIndex, RemoteError> {
+    async fn write_records(
+        &self,
+        records: &FileSlice,
+        upload: &mut dyn Upload,
+    ) -> Result<ChunkIndex, RemoteError> {
         let chunk_bytes = self.shared.settings.chunk_bytes;
         let is_plain = !self.is_compressed && self.key.is_none();
         let step = if is_plain { PIECE_BYTES } else { chunk_bytes };
@@ -126,7 +138,9 @@ impl Encoder<'_> {
             let mut bytes = piece.read().map_err(local)?;
             // A truncation after the read cannot have changed these bytes.
             if !records.still_valid() {
-                return Err(RemoteError::Local("the log was truncated during the upload".into()));
+                return Err(RemoteError::Local(
+                    "the log was truncated during the upload".into(),
+                ));
             }
             if self.is_compressed {
                 bytes = compress(&bytes).map_err(local)?;
@@ -197,13 +211,20 @@ impl Shared {
     }
 }
 
-pub(super) async fn delete(shared: &Arc<Shared>, segment: &SegmentMetadata) -> Result<(), RemoteError> {
+pub(super) async fn delete(
+    shared: &Arc<Shared>,
+    segment: &SegmentMetadata,
+) -> Result<(), RemoteError> {
     let prefix = &shared.settings.key_prefix;
     let configured = ObjectKeys::new(prefix, segment);
     let recorded = ObjectKeys::recorded(prefix, segment).ok();
     if segment.state != SegmentState::CopyFinished {
         // The plugin uploads all three objects in parts, and the file store stages all three.
-        for key in [configured.log(), configured.indexes(), configured.manifest()] {
+        for key in [
+            configured.log(),
+            configured.indexes(),
+            configured.manifest(),
+        ] {
             shared.store.abort_uploads(&key).await?;
         }
     }
