@@ -10,8 +10,6 @@ use source::is_word;
 
 /// Names that deterministic code may not use. It receives time, randomness and messages as inputs.
 const BANNED_BELOW_EDGE: &[&str] = &[
-    "async fn",
-    ".await",
     "Instant::now",
     "SystemTime::now",
     "rand::",
@@ -24,6 +22,13 @@ const BANNED_BELOW_EDGE: &[&str] = &[
     "ToSocketAddrs",
     "tokio",
 ];
+/// Tiered storage waits for the object store in futures. They use only the ports of `tiered`, which the simulator implements.
+const USES_FUTURES: &[&str] = &[
+    "crates/storage/tiered/",
+    "crates/server/broker/src/remote/",
+    "crates/server/broker/src/tiering/",
+];
+const FUTURES: &[&str] = &["async fn", ".await"];
 /// Deterministic code may not start threads either. Its tests may, in order to check lock-free readers.
 const THREADS: &[&str] = &["thread::"];
 /// Banned everywhere: placeholders, debug output, and tests that are ignored without a reason.
@@ -108,6 +113,12 @@ fn banned_words(file: &TextFile) -> Vec<String> {
     let below_edge = file.krate().is_some_and(is_deterministic) && !file.path.contains("/benches/");
     let tests = file.path.contains("/tests/");
     let edge_words = if below_edge { BANNED_BELOW_EDGE } else { &[] };
+    let may_wait = USES_FUTURES.iter().any(|path| file.path.starts_with(path));
+    let futures = if below_edge && !may_wait {
+        FUTURES
+    } else {
+        &[]
+    };
     let threads = if below_edge && !tests { THREADS } else { &[] };
     let is_tool = file.krate().is_some_and(|krate| TOOLS.contains(&krate));
     let loud = if is_tool && !tests { LOUD } else { &[] };
@@ -115,7 +126,7 @@ fn banned_words(file: &TextFile) -> Vec<String> {
     let mut wrong = Vec::new();
     for (at, line) in code.lines().enumerate() {
         let words = BANNED.iter().chain(edge_words).chain(threads).chain(loud);
-        for word in words.filter(|word| says(line, word)) {
+        for word in words.chain(futures).filter(|word| says(line, word)) {
             wrong.push(format!("{}:{}: {word} may not be here", file.path, at + 1));
         }
     }
