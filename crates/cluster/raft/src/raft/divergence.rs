@@ -99,6 +99,7 @@ impl Raft {
         now: Now,
         out: &mut Vec<Effect>,
     ) -> Result<(), Fault> {
+        self.check_leader_is_recovered(leaders.epoch)?;
         let here = self.log.end_offset_for_epoch(leaders.epoch);
         let offset = if leaders.epoch == Epoch::ZERO {
             leaders.offset.min(self.log.end_offset())
@@ -146,6 +147,7 @@ impl Raft {
         now: Now,
         out: &mut Vec<Effect>,
     ) -> Result<(), Fault> {
+        self.check_leader_is_recovered(id.epoch)?;
         if id > self.end() {
             Ok(())
         } else {

@@ -8,6 +8,7 @@ use milena_protocol::vote_request::{self, VoteRequest};
 use milena_protocol::vote_response::{self, VoteResponse};
 
 use super::Raft;
+use super::superseded::spans_recovery;
 use crate::batch::{ControlRecord, control_batch};
 use crate::leader::Leader;
 use crate::log::{Fault, OffsetAndEpoch};
@@ -301,7 +302,8 @@ impl Raft {
         }
         let candidate = ReplicaKey::new(BrokerId(asked.replica_id), asked.replica_directory_id);
         let wins = asked.pre_vote && self.wins_by_request_of(candidate.id, last, now, out)?;
-        let granted = !wins && self.would_vote(candidate, last >= self.end(), asked.pre_vote);
+        let up_to_date = last >= self.end() && !spans_recovery(last.epoch, epoch);
+        let granted = !wins && self.would_vote(candidate, up_to_date, asked.pre_vote);
         if granted && !asked.pre_vote {
             self.vote_for(candidate, now, out)?;
         }

@@ -10,7 +10,7 @@ mod following;
 mod joining;
 mod leading;
 mod listeners;
-
+mod superseded;
 mod timers;
 
 use std::time::Duration;
@@ -31,6 +31,7 @@ use crate::snapshot::SnapshotBuilder;
 use crate::voters::{ReplicaKey, VoterSet};
 
 use leading::ParkedFetch;
+pub use superseded::RECOVERY_EPOCH_STEP;
 
 /// The offsets and the epoch of appended records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -402,7 +403,7 @@ impl Raft {
         if perhaps && !self.is_voter() {
             reached("a voter whose removal may not be committed can become candidate");
         }
-        self.is_voter() || perhaps
+        (self.is_voter() || perhaps) && !self.is_superseded()
     }
 
     fn end(&self) -> OffsetAndEpoch {
@@ -460,6 +461,7 @@ impl Raft {
         if self.announced != Some(leader) {
             self.announced = Some(leader);
             out.push(Effect::Leader(leader));
+            self.report_if_superseded(out);
         }
     }
 

@@ -24,6 +24,7 @@ impl Raft {
             }
             // A stopping replica does not become a candidate. It waits for the process to exit.
             _ if self.stopping => Instant::NEVER,
+            Role::Unattached(_) if self.is_superseded() => self.next_bootstrap_fetch(),
             Role::Unattached(role) if self.is_voter() => role.election_at,
             Role::Unattached(role) if self.may_become_candidate() => {
                 role.election_at.min(self.next_bootstrap_fetch())
@@ -117,7 +118,7 @@ impl Raft {
             self.become_prospective(None, now, out)?;
             return Ok(true);
         }
-        if !self.is_voter() {
+        if !self.is_voter() || self.is_superseded() {
             self.fetch_from_bootstrap(now, out);
         }
         Ok(false)
@@ -254,7 +255,7 @@ impl Raft {
         let other_leads = matches!(self.role, Role::Follower(_));
         let all_acknowledged =
             matches!(&self.role, Role::Resigned(role) if role.unacknowledged.is_empty());
-        if !self.is_voter() || alone || other_leads || all_acknowledged {
+        if !self.is_voter() || self.is_superseded() || alone || other_leads || all_acknowledged {
             self.stopped = true;
             out.push(Effect::Stopped);
         }

@@ -1,0 +1,53 @@
+//! Keeps the voters of a lost quorum from leading again after `milena recover-quorum`.
+//!
+//! A recovery advances the epoch further than elections do. Every message has the sender's epoch, and a replica
+//! persists the highest one that it has seen. So a former voter learns of the recovery from any replica that knows of
+//! it, and still knows after a restart. Its log then ends far before its epoch, and such a log is never elected. The
+//! replica continues as an observer, and replaces its log if it reaches the recovered leader.
+
+use milena_base::Epoch;
+
+use super::Raft;
+use crate::log::Fault;
+use crate::message::Effect;
+
+/// The least increase of the quorum's epoch in a recovery. At one failed election per second, a quorum needs two months
+/// for half of it.
+pub const RECOVERY_EPOCH_STEP: i32 = 10_000_000;
+
+/// Whether a recovery lies between two epochs. The lost quorum may have had later epochs than the recovered log, so
+/// half a step is enough.
+pub(super) fn spans_recovery(earlier: Epoch, later: Epoch) -> bool {
+    later.0.saturating_sub(earlier.0) >= RECOVERY_EPOCH_STEP / 2
+}
+
+impl Raft {
+    /// Whether this log is from before a recovery that this replica knows of.
+    pub(super) fn is_superseded(&self) -> bool {
+        spans_recovery(self.log.last_epoch(), self.epoch)
+    }
+
+    pub(super) fn report_if_superseded(&self, out: &mut Vec<Effect>) {
+        let last_epoch = self.log.last_epoch();
+        if self.is_superseded() && self.is_voter() {
+            out.push(Effect::Notice(format!(
+                "the quorum was recovered with recover-quorum, and this node's metadata log (epoch {last_epoch}) is \
+                 older. The node will not lead or elect a former voter. It follows the recovered leader if \
+                 controller.quorum.bootstrap.servers names it. To continue with this log instead, disconnect the \
+                 recovered cluster and run recover-quorum on the former voter with the longest log"
+            )));
+        }
+    }
+
+    /// Fails instead of truncating recovered metadata for a leader that does not have it. Former voters that run Apache
+    /// Kafka can elect such a leader.
+    pub(super) fn check_leader_is_recovered(&self, leaders: Epoch) -> Result<(), Fault> {
+        if !spans_recovery(leaders, self.log.last_epoch()) {
+            return Ok(());
+        }
+        Err(Fault::corrupt(
+            "the leader's metadata log is from before recover-quorum, so former voters have formed a second quorum: \
+             stop them, move their metadata logs away, and start this node again",
+        ))
+    }
+}
