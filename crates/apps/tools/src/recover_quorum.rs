@@ -7,7 +7,7 @@ use std::sync::Arc;
 use milena_base::Timestamp;
 use milena_config::NodeConfig;
 use milena_disk::OsDisk;
-use milena_node_dirs::recovery::Recovery;
+use milena_node_dirs::recovery::{LogList, REMOTE_DELETION, Recovered, Recovery, StoppedBroker};
 
 use crate::options::{HELP, Options, Spec, switch, value};
 use crate::say::{self, Stop, out};
@@ -22,6 +22,20 @@ pub const SPEC: Spec = Spec {
         value("config", "file", "The node's server.properties."),
         value("c", "file", "The same as --config."),
         switch("dry-run", "Only show how far the metadata log reaches."),
+        switch(
+            "list-logs",
+            "Only print this broker's partition logs, for --logs.",
+        ),
+        value(
+            "logs",
+            "files",
+            "The brokers' lists from --list-logs, separated by commas. Topics, partitions and replicas that the metadata lacks are added to it.",
+        ),
+        value(
+            "restore-strays",
+            "topic",
+            "Only give this broker's stray logs of a topic their regular names again, so that --list-logs includes them.",
+        ),
         value(
             "confirm",
             "cluster id",
@@ -33,14 +47,14 @@ pub const SPEC: Spec = Spec {
 const WARNING: &str = "
 Metadata changes after that point will be lost. Before you continue:
   - Stop every controller and broker of this cluster.
-  - Make sure that no former controller can start with its old metadata log. A majority of the old voters could elect
-    a second leader, and this command cannot prevent that.
+  - Keep the former controllers stopped until step 1 below is done. A majority of them can elect a second leader as
+    long as they have no contact with the recovered cluster.
 ";
 
 const NEXT_STEPS: &str = "
 Next:
-  1. On every other node, move __cluster_metadata-0 out of the log directories. Keep everything else. Otherwise the
-     node contacts the former controllers at their old addresses.
+  1. On every other node, move __cluster_metadata-0 out of the log directories, and create it again with only a copy of
+     the new snapshot in it. The node then follows only the recovered quorum.
   2. On every node, make controller.quorum.bootstrap.servers (or controller.quorum.voters, if this node still has it)
      name only the controllers of the recovered cluster.
   3. If retention was extended after the last record above, start the brokers with
@@ -48,7 +62,8 @@ Next:
   4. Start this node and all brokers together. The replica with the most complete log becomes each partition's leader.
      A replica that starts more than 30 seconds after the others may lose records that only it has.
   5. Add controllers with kafka-metadata-quorum add-controller, and repeat lost changes to ACLs, users and configs.
-Logs that the recovered metadata does not assign to a broker are renamed to *-stray. They are not deleted.
+Logs that the recovered metadata does not assign to a broker are renamed to *-stray. They are not deleted. To serve them
+again, stop the cluster, run --restore-strays and --list-logs on the brokers, and recover again with --logs.
 ";
 
 /// Runs the command and returns its exit status.
@@ -64,8 +79,24 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     };
     let properties = settings::load(Path::new(path))?;
     let (config, _) = NodeConfig::from_properties(&properties).map_err(|e| e.to_string())?;
-    let recovery = Recovery::inspect(Arc::new(OsDisk), &config).map_err(|e| e.to_string())?;
+    let modes = ["list-logs", "restore-strays"];
+    if let Some(mode) = modes.iter().find(|mode| options.has(mode)) {
+        let mut others = modes.iter().chain(&["dry-run", "logs", "confirm"]);
+        if let Some(other) = others.find(|other| *other != mode && options.has(other)) {
+            return Err(format!("--{mode} cannot be combined with --{other}.").into());
+        }
+        return on_broker(&config, options.value("restore-strays")?);
+    }
+    let paths = options
+        .value("logs")?
+        .into_iter()
+        .flat_map(|paths| paths.split(','));
+    let lists: Vec<LogList> = paths.map(read_list).collect::<Result<_, _>>()?;
+    let mut recovery = Recovery::inspect(Arc::new(OsDisk), &config).map_err(|e| e.to_string())?;
     describe(&recovery);
+    for note in recovery.adopt(&lists).map_err(|e| e.to_string())? {
+        out(format_args!("{note}\n"));
+    }
     if options.has("dry-run") {
         out("Nothing was changed.\n");
         return Ok(0);
@@ -75,13 +106,50 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     confirm(&options, &recovery.cluster_id)?;
     let now = Timestamp(milena_client::now_millis());
     let recovered = recovery.apply(&config, now).map_err(|e| e.to_string())?;
+    report(&config, &recovered);
+    Ok(0)
+}
+
+/// Restores the stray logs of a topic or, without a topic, prints the list of logs.
+fn on_broker(config: &NodeConfig, topic: Option<&str>) -> Result<i32, Stop> {
+    let broker = StoppedBroker::open(&OsDisk, config).map_err(|e| e.to_string())?;
+    let Some(topic) = topic else {
+        out(broker.list().map_err(|e| e.to_string())?);
+        return Ok(0);
+    };
+    let restored = broker.restore_strays(topic).map_err(|e| e.to_string())?;
+    if restored.is_empty() {
+        out(format_args!(
+            "This broker has no stray log of topic {topic}.\n"
+        ));
+    }
+    for path in restored {
+        out(format_args!("Restored {}\n", path.display()));
+    }
+    Ok(0)
+}
+
+fn read_list(path: &str) -> Result<LogList, String> {
+    let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
+    let list = text.and_then(|text| text.parse());
+    list.map_err(|why| format!("Cannot read the list of logs {path}: {why}."))
+}
+
+fn report(config: &NodeConfig, recovered: &Recovered) {
     out(format_args!(
-        "\nNode {} is now the only voter, at epoch {}. The previous files are in {}.\n{NEXT_STEPS}",
+        "\nNode {} is now the only voter, at epoch {}. The previous files are in {}.\nThe new snapshot is {}\n{NEXT_STEPS}",
         config.node_id(),
         recovered.snapshot.epoch,
-        recovered.copy.display()
+        recovered.copy.display(),
+        recovered.file.display()
     ));
-    Ok(0)
+    if recovered.protects_remote_storage {
+        out(format_args!(
+            "\n{REMOTE_DELETION} is now false, so nothing is deleted from remote storage. When you have checked the \
+             topics and their retention, enable it again:\n  milena kafka-configs --bootstrap-server HOST:PORT --alter \
+             --entity-type brokers --entity-default --add-config {REMOTE_DELETION}=true\n"
+        ));
+    }
 }
 
 fn describe(recovery: &Recovery) {

@@ -1,6 +1,7 @@
 //! `milena recover-quorum` with real nodes, and the start of a controller that has no metadata log.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use milena_base::Uuid;
@@ -11,7 +12,8 @@ use milena_protocol::{InitProducerIdRequest, MetadataRequest};
 use milena_records::Codec;
 use milena_testkit::free_ports;
 
-use crate::cluster::{all_caught_up, create, home, static_voters, until};
+use crate::balance;
+use crate::cluster::{all_caught_up, create, describe, home, static_voters, until};
 use crate::lost_metadata::copy;
 use crate::node::{Home, Node};
 use crate::tools::tool;
@@ -43,9 +45,25 @@ fn recover(home: &Home, args: &[&str]) -> (bool, String) {
     milena(&[&["recover-quorum", "-c", &properties_file(home)], args].concat())
 }
 
-fn recover_confirmed(home: &Home) {
-    let (succeeded, printed) = recover(home, &["--confirm", &cluster_id()]);
+fn succeed(home: &Home, args: &[&str]) -> String {
+    let (succeeded, printed) = recover(home, args);
     assert!(succeeded, "{printed}");
+    printed
+}
+
+fn recover_confirmed(home: &Home) -> String {
+    succeed(home, &["--confirm", &cluster_id()])
+}
+
+/// Replaces a node's metadata log by the snapshot that a recovery has printed.
+fn install_snapshot(home: &Home, printed: &str) {
+    let snapshot = printed
+        .lines()
+        .find_map(|line| line.strip_prefix("The new snapshot is "));
+    let (snapshot, dir) = (Path::new(snapshot.unwrap()), home.data().join(LOG));
+    fs::remove_dir_all(&dir).unwrap();
+    fs::create_dir(&dir).unwrap();
+    fs::copy(snapshot, dir.join(snapshot.file_name().unwrap())).unwrap();
 }
 
 fn member(id: usize, roles: &str, ports: &[u16]) -> Home {
@@ -181,6 +199,104 @@ fn an_old_copy_from_a_broker_restored_at_another_address_loses_no_records() {
     let stray = brokers[1].data().join(stray.expect("the log was kept"));
     let kept = fs::read(stray.join("00000000000000000000.log")).unwrap();
     assert_eq!(kept, late);
+}
+
+#[test]
+fn a_majority_of_former_voters_stops_leading_when_a_recovered_broker_contacts_it() {
+    let [first, second, third, moved] = free_ports();
+    let ports = [first, second, third];
+    let mut homes =
+        [1, 2, 3, 4].map(|id| member(id, if id < 4 { "controller" } else { "broker" }, &ports));
+    let nodes = start_all(&homes);
+    assert_eq!(create(&nodes[3].address, "t"), 0);
+    assert_eq!(write(&nodes[3], "t"), 0);
+    nodes.into_iter().for_each(Node::kill);
+
+    homes[0]
+        .properties
+        .set("listeners", format!("CONTROLLER://127.0.0.1:{moved}"));
+    use_controller(&mut homes[0], moved);
+    install_snapshot(&homes[3], &recover_confirmed(&homes[0]));
+    use_controller(&mut homes[3], moved);
+    let all = [second, third, moved].map(|port| format!("127.0.0.1:{port}"));
+    homes[3]
+        .properties
+        .set("controller.quorum.bootstrap.servers", all.join(","));
+
+    // The former voters cannot reach the recovered controller, so they elect a leader.
+    let former = start_all(&homes[1..3]);
+    let leads = |address: &String| describe(address).error_code == 0;
+    until("a former voter leads", || {
+        all[..2].iter().any(leads).then_some(())
+    });
+    let broker = homes[3].spawn();
+    for home in &homes[1..3] {
+        home.wait_for_log("the quorum was recovered with recover-quorum");
+    }
+    assert!(!all[..2].iter().any(leads));
+    let _controller = homes[0].start();
+    let broker = broker.wait_ready();
+    assert_eq!(write(&broker, "t"), 1);
+    assert!(!all[..2].iter().any(leads));
+    former.into_iter().for_each(Node::stop);
+}
+
+#[test]
+fn topics_and_replicas_that_the_metadata_lacks_are_served_again() {
+    let ports = free_ports::<1>();
+    let mut homes =
+        [1, 2, 3].map(|id| member(id, if id == 1 { "controller" } else { "broker" }, &ports));
+    let mut nodes = start_all(&homes[..2]);
+    assert_eq!(create(&nodes[1].address, "moved"), 0);
+    assert_eq!(write(&nodes[1], "moved"), 0);
+    let backup = homes[0].path().join("backup");
+    copy(&homes[0].data().join(LOG), &backup);
+
+    // The backup knows neither broker 3, nor the move to it, nor the second topic.
+    nodes.push(homes[2].start());
+    balance::run(&nodes[1], "decommission --broker 2 --execute --no-wait");
+    balance::run(
+        &nodes[2],
+        "kafka-topics --create --topic late --replica-assignment 3",
+    );
+    assert_eq!(
+        (write(&nodes[2], "moved"), write(&nodes[2], "late")),
+        (1, 0)
+    );
+    nodes.into_iter().rev().for_each(Node::stop);
+    fs::remove_dir_all(homes[0].data().join(LOG)).unwrap();
+    copy(&backup, &homes[0].data().join(LOG));
+    homes
+        .iter_mut()
+        .for_each(|home| use_controller(home, ports[0]));
+
+    // Without the lists, broker 3 sets both logs aside.
+    recover_confirmed(&homes[0]);
+    let nodes = start_all(&homes);
+    let (succeeded, printed) = recover(&homes[2], &["--list-logs"]);
+    assert!(!succeeded && printed.contains("stop the node"), "{printed}");
+    nodes.into_iter().rev().for_each(Node::stop);
+    assert!(!homes[2].data().join("late-0").exists());
+
+    for topic in ["moved", "late"] {
+        assert!(succeed(&homes[2], &["--restore-strays", topic]).contains("Restored"));
+    }
+    let lists = [&homes[1], &homes[2]].map(|home| {
+        let path = home.path().join("logs.txt");
+        fs::write(&path, succeed(home, &["--list-logs"])).unwrap();
+        path.display().to_string()
+    });
+    let printed = succeed(
+        &homes[0],
+        &["--logs", &lists.join(","), "--confirm", &cluster_id()],
+    );
+    assert!(printed.contains("Topic late is added"), "{printed}");
+    let nodes = start_all(&homes);
+    assert_eq!(partition(&nodes[2], "moved", 2).leader_id, 3);
+    assert_eq!(
+        (write(&nodes[2], "moved"), write(&nodes[2], "late")),
+        (2, 1)
+    );
 }
 
 #[test]

@@ -3,13 +3,13 @@
 //! The lost records are unknown, so each counter advances by more than a cluster could plausibly have used.
 
 use milena_base::Timestamp;
-use milena_metadata::{Image, NO_LEADER, VersionedRecord};
-use milena_protocol::{MetadataRecord, PartitionRecord};
-use milena_raft::{Fault, OffsetAndEpoch, SnapshotId};
+use milena_metadata::{ConfigResource, Image, NO_LEADER, VersionedRecord};
+use milena_protocol::{ConfigRecord, MetadataRecord, PartitionRecord};
+use milena_raft::{Fault, OffsetAndEpoch, RECOVERY_EPOCH_STEP, SnapshotId};
 
 use super::read::corrupt;
 
-/// The increase of the quorum's epoch, and of each partition's leader epoch and partition epoch.
+/// The least increase of each partition's leader epoch and partition epoch.
 pub const EPOCH_STEP: i32 = 1_000_000;
 /// The increase of the metadata offset. Broker epochs are metadata offsets, so they advance too.
 const OFFSET_STEP: i64 = 1_000_000_000;
@@ -18,17 +18,81 @@ const PRODUCER_ID_STEP: i64 = 1_000_000_000_000;
 /// The next producer id is at least the time multiplied by this. Two recoveries from one backup then issue different
 /// ids.
 const PRODUCER_IDS_PER_MS: i64 = 1_000;
+/// Epochs also advance with the time, by one in this many milliseconds. Two recoveries from one backup then use
+/// different epochs.
+const MS_PER_EPOCH: i64 = 4_000;
+/// The time from which epochs are counted: 2026-01-01.
+const EPOCHS_SINCE_MS: i64 = 1_767_225_600_000;
+/// The most epochs that the time adds. It bounds the effect of a wrong clock.
+const TIME_EPOCHS_MAX: i64 = 400_000_000;
 /// Leaves room for elections after the recovery.
 const EPOCH_MAX: i32 = i32::MAX / 2 - EPOCH_STEP;
+/// The cluster-wide key that allows brokers to delete objects in remote storage.
+pub const REMOTE_DELETION: &str = "remote.storage.deletion.enable";
 
-pub(super) fn snapshot_id(end: OffsetAndEpoch, voted_epoch: i32) -> Result<SnapshotId, Fault> {
-    let epoch = advanced(end.epoch.0.max(voted_epoch))?;
+/// The epochs that correspond to the time of a recovery.
+#[derive(Clone, Copy)]
+pub(super) struct Epochs {
+    /// Grows with the age of the recovered log, and so separates two recoveries from the same log.
+    age: i32,
+    /// Grows with the date, and so separates recoveries from different logs.
+    floor: i32,
+}
+
+impl Epochs {
+    pub fn at(now: Timestamp, last_append: Option<Timestamp>) -> Epochs {
+        let since =
+            |ms: i64| (now.0.saturating_sub(ms) / MS_PER_EPOCH).clamp(0, TIME_EPOCHS_MAX) as i32;
+        Epochs {
+            age: last_append.map_or(0, |time| since(time.0.max(EPOCHS_SINCE_MS))),
+            floor: since(EPOCHS_SINCE_MS),
+        }
+    }
+
+    fn advance(self, epoch: i32, step: i32) -> Result<i32, Fault> {
+        let next = epoch
+            .checked_add(step + self.age)
+            .map(|next| next.max(self.floor + step));
+        next.filter(|next| *next <= EPOCH_MAX)
+            .ok_or_else(|| corrupt(format!("epoch {epoch} is too high to be advanced")))
+    }
+}
+
+pub(super) fn snapshot_id(
+    end: OffsetAndEpoch,
+    voted_epoch: i32,
+    epochs: Epochs,
+) -> Result<SnapshotId, Fault> {
+    let epoch = epochs.advance(end.epoch.0.max(voted_epoch), RECOVERY_EPOCH_STEP)?;
     Ok(OffsetAndEpoch::new(end.offset.0 + OFFSET_STEP, epoch))
 }
 
+/// Disables the deletion of remote objects if a topic uses remote storage, because the older metadata may not reference
+/// objects that are still needed. Returns whether it did.
+pub(super) fn protect_remote_storage(image: &mut Image) -> Result<bool, Fault> {
+    let is_used = image.configs.iter().any(|(resource, values)| {
+        let enabled = values.get("remote.storage.enable");
+        resource.kind == ConfigResource::TOPIC
+            && enabled.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    });
+    if is_used {
+        let record = MetadataRecord::Config(ConfigRecord {
+            resource_type: ConfigResource::BROKER,
+            resource_name: "".into(),
+            name: REMOTE_DELETION.into(),
+            value: Some("false".into()),
+        });
+        image.replay(&record).map_err(corrupt)?;
+    }
+    Ok(is_used)
+}
+
 /// The records of the recovered snapshot.
-pub(super) fn records(image: &Image, now: Timestamp) -> Result<Vec<VersionedRecord>, Fault> {
-    let mut image = image.clone();
+pub(super) fn records(
+    mut image: Image,
+    now: Timestamp,
+    epochs: Epochs,
+) -> Result<Vec<VersionedRecord>, Fault> {
     let stepped = image.next_producer_id.unwrap_or(0);
     let stepped = stepped.saturating_add(PRODUCER_ID_STEP);
     image.next_producer_id = Some(stepped.max(now.0.saturating_mul(PRODUCER_IDS_PER_MS)));
@@ -43,7 +107,10 @@ pub(super) fn records(image: &Image, now: Timestamp) -> Result<Vec<VersionedReco
                 broker.in_controlled_shutdown = false;
             }
             MetadataRecord::Partition(partition) => {
-                reset_leadership(partition, image.features.elr_enabled())?;
+                partition.leader_epoch = epochs.advance(partition.leader_epoch, EPOCH_STEP)?;
+                partition.partition_epoch =
+                    epochs.advance(partition.partition_epoch, EPOCH_STEP)?;
+                reset_leadership(partition, image.features.elr_enabled());
             }
             _ => {}
         }
@@ -53,9 +120,7 @@ pub(super) fn records(image: &Image, now: Timestamp) -> Result<Vec<VersionedReco
 
 /// The recorded ISR may name a replica that fell behind later. If it became the leader, the other replicas would
 /// truncate acknowledged records. Without a leader, an ISR and an ELR, the controller compares the logs instead.
-fn reset_leadership(partition: &mut PartitionRecord, elr_enabled: bool) -> Result<(), Fault> {
-    partition.leader_epoch = advanced(partition.leader_epoch)?;
-    partition.partition_epoch = advanced(partition.partition_epoch)?;
+fn reset_leadership(partition: &mut PartitionRecord, elr_enabled: bool) {
     partition.leader = NO_LEADER;
     partition.isr.clear();
     partition.eligible_leader_replicas = None;
@@ -68,11 +133,4 @@ fn reset_leadership(partition: &mut PartitionRecord, elr_enabled: bool) -> Resul
             partition.isr.push(only);
         }
     }
-    Ok(())
-}
-
-fn advanced(epoch: i32) -> Result<i32, Fault> {
-    let next = epoch.checked_add(EPOCH_STEP);
-    next.filter(|next| *next <= EPOCH_MAX)
-        .ok_or_else(|| corrupt(format!("epoch {epoch} is too high to be advanced")))
 }

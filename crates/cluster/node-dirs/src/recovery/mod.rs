@@ -4,7 +4,9 @@
 //! beyond the end of the log. At its next start, the node replaces its log by that snapshot, as it does with a snapshot
 //! from a leader. The snapshot appears by a rename, so a crash leaves either the old state or the recovered one.
 
+mod adopt;
 mod advance;
+mod logs;
 mod read;
 
 use std::io;
@@ -20,9 +22,12 @@ use milena_raft::{
 };
 
 use crate::format::{Ensemble, verify};
-use crate::metadata_log::{SnapshotWriter, at, metadata_partition_dir, read_quorum_state};
+use crate::metadata_log::{
+    SnapshotWriter, at, metadata_partition_dir, read_quorum_state, snapshot_file_name,
+};
 
-pub use advance::EPOCH_STEP;
+pub use advance::{EPOCH_STEP, REMOTE_DELETION};
+pub use logs::{ListedLog, LogList, StoppedBroker};
 pub use read::LogContents;
 
 const COPY_BYTES: u64 = 1 << 20;
@@ -48,6 +53,16 @@ fn refuse<T>(why: impl Into<String>) -> Result<T, RecoveryError> {
     Err(RecoveryError::Refused(why.into()))
 }
 
+fn lock(disk: &dyn Disk, log_dir: &Path) -> Result<Box<dyn DirLock>, RecoveryError> {
+    match disk.lock(&log_dir.join(".lock")) {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => refuse(format!(
+            "{} is in use: stop the node first",
+            log_dir.display()
+        )),
+        locked => Ok(locked.map_err(|error| at(log_dir, error))?),
+    }
+}
+
 /// The metadata log of a stopped node. The node cannot start while this exists.
 pub struct Recovery {
     disk: Arc<dyn Disk>,
@@ -64,6 +79,10 @@ pub struct Recovered {
     pub snapshot: SnapshotId,
     /// The directory that has a copy of the previous files.
     pub copy: PathBuf,
+    /// The file of the snapshot. A node that starts with a copy of it follows only the recovered quorum.
+    pub file: PathBuf,
+    /// Whether [`REMOTE_DELETION`] was set to `false`.
+    pub protects_remote_storage: bool,
 }
 
 impl Recovery {
@@ -79,12 +98,7 @@ impl Recovery {
                 "{shown} has no meta.properties with a cluster.id and a directory.id"
             ));
         };
-        let lock = match disk.lock(&log_dir.join(".lock")) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                return refuse(format!("{shown} is in use: stop the node first"));
-            }
-            locked => locked.map_err(|error| at(log_dir, error))?,
-        };
+        let lock = lock(&*disk, log_dir)?;
         let dir = metadata_partition_dir(log_dir);
         let contents = match disk.stat(&dir).map_err(|error| at(&dir, error))? {
             Some(_) => read::read(&*disk, &dir)?,
@@ -104,6 +118,21 @@ impl Recovery {
             _lock: lock,
             contents,
         })
+    }
+
+    /// Adds the topics, partitions and replicas that these brokers have to the metadata that will be recovered. Returns
+    /// a sentence about each change.
+    pub fn adopt(&mut self, lists: &[LogList]) -> Result<Vec<String>, RecoveryError> {
+        if let Some(foreign) = lists.iter().find(|list| list.cluster_id != self.cluster_id) {
+            return refuse(format!(
+                "the list of broker {} belongs to cluster {}",
+                foreign.broker, foreign.cluster_id
+            ));
+        }
+        let mut image = self.contents.image.clone();
+        let notes = adopt::adopt(&mut image, lists)?;
+        self.contents.image = image;
+        Ok(notes)
     }
 
     /// Checks that the node can be the only voter with this configuration. Returns the new voter set, or `None` if the
@@ -151,8 +180,11 @@ impl Recovery {
     pub fn apply(self, config: &NodeConfig, now: Timestamp) -> Result<Recovered, RecoveryError> {
         let voters = self.new_voters(config)?;
         let state = read_quorum_state(&*self.disk, &self.dir)?;
-        let id = advance::snapshot_id(self.contents.end, state.map_or(0, |s| s.epoch.0))?;
-        let records = advance::records(&self.contents.image, now)?;
+        let epochs = advance::Epochs::at(now, self.contents.last_append);
+        let id = advance::snapshot_id(self.contents.end, state.map_or(0, |s| s.epoch.0), epochs)?;
+        let mut image = self.contents.image;
+        let protects_remote_storage = advance::protect_remote_storage(&mut image)?;
+        let records = advance::records(image, now, epochs)?;
         // A log directory may only contain partitions, so the copy lies inside the metadata partition.
         let copy = self.dir.join(format!("before-recovery-{}", now.0));
         copy_files(&*self.disk, &self.dir, &copy).map_err(|error| at(&copy, error))?;
@@ -168,7 +200,12 @@ impl Recovery {
         }
         writer.append(&builder.finish(now))?;
         let snapshot = writer.freeze()?;
-        Ok(Recovered { snapshot, copy })
+        Ok(Recovered {
+            snapshot,
+            copy,
+            file: self.dir.join(snapshot_file_name(snapshot)),
+            protects_remote_storage,
+        })
     }
 }
 

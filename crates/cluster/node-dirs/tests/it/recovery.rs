@@ -6,10 +6,13 @@ use std::sync::Arc;
 use milena_base::{Prng, Timestamp};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk};
+use milena_metadata::{ConfigResource, Image};
 use milena_node_dirs::format::{InitialControllers, format};
 use milena_node_dirs::metadata_log::bootstrap_records;
-use milena_node_dirs::recovery::{EPOCH_STEP, Recovered, Recovery, RecoveryError};
-use milena_protocol::{MetadataRecord, PartitionRecord, TopicRecord};
+use milena_node_dirs::recovery::{
+    EPOCH_STEP, LogList, REMOTE_DELETION, Recovered, Recovery, RecoveryError, StoppedBroker,
+};
+use milena_protocol::{ConfigRecord, MetadataRecord, PartitionRecord, TopicRecord};
 
 use crate::replica::{Replica, at, request};
 
@@ -31,6 +34,10 @@ fn shared(sim: &SimDisk) -> Arc<dyn Disk> {
 
 /// The disk of a stopped controller that knows one partition.
 fn stopped_controller() -> SimDisk {
+    stopped_controller_with(&[])
+}
+
+fn stopped_controller_with(more: &[MetadataRecord]) -> SimDisk {
     let sim = SimDisk::new(1);
     let (disk, dir) = (shared(&sim), Path::new("/data"));
     let request = request(dir, InitialControllers::Standalone);
@@ -51,7 +58,11 @@ fn stopped_controller() -> SimDisk {
     let mut replica = Replica::open(&disk, dir, 1 << 20, at(0)).unwrap();
     let bootstrap = bootstrap_records(&*disk, &dir.join("one")).unwrap();
     replica.append(&bootstrap, at(1)).unwrap();
-    let values = [topic.encode(0).unwrap(), partition.encode(0).unwrap()];
+    let records = [&[topic, partition], more].concat();
+    let values: Vec<_> = records
+        .iter()
+        .map(|record| record.encode(0).unwrap())
+        .collect();
     replica.append(&values, at(2)).unwrap();
     drop(replica);
     sim.power_cut();
@@ -124,4 +135,172 @@ fn other_static_voters_are_refused() {
     let recovery = Recovery::inspect(shared(&stopped_controller()), &config).unwrap();
     let refused = recovery.apply(&config, Timestamp(5)).unwrap_err();
     assert!(refused.to_string().contains("names other nodes"));
+}
+
+fn image_of(sim: &SimDisk) -> Image {
+    Recovery::inspect(shared(sim), &config(""))
+        .unwrap()
+        .contents
+        .image
+}
+
+#[test]
+fn a_later_recovery_from_the_same_backup_uses_later_epochs_and_producer_ids() {
+    let backup = stopped_controller();
+    let counters = [0, 1].map(|hours| {
+        let sim = backup.fork(1);
+        let recovered = recover(&sim, 1_800_000_000_000 + hours * 3_600_000).unwrap();
+        let image = image_of(&sim);
+        let partition = image.topics.partition(TOPIC, 0).unwrap();
+        [
+            recovered.snapshot.epoch.0.into(),
+            partition.leader_epoch.into(),
+            image.next_producer_id.unwrap(),
+        ]
+    });
+    let [first, second]: [[i64; 3]; 2] = counters;
+    assert!(
+        first
+            .iter()
+            .zip(second)
+            .all(|(first, second)| first + 900 <= second),
+        "{counters:?}"
+    );
+}
+
+#[test]
+fn remote_deletion_is_disabled_only_if_a_topic_uses_remote_storage() {
+    for (enabled, expected) in [("TRUE", Some("false")), ("false", None)] {
+        let sim = stopped_controller_with(&[MetadataRecord::Config(ConfigRecord {
+            resource_type: ConfigResource::TOPIC,
+            resource_name: "t".into(),
+            name: "remote.storage.enable".into(),
+            value: Some(enabled.into()),
+        })]);
+        assert_eq!(
+            recover(&sim, 5).unwrap().protects_remote_storage,
+            expected.is_some()
+        );
+        let configs = image_of(&sim).configs;
+        let value = configs.value(&ConfigResource::default_broker(), REMOTE_DELETION);
+        assert_eq!(value.map(|value| value.as_str()), expected);
+    }
+}
+
+/// Recovers with the lists of these brokers. `T` stands for the id of topic `t`, and `U` for another id.
+fn adopt(lists: &[(i32, &str)]) -> Result<Image, RecoveryError> {
+    let sim = stopped_controller();
+    let mut recovery = Recovery::inspect(shared(&sim), &config(""))?;
+    let list = |(broker, logs): &(i32, &str)| {
+        let logs = logs
+            .replace(" T ", &format!(" {TOPIC} "))
+            .replace(" U ", &format!(" {} ", milena_base::Uuid([8; 16])));
+        format!(
+            "milena-logs 1 {} {broker}\n{logs}end\n",
+            recovery.cluster_id
+        )
+        .parse()
+        .unwrap()
+    };
+    let lists: Vec<LogList> = lists.iter().map(list).collect();
+    recovery.adopt(&lists)?;
+    recovery.apply(&config(""), Timestamp(5))?;
+    Ok(image_of(&sim))
+}
+
+fn replicas(image: &Image, topic: &str) -> Vec<Vec<i32>> {
+    let partitions = image.topics.named(topic).unwrap().partitions.values();
+    partitions
+        .map(|partition| partition.replicas.clone())
+        .collect()
+}
+
+#[test]
+fn listed_logs_add_topics_partitions_replicas_and_brokers() {
+    let image = adopt(&[(1, "t 1 T 0\n"), (3, "t 0 T 5000000\nnew 1 U 2\n")]).unwrap();
+    // Broker 1 no longer has t-0, and nothing is known of broker 2.
+    assert_eq!(replicas(&image, "t"), [vec![2, 3], vec![1]]);
+    assert_eq!(replicas(&image, "new"), [[3], [3]]);
+    assert_eq!(
+        image.topics.partition(TOPIC, 0).unwrap().leader_epoch,
+        5_000_000 + EPOCH_STEP
+    );
+    assert!(image.cluster.broker(3).unwrap().fenced);
+    let retention = image
+        .configs
+        .value(&ConfigResource::topic("new"), "retention.ms");
+    assert_eq!(retention.unwrap().as_str(), "-1");
+    // A broker that has lost its disk stays a replica.
+    assert_eq!(
+        replicas(&adopt(&[(1, ""), (2, "t 0 T 7\n")]).unwrap(), "t"),
+        [[1, 2]]
+    );
+}
+
+#[test]
+fn a_recreated_topic_is_replaced_only_if_the_lists_prove_it() {
+    let refusal = |lists| adopt(lists).unwrap_err().to_string();
+    assert!(refusal(&[(1, "t 0 U 0\n"), (2, "t 0 T 0\n")]).contains("different topic ids"));
+    assert!(refusal(&[(1, "t 0 U 0\n")]).contains("broker 2 has no list"));
+    assert!(refusal(&[(1, ""), (1, "")]).contains("two lists"));
+    let image = adopt(&[(1, "t 0 U 0\n"), (2, "")]).unwrap();
+    assert_ne!(image.topics.id("t"), Some(TOPIC));
+}
+
+#[test]
+fn a_damaged_list_is_rejected() {
+    let text = format!("milena-logs 1 c 2\nt 0 {TOPIC} 3\nend\n");
+    assert_eq!(
+        text.replace('\n', "\r\n")
+            .parse::<LogList>()
+            .unwrap()
+            .to_string(),
+        text
+    );
+    for cut in 0..text.len() - 1 {
+        assert!(text[..cut].parse::<LogList>().is_err(), "{cut}");
+    }
+    for (old, new) in [
+        ("logs 1", "logs 2"),
+        ("t 0", "t 2000000000"),
+        ("t 0", "../t 0"),
+        (" 3\n", " -3\n"),
+    ] {
+        assert!(text.replace(old, new).parse::<LogList>().is_err(), "{new}");
+    }
+}
+
+#[test]
+fn a_stray_log_replaces_only_an_empty_log() {
+    let sim = stopped_controller();
+    let config = config(
+        "process.roles=broker,controller\nlisteners=PLAINTEXT://restored:9092,CONTROLLER://restored:9093",
+    );
+    let write = |dir: &str, bytes: &[u8]| {
+        let dir = Path::new("/data/one").join(dir);
+        sim.create_dir_all(&dir).unwrap();
+        milena_disk::replace(&sim, &dir.join("00000000000000000000.log"), bytes).unwrap();
+    };
+    let restore = || StoppedBroker::open(&sim, &config)?.restore_strays("t");
+    write("t-0.aa-stray", b"old");
+    write("t-0.bb-stray", b"older");
+    assert!(
+        restore()
+            .unwrap_err()
+            .to_string()
+            .contains("same partition")
+    );
+    sim.remove_dir_all(Path::new("/data/one/t-0.bb-stray"))
+        .unwrap();
+    write("t-0", b"new");
+    assert!(
+        restore()
+            .unwrap_err()
+            .to_string()
+            .contains("has newer records")
+    );
+    write("t-0", b"");
+    let restored = restore().unwrap();
+    assert_eq!(sim.files(&restored[0])["00000000000000000000.log"], b"old");
+    assert!(restore().unwrap().is_empty());
 }
