@@ -9,7 +9,7 @@ use milena_xtask::files::{self, TextFile};
 /// The folders and some top-level files of each crate with several folders, from the highest floor down. Names on the
 /// same floor are separated by spaces.
 const FLOORS: &[(&str, &[&str])] = &[
-    ("admin", &["balance health"]),
+    ("admin", &["health", "balance"]),
     ("auth", &["acl server", "client", "kerberos", "oauth"]),
     (
         "broker",

@@ -6,6 +6,7 @@
 
 pub mod balance;
 pub mod configs;
+mod controller;
 mod fetch;
 pub mod health;
 pub mod reassignments;

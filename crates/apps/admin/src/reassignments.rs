@@ -17,7 +17,7 @@ use milena_protocol::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, Str,
 };
 
-use crate::{Replica, TopicPartition};
+use crate::{Replica, TopicPartition, controller};
 
 const PREFERRED_ELECTION: i8 = 0;
 
@@ -63,36 +63,31 @@ fn timeout_ms(client: &Client) -> i32 {
     client.config().request_timeout.as_millis() as i32
 }
 
+fn by_topic(partitions: &[TopicPartition]) -> BTreeMap<&str, Vec<i32>> {
+    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+    for (topic, index) in partitions {
+        topics.entry(topic).or_default().push(*index);
+    }
+    topics
+}
+
 /// The ongoing reassignments of these partitions, or of all.
 pub async fn list(
     client: &mut Client,
     of: Option<&[TopicPartition]>,
 ) -> Result<Reassignments, Error> {
     let topics = of.map(|partitions| {
-        let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-        for (topic, partition) in partitions {
-            topics.entry(topic).or_default().push(*partition);
-        }
         let one = |(name, partition_indexes)| ListPartitionReassignmentsTopics {
             name: Str::copy(name),
             partition_indexes,
         };
-        topics.into_iter().map(one).collect()
+        by_topic(partitions).into_iter().map(one).collect()
     });
     let request = ListPartitionReassignmentsRequest {
         timeout_ms: timeout_ms(client),
         topics,
     };
-    let attempt = async |client: &mut Client| {
-        listed(
-            client
-                .connection(Target::Controller)
-                .await?
-                .call(&request)
-                .await?,
-        )
-    };
-    client.retry("listPartitionReassignments", attempt).await
+    controller::call(client, "listPartitionReassignments", &request, listed).await
 }
 
 pub(crate) fn listed(response: ListPartitionReassignmentsResponse) -> Result<Reassignments, Error> {
@@ -136,17 +131,15 @@ pub async fn alter(
         allow_replication_factor_change,
         topics: topics.into_iter().map(topic).collect(),
     };
-    let response = client
-        .retry(
-            "alterPartitionReassignments",
-            async |client: &mut Client| {
-                let connection = client.connection(Target::Controller).await?;
-                let response = connection.call(&request).await?;
-                Error::check(response.error_code, response.error_message.as_deref())?;
-                Ok(response)
-            },
-        )
-        .await?;
+    let response = controller::call(
+        client,
+        "alterPartitionReassignments",
+        &request,
+        |response| {
+            Error::check(response.error_code, response.error_message.as_deref()).map(|()| response)
+        },
+    )
+    .await?;
     let mut refused = BTreeMap::new();
     for topic in response.responses {
         for partition in topic.partitions {
@@ -223,26 +216,17 @@ pub async fn elect_preferred_leaders(
     if partitions.is_empty() {
         return Ok(());
     }
-    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for (topic, index) in partitions {
-        topics.entry(topic).or_default().push(*index);
-    }
     let topic = |(name, partitions)| TopicPartitions {
         topic: Str::copy(name),
         partitions,
     };
     let request = ElectLeadersRequest {
         election_type: PREFERRED_ELECTION,
-        topic_partitions: Some(topics.into_iter().map(topic).collect()),
+        topic_partitions: Some(by_topic(partitions).into_iter().map(topic).collect()),
         timeout_ms: timeout_ms(client),
     };
-    let attempt = async |client: &mut Client| {
-        let response = client
-            .connection(Target::Controller)
-            .await?
-            .call(&request)
-            .await?;
+    controller::call(client, "electLeaders", &request, |response| {
         Error::check(response.error_code, None)
-    };
-    client.retry("electLeaders", attempt).await
+    })
+    .await
 }

@@ -66,7 +66,7 @@ function markOutdated(part) {
 async function refresh(part) {
   const isInUse = part.contains(document.activeElement) || !document.getSelection().isCollapsed;
   if (document.hidden || isInUse) return;
-  const text = await fetch(location.href, { signal: AbortSignal.timeout(30000) }).then((response) => response.text()).catch(() => "");
+  const text = await fetch(part.dataset.from ?? location.href, { signal: AbortSignal.timeout(30000) }).then((response) => response.text()).catch(() => "");
   const next = new DOMParser().parseFromString(text, "text/html").getElementById(part.id);
   if (next) {
     part.replaceChildren(...next.childNodes);

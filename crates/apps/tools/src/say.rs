@@ -82,12 +82,14 @@ pub fn command(tool: &str) -> String {
 fn command_of(scripts: Option<String>, program: &str, tool: &str) -> String {
     let path = Path::new(program);
     let called_as = path.file_stem().and_then(|stem| stem.to_str());
+    let is_link = called_as.is_some_and(|name| crate::NAMES.contains(&name));
     match scripts {
+        // Milena's own commands have no script and no link.
+        _ if tool == "balance" && is_link => format!("milena {tool}"),
+        _ if tool == "balance" => format!("{program} {tool}"),
         Some(folder) => format!("{folder}/{tool}.sh"),
         // The program was started by a link with a tool's name. The other tools have such links, too.
-        None if called_as.is_some_and(|name| crate::NAMES.contains(&name)) => {
-            path.with_file_name(tool).display().to_string()
-        }
+        None if is_link => path.with_file_name(tool).display().to_string(),
         None => format!("{program} {tool}"),
     }
 }

@@ -15,7 +15,7 @@ use crate::secure::secured;
 use crate::tools::tool;
 
 /// Formatted nodes 1 to `count`, of which the first are the static voters.
-fn homes(count: usize, voters: &[u16], properties: &[(&str, &str)]) -> Vec<Home> {
+pub fn homes(count: usize, voters: &[u16], properties: &[(&str, &str)]) -> Vec<Home> {
     let home = |id: usize| {
         let roles = if id <= voters.len() {
             "broker,controller"
@@ -33,7 +33,7 @@ fn homes(count: usize, voters: &[u16], properties: &[(&str, &str)]) -> Vec<Home>
     (1..=count).map(home).collect()
 }
 
-fn start(homes: &[Home]) -> Vec<Node> {
+pub fn start(homes: &[Home]) -> Vec<Node> {
     let starting: Vec<_> = homes.iter().map(Home::spawn).collect();
     starting.into_iter().map(|node| node.wait_ready()).collect()
 }
@@ -44,7 +44,7 @@ fn attempt(node: &Node, line: &str) -> (i32, String, String) {
     tool(node, words[0], &words[1..])
 }
 
-fn run(node: &Node, line: &str) -> String {
+pub fn run(node: &Node, line: &str) -> String {
     let (status, out, err) = attempt(node, line);
     assert_eq!(status, 0, "{line}: {out}{err}");
     out
@@ -54,7 +54,7 @@ fn query(node: &Node, line: &str) -> Value {
     serde_json::from_str(&run(node, &format!("{line} --json"))).expect("one JSON object")
 }
 
-fn spawn(node: &Node, line: &str) -> Child {
+pub fn spawn(node: &Node, line: &str) -> Child {
     let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
     command
         .args(line.split(' '))
@@ -62,7 +62,7 @@ fn spawn(node: &Node, line: &str) -> Child {
     command.stdout(Stdio::piped()).spawn().expect("it starts")
 }
 
-fn fill(node: &Node, topic: &str, mib: usize) {
+pub fn fill(node: &Node, topic: &str, mib: usize) {
     let records = mib * 16;
     run(
         node,
@@ -111,8 +111,15 @@ fn a_new_broker_is_filled_and_decommissioned() {
     );
     fill(first, "t", 1);
     let offsets = run(first, "kafka-get-offsets --topic t");
-    let page = request(console, "GET /balance", "", "");
-    assert!(page.contains("0 → 2"), "{page}");
+    for (query, has_plan) in [
+        ("", false),
+        ("?broker=", true),
+        ("?broker=&refresh=1", false),
+    ] {
+        let page = request(console, &format!("GET /balance{query}"), "", "");
+        assert!(page.contains("No moves are in progress"), "{page}");
+        assert_eq!(page.contains("0 → 2"), has_plan, "{page}");
+    }
 
     run(first, "balance --execute");
     assert_eq!(
@@ -325,4 +332,32 @@ fn the_automatic_mode_uses_the_inter_broker_credentials() {
         (described.contains("log.cleaner.threads") && !described.contains("throttled"))
             .then_some(())
     });
+}
+
+#[test]
+fn a_running_broker_without_the_clients_listener_is_not_decommissioned() {
+    let [controller, extra] = free_ports();
+    let mut homes = homes(2, &[controller], &[]);
+    let properties = &mut homes[0].properties;
+    let listeners = format!(
+        "{},EXTRA://127.0.0.1:{extra}",
+        properties.get("listeners").unwrap()
+    );
+    properties.set("listeners", listeners);
+    properties.set(
+        "listener.security.protocol.map",
+        "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,EXTRA:PLAINTEXT",
+    );
+    let nodes = start(&homes);
+    run(
+        &nodes[0],
+        "kafka-topics --create --topic t --replica-assignment 2",
+    );
+    let line = format!("decommission --broker 2 --execute --bootstrap-server 127.0.0.1:{extra}");
+    let (succeeded, printed) = crate::recover_quorum::milena(&line.split(' ').collect::<Vec<_>>());
+    assert!(
+        !succeeded && printed.contains("is not listed as a broker on this listener"),
+        "{printed}"
+    );
+    assert_eq!(loads(&nodes[0], "replicas"), [0, 1]);
 }

@@ -16,15 +16,15 @@ use crate::transactional::{OLD, Producer, batch_at, now_ms};
 use crate::wire::{Wire, batch};
 
 #[derive(Debug)]
-struct Finding {
+pub struct Finding {
     /// The level and the message.
-    text: String,
-    remedy: String,
+    pub text: String,
+    pub remedy: String,
 }
 
 impl Finding {
     /// Runs the commands in the remedy, in a node's directory.
-    fn apply(&self, home: &Home) {
+    pub fn apply(&self, home: &Home) {
         let commands: Vec<&str> = self.remedy.split('`').skip(1).step_by(2).collect();
         assert!(!commands.is_empty(), "{self:?}");
         for command in commands {
@@ -39,7 +39,7 @@ impl Finding {
 }
 
 /// Returns the findings and the exit status. Findings about the test machine's disk space and limits are dropped.
-fn doctor(args: &[&str]) -> (Vec<Finding>, i32) {
+pub fn doctor(args: &[&str]) -> (Vec<Finding>, i32) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
     let output = command
         .args(["doctor", "--json"])
@@ -65,7 +65,7 @@ fn doctor(args: &[&str]) -> (Vec<Finding>, i32) {
 }
 
 /// Waits until the findings begin with exactly these prefixes.
-fn expect(server: &str, prefixes: &[&str]) -> Vec<Finding> {
+pub fn expect(server: &str, prefixes: &[&str]) -> Vec<Finding> {
     until(&format!("the doctor reports {prefixes:?}"), || {
         let (findings, status) = doctor(&["--bootstrap-server", server]);
         println!("{findings:?}");
@@ -84,7 +84,7 @@ fn expect(server: &str, prefixes: &[&str]) -> Vec<Finding> {
 }
 
 /// Waits for one finding, whatever else is reported.
-fn expect_among(server: &str, prefix: &str) -> Finding {
+pub fn expect_among(server: &str, prefix: &str) -> Finding {
     until(prefix, || {
         let (findings, _) = doctor(&["--bootstrap-server", server]);
         println!("{findings:?}");
@@ -103,7 +103,7 @@ fn run(node: &Node, name: &str, args: &str) {
     assert_eq!(status, 0, "{output}{errors}");
 }
 
-fn single_node() -> Home {
+pub fn single_node() -> Home {
     Home::new().with("share.coordinator.state.topic.replication.factor", "1")
 }
 

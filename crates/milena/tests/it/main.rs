@@ -17,6 +17,7 @@ mod console_consumer;
 mod consumer_groups;
 mod controllers;
 mod doctor;
+mod doctor_remedies;
 mod fetching;
 mod first_run;
 mod history;

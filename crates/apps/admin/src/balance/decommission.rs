@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use milena_balancer::Impossible;
 use milena_base::{BrokerId, ErrorCode};
-use milena_client::{Client, Error, Target};
+use milena_client::{Client, Error};
 use milena_protocol::{
     RemoveRaftVoterRequest, Str, UnregisterBrokerRequest, UnregisterControllerRequest,
 };
@@ -16,6 +16,7 @@ use super::cancel::{Cancelled, cancel_moves};
 use super::marks::{self, DRAINING, is_draining, own_config};
 use super::{Event, Failure, Goal, OUTAGE_MAX, Proposal, State, execute, propose};
 use crate::configs::{Change, Resource, alter_one};
+use crate::controller;
 use crate::snapshot::{Broker, Quorum, ReplicaState};
 use crate::throttles::DIR_RATE;
 
@@ -58,20 +59,22 @@ impl Standing {
             .iter()
             .filter(|(key, ongoing)| is_adding(*key, &ongoing.replicas))
             .count();
+        let is_unlisted = runs_unlisted(state, broker);
         Ok(Standing {
             is_registered: registered.is_some(),
-            is_running: state.snapshot.is_live(broker),
+            is_running: state.snapshot.is_live(broker) || is_unlisted,
             is_cordoned: registered.is_some_and(is_draining),
             replicas: state.partitions_on(broker).count() + added,
             is_voter: voter(quorum(state)?, broker).is_some(),
             hidden_topic: hidden_topic(state, broker),
-            is_unchecked: log_dirs_error(state, broker).is_some(),
+            is_unchecked: log_dirs_error(state, broker).is_some() || is_unlisted,
         })
     }
 
     /// The standing as text for the operator.
     pub fn describe(&self, broker: i32) -> String {
         let state = match (self.is_registered, self.is_running, self.is_cordoned) {
+            (false, true, _) => "is running, but is not listed on this listener",
             (false, ..) => "is not registered",
             (true, false, _) => "is not running",
             (true, true, false) if self.is_unchecked => "did not list its log directories",
@@ -99,6 +102,25 @@ impl Standing {
     pub fn is_safe_to_stop(&self) -> bool {
         self.replicas == 0 && !self.is_voter && self.hidden_topic.is_none() && !self.is_unchecked
     }
+}
+
+/// A broker lists only the brokers that have the client's listener. But every running node fetches the metadata log.
+fn runs_unlisted(state: &State, node: i32) -> bool {
+    let Ok(quorum) = &state.snapshot.quorum else {
+        return false;
+    };
+    let now = leaders_time(quorum);
+    let is_fetching = |replica: &ReplicaState| {
+        replica.replica_id == node && now - replica.last_fetch_timestamp <= VOTER_SILENCE_MS_MAX
+    };
+    let mut replicas = quorum.voters.iter().chain(&quorum.observers);
+    !state.snapshot.brokers.contains_key(&node) && replicas.any(is_fetching)
+}
+
+/// The timestamps are all from the leader's clock, and its own entry has the current time.
+fn leaders_time(quorum: &Quorum) -> i64 {
+    let times = quorum.voters.iter().map(|voter| voter.last_fetch_timestamp);
+    times.max().unwrap_or(0)
 }
 
 /// Why the log directories of a running broker could not be fetched.
@@ -143,13 +165,7 @@ fn check_quorum(state: &State, node: i32) -> Result<(), Failure> {
     if state.snapshot.feature("kraft.version") == 0 {
         return Err(Failure::StaticVoter(node));
     }
-    // The timestamps are all from the leader's clock.
-    let now = quorum
-        .voters
-        .iter()
-        .map(|voter| voter.last_fetch_timestamp)
-        .max()
-        .unwrap_or(0);
+    let now = leaders_time(quorum);
     let is_running = |voter: &&ReplicaState| {
         // A node that has just died is not fenced yet, and its last fetch is still recent.
         let is_down = state
@@ -173,6 +189,9 @@ fn check_quorum(state: &State, node: i32) -> Result<(), Failure> {
 /// Plans the drain, or names what makes the decommission impossible. It changes nothing.
 pub fn check(state: &State, broker: i32, throttle: Option<u64>) -> Result<Proposal, Failure> {
     let standing = Standing::of(state, broker)?;
+    if runs_unlisted(state, broker) {
+        return Err(Failure::NotListed(broker));
+    }
     if !standing.is_registered && standing.replicas == 0 && state.snapshot.lists_fenced_brokers {
         return Err(Impossible::UnknownBroker(BrokerId(broker)).into());
     }
@@ -211,6 +230,14 @@ pub async fn run(
         if began.elapsed() >= DELETION_TIME_MAX {
             return Err(Failure::HiddenTopic(topic));
         }
+        state = state.next(client).await?;
+    }
+    // If fenced brokers are not listed, one that has just stopped looks like a running one without our listener.
+    let silence = Duration::from_millis(VOTER_SILENCE_MS_MAX as u64);
+    while !state.snapshot.lists_fenced_brokers
+        && runs_unlisted(&state, broker)
+        && began.elapsed() < 2 * silence
+    {
         state = state.next(client).await?;
     }
     check(&state, broker, throttle)?;
@@ -385,51 +412,30 @@ async fn remove_voter(
         voter_id: voter.replica_id,
         voter_directory_id: voter.replica_directory_id,
     };
-    let attempt = async |client: &mut Client| {
-        let response = client
-            .connection(Target::Controller)
-            .await?
-            .call(&request)
-            .await?;
+    let result = controller::call(client, "removeRaftVoter", &request, |response| {
         Error::check(response.error_code, response.error_message.as_deref())
-    };
-    ignoring(
-        ErrorCode::VoterNotFound,
-        client.retry("removeRaftVoter", attempt).await,
-    )
+    });
+    ignoring(ErrorCode::VoterNotFound, result.await)
 }
 
 /// A node that was also a controller has a second registration, which only newer clusters can remove.
 async fn unregister(client: &mut Client, id: i32) -> Result<(), Error> {
-    let controller = async |client: &mut Client| {
-        let request = UnregisterControllerRequest { controller_id: id };
-        let response = client
-            .connection(Target::Controller)
-            .await?
-            .call(&request)
-            .await?;
+    let request = UnregisterControllerRequest { controller_id: id };
+    let result = controller::call(client, "unregisterController", &request, |response| {
         Error::check(response.error_code, response.error_message.as_deref())
-    };
-    let result = client.retry("unregisterController", controller).await;
+    })
+    .await;
     if !matches!(result, Err(Error::Unsupported { .. })) {
         ignoring(
             ErrorCode::UnsupportedVersion,
             ignoring(ErrorCode::ControllerIdNotRegistered, result),
         )?;
     }
-    let broker = async |client: &mut Client| {
-        let request = UnregisterBrokerRequest { broker_id: id };
-        let response = client
-            .connection(Target::Controller)
-            .await?
-            .call(&request)
-            .await?;
+    let request = UnregisterBrokerRequest { broker_id: id };
+    let result = controller::call(client, "unregisterBroker", &request, |response| {
         Error::check(response.error_code, response.error_message.as_deref())
-    };
-    ignoring(
-        ErrorCode::BrokerIdNotRegistered,
-        client.retry("unregisterBroker", broker).await,
-    )
+    });
+    ignoring(ErrorCode::BrokerIdNotRegistered, result.await)
 }
 
 fn ignoring(code: ErrorCode, result: Result<(), Error>) -> Result<(), Error> {

@@ -13,12 +13,16 @@
 //! A mark is thus written and removed together with its throttle, and never collides with the operator's own entries.
 //! The rates are cluster-wide defaults because only a running broker accepts changes to its own configs, and because
 //! a rate that the operator set for one broker then takes precedence.
+//!
+//! The number of zeros is also the version of this format. Version 1, shown above, has one to three. Four to six are
+//! reserved for version 2, and so on. If a cluster has marks of a later version, we refuse to act on it, because we
+//! would mistake those moves and throttles for the operator's.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::{Client, Error};
 
-use super::State;
+use super::{Failure, State};
 use crate::configs::{self, Change, Changes, Level, Resource};
 use crate::reassignments::Reassignment;
 use crate::snapshot::Broker;
@@ -28,6 +32,8 @@ use crate::{Replica, TopicPartition};
 const RATES: [&str; 3] = [LEADER_RATE, FOLLOWER_RATE, DIR_RATE];
 const LISTS: [&str; 2] = [LEADER_REPLICAS, FOLLOWER_REPLICAS];
 pub(super) const DRAINING: &str = "09223372036854775807";
+const VERSION: usize = 1;
+const ZEROS_PER_VERSION: usize = 3;
 
 /// What set the rates. The value is the number of leading zeros.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,6 +107,35 @@ impl State {
         list.split(',')
             .map(str::trim)
             .filter(|item| !item.is_empty())
+    }
+
+    /// Fails if a throttle config has a mark of a later version.
+    pub(super) fn check_mark_versions(&self) -> Result<(), Failure> {
+        let topics = self.snapshot.topics.keys();
+        let lists = topics.flat_map(|topic| LISTS.map(|key| (topic, key)));
+        let items = lists.flat_map(|(topic, key)| {
+            self.throttled_replicas(topic, key)
+                .map(move |item| (key, item))
+        });
+        let rates = RATES
+            .into_iter()
+            .filter_map(|key| Some((key, self.default_rate(key)?)));
+        for (key, value) in items.chain(rates) {
+            let number = value
+                .split_once(':')
+                .map_or(value, |(partition, _)| partition);
+            let zeros = split_zeros(number).map_or(0, |(zeros, _)| zeros);
+            let version = zeros.div_ceil(ZEROS_PER_VERSION);
+            if version > VERSION {
+                let value = value.to_owned();
+                return Err(Failure::LaterMarks {
+                    key,
+                    value,
+                    version,
+                });
+            }
+        }
+        Ok(())
     }
 
     /// The operator's `*` throttles every replica already, and Kafka allows no other entry beside it.
@@ -262,6 +297,11 @@ fn parse_rate(value: &str) -> Option<(Owner, u64)> {
         owners.into_iter().find(|owner| *owner as usize == zeros)?,
         rate,
     ))
+}
+
+/// Whether we wrote this value of a cluster-wide rate.
+pub fn is_our_rate(value: &str) -> bool {
+    parse_rate(value).is_some()
 }
 
 /// The value that is set for this broker alone.

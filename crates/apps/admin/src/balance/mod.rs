@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep};
 
 pub use cancel::{Cancelled, cancel};
 pub use execution::execute;
-pub use marks::is_draining;
+pub use marks::{is_draining, is_our_rate};
 pub use proposal::{DirMove, Goal, Proposal, propose};
 pub use status::{Obstacle, Status, Transfer};
 
@@ -80,6 +80,18 @@ pub enum Failure {
     Rejoined(i32),
     #[error("topic {0} has replicas on disk, but this principal may not describe it")]
     HiddenTopic(String),
+    #[error(
+        "node {0} is running, but is not listed as a broker on this listener; connect through a listener that it has"
+    )]
+    NotListed(i32),
+    #[error(
+        "{value} in {key} is a throttle mark of version {version}; use the newer Milena that wrote it, or remove the leading zeros"
+    )]
+    LaterMarks {
+        key: &'static str,
+        value: String,
+        version: usize,
+    },
 }
 
 impl Failure {
@@ -153,11 +165,13 @@ impl State {
                 return Err(Failure::incomplete(format!("topic {name}"), error));
             }
         }
-        Ok(State {
+        let state = State {
             snapshot,
             ongoing,
             cost: Duration::ZERO,
-        })
+        };
+        state.check_mark_versions()?;
+        Ok(state)
     }
 
     /// Fetches the state, and retries for `default.api.timeout.ms`.

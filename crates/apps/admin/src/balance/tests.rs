@@ -417,3 +417,54 @@ fn continuous_replaces_one_lost_broker_and_never_several() {
         Decision::Hold(_)
     ));
 }
+
+#[test]
+fn marks_of_a_later_version_are_refused() {
+    let mut snapshot = cluster(3, &[&[1, 2]]);
+    set(
+        &mut snapshot.default_configs,
+        Level::Cluster,
+        LEADER_RATE,
+        "0001000",
+    );
+    assert_eq!(
+        state(&snapshot).our_rate(),
+        Some((Owner::Cancellation, 1000))
+    );
+    let mut later_rate = snapshot.clone();
+    set(
+        &mut later_rate.default_configs,
+        Level::Cluster,
+        DIR_RATE,
+        "00001000",
+    );
+    set_list(&mut snapshot, LEADER_REPLICAS, "0:1,00007:3");
+    for later in [later_rate, snapshot] {
+        assert!(matches!(
+            State::new(later),
+            Err(Failure::LaterMarks { version: 2, .. })
+        ));
+    }
+}
+
+#[test]
+fn an_unlisted_broker_counts_as_running_while_it_fetches_metadata() {
+    for (last_fetch_timestamp, is_running) in [(99_000, true), (10_000, false)] {
+        let mut snapshot = cluster(3, &[&[1, 3]]);
+        snapshot.brokers.remove(&3);
+        snapshot
+            .quorum
+            .as_mut()
+            .unwrap()
+            .observers
+            .push(ReplicaState {
+                replica_id: 3,
+                last_fetch_timestamp,
+                ..Default::default()
+            });
+        let state = state(&snapshot);
+        assert_eq!(Standing::of(&state, 3).unwrap().is_running, is_running);
+        let checked = decommission::check(&state, 3, None);
+        assert_eq!(matches!(checked, Err(Failure::NotListed(3))), is_running);
+    }
+}

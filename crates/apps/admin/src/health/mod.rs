@@ -21,8 +21,8 @@ pub use safe_to_stop::safe_to_stop;
 
 use crate::Snapshot;
 
-/// Writes the command line for a Kafka tool, given its name (`kafka-topics`) and its arguments. It adds the options
-/// that connect to the cluster.
+/// Writes the command line for a tool, given its name (`kafka-topics`, `balance`) and its arguments. It adds the
+/// options that connect to the cluster.
 pub type CommandLine<'a> = &'a dyn Fn(&str, &str) -> String;
 
 /// Joins a program, its connection options and the arguments from a remedy in the order that the program accepts.

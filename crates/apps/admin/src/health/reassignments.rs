@@ -4,51 +4,118 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::report::partitions_have;
 use super::{CommandLine, Report, abbreviated, brokers, quorum};
-use crate::Snapshot;
+use crate::balance::{State, Status, is_our_rate, name};
 use crate::configs::{Configs, Level};
+use crate::reassignments::Reassignments;
 use crate::throttles::{FOLLOWER_RATE, LEADER_RATE};
+use crate::{Snapshot, TopicPartition};
 
 const ABOUT: &str = "reassignments";
 
 pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
     let ongoing = match &snapshot.reassignments {
-        Ok(ongoing) if ongoing.is_empty() => return leftover_throttles(snapshot, command, report),
         Ok(ongoing) => ongoing,
         Err(_) if quorum::is_unavailable(snapshot) => {
             return report.not_checked(ABOUT, "no active controller responds");
         }
         Err(error) => return report.not_checked(ABOUT, error),
     };
+    let status = match State::new(snapshot.clone()) {
+        Ok(state) => Status::of(&state),
+        Err(failure) => {
+            report.not_checked(ABOUT, format!("the moves of milena balance: {failure}"));
+            Status::default()
+        }
+    };
+    let ours: BTreeSet<&TopicPartition> = status
+        .transfers
+        .iter()
+        .map(|transfer| &transfer.partition)
+        .collect();
+    let mut others = ongoing.clone();
+    others.retain(|partition, _| !ours.contains(partition));
+    let remedies = [
+        "cancel the reassignment with kafka-reassign-partitions --cancel".to_owned(),
+        command("kafka-reassign-partitions", "--list"),
+    ];
+    in_progress(
+        snapshot,
+        targets(&others),
+        "a reassignment",
+        remedies,
+        report,
+    );
+    let moves = status.transfers.iter();
+    let moves = moves
+        .map(|transfer| (&transfer.partition, &transfer.adding[..]))
+        .collect();
+    let what = if status.is_automatic {
+        "a move of the automatic balancer"
+    } else {
+        "a move of milena balance or decommission"
+    };
+    let cancel = command("balance", "--cancel");
+    let remedies = [
+        format!("cancel all moves with `{cancel}`"),
+        command("balance", "--status"),
+    ];
+    in_progress(snapshot, moves, what, remedies, report);
+    if status.has_idle_throttles {
+        report.advice(
+            ABOUT,
+            "The throttles of milena balance or decommission are set, but none of their moves is in progress.",
+            format!("If that command was interrupted, run it again to resume, or remove its throttles with `{cancel}`."),
+        );
+    }
+    if ongoing.is_empty() && status.transfers.is_empty() {
+        leftover_throttles(snapshot, command, report);
+    }
+}
+
+/// The brokers that get a copy of each partition.
+type Targets<'a> = BTreeMap<&'a TopicPartition, &'a [i32]>;
+
+fn targets(reassignments: &Reassignments) -> Targets<'_> {
+    let all = reassignments.iter();
+    all.map(|(partition, ongoing)| (partition, &ongoing.adding[..]))
+        .collect()
+}
+
+/// `cancel` says how to cancel these moves, and `list` is the command that shows them.
+fn in_progress(
+    snapshot: &Snapshot,
+    moves: Targets<'_>,
+    what: &str,
+    [cancel, list]: [String; 2],
+    report: &mut Report,
+) {
     let offline = brokers::offline(snapshot);
-    let (mut moving, mut blocked, mut targets) = (Vec::new(), Vec::new(), BTreeSet::new());
-    for ((topic, index), reassignment) in ongoing {
-        let missing: Vec<i32> = reassignment
-            .adding
-            .iter()
-            .copied()
-            .filter(|id| offline.contains(id))
-            .collect();
-        let state = if missing.is_empty() {
+    let (mut moving, mut blocked, mut missing) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for (partition, adding) in moves {
+        let mut stopped = adding.iter().filter(|id| offline.contains(id)).peekable();
+        let state = if stopped.peek().is_none() {
             &mut moving
         } else {
             &mut blocked
         };
-        state.push(format!("{topic}-{index}"));
-        targets.extend(missing);
+        state.push(name(partition));
+        missing.extend(stopped.copied());
     }
     if !blocked.is_empty() {
-        let targets = abbreviated(targets);
+        let missing = abbreviated(missing);
         report.problem(
             ABOUT,
-            format!("{} a reassignment to broker {targets}, which is offline.", partitions_have(&blocked)),
-            format!("Start broker {targets}, or cancel the reassignment with kafka-reassign-partitions --cancel."),
+            format!(
+                "{} {what} to broker {missing}, which is offline.",
+                partitions_have(&blocked)
+            ),
+            format!("Start broker {missing}, or {cancel}."),
         );
     }
     if !moving.is_empty() {
-        let list = command("kafka-reassign-partitions", "--list");
         report.advice(
             ABOUT,
-            format!("{} a reassignment in progress.", partitions_have(&moving)),
+            format!("{} {what} in progress.", partitions_have(&moving)),
             format!(
                 "No action is needed. If `{list}` shows no progress, check the throttles and disks."
             ),
@@ -61,6 +128,7 @@ fn leftover_throttles(snapshot: &Snapshot, command: CommandLine<'_>, report: &mu
         let is_set = |key: &&str| {
             let rate = configs
                 .set_at(level, key)
+                .filter(|rate| level != Level::Cluster || !is_our_rate(rate))
                 .and_then(|rate| rate.parse::<i64>().ok());
             rate.is_some_and(|rate| rate < i64::MAX)
         };

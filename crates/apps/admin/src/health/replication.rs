@@ -46,7 +46,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
     factors(snapshot, report);
     lowered_factors(snapshot, report);
     partitions(snapshot, report);
-    single_replicas(snapshot, report);
+    single_replicas(snapshot, command, report);
     leader_imbalance(snapshot, command, report);
 }
 
@@ -205,12 +205,17 @@ fn partitions(snapshot: &Snapshot, report: &mut Report) {
     }
 }
 
-fn single_replicas(snapshot: &Snapshot, report: &mut Report) {
+fn single_replicas(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
     let single = snapshot
         .partitions()
         .filter(|(_, _, partition)| partition.replicas.len() == 1);
     let topics: BTreeSet<&str> = single.map(|(topic, _, _)| topic).collect();
-    if snapshot.brokers.len() > 1 && !topics.is_empty() {
+    if let Some(first) = topics.first().filter(|_| snapshot.brokers.len() > 1) {
+        let factor = snapshot.brokers.len().min(3);
+        let raise = command(
+            "balance",
+            &format!("--topic {first} --replication-factor {factor} --execute"),
+        );
         report.advice(
             ABOUT,
             format!(
@@ -219,7 +224,7 @@ fn single_replicas(snapshot: &Snapshot, report: &mut Report) {
                 counted(topics.len(), "topic has", "topics have"),
                 abbreviated(topics)
             ),
-            "Add replicas with a reassignment, and set default.replication.factor for new topics.",
+            format!("Add replicas to each, as in `{raise}`, and set default.replication.factor for new topics."),
         );
     }
 }

@@ -1,10 +1,13 @@
 //! Balancing and decommissioning: the moves in progress, the brokers that are being drained, and the plan.
 
+use std::sync::Arc;
+
 use maud::{Markup, html};
 use milena_admin::balance::decommission::{self, Standing};
 use milena_admin::balance::{
     BrokerChange, Failure, Goal, Proposal, State, Status, Transfer, is_draining, name, propose,
 };
+use tokio::task::spawn_blocking;
 
 use crate::parts::{ROWS_MAX, bytes, choice, left, many, right, search, span, table};
 use crate::trouble::Trouble;
@@ -28,13 +31,18 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
             Failure::Request(error) | Failure::Incomplete { error, .. } => Trouble::from(error),
             other => Trouble::wrong(other.to_string()),
         })?;
-    let (proposal, command) = match broker {
-        Some(id) => (
-            decommission::check(&state, id, None),
-            format!("decommission --broker {id}"),
-        ),
-        None => (propose(&state, &Goal::Balance, None), "balance".to_owned()),
+    // Planning takes seconds in a large cluster, so it is done only when the form is submitted.
+    let is_requested = visit.query.get("broker").is_some() && visit.query.get("refresh").is_none();
+    let state = Arc::new(state);
+    let proposal = if is_requested {
+        Some(proposal(Arc::clone(&state), broker).await)
+    } else {
+        None
     };
+    let command = broker.map_or("balance".to_owned(), |id| {
+        format!("decommission --broker {id}")
+    });
+    let refresh = format!("{}?broker={field}&refresh=1", PAGE.path);
     let brokers = state.snapshot.brokers.keys();
     let goals: Vec<(String, String)> = brokers
         .map(|id| (id.to_string(), format!("Decommission broker {id}")))
@@ -48,18 +56,29 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     Shown::page(
         "Balance",
         html! {
-            div id="now" data-fresh="5" { (progress(&Status::of(&state))) (decommissions(&state, broker)) }
+            div id="now" data-fresh="5" data-from=(refresh) { (progress(&Status::of(&state))) (decommissions(&state, broker)) }
             h2 { "Plan" }
             (search(PAGE.path, "Show the plan", choice("Goal", "broker", &options, &field)))
             @match &proposal {
-                Ok(proposal) => {
+                None => {},
+                Some(Ok(proposal)) => {
                     (plan(proposal))
                     div.line { code { (visit.tools.milena(&command)) " --execute" } }
                 }
-                Err(failure) => p { "This is not possible now: " (failure) "." },
+                Some(Err(failure)) => p { "This is not possible now: " (failure) "." },
             }
         },
     )
+}
+
+/// Runs the planner on another thread, because one thread serves all pages.
+async fn proposal(state: Arc<State>, broker: Option<i32>) -> Result<Proposal, String> {
+    let planned = spawn_blocking(move || match broker {
+        Some(id) => decommission::check(&state, id, None),
+        None => propose(&state, &Goal::Balance, None),
+    });
+    let planned = planned.await.map_err(|error| error.to_string())?;
+    planned.map_err(|failure| failure.to_string())
 }
 
 fn progress(status: &Status) -> Markup {

@@ -53,7 +53,12 @@ impl Tools {
 
     /// Returns the command line in the remedy of a health check.
     pub fn remedy(&self, tool: &str, arguments: &str) -> String {
-        milena_admin::health::command_line(&format!("{tool}.sh"), &self.connection, arguments)
+        let program = if tool.starts_with("kafka-") {
+            format!("{tool}.sh")
+        } else {
+            format!("milena {tool}")
+        };
+        milena_admin::health::command_line(&program, &self.connection, arguments)
     }
 
     /// Returns the line of a command that only Milena has.

@@ -1,0 +1,221 @@
+//! More findings of `milena doctor` on real nodes, each with its remedy: moves, replicas, disks and properties files.
+
+use std::fs;
+use std::net::TcpListener;
+
+use milena_base::Uuid;
+use milena_node_dirs::format::InitialControllers;
+use milena_records::Codec;
+use milena_testkit::free_ports;
+
+use crate::balance::{fill, homes, run, spawn, start};
+use crate::cluster::until;
+use crate::doctor::{doctor, expect, expect_among, single_node};
+use crate::node::Home;
+use crate::recover_quorum::properties_file;
+use crate::wire::{Wire, batch};
+
+const ONE_CONTROLLER: &str = "advice The cluster has 1 controller";
+/// The settings with which two or three brokers have no finding but [`ONE_CONTROLLER`].
+const SETTINGS: [(&str, &str); 6] = [
+    ("offsets.topic.replication.factor", "2"),
+    ("transaction.state.log.replication.factor", "2"),
+    ("share.coordinator.state.topic.replication.factor", "2"),
+    ("broker.session.timeout.ms", "3000"),
+    ("broker.heartbeat.interval.ms", "500"),
+    ("log.segment.bytes", "1048576"),
+];
+
+#[test]
+fn moves_and_throttles_of_an_interrupted_balance_are_recognized() {
+    let homes = homes(2, &free_ports::<1>(), &SETTINGS);
+    let mut nodes = start(&homes);
+    let (second, first) = (nodes.pop().unwrap(), &nodes[0]);
+    let server = &first.address;
+    run(
+        first,
+        "kafka-topics --create --topic t --replica-assignment 1",
+    );
+    fill(first, "t", 8);
+    let single = "advice 1 topic has replication factor 1 (t)";
+    let mut command = spawn(
+        first,
+        "balance --topic t --replication-factor 2 --execute --throttle 1000",
+    );
+    let moving =
+        "advice 1 partition (t-0) has a move of milena balance or decommission in progress";
+    expect(server, &[ONE_CONTROLLER, moving])[1].apply(&homes[0]);
+    command.kill().unwrap();
+    command.wait().unwrap();
+
+    second.stop();
+    let blocked = "problem 1 partition (t-0) has a move of milena balance or decommission to broker 2, which is offline";
+    expect_among(server, blocked).apply(&homes[0]);
+    let _second = homes[1].start();
+    expect(server, &[ONE_CONTROLLER, single])[1].apply(&homes[0]);
+    expect(server, &[ONE_CONTROLLER]);
+
+    run(
+        first,
+        "kafka-configs --alter --entity-type brokers --entity-default --add-config leader.replication.throttled.rate=01000",
+    );
+    expect(
+        server,
+        &[ONE_CONTROLLER, "advice The throttles of milena balance"],
+    )[1]
+    .apply(&homes[0]);
+    expect(server, &[ONE_CONTROLLER]);
+}
+
+#[test]
+fn partitions_without_enough_replicas_recover_when_the_named_broker_starts() {
+    let homes = homes(2, &free_ports::<1>(), &SETTINGS);
+    let mut nodes = start(&homes);
+    let (second, first) = (nodes.pop().unwrap(), &nodes[0]);
+    for topic in [
+        "alone --replica-assignment 2",
+        "strict --replica-assignment 1:2 --config min.insync.replicas=2",
+        "lax --replica-assignment 1:2",
+    ] {
+        run(first, &format!("kafka-topics --create --topic {topic}"));
+    }
+    second.stop();
+    for finding in [
+        "problem 1 partition (alone-0) has no leader",
+        "problem 1 partition (strict-0) has fewer in-sync replicas than min.insync.replicas",
+        "problem 1 partition (lax-0) has only one in-sync replica",
+    ] {
+        assert_eq!(
+            expect_among(&first.address, finding).remedy,
+            "Start broker 2."
+        );
+    }
+    let _second = homes[1].start();
+    expect(
+        &first.address,
+        &[ONE_CONTROLLER, "advice 1 topic has replication factor 1"],
+    );
+}
+
+#[test]
+fn a_shared_address_and_unreplicated_internal_topics_are_fixed_in_the_properties() {
+    let mut homes = homes(2, &free_ports::<1>(), &SETTINGS);
+    let first = homes[0].start();
+    let correct = homes[1].properties.clone();
+    let key = "offsets.topic.replication.factor";
+    homes[1].properties.set(key, "1");
+    let second = homes[1].start();
+    let found = expect(
+        &first.address,
+        &[
+            ONE_CONTROLLER,
+            "advice Internal topics will be created with one replica",
+        ],
+    );
+    assert!(found[1].remedy.contains(&format!("{key}=2")), "{found:?}");
+    second.stop();
+
+    homes[1].properties.set(key, "2");
+    homes[1].properties.set(
+        "advertised.listeners",
+        format!("PLAINTEXT://{}", first.address),
+    );
+    let second = homes[1].start();
+    expect_among(&first.address, "problem Brokers 1, 2 all advertise");
+    second.stop();
+    homes[1].properties = correct;
+    let _second = homes[1].start();
+    expect(&first.address, &[ONE_CONTROLLER]);
+}
+
+#[test]
+fn an_offline_log_directory_is_found_until_its_disk_is_replaced() {
+    let mut homes = homes(2, &free_ports::<1>(), &SETTINGS);
+    let disk = homes[1].path().join("second");
+    let dirs = format!("{},{}", homes[1].data().display(), disk.display());
+    homes[1].properties.set("log.dirs", dirs);
+    let file = properties_file(&homes[1]);
+    let format = |home: &Home| doctor(&[&file]).0[0].apply(home);
+    format(&homes[1]);
+    let mut nodes = start(&homes);
+    let (second, first) = (nodes.pop().unwrap(), &nodes[0]);
+    run(
+        first,
+        "kafka-topics --create --topic t --replica-assignment 2:1,2:1",
+    );
+    expect(&first.address, &[ONE_CONTROLLER]);
+    let partition = i32::from(disk.join("t-1").exists());
+    fs::remove_dir_all(&disk).unwrap();
+    // The broker notices the loss when it rolls a segment.
+    until("the directory is offline", || {
+        let records = batch(&[&[0; 600_000]], 1, Codec::NONE);
+        let request = crate::replication::records::produce("t", partition, &records, 1);
+        Wire::connect(&second.address).try_call(&request, 9);
+        homes[1].log().contains("second is offline").then_some(())
+    });
+    expect_among(
+        &first.address,
+        &format!(
+            "problem The log directory {} of broker 2 is offline",
+            disk.display()
+        ),
+    );
+    second.stop();
+    format(&homes[1]);
+    let _second = homes[1].start();
+    until("only advice is left", || {
+        let (findings, _) = doctor(&["--bootstrap-server", &first.address]);
+        findings
+            .iter()
+            .all(|finding| finding.text.starts_with("advice"))
+            .then_some(())
+    });
+}
+
+#[test]
+fn mistakes_in_a_properties_file_are_found_until_they_are_corrected() {
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = taken.local_addr().unwrap().port();
+    let mut home = single_node().with("log.retention.ms", "1000000");
+    let correct = home.properties.clone();
+    let listeners = correct.get("listeners").unwrap();
+    let in_use = listeners.replacen("127.0.0.1:0", &format!("127.0.0.1:{port}"), 1);
+    let other = Home::unformatted().with("node.id", "2");
+    other.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Standalone);
+    let foreign = other.data().display().to_string();
+    for (key, value, text, remedy) in [
+        (
+            "num.partitons",
+            "3",
+            "advice num.partitons has no effect",
+            "num.partitions",
+        ),
+        (
+            "log.retention.hours",
+            "1",
+            "advice log.retention.hours has no effect because",
+            "Remove one",
+        ),
+        (
+            "listeners",
+            &in_use,
+            "problem Port",
+            "change the listener's port",
+        ),
+        (
+            "log.dirs",
+            &foreign,
+            "problem The log directories do not belong",
+            "Correct node.id or log.dirs",
+        ),
+    ] {
+        home.properties.set(key, value);
+        let (findings, _) = doctor(&[&properties_file(&home)]);
+        assert!(
+            matches!(&findings[..], [only] if only.text.starts_with(text) && only.remedy.contains(remedy)),
+            "{findings:?}"
+        );
+        home.properties = correct.clone();
+        assert!(doctor(&[&properties_file(&home)]).0.is_empty());
+    }
+}
