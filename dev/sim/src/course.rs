@@ -19,6 +19,7 @@ const CONVERGES_WITHIN: Time = 90 * SECOND;
 impl World {
     pub fn look(&mut self) {
         self.recover();
+        self.move_replicas();
         let checked = self.nodes.iter().try_for_each(transaction_checks::are_kept);
         self.check(checked);
         let checked = self.elections_end();
@@ -47,7 +48,11 @@ impl World {
 
     fn starting(&mut self) {
         let serve = |n: &crate::node::Node| n.live.as_ref().is_some_and(|live| live.unfenced);
-        if self.nodes.iter().all(serve) {
+        let mut first = self
+            .nodes
+            .iter()
+            .filter(|n| !self.plan.joins_later(n.index));
+        if first.all(serve) {
             self.note("---", "all serve");
             self.phase = Phase::Creating;
             for index in 0..self.clients.len() {
@@ -119,7 +124,9 @@ impl World {
                 ));
             }
         }
-        self.misplaced().or_else(|| self.lagging())
+        self.unmoved()
+            .or_else(|| self.misplaced())
+            .or_else(|| self.lagging())
     }
 
     /// Replicas that are still moving, or are not in the directory that the metadata names.
@@ -174,6 +181,7 @@ impl World {
     }
 
     fn end_checks(&mut self) -> Check {
+        self.scaling_is_complete()?;
         self.partition_checks.all_equal(&self.nodes)?;
         let ops = self.clients.iter().flat_map(|c| c.actor.history());
         let ops: Vec<Op> = ops.cloned().collect();

@@ -79,7 +79,8 @@ impl World {
             Some(all[index as usize].2.clone())
         };
         match pick {
-            Pick::Node(node) => Some(node),
+            // A shrunk plan may have fewer nodes.
+            Pick::Node(node) => (node < self.nodes.len()).then_some(node),
             Pick::Controller => self.controller(),
             Pick::Seen => None,
             Pick::Leader(number) => usize::try_from(chosen(number)?.leader - 1).ok(),
@@ -125,6 +126,7 @@ impl World {
                 | Kind::Isolate { .. }
                 | Kind::Part { .. }
                 | Kind::Voter
+                | Kind::Scale(_)
                 | Kind::Copy
                 | Kind::Remake { .. }
                 | Kind::Trim { .. }
@@ -247,6 +249,7 @@ impl World {
     /// Injects disk data losses and admin changes to topics.
     fn take_or_change(&mut self, node: usize, kind: Kind) {
         match kind {
+            Kind::Scale(scale) => self.scale(node, scale),
             Kind::Copy => self.copy_disk(node),
             Kind::LyingDisk { time } => self.lie_about_sync(node, time),
             Kind::Blackout {

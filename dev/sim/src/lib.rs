@@ -32,6 +32,7 @@ pub mod plan;
 mod producers;
 pub mod quorum_checks;
 mod rot;
+mod scaling;
 mod serve;
 pub mod shrink;
 pub mod signs;
@@ -101,7 +102,7 @@ fn run_it(plan: &Plan, transcript: Transcript) -> Outcome {
     if let Some(why) = why {
         world.check(broken("it-begins", why));
     }
-    for node in 0..world.nodes.len() {
+    for node in (0..world.nodes.len()).filter(|node| !plan.joins_later(*node)) {
         let at = world.prng.below(200 * MILLI);
         world.at(at, Event::Boot { node });
     }

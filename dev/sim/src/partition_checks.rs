@@ -93,6 +93,8 @@ pub struct PartitionChecks {
     replicas: BTreeMap<(usize, TopicIdPartition), Replica>,
     /// The records of each replica of a keyed topic after its last cleaning, with the node's incarnation.
     cleaned: BTreeMap<(usize, TopicIdPartition), (u32, Kept)>,
+    /// Replicas that a reassignment removes. If the node gets the partition again, its log starts empty.
+    moved_away: BTreeSet<(usize, TopicIdPartition)>,
     /// Where each value was committed.
     places: BTreeMap<u64, (TopicIdPartition, i64)>,
     pub epochs_led: u64,
@@ -114,6 +116,18 @@ impl PartitionChecks {
 
     pub fn delete(&mut self, topic: Uuid) {
         self.deleted.insert(topic);
+    }
+
+    pub fn move_away(&mut self, node: usize, id: TopicIdPartition) {
+        self.moved_away.insert((node, id));
+    }
+
+    /// Forgets a replica that was moved away and has started again, so that its new log is verified from the start.
+    fn forget_if_recreated(&mut self, key: (usize, TopicIdPartition), hosted: &Hosted) {
+        if self.moved_away.contains(&key) && hosted.partition.offsets().log_end == Offset::ZERO {
+            self.replicas.remove(&key);
+            self.cleaned.remove(&key);
+        }
     }
 
     pub fn is_deleted(&self, topic: Uuid) -> bool {
@@ -160,6 +174,7 @@ impl PartitionChecks {
             return Ok(());
         };
         for (id, hosted) in live.broker.partitions.all_open() {
+            self.forget_if_recreated((node.index, id), &hosted);
             let role = hosted.partition.role();
             let leads = if role.offline {
                 // The same event may have committed something before the disk failed.

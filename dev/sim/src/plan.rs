@@ -4,12 +4,15 @@
 mod changes;
 mod extras;
 mod losses;
+mod scaling;
 mod scenes;
 mod standalone;
 
 use std::fmt;
 
 use milena_base::{Plant, Prng};
+
+pub use scaling::Scale;
 
 /// Virtual time in nanoseconds since the run began.
 pub type Time = u64;
@@ -208,6 +211,8 @@ pub enum Kind {
     Move { partition: u64 },
     /// The node is removed from the quorum's voters, or added back (KIP-853).
     Voter,
+    /// The broker joins the cluster, is drained, or is filled again.
+    Scale(Scale),
     /// Its disk is backed up for [`Loss::Older`].
     Copy,
     /// All nodes stop together and restart at different times within `spread`, in an order derived from the number.
@@ -284,6 +289,9 @@ impl Plan {
         if let Some(plan) = standalone::plan(seed, &shape) {
             return plan;
         }
+        if let Some(plan) = scaling::plan(seed, &shape) {
+            return plan;
+        }
         let mut faults = if prng.chance(1, 2) {
             scenes::draw(&mut shape, &mut prng)
         } else {
@@ -342,6 +350,7 @@ impl Kind {
             | Kind::Io { .. }
             | Kind::Move { .. }
             | Kind::Voter
+            | Kind::Scale(_)
             | Kind::Copy
             | Kind::Remake { .. }
             | Kind::Trim { .. }

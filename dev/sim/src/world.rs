@@ -15,6 +15,7 @@ use crate::node::Node;
 use crate::partition_checks::{Broken, Check, PartitionChecks};
 use crate::plan::{Plan, SECOND, Time};
 use crate::quorum_checks::QuorumChecks;
+use crate::scaling::Scaling;
 use crate::signs::Signs;
 use crate::transcript::Transcript;
 
@@ -161,6 +162,7 @@ pub struct World {
     pub partition_checks: PartitionChecks,
     pub quorum_checks: QuorumChecks,
     pub rights: Rights,
+    pub scaling: Scaling,
     pub signs: Signs,
     /// Whether a disk was corrupted, so that readers may see a bad checksum.
     pub has_rotted: bool,
@@ -197,6 +199,7 @@ impl World {
             prng,
             quorum_checks: QuorumChecks::default(),
             rights: Rights::default(),
+            scaling: Scaling::default(),
             signs: Signs::default(),
             has_rotted: false,
             remade: 0,

@@ -1,6 +1,7 @@
 //! Runs a few seeds, as a short version of `cargo xtask sim`.
 
 mod invariants;
+mod scaling;
 
 use std::ops::Range;
 
