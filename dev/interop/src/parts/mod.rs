@@ -361,6 +361,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         mirror::run,
     ),
     (
+        "operations-long",
+        "the commands of docs/operations that add and remove a broker, restore a backup, and secure the cluster",
+        operations::run_long,
+    ),
+    (
         "scaling",
         "three nodes become five and three again under load, and three Milena nodes replace three of Apache Kafka",
         scaling::run,

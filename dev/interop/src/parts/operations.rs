@@ -1,5 +1,6 @@
 //! Runs the commands of `docs/operations` against three nodes under load: setup, a rolling restart, the replacement of
-//! a controller, and the recovery of a lost quorum. Every acknowledged record has to survive.
+//! a controller, and the recovery of a lost quorum. The long part adds and removes a broker, restores a backup at other
+//! addresses, and secures the cluster. Every acknowledged record has to survive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -13,70 +14,161 @@ const SETUP: &str = include_str!("../../../../docs/operations/setup.md");
 const RESTART: &str = include_str!("../../../../docs/operations/rolling-restart.md");
 const REPLACE: &str = include_str!("../../../../docs/operations/replace.md");
 const RECOVER: &str = include_str!("../../../../docs/operations/recover-quorum.md");
+const SCALING: &str = include_str!("../../../../docs/operations/scaling.md");
+const BACKUP: &str = include_str!("../../../../docs/operations/backup.md");
+const SECURE: &str = include_str!("../../../../docs/operations/secure.md");
 
 const NODES: [usize; 3] = [1, 2, 3];
 const TIMEOUT: Duration = Duration::from_secs(90);
 const LOAD: &str = "--bootstrap-server kafka1:9092,kafka2:9092,kafka3:9092 --topic load";
+/// The bootstrap servers of the manual, with the longest first.
+const SERVERS: [&str; 4] = [
+    "kafka1:9092,kafka2:9092,kafka3:9092",
+    "kafka1:9092,kafka2:9092",
+    "kafka1:9092",
+    "localhost:9092",
+];
 
 pub fn run() -> Result<(), String> {
+    let mut cluster = set_up()?;
+    rolling_restart(&mut cluster, None)?;
+    replace_controller(&mut cluster)?;
+    cluster.wait_for_writes("the replacement")?;
+    for id in NODES {
+        cluster.stop(id, End::Killed)?;
+    }
+    recover_quorum(&mut cluster)?;
+    cluster.wait_for_writes("the recovery")?;
+    cluster.check_records()
+}
+
+pub fn run_long() -> Result<(), String> {
+    let mut cluster = set_up()?;
+    scale(&mut cluster)?;
+    cluster.wait_for_writes("scaling")?;
+    back_up_and_restore(&mut cluster)?;
+    cluster.wait_for_writes("the restore")?;
+    secure(&mut cluster)?;
+    cluster.check_records()
+}
+
+fn set_up() -> Result<Cluster, String> {
     let mut cluster = Cluster {
         dir: tempfile::tempdir().map_err(text)?,
         ports: milena_testkit::free_ports(),
         variables: String::new(),
         servers: BTreeMap::new(),
+        producer: None,
+        secured: None,
     };
-    set_up(&mut cluster)?;
-    cluster.shell(
-        1,
-        &format!("milena kafka-topics {LOAD} --create --partitions 3"),
-    )?;
-    let producer = format!("exec \"$MILENA\" kafka-verifiable-producer {LOAD} --throughput 100");
-    let log = cluster.dir.path().join("producer.log");
-    let producer = Server::launch(Maker::Milena, cluster.bash(1, &producer)?, &log)?;
-    cluster.wait_for_writes("setup")?;
     for id in NODES {
-        cluster.stop(id, End::Clean)?;
-        cluster.start(&[id])?;
-        cluster.wait_for_writes("a restart")?;
+        cluster.write_properties(id)?;
     }
-    replace_controller(&mut cluster)?;
-    cluster.wait_for_writes("the replacement")?;
-    recover_quorum(&mut cluster)?;
-    cluster.wait_for_writes("the recovery")?;
-    producer.end(End::Killed)?;
-    let read =
-        format!("milena kafka-console-consumer {LOAD} --from-beginning --timeout-ms 10000 || true");
-    let read = cluster.shell(1, &read)?;
-    let read: BTreeSet<&str> = read.lines().collect();
-    let acknowledged = cluster.acknowledged()?;
-    if let Some(lost) = acknowledged.iter().find(|v| !read.contains(v.as_str())) {
-        return Err(format!("the acknowledged record {lost} is lost"));
-    }
-    println!("all {} acknowledged records were read", acknowledged.len());
-    Ok(())
-}
-
-fn set_up(cluster: &mut Cluster) -> Result<(), String> {
     let ids = format!("{}\ndeclare -p CLUSTER_ID VOTERS", block(SETUP, "VOTERS=")?);
-    for id in NODES {
-        let own = block(SETUP, "process.roles")?
-            .replace("node.id=1", &format!("node.id={id}"))
-            .replace("://kafka1:", "://:")
-            .replace("://:", &format!("://kafka{id}:"))
-            .replace("metrics.listener=:9404", "metrics.listener=127.0.0.1:0")
-            .replace("/var/lib/kafka", &cluster.home(id).display().to_string());
-        fs::create_dir(cluster.home(id)).map_err(text)?;
-        let file = cluster.home(id).join("server.properties");
-        fs::write(file, cluster.localized(&own)).map_err(text)?;
-    }
     cluster.variables = cluster.shell(1, &ids)?;
     for id in NODES {
         cluster.shell(id, line(SETUP, "kafka-storage format")?)?;
     }
     cluster.start(&NODES)?;
-    cluster
-        .shell(1, line(SETUP, "describe --status")?)
-        .map(drop)
+    cluster.shell(1, line(SETUP, "describe --status")?)?;
+    cluster.shell(
+        1,
+        &format!("milena kafka-topics {LOAD} --create --partitions 4"),
+    )?;
+    cluster.produce(1)?;
+    cluster.wait_for_writes("setup")?;
+    Ok(cluster)
+}
+
+/// Restarts each node, with the file of a step of `milena secure` if one is given.
+fn rolling_restart(cluster: &mut Cluster, step: Option<usize>) -> Result<(), String> {
+    for id in NODES {
+        let check = line(RESTART, "--safe-to-stop")?.replace("stop 1", &format!("stop {id}"));
+        cluster.repeat(id, &check)?;
+        cluster.stop(id, End::Clean)?;
+        if let Some(step) = step {
+            cluster.shell(
+                id,
+                &format!("cp /etc/kafka/secure/node-{id}/step-{step}.properties server.properties"),
+            )?;
+        }
+        cluster.start(&[id])?;
+        cluster.wait_for_writes("a restart")?;
+    }
+    Ok(())
+}
+
+fn scale(cluster: &mut Cluster) -> Result<(), String> {
+    cluster.write_properties(4)?;
+    cluster.shell(
+        4,
+        "sed -i 's/broker,controller/broker/; s/,CONTROLLER:.*//' server.properties",
+    )?;
+    cluster.shell(4, line(REPLACE, "--ignore-formatted")?)?;
+    cluster.start(&[4])?;
+    cluster.shell(1, block(SCALING, "milena balance")?)?;
+    cluster.shell(4, "ls -d data/load-*")?;
+    for factor in ["4", "3"] {
+        let command = line(SCALING, "--replication-factor")?.replace("orders", "load");
+        cluster.shell(1, &command.replace("factor 3", &format!("factor {factor}")))?;
+    }
+    let decommission = line(SCALING, "milena decommission")?;
+    cluster.shell(
+        1,
+        &format!("{decommission} --no-wait | grep 'safe to stop'"),
+    )?;
+    cluster.stop(4, End::Clean)?;
+    cluster.shell(1, &format!("{decommission} | grep 'is unregistered'"))?;
+    cluster.shell(1, block(SCALING, "balancer.mode")?).map(drop)
+}
+
+fn back_up_and_restore(cluster: &mut Cluster) -> Result<(), String> {
+    cluster.stop_producer()?;
+    for id in NODES.into_iter().rev() {
+        // The last nodes have no quorum left for a controlled shutdown.
+        cluster.stop(id, if id == 3 { End::Clean } else { End::Killed })?;
+    }
+    cluster.ports = milena_testkit::free_ports();
+    for id in NODES {
+        cluster.shell(id, line(BACKUP, "tar -c")?)?;
+        fs::remove_dir_all(cluster.home(id).join("data")).map_err(text)?;
+        cluster.shell(id, line(BACKUP, "tar -x")?)?;
+        cluster.write_properties(id)?;
+    }
+    recover_quorum(cluster)?;
+    cluster.produce(2)
+}
+
+fn secure(cluster: &mut Cluster) -> Result<(), String> {
+    // The new listeners need nine consecutive ports, and each free port is followed by four more.
+    let ports = milena_testkit::free_ports::<6>();
+    let port = ports.windows(2).find(|pair| pair[1] == pair[0] + 5);
+    let port = port.ok_or("there are no consecutive free ports")?[0];
+    for id in NODES {
+        cluster.shell(
+            id,
+            &format!("cp server.properties ../kafka1/kafka{id}.properties"),
+        )?;
+    }
+    cluster.shell(
+        1,
+        &format!("{} --port {port}", line(SECURE, "secure --existing")?),
+    )?;
+    for step in 1..=4 {
+        rolling_restart(cluster, Some(step))?;
+        if step == 2 {
+            cluster.secured = Some(port);
+            cluster.produce(3)?;
+        }
+    }
+    let add =
+        line(SECURE, "add-controller")?.replace("kafka1:9193", &format!("127.0.0.1:{}", port + 1));
+    let directory = "$(sed -n 's/^directory.id=//p' data/meta.properties)";
+    let remove =
+        format!("remove-controller --controller-id 3 --controller-directory-id={directory}");
+    cluster.shell(3, &add.replace("add-controller", &remove))?;
+    cluster.repeat(3, &add)?;
+    cluster.wait_for_writes("securing")
 }
 
 fn replace_controller(cluster: &mut Cluster) -> Result<(), String> {
@@ -94,18 +186,26 @@ fn replace_controller(cluster: &mut Cluster) -> Result<(), String> {
 }
 
 fn recover_quorum(cluster: &mut Cluster) -> Result<(), String> {
-    for id in NODES {
-        cluster.stop(id, End::Killed)?;
-    }
     cluster.shell(1, line(RECOVER, "--dry-run")?)?;
-    let recover = block(RECOVER, "server.properties\n")?;
-    cluster.shell(1, &format!("{} --confirm \"$CLUSTER_ID\"", recover.trim()))?;
+    for id in NODES {
+        let list = line(RECOVER, "--list-logs")?;
+        cluster.shell(id, &list.replace("logs-1", &format!("../kafka1/logs-{id}")))?;
+    }
+    let recover = line(RECOVER, "--logs ")?;
+    let printed = cluster.shell(1, &format!("{recover} --confirm \"$CLUSTER_ID\""))?;
+    let snapshot = printed
+        .lines()
+        .find_map(|line| line.strip_prefix("The new snapshot is "));
+    let snapshot = snapshot.ok_or_else(|| format!("no snapshot is named in {printed}"))?;
     for id in [2, 3] {
-        cluster.shell(id, "mv data/__cluster_metadata-0 .")?;
+        cluster.shell(
+            id,
+            &format!("SNAPSHOT={snapshot}\n{}", block(RECOVER, "$SNAPSHOT")?),
+        )?;
     }
     cluster.start(&NODES)?;
     for id in [2, 3] {
-        cluster.shell(id, line(REPLACE, "add-controller")?)?;
+        cluster.repeat(id, line(REPLACE, "add-controller")?)?;
     }
     Ok(())
 }
@@ -129,10 +229,13 @@ fn text(error: std::io::Error) -> String {
 }
 
 struct Cluster {
+    producer: Option<Server>,
     servers: BTreeMap<usize, Server>,
     dir: tempfile::TempDir,
     /// The client ports of the nodes, followed by their controller ports.
-    ports: [u16; 6],
+    ports: [u16; 8],
+    /// The TLS port of node 1, once the clients use it.
+    secured: Option<u16>,
     /// The shell variables that the setup page defines.
     variables: String,
 }
@@ -142,17 +245,45 @@ impl Cluster {
         self.dir.path().join(format!("kafka{id}"))
     }
 
-    /// Replaces the manual's addresses by those of this cluster.
-    fn localized(&self, text: &str) -> String {
-        let ports = self.ports.iter().enumerate();
-        ports.fold(text.to_owned(), |text, (at, port)| {
-            let documented = format!("kafka{}:{}", at % 3 + 1, 9092 + at / 3);
-            text.replace(&documented, &format!("127.0.0.1:{port}"))
-        })
+    fn write_properties(&self, id: usize) -> Result<(), String> {
+        let own = block(SETUP, "process.roles")?
+            .replace("node.id=1", &format!("node.id={id}"))
+            .replace("://kafka1:", "://:")
+            .replace("://:", &format!("://kafka{id}:"))
+            .replace("metrics.listener=:9404", "metrics.listener=127.0.0.1:0");
+        fs::create_dir_all(self.home(id)).map_err(text)?;
+        fs::write(
+            self.home(id).join("server.properties"),
+            self.localized(id, &own),
+        )
+        .map_err(text)
+    }
+
+    /// Replaces the manual's addresses and paths by those of a node of this cluster.
+    fn localized(&self, id: usize, text: &str) -> String {
+        let mut text = text.to_owned();
+        if let Some(port) = self.secured {
+            let secured =
+                format!("127.0.0.1:{port} --command-config /etc/kafka/secure/admin.properties");
+            text = SERVERS
+                .iter()
+                .fold(text, |text, servers| text.replace(servers, &secured));
+        }
+        text = text
+            .replace("localhost:9092", "kafka1:9092")
+            .replace("/etc/kafka", &self.dir.path().display().to_string())
+            .replace("/var/lib/kafka", &self.home(id).display().to_string());
+        self.ports
+            .iter()
+            .enumerate()
+            .fold(text, |text, (at, port)| {
+                let documented = format!("kafka{}:{}", at % 4 + 1, 9092 + at / 4);
+                text.replace(&documented, &format!("127.0.0.1:{port}"))
+            })
     }
 
     fn bash(&self, id: usize, script: &str) -> Result<Command, String> {
-        let (variables, script) = (&self.variables, self.localized(script));
+        let (variables, script) = (&self.variables, self.localized(id, script));
         let script = format!("milena() {{ \"$MILENA\" \"$@\"; }}\n{variables}\n{script}");
         let mut bash = Command::new("bash");
         bash.args(["-ec", &script]).current_dir(self.home(id));
@@ -170,6 +301,55 @@ impl Cluster {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
+    /// Runs a command until it succeeds.
+    fn repeat(&self, id: usize, script: &str) -> Result<(), String> {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            match self.shell(id, script) {
+                Err(_) if Instant::now() < deadline => {
+                    std::thread::sleep(Duration::from_millis(200))
+                }
+                result => return result.map(drop),
+            }
+        }
+    }
+
+    /// Replaces the producer by one whose values have this prefix.
+    fn produce(&mut self, prefix: u32) -> Result<(), String> {
+        self.stop_producer()?;
+        let producer = format!(
+            "exec \"$MILENA\" kafka-verifiable-producer {LOAD} --throughput 100 --value-prefix {prefix}"
+        );
+        let log = self.dir.path().join("producer.log");
+        self.producer = Some(Server::launch(
+            Maker::Milena,
+            self.bash(1, &producer)?,
+            &log,
+        )?);
+        Ok(())
+    }
+
+    fn stop_producer(&mut self) -> Result<(), String> {
+        self.producer
+            .take()
+            .map_or(Ok(()), |producer| producer.end(End::Killed))
+    }
+
+    fn check_records(&mut self) -> Result<(), String> {
+        self.stop_producer()?;
+        let read = format!(
+            "milena kafka-console-consumer {LOAD} --from-beginning --timeout-ms 10000 || true"
+        );
+        let read = self.shell(1, &read)?;
+        let read: BTreeSet<&str> = read.lines().collect();
+        let acknowledged = self.acknowledged()?;
+        if let Some(lost) = acknowledged.iter().find(|v| !read.contains(v.as_str())) {
+            return Err(format!("the acknowledged record {lost} is lost"));
+        }
+        println!("all {} acknowledged records were read", acknowledged.len());
+        Ok(())
+    }
+
     fn start(&mut self, ids: &[usize]) -> Result<(), String> {
         let mut started = Vec::new();
         for &id in ids {
@@ -178,7 +358,10 @@ impl Cluster {
             started.push((id, Server::launch(Maker::Milena, command, &log)?));
         }
         for (id, mut server) in started {
-            server.wait_until_it_serves(self.ports[id - 1])?;
+            // A secured node has no plaintext port. The wait for its replicas shows that it has started.
+            if self.secured.is_none() {
+                server.wait_until_it_serves(self.ports[id - 1])?;
+            }
             self.servers.insert(id, server);
         }
         Ok(())
