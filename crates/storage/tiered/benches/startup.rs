@@ -1,6 +1,6 @@
 //! Measures how long a broker takes to load the metadata of many remote segments, and how much memory that needs.
 //!
-//! Usage: `cargo run --release -p milena-tiered --example startup [SEGMENTS [PARTITIONS]]` (defaults: 1,000,000 and
+//! Usage: `cargo bench -p milena-tiered --bench startup -- [SEGMENTS [PARTITIONS]]` (defaults: 1,000,000 and
 //! 10,000). The program applies the records and writes a snapshot, and a second process loads it.
 
 use std::error::Error;
@@ -23,7 +23,7 @@ const ORIGIN: Origin<'static> = Origin {
 };
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let args: Vec<String> = env::args().skip(1).collect();
+    let args: Vec<String> = env::args().skip(1).filter(|arg| arg != "--bench").collect();
     if let [mode, path] = &args[..]
         && mode == "--load"
     {
