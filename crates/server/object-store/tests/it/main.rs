@@ -1,0 +1,50 @@
+//! Tests of the stores and their settings. They use only loopback endpoints and static credentials.
+
+mod conformance;
+mod mock;
+mod s3;
+mod servers;
+mod settings;
+
+use std::collections::BTreeMap;
+
+use milena_config::{NodeConfig, Properties};
+use milena_object_store::{OpenError, Opened, Settings};
+
+const SECRET: &str = "dmVyeS1zZWNyZXQta2V5";
+
+fn config(lines: &str) -> NodeConfig {
+    let text = format!(
+        "process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\n\
+         listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093\n\
+         controller.quorum.voters=1@127.0.0.1:9093\n{lines}"
+    );
+    let properties = Properties::parse(text.as_bytes()).unwrap();
+    NodeConfig::from_properties(&properties).unwrap().0
+}
+
+fn open_with(lines: &str, variables: &[(&str, &str)]) -> Result<Opened, OpenError> {
+    let all = variables
+        .iter()
+        .chain(&[("AWS_EC2_METADATA_DISABLED", "true")]);
+    let environment: BTreeMap<_, _> = all
+        .map(|(name, value)| (name.to_string(), value.to_string()))
+        .collect();
+    Opened::new(
+        Settings::of(&config(lines), &environment)?,
+        Default::default,
+        || {},
+    )
+}
+
+fn open(lines: &str) -> Opened {
+    open_with(lines, &[]).unwrap_or_else(|error| panic!("{error}"))
+}
+
+fn s3_lines(port: u16, bucket: &str) -> String {
+    format!(
+        "remote.storage.url=s3://{bucket}/kafka\nremote.storage.option.endpoint=http://127.0.0.1:{port}\n\
+         remote.storage.option.access_key_id=tester\nremote.storage.option.secret.access.key={SECRET}\n\
+         remote.storage.option.part_bytes=5242880\n"
+    )
+}

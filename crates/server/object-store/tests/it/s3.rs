@@ -1,0 +1,146 @@
+//! Retries, timeouts, errors and credentials, against the mock server.
+
+use milena_tiered::StoreError;
+
+use crate::mock::{Fault, Mock};
+use crate::{SECRET, open, open_with, s3_lines};
+
+fn status(status: u16, code: &str) -> Fault {
+    Fault::Status(
+        status,
+        format!("<Error><Code>{code}</Code><Message>{SECRET}</Message></Error>"),
+    )
+}
+
+#[test]
+fn transient_failures_are_retried_a_bounded_number_of_times() {
+    let mock = Mock::start();
+    let opened = open(&s3_lines(mock.port, "bucket"));
+    let store = opened.storage.store();
+    mock.state()
+        .faults
+        .extend([status(503, "SlowDown"), Fault::CutOff]);
+    opened
+        .block_on(store.put("key", "0123456789".into()))
+        .unwrap();
+    mock.state()
+        .faults
+        .extend([Fault::CutOff, status(500, "InternalError")]);
+    assert_eq!(
+        opened.block_on(store.get_range("key", 1..9)).unwrap(),
+        "12345678"
+    );
+    mock.state()
+        .faults
+        .extend((0..6).map(|_| status(503, "SlowDown")));
+    let expected = StoreError::Unavailable("s3://bucket: status 503 (SlowDown)".into());
+    assert_eq!(opened.block_on(store.get("key", 10)), Err(expected));
+    assert_eq!(mock.state().faults.len(), 1);
+}
+
+#[test]
+fn a_request_without_a_response_times_out() {
+    let mock = Mock::start();
+    let opened = open(&(s3_lines(mock.port, "bucket") + "remote.storage.option.timeout_ms=50"));
+    mock.state().faults.push_back(Fault::Hang);
+    let error = opened
+        .block_on(opened.storage.store().get("key", 10))
+        .unwrap_err();
+    assert_eq!(
+        error,
+        StoreError::Unavailable("s3://bucket: timed out after 0.05 s".into())
+    );
+}
+
+#[test]
+fn the_probe_names_a_wrong_bucket_or_key_without_secrets() {
+    let mock = Mock::start();
+    let wrong = open(&s3_lines(mock.port, "other"));
+    let message = "s3://other: status 404 (NoSuchBucket): the bucket does not exist";
+    assert_eq!(
+        wrong.block_on(wrong.storage.probe("1", true)),
+        Err(StoreError::Refused(message.into()))
+    );
+    assert!(wrong.block_on(wrong.storage.store().delete("key")).is_err());
+    let opened = open(&s3_lines(mock.port, "bucket"));
+    mock.state()
+        .faults
+        .push_back(status(403, "SignatureDoesNotMatch"));
+    let message = "s3://bucket: status 403 (SignatureDoesNotMatch): the credentials are wrong";
+    assert_eq!(
+        opened.block_on(opened.storage.probe("1", true)),
+        Err(StoreError::Refused(message.into()))
+    );
+    assert!(!format!("{:?}", opened.storage).contains(SECRET));
+    opened.block_on(opened.storage.probe("1", true)).unwrap();
+    assert!(
+        mock.state()
+            .requests
+            .iter()
+            .any(|it| it.starts_with("put /bucket/kafka/milena-probe/1 "))
+    );
+}
+
+#[test]
+fn a_signature_in_the_url_is_not_in_the_error() {
+    let mock = Mock::start();
+    let opened = open(&format!(
+        "remote.storage.url=az://bucket\nremote.storage.option.connection_string=\
+         BlobEndpoint=http://127.0.0.1:{};SharedAccessSignature=sv=1&sig={SECRET}",
+        mock.port
+    ));
+    mock.state()
+        .faults
+        .push_back(status(403, "AuthenticationFailed"));
+    let error = opened
+        .block_on(opened.storage.store().get("key", 1))
+        .unwrap_err();
+    assert!(mock.state().requests[0].contains(&SECRET.to_lowercase()));
+    assert_eq!(
+        error.to_string(),
+        "az://bucket: status 403 (AuthenticationFailed): the credentials are wrong"
+    );
+}
+
+#[test]
+fn credentials_come_from_the_options_the_environment_or_a_file_that_changes() {
+    let mock = Mock::start();
+    let endpoint = format!("http://127.0.0.1:{}", mock.port);
+    let variables = [
+        ("AWS_ENDPOINT_URL", endpoint.as_str()),
+        ("AWS_ACCESS_KEY_ID", "variable"),
+        ("AWS_SECRET_ACCESS_KEY", SECRET),
+        ("AWS_SESSION_TOKEN", "session"),
+    ];
+    let request = |opened: &milena_object_store::Opened| {
+        opened
+            .block_on(opened.storage.store().put("key", "x".into()))
+            .unwrap();
+        mock.state().requests.pop().unwrap()
+    };
+    let sent = request(&open_with("remote.storage.url=s3://bucket", &variables).unwrap());
+    assert!(
+        sent.contains("credential=variable/") && sent.contains("x-amz-security-token: session")
+    );
+    let sent = request(&open_with(&s3_lines(mock.port, "bucket"), &variables).unwrap());
+    assert!(sent.contains("credential=tester/") && !sent.contains("x-amz-security-token"));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let opened = open(&format!(
+        "remote.log.storage.system.enable=true\n\
+         rsm.config.storage.backend.class=io.aiven.kafka.tieredstorage.storage.s3.S3Storage\n\
+         rsm.config.storage.s3.bucket.name=bucket\nrsm.config.storage.s3.region=eu-west-1\n\
+         rsm.config.storage.s3.endpoint.url={endpoint}\nrsm.config.storage.s3.storage.class=STANDARD_IA\n\
+         rsm.config.storage.aws.credentials.file={}",
+        file.path().display()
+    ));
+    for id in ["first", "second"] {
+        std::fs::write(
+            &file,
+            format!("aws.access.key.id={id}\naws.secret.access.key={SECRET}"),
+        )
+        .unwrap();
+        let sent = request(&opened);
+        assert!(sent.contains(&format!("credential={id}/")) && sent.contains("/eu-west-1/s3/"));
+        assert!(sent.contains("x-amz-storage-class: standard_ia"));
+    }
+}
