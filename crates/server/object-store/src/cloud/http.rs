@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use http_body_util::BodyExt;
-use milena_http_client::{Client, Error, Options, Request, Response, Tls, Url};
+use milena_http_client::{Client, Error, Options, Request, Response, StatusCode, Tls, Url};
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
@@ -144,6 +144,14 @@ impl Http {
         }
         if bytes.len() as u64 > limit {
             return Err(Failure::TooLarge);
+        }
+        // Azurite responds like this, instead of with status 416, to a range that starts at the end of the object.
+        if bytes.is_empty() && response.status() == StatusCode::PARTIAL_CONTENT {
+            return Err(Failure::Status {
+                status: 416,
+                code: String::new(),
+                region: String::new(),
+            });
         }
         let mut converted = HttpResponse::new(bytes.into());
         *converted.status_mut() = response.status();

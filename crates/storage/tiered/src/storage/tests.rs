@@ -369,6 +369,40 @@ fn two_hundred_partitions_are_read_at_once_even_if_the_cache_is_too_small() {
 }
 
 #[test]
+fn readers_take_turns_if_their_chunks_do_not_fit_into_the_cache() {
+    let rig = Rig::new(StorageSettings {
+        cache_bytes: 2 * MIB,
+        ..settings(1, 256 * KIB)
+    });
+    let logs: Vec<_> = (0..40)
+        .map(|partition| [sample(partition, 0, 200, 5 * KIB)])
+        .collect();
+    logs.iter()
+        .for_each(|log| drop(rig.upload(&log[0]).unwrap()));
+    rig.set_latency(50);
+    let consumers = logs
+        .iter()
+        .map(|log| rig.consume(log, 32 * KIB, usize::MAX));
+    assert!(
+        rig.runtime
+            .run(join_all(consumers))
+            .iter()
+            .all(Result::is_ok)
+    );
+    let counts = rig.store.counts();
+    assert!(
+        counts.bytes_downloaded <= counts.bytes_uploaded / 10 * 11,
+        "{counts:?}"
+    );
+    // In simulated time. Waiting for leases to expire would take minutes.
+    assert!(
+        rig.runtime.now().mono.as_millis() < 15_000,
+        "{:?}",
+        rig.runtime.now()
+    );
+}
+
+#[test]
 fn batches_and_chunks_larger_than_the_cache_are_read() {
     for mode in [0, 1] {
         let rig = Rig::new(StorageSettings {
