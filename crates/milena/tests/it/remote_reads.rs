@@ -4,22 +4,24 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use milena_base::{ErrorCode, Timestamp};
+use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::fetch_response::PartitionData;
-use milena_protocol::{DescribeProducersRequest, Records};
+use milena_protocol::{DeleteRecordsRequest, DescribeProducersRequest, Records};
 use milena_records::{BatchBuilder, Codec, NewRecord, batches};
 
 use crate::cluster::until;
-use crate::log_dirs;
 use crate::node::{Home, Node};
 use crate::replication::cluster::Cluster;
 use crate::replication::network::Network;
 use crate::tools::tool;
-use crate::transactional::{NEW, Producer, READ_COMMITTED, fetch_request, now_ms, values};
+use crate::transactional::{NEW, Producer, READ_COMMITTED, fetch_request, now_ms, read, values};
 use crate::wire::{Wire, batch};
+use crate::{log_dirs, metrics};
 
 const TOPIC: &str = "tiered";
 const TOPIC_RESOURCE: i8 = 2;
+const GROUP_RESOURCE: i8 = 32;
 /// A segment holds a few batches, and is deleted locally as soon as it is uploaded.
 const TIERED: [(&str, &str); 4] = [
     ("internal.segment.bytes", "1024"),
@@ -290,7 +292,7 @@ fn a_share_group_starts_by_duration_and_reads_remote_records() {
     );
     wait_for_local_start(&mut wire, 20);
     let reset = wire.alter_config(
-        32,
+        GROUP_RESOURCE,
         "workers",
         "share.auto.offset.reset",
         Some("by_duration:PT1H"),
@@ -315,8 +317,72 @@ fn a_share_group_starts_by_duration_and_reads_remote_records() {
 }
 
 #[test]
-fn a_corrupt_or_missing_object_is_an_error_that_resets_no_consumer() {
+fn a_dead_letter_copies_a_remote_record() {
     let home = tiered(Home::new());
+    let (node, mut wire) = start(&home);
+    write_offloaded(&mut wire);
+    wire.create_topic(
+        "dlq.tiered",
+        1,
+        &[("errors.deadletterqueue.group.enable", "true")],
+    );
+    for (key, value) in [
+        ("share.auto.offset.reset", "earliest"),
+        ("errors.deadletterqueue.topic.name", "dlq.tiered"),
+        ("errors.deadletterqueue.copy.record.enable", "true"),
+    ] {
+        assert_eq!(
+            wire.alter_config(GROUP_RESOURCE, "workers", key, Some(value)),
+            (0, None)
+        );
+    }
+    let args = [
+        "--topic",
+        TOPIC,
+        "--group",
+        "workers",
+        "--max-messages",
+        "1",
+        "--reject",
+    ];
+    let (status, _, errors) = tool(&node, "kafka-console-share-consumer", &args);
+    assert_eq!(status, 0, "{errors}");
+    let letter = until("a dead letter", || {
+        read(&mut wire, "dlq.tiered", 0).first().cloned()
+    });
+    assert_eq!(letter, value(0));
+}
+
+#[test]
+fn deleted_remote_records_are_out_of_range_and_the_rest_stays_readable() {
+    let home = tiered(Home::new());
+    let (_node, mut wire) = start(&home);
+    let written = write_offloaded(&mut wire);
+    let request = DeleteRecordsRequest {
+        topics: vec![DeleteRecordsTopic {
+            name: TOPIC.into(),
+            partitions: vec![DeleteRecordsPartition {
+                partition_index: 0,
+                offset: 7,
+            }],
+        }],
+        timeout_ms: 10_000,
+    };
+    assert_eq!(
+        wire.call(&request, 2).topics[0].partitions[0].low_watermark,
+        7
+    );
+    assert_eq!(
+        fetch(&mut wire, 6, 0).error_code,
+        ErrorCode::OffsetOutOfRange.code()
+    );
+    assert_eq!(consume(&mut wire, 0), written[7..]);
+    assert_eq!(wire.list_offset(TOPIC, 0, 0).2, 7);
+}
+
+#[test]
+fn a_corrupt_or_missing_object_is_an_error_that_resets_no_consumer() {
+    let home = tiered(Home::new()).with("metrics.listener", "127.0.0.1:0");
     let (_node, mut wire) = start(&home);
     write_offloaded(&mut wire);
     let objects = objects(&home.path().join("store"), ".log");
@@ -338,6 +404,16 @@ fn a_corrupt_or_missing_object_is_an_error_that_resets_no_consumer() {
         });
         assert_eq!(data.error_code, code.code());
     }
+    let (_, page) = metrics::get(&metrics::address(&home), "/metrics", metrics::LOCAL);
+    let count = |series: &str| {
+        let value = page.lines().find_map(|line| line.strip_prefix(series));
+        value.expect(series).trim().parse::<f64>().unwrap()
+    };
+    assert!(
+        count("kafka_server_brokertopicmetrics_remotefetcherrors_total{topic=\"tiered\"}") >= 2.0
+    );
+    // Each error was held back until the fetch expired, so a client cannot retry in a busy loop.
+    assert!(count("kafka_server_delayedremotefetchmetrics_expires_total") >= 2.0);
 }
 
 #[test]

@@ -457,11 +457,7 @@ impl LogLoader<'_> {
         };
         let first_unstable = producers.first_unstable_offset();
         let first_unstable = first_unstable.map_or(Offset::NONE, |first| first.max(start));
-        let active = self
-            .segments
-            .last()
-            .map(Arc::clone)
-            .ok_or(io::ErrorKind::NotFound)?;
+        let active = Arc::clone(self.segments.last().ok_or(io::ErrorKind::NotFound)?);
         let is_end_unsynced = !self.hints.clean && !active.is_planned();
         let indexed_to = self
             .rebuilt
