@@ -12,7 +12,7 @@ use milena_protocol::describe_log_dirs_response::DescribeLogDirsPartition;
 use milena_protocol::{
     DeleteRecordsRequest, DeleteTopicsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse,
 };
-use milena_records::Codec;
+use milena_records::{Codec, Limits, batches};
 use tempfile::TempDir;
 
 use crate::cluster::until;
@@ -28,6 +28,8 @@ const BROKER_CONFIG: i8 = 4;
 const EARLIEST: i64 = -2;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
+const METADATA: &str = "__remote_log_metadata";
+const METADATA_PARTITIONS: &str = "rlmm.config.remote.log.metadata.topic.num.partitions";
 const SNAPSHOT: &str = "remote-log-metadata-checkpoint";
 /// Each segment holds one record, and its local copy is deleted as soon as that is allowed.
 const CONFIGS: [(&str, &str); 3] = [
@@ -52,7 +54,7 @@ impl Bucket {
     fn configure(&self, home: Home) -> Home {
         let url = format!("file://{}", self.root().display());
         home.with("remote.storage.url", &url)
-            .with("rlmm.config.remote.log.metadata.topic.num.partitions", "3")
+            .with(METADATA_PARTITIONS, "3")
             .with("remote.log.manager.task.interval.ms", "100")
             .with("remote.log.manager.task.retry.backoff.ms", "50")
             .with("remote.log.manager.task.retry.backoff.max.ms", "200")
@@ -123,10 +125,10 @@ fn alter(address: &str, kind: i8, key: &str, value: &str) {
     assert_eq!(result.0, 0, "{result:?}");
 }
 
-fn delete_topic(address: &str) {
+fn delete_topic(address: &str, name: &'static str) {
     let request = DeleteTopicsRequest {
         topics: vec![DeleteTopicState {
-            name: Some(TOPIC.into()),
+            name: Some(name.into()),
             ..DeleteTopicState::default()
         }],
         timeout_ms: 10_000,
@@ -163,9 +165,15 @@ fn sizes(address: &str) -> DescribeLogDirsPartition {
 
 fn wait_for_metric(home: &Home, name: &str, value: u64) {
     let line = format!("\nkafka_server_brokertopicmetrics_{name} {value}\n");
-    let address = metrics::address(home);
-    let page = || metrics::get(&address, "/metrics", metrics::LOCAL).1;
-    home.within(TIMEOUT, &line, || page().contains(&line));
+    home.within(TIMEOUT, &line, || metrics_page(home).contains(&line));
+}
+
+/// The metrics of the node that was started last.
+fn metrics_page(home: &Home) -> String {
+    let log = home.log();
+    let (_, rest) = log.rsplit_once("metrics are served on ").unwrap();
+    let address = rest.lines().next().unwrap().trim();
+    metrics::get(address, "/metrics", metrics::LOCAL).1
 }
 
 /// A node whose topic has five records, all of which are only in remote storage.
@@ -245,12 +253,11 @@ fn an_idle_segment_is_uploaded_once_its_age_is_limited() {
 
 #[test]
 fn dump_log_prints_the_metadata_records_as_kafka_does() {
-    let key = "rlmm.config.remote.log.metadata.topic.num.partitions";
-    let (_bucket, home, node) = uploaded(|home| home.with(key, "1"));
+    let (_bucket, home, node) = uploaded(|home| home.with(METADATA_PARTITIONS, "1"));
     let id = Wire::connect(&node.address).topic_id(TOPIC);
     let output = Command::new(env!("CARGO_BIN_EXE_milena"))
         .args(["kafka-dump-log", "--remote-log-metadata-decoder", "--files"])
-        .arg(home.partition_file("__remote_log_metadata", ".log"))
+        .arg(home.partition_file(METADATA, ".log"))
         .output();
     let text = String::from_utf8(output.unwrap().stdout).unwrap();
     let segment =
@@ -316,7 +323,7 @@ fn an_outage_keeps_local_segments_and_is_reported() {
 fn a_topic_that_is_deleted_during_an_outage_is_cleaned_up_after_a_restart() {
     let (bucket, home, node) = uploaded(|home| home);
     bucket.fail();
-    delete_topic(&node.address);
+    delete_topic(&node.address, TOPIC);
     home.wait_for_log("Tiered storage cannot delete remote segments");
     node.kill();
     let node = home.start();
@@ -373,7 +380,7 @@ fn nothing_is_deleted_while_deletion_is_disabled() {
     produce(&node.address, 1);
     wait_for_offset(&home, &node.address, LATEST_TIERED, 5);
     assert_eq!(offset(&node.address, EARLIEST), 2);
-    delete_topic(&node.address);
+    delete_topic(&node.address, TOPIC);
     wait_for_metric(&home, "remotedeletelagsegments", 6);
     assert_eq!(bucket.segments(), Some(Vec::from_iter(0..6)));
     alter(
@@ -406,11 +413,83 @@ fn a_read_only_cluster_neither_uploads_nor_deletes() {
 }
 
 #[test]
+fn segments_of_an_unknown_topic_are_kept() {
+    let (bucket, other, node) = uploaded(|home| home.with(METADATA_PARTITIONS, "1"));
+    node.stop();
+    let home = bucket.configure(Home::new()).with(METADATA_PARTITIONS, "1");
+    let node = home.start();
+    let mut wire = Wire::connect(&node.address);
+    wire.create_topic(METADATA, 1, &[]);
+    let log = fs::read(other.partition_file(METADATA, ".log")).unwrap();
+    for stored in batches(log.into()) {
+        for record in stored.unwrap().records(Limits::default()) {
+            let value = record.unwrap().value.unwrap();
+            let records = batch(&[b"not metadata", &value], 1, Codec::NONE);
+            assert_eq!(wire.produce(METADATA, records, -1).error_code, 0);
+        }
+    }
+    home.wait_for_log("Skipping a record of __remote_log_metadata");
+    wire.create_topic(TOPIC, 1, &CONFIGS[..2]);
+    produce(&node.address, 2);
+    wait_for_offset(&home, &node.address, LATEST_TIERED, 0);
+    assert_eq!(bucket.segments(), Some(vec![0, 0, 1, 2, 3, 4]));
+    delete_topic(&node.address, TOPIC);
+    bucket.wait_for(&home, 0..5);
+}
+
+#[test]
+fn a_deleted_metadata_topic_is_recreated_and_no_object_is_deleted() {
+    let (bucket, home, node) = uploaded(|home| home);
+    node.stop();
+    let node = home.start();
+    delete_topic(&node.address, METADATA);
+    home.wait_for_log("to an earlier metadata topic");
+    produce(&node.address, 1);
+    wait_for_offset(&home, &node.address, LATEST_TIERED, 5);
+    assert_eq!(bucket.segments(), Some(Vec::from_iter(0..6)));
+}
+
+#[test]
+fn the_copy_quota_delays_uploads_until_it_is_raised() {
+    let key = "remote.log.manager.copy.max.bytes.per.second";
+    let (bucket, home, node) =
+        uploaded(|home| home.with("remote.log.manager.copy.quota.window.num", "600"));
+    alter(&node.address, BROKER_CONFIG, key, "1");
+    let is_throttled = || !metrics_page(&home).contains("remote_copy_throttle_time_max 0\n");
+    home.within(TIMEOUT, "a throttle time", is_throttled);
+    produce(&node.address, 2);
+    wait_for_metric(&home, "remotecopylagsegments", 2);
+    assert_eq!(bucket.segments(), Some(Vec::from_iter(0..5)));
+    alter(&node.address, BROKER_CONFIG, key, "1000000");
+    bucket.wait_for(&home, 0..7);
+}
+
+/// Makes the brokers of a cluster authenticate to each other, and enables ACLs.
+fn secured(home: Home) -> Home {
+    let listeners = format!(
+        "{},INTERNAL://127.0.0.1:0",
+        home.properties.get("listeners").unwrap()
+    );
+    let protocols = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,INTERNAL:SASL_PLAINTEXT";
+    let login = "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"broker\" \
+        password=\"secret\" user_broker=\"secret\";";
+    let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    home.with("listeners", &listeners)
+        .with("listener.security.protocol.map", protocols)
+        .with("inter.broker.listener.name", "INTERNAL")
+        .with("sasl.enabled.mechanisms", "PLAIN")
+        .with("sasl.mechanism.inter.broker.protocol", "PLAIN")
+        .with("listener.name.internal.plain.sasl.jaas.config", login)
+        .with("authorizer.class.name", authorizer)
+        .with("super.users", "User:broker;User:ANONYMOUS")
+}
+
+#[test]
 fn a_new_leader_continues_the_uploads_and_any_broker_cleans_up() {
     let bucket = Bucket::new();
     let mut cluster = Cluster::start_each(Network::Loopback, |home| {
         let home = home.with("remote.storage.upload.max.age.ms", "200");
-        bucket.configure(home)
+        bucket.configure(secured(home))
     });
     let client = cluster.client();
     client.create_topic(TOPIC, &[&[1, 2]], 1);
@@ -424,7 +503,7 @@ fn a_new_leader_continues_the_uploads_and_any_broker_cleans_up() {
     produce(&first, 4);
     bucket.wait_for(&cluster.homes[0], 0..4);
     wait_for_offset(&cluster.homes[0], &first, EARLIEST_LOCAL, 4);
-    let (metadata, _) = client.topic("__remote_log_metadata").unwrap();
+    let (metadata, _) = client.topic(METADATA).unwrap();
     assert!(metadata.iter().all(|p| p.replica_nodes.len() == 3));
     let follower_has_offloaded = || sizes(&cluster.node(2).address).partition_size == 0;
     cluster.homes[1].within(
@@ -442,12 +521,10 @@ fn a_new_leader_continues_the_uploads_and_any_broker_cleans_up() {
 
     // The last uploader and the store are down when the topic is deleted.
     cluster.restart(1);
-    until("all replicas in sync", || {
-        client.all_in_sync("__remote_log_metadata")
-    });
+    until("all replicas in sync", || client.all_in_sync(METADATA));
     bucket.fail();
     cluster.stop(2);
-    delete_topic(&cluster.node(3).address);
+    delete_topic(&cluster.node(3).address, TOPIC);
     bucket.recover();
     bucket.wait_for(&cluster.homes[2], 0..0);
 }

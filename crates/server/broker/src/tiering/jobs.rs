@@ -467,7 +467,7 @@ impl Manager {
         let error = match result {
             Err(error) => error.to_string(),
             Ok(_) if is_too_large => format!(
-                "the custom metadata has {custom_bytes} bytes, which exceeds remote.log.metadata.custom.metadata.max.bytes"
+                "{custom_bytes} bytes of custom metadata exceed remote.log.metadata.custom.metadata.max.bytes"
             ),
             Ok(_) => {
                 self.uploads.backoff = Backoff::default();

@@ -233,6 +233,7 @@ impl Manager {
         let slots = self.options.uploads_max + self.options.deletions_max;
         let mut counts = self.broker.view.counts.tiering.lock();
         counts.idle_ratio = slots.saturating_sub(self.jobs.len()) as f64 / slots as f64;
-        counts.loading = self.loading.values().map(BTreeMap::len).sum();
+        let loading = self.loading.values().filter(|_| self.topic.is_in_use());
+        counts.loading = loading.map(BTreeMap::len).sum();
     }
 }

@@ -314,8 +314,8 @@ impl Manager {
             .then_some(hosted)
     }
 
-    /// Sets the highest remote offset of a tiered replica. For a leader, also updates the log start and the metrics, and
-    /// returns its log.
+    /// Sets the highest remote offset of a tiered replica. For a leader, also updates the log start and the metrics,
+    /// and returns its log.
     pub(super) fn refresh(&mut self, id: TopicIdPartition, out: &mut Outbox) -> Option<LeaderView> {
         let mode = self.tracked.get(&id).filter(|t| t.is_current())?.mode;
         if self.is_purge_unrecorded(id) {

@@ -140,6 +140,11 @@ impl MetadataTopic {
         self.id.is_some()
     }
 
+    /// Whether the topic exists or is being created.
+    pub fn is_in_use(&self) -> bool {
+        self.is_open() || self.opening.missing.is_some()
+    }
+
     pub fn index_of(&self, partition: TopicIdPartition) -> usize {
         partition_for(partition, self.readers.len())
     }
@@ -174,7 +179,7 @@ impl MetadataTopic {
         self.readers[index].reached
     }
 
-    /// Queues records of one partition. The result appears in [`Changes::writes`]. A failed write may have taken effect.
+    /// Queues records of one partition. The result appears in [`Changes::writes`]. A failed write may still apply.
     pub fn write(&mut self, partition: TopicIdPartition, job: Option<u64>, values: Vec<Bytes>) {
         let index = self.index_of(partition);
         self.readers[index].outgoing.push_back((job, values));

@@ -27,7 +27,7 @@ pub(super) struct State {
     pub unsaved_records: usize,
     save_at: Instant,
     /// Since when the topic is needed but not usable, and why.
-    missing: Option<(Instant, String)>,
+    pub missing: Option<(Instant, String)>,
     refusal: Arc<Refusal>,
 }
 
