@@ -267,8 +267,12 @@ impl RemoteStarts {
 /// The step after a response with this offset and epoch, for a follower whose log ends at `log_end`.
 fn next_step(step: &Step, log_end: Offset, found: Option<(Offset, Epoch)>) -> Step {
     match (step, found) {
-        // The leader does not support KIP-1023, or does not know its uploads yet.
-        (Step::Offset(EARLIEST_PENDING_UPLOAD), None) => Step::Offset(EARLIEST_LOCAL),
+        // The leader does not support KIP-1023, or knows of no uploads to skip.
+        (Step::Offset(EARLIEST_PENDING_UPLOAD), _)
+            if found.is_none_or(|(offset, _)| offset <= log_end) =>
+        {
+            Step::Offset(EARLIEST_LOCAL)
+        }
         (Step::Offset(_), Some((offset, _))) if offset <= log_end => Step::Retry,
         (Step::Offset(_), Some((offset, epoch))) if epoch == Epoch::ZERO => {
             Step::Segment(offset - 1, epoch)
@@ -378,7 +382,14 @@ mod tests {
             after(pending(), None),
             Step::Offset(EARLIEST_LOCAL)
         ));
-        assert!(matches!(after(pending(), Some((10, 0))), Step::Retry));
+        assert!(matches!(
+            after(pending(), Some((10, 0))),
+            Step::Offset(EARLIEST_LOCAL)
+        ));
+        assert!(matches!(
+            after(Step::Offset(EARLIEST_LOCAL), Some((10, 0))),
+            Step::Retry
+        ));
         assert!(matches!(
             after(pending(), Some((11, 0))),
             Step::Segment(Offset(10), Epoch(0))
