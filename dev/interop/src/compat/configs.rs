@@ -67,6 +67,18 @@ const WHY: &[(&str, &str)] = &[
         "topology.description.plugin.class",
         "the coordinator stores the descriptions itself",
     ),
+    (
+        "remote.log.metadata.manager.listener.name",
+        "brokers access the metadata topic through the inter-broker listener",
+    ),
+    (
+        "remote.log.manager.follower.thread.pool.size",
+        "one thread updates the highest remote offset of all followers",
+    ),
+    (
+        "remote.log.manager.thread.pool.size",
+        "one thread updates the highest remote offset of all followers",
+    ),
 ];
 
 /// Notes for keys that no test sets.
