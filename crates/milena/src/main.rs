@@ -63,6 +63,7 @@ fn main() -> ExitCode {
         "decommission" => own(milena_tools::balance::decommission, &args),
         "certs" => own(milena_tools::certs::main, &args),
         "doctor" => own(milena_tools::doctor::main, &args),
+        "restore" => own(milena_tools::restore::main, &args),
         "recover-quorum" => own(milena_tools::recover_quorum::main, &args),
         "secure" => own(milena_tools::secure::main, &args),
         "install-tools" => install::start(&args, server::DEFAULTS),
@@ -132,6 +133,7 @@ fn help() -> String {
          milena secure                                certificates, an admin and configurations for a secure cluster\n  \
          milena certs                                 which certificates nodes use, and when they expire\n  \
          milena recover-quorum -c server.properties   make a stopped node the only voter of a lost quorum\n  \
+         milena restore -c server.properties          prepare a new cluster from the backup in a bucket\n  \
          milena install-tools DIR                     the tools under Kafka's names\n  \
          milena container                             the entry point of an image\n\nCtrl-C or SIGTERM stops a server.\n\nTools, each with its own --help:\n",
         version(),

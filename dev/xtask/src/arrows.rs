@@ -32,7 +32,7 @@ const GROUPS: &[Group] = &[
         &[
             "balancer metadata raft zookeeper",
             "controller node-dirs",
-            "zk-migration",
+            "backup zk-migration",
         ],
     ),
     group("coordinators", 4, &["coordinator", "group share txn"]),

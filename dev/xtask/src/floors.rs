@@ -11,6 +11,7 @@ use milena_xtask::files::{self, TextFile};
 const FLOORS: &[(&str, &[&str])] = &[
     ("admin", &["health", "balance"]),
     ("auth", &["acl server", "client", "kerberos", "oauth"]),
+    ("backup", &["restore writer"]),
     (
         "broker",
         &[

@@ -45,6 +45,7 @@ mod reassign;
 pub mod recover_quorum;
 mod replica_verification;
 mod reset_offsets;
+pub mod restore;
 mod say;
 mod schemas;
 pub mod secure;

@@ -72,6 +72,7 @@ pub use replication::insync::InSync;
 pub use shares::Shares;
 pub use telemetry::Telemetry;
 pub use tiering::Tiering;
+pub use tiering::health::BackupReporter;
 pub use upkeep::cleaner::Cleaner;
 pub use upkeep::housekeeping::Housekeeper;
 pub use upkeep::moves::Moves;

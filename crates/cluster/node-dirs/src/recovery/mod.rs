@@ -8,6 +8,7 @@ mod adopt;
 mod advance;
 mod logs;
 mod read;
+mod restore;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,7 +17,7 @@ use std::sync::Arc;
 use milena_base::{Timestamp, Uuid};
 use milena_config::NodeConfig;
 use milena_disk::{DirLock, Disk, OpenMode, open_empty};
-use milena_metadata::MetadataVersion;
+use milena_metadata::{Image, MetadataVersion, VersionedRecord};
 use milena_raft::{
     Endpoint, Fault, KRAFT_VERSIONS, ReplicaKey, SnapshotBuilder, SnapshotId, Voter, VoterSet,
 };
@@ -29,6 +30,7 @@ use crate::metadata_log::{
 pub use advance::{EPOCH_STEP, REMOTE_DELETION};
 pub use logs::{ListedLog, LogList, StoppedBroker};
 pub use read::LogContents;
+pub use restore::RestoredQuorum;
 
 const COPY_BYTES: u64 = 1 << 20;
 
@@ -138,42 +140,13 @@ impl Recovery {
     /// Checks that the node can be the only voter with this configuration. Returns the new voter set, or `None` if the
     /// quorum stays static.
     pub fn new_voters(&self, config: &NodeConfig) -> Result<Option<VoterSet>, RecoveryError> {
-        if !config.is_controller() {
-            return refuse(
-                "this node is not a controller: add controller to process.roles, and a controller listener to listeners",
-            );
-        }
-        if config.voters().iter().any(|v| v.id != config.node_id()) {
-            return refuse(
-                "controller.quorum.voters names other nodes: replace it by controller.quorum.bootstrap.servers with this node's address",
-            );
-        }
-        if !config.voters().is_empty() && self.contents.voters.is_none() {
-            return Ok(None);
-        }
-        if self.contents.image.metadata_version() < MetadataVersion::V3_9_IV0 {
-            return refuse(
-                "a metadata.version before 3.9 has no dynamic quorum: set controller.quorum.voters to this node alone",
-            );
-        }
-        let endpoints = config.advertised_controller_listeners().into_iter();
-        let endpoints = endpoints.map(|endpoint| Endpoint {
-            name: endpoint.listener,
-            host: endpoint.host,
-            port: endpoint.port,
-        });
-        let endpoints: Vec<Endpoint> = endpoints.collect();
-        if let Some(vague) = endpoints.iter().find(|e| e.host.is_empty() || e.port == 0) {
-            return refuse(format!(
-                "the listener {} has no fixed host and port: add it to advertised.listeners",
-                vague.name
-            ));
-        }
-        Ok(Some(VoterSet::new([Voter {
-            key: ReplicaKey::new(config.node_id(), self.directory_id),
-            endpoints,
-            kraft_versions: KRAFT_VERSIONS,
-        }])))
+        let contents = &self.contents;
+        sole_voter(
+            config,
+            &contents.image,
+            self.directory_id,
+            contents.voters.is_some(),
+        )
     }
 
     /// Copies the current files, and then makes the node the only voter. It can be repeated after a crash.
@@ -188,18 +161,7 @@ impl Recovery {
         // A log directory may only contain partitions, so the copy lies inside the metadata partition.
         let copy = self.dir.join(format!("before-recovery-{}", now.0));
         copy_files(&*self.disk, &self.dir, &copy).map_err(|error| at(&copy, error))?;
-        let dynamic = (i16::from(voters.is_some()), voters.as_ref());
-        let mut builder = SnapshotBuilder::new(id, now, dynamic, now);
-        let mut writer = SnapshotWriter::create(Arc::clone(&self.disk), &self.dir, id)?;
-        for (record, version) in records {
-            builder.append(record.encode(version).map_err(read::corrupt)?, now);
-            let batches = builder.take();
-            if !batches.is_empty() {
-                writer.append(&batches)?;
-            }
-        }
-        writer.append(&builder.finish(now))?;
-        let snapshot = writer.freeze()?;
+        let snapshot = write_snapshot(self.disk, &self.dir, id, voters.as_ref(), records, now)?;
         Ok(Recovered {
             snapshot,
             copy,
@@ -207,6 +169,72 @@ impl Recovery {
             protects_remote_storage,
         })
     }
+}
+
+fn sole_voter(
+    config: &NodeConfig,
+    image: &Image,
+    directory_id: Uuid,
+    was_dynamic: bool,
+) -> Result<Option<VoterSet>, RecoveryError> {
+    if !config.is_controller() {
+        return refuse(
+            "this node is not a controller: add controller to process.roles, and a controller listener to listeners",
+        );
+    }
+    if config.voters().iter().any(|v| v.id != config.node_id()) {
+        return refuse(
+            "controller.quorum.voters names other nodes: replace it by controller.quorum.bootstrap.servers with this node's address",
+        );
+    }
+    if !config.voters().is_empty() && !was_dynamic {
+        return Ok(None);
+    }
+    if image.metadata_version() < MetadataVersion::V3_9_IV0 {
+        return refuse(
+            "a metadata.version before 3.9 has no dynamic quorum: set controller.quorum.voters to this node alone",
+        );
+    }
+    let endpoints = config.advertised_controller_listeners().into_iter();
+    let endpoints = endpoints.map(|endpoint| Endpoint {
+        name: endpoint.listener,
+        host: endpoint.host,
+        port: endpoint.port,
+    });
+    let endpoints: Vec<Endpoint> = endpoints.collect();
+    if let Some(vague) = endpoints.iter().find(|e| e.host.is_empty() || e.port == 0) {
+        return refuse(format!(
+            "the listener {} has no fixed host and port: add it to advertised.listeners",
+            vague.name
+        ));
+    }
+    Ok(Some(VoterSet::new([Voter {
+        key: ReplicaKey::new(config.node_id(), directory_id),
+        endpoints,
+        kraft_versions: KRAFT_VERSIONS,
+    }])))
+}
+
+fn write_snapshot(
+    disk: Arc<dyn Disk>,
+    dir: &Path,
+    id: SnapshotId,
+    voters: Option<&VoterSet>,
+    records: Vec<VersionedRecord>,
+    now: Timestamp,
+) -> Result<SnapshotId, Fault> {
+    let dynamic = (i16::from(voters.is_some()), voters);
+    let mut builder = SnapshotBuilder::new(id, now, dynamic, now);
+    let mut writer = SnapshotWriter::create(disk, dir, id)?;
+    for (record, version) in records {
+        builder.append(record.encode(version).map_err(read::corrupt)?, now);
+        let batches = builder.take();
+        if !batches.is_empty() {
+            writer.append(&batches)?;
+        }
+    }
+    writer.append(&builder.finish(now))?;
+    writer.freeze()
 }
 
 /// Copies the files of a directory durably. The copy gets its final name only when it is complete.

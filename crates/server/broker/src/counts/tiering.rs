@@ -37,6 +37,7 @@ pub(crate) enum Activity {
     Delete,
     ReadMetadata,
     WriteMetadata,
+    Backup,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -171,7 +171,8 @@ static LOADING: Family = Family::own(
     "Tiered partitions that wait for their remote segment metadata.",
 );
 
-const ACTIVITIES: [(Activity, &str); 4] = [
+const ACTIVITIES: [(Activity, &str); 5] = [
+    (Activity::Backup, "backup"),
     (Activity::Upload, "upload"),
     (Activity::Delete, "delete"),
     (Activity::ReadMetadata, "read_metadata"),

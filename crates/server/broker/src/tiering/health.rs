@@ -19,6 +19,22 @@ pub(super) struct Reporter {
     announced: BTreeSet<Activity>,
 }
 
+/// Reports the results of backups like those of the other activities.
+pub struct BackupReporter(Reporter);
+
+impl BackupReporter {
+    pub fn new(view: Arc<View>) -> BackupReporter {
+        BackupReporter(Reporter::new(view))
+    }
+
+    pub fn report(&mut self, result: Result<(), String>, now: Instant) {
+        match result {
+            Ok(()) => self.0.succeeded(Activity::Backup, now),
+            Err(error) => self.0.failed(Activity::Backup, &error, now),
+        }
+    }
+}
+
 impl Reporter {
     pub fn new(view: Arc<View>) -> Reporter {
         Reporter {
@@ -70,6 +86,7 @@ impl Reporter {
 fn action(activity: Activity) -> &'static str {
     match activity {
         Activity::Upload => "upload segments",
+        Activity::Backup => "write a backup",
         Activity::Delete => "delete remote segments",
         Activity::ReadMetadata => "read __remote_log_metadata",
         Activity::WriteMetadata => "write to __remote_log_metadata",

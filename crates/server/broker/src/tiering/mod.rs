@@ -6,7 +6,7 @@
 //! - `jobs` takes an upload or a deletion through its records and its work in the object store.
 
 mod deleted;
-mod health;
+pub(crate) mod health;
 mod jobs;
 mod options;
 mod topic;

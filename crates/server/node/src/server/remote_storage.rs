@@ -10,7 +10,7 @@ use milena_tiered::storage::ReadLimits;
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
-use super::ServerError;
+use super::{ServerError, backup};
 use crate::edge::Edge;
 use crate::os::clock::Clock;
 use crate::os::thread;
@@ -23,6 +23,12 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Returns `None` unless this node is a broker with tiered storage. No request is sent yet.
 pub fn open(config: &NodeConfig, clock: Clock) -> Result<Option<Opened>, ServerError> {
+    if config.is_broker() && !config.has_remote_storage() && config.long(backup::INTERVAL) >= 0 {
+        return Err(ServerError(format!(
+            "{} requires remote.storage.url",
+            backup::INTERVAL
+        )));
+    }
     if !config.is_broker() || !config.has_remote_storage() {
         return Ok(None);
     }
@@ -38,6 +44,7 @@ pub fn open(config: &NodeConfig, clock: Clock) -> Result<Option<Opened>, ServerE
 pub fn watch(remote: &Opened, edge: &Arc<Edge>) {
     let (storage, location) = (&remote.storage, remote.location.clone());
     let runtime = storage.runtime();
+    runtime.spawn(Box::pin(backup::start(storage.clone(), edge.clone())));
     runtime.spawn(Box::pin(maintain(storage.clone(), edge.clone())));
     runtime.spawn(Box::pin(probe(storage.clone(), edge.clone(), location)));
 }

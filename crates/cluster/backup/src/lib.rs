@@ -1,0 +1,67 @@
+//! `backup` writes to remote storage what a cluster needs besides its remote segments: the metadata, the contents of
+//! compacted topics (which include group offsets), and each partition's offsets. It also restores a cluster from them.
+//!
+//! It reaches the bucket, the disk and the clock only through the ports of `tiered` and `disk`.
+//!
+//! Start at [`writer::run`] and [`restore::Plan`]. `layout.rs` and `blobs.rs` define the format.
+#![forbid(unsafe_code)]
+
+mod blobs;
+mod layout;
+pub mod restore;
+pub mod writer;
+
+use milena_metadata::{ConfigResource, Image};
+use milena_tiered::{RemoteError, StoreError};
+
+/// Why a backup or a restore failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+    /// The operator has to change something first.
+    #[error("{0}")]
+    Refused(String),
+    /// A local file cannot be read or written.
+    #[error("{0}")]
+    Local(String),
+}
+
+impl From<StoreError> for Error {
+    fn from(error: StoreError) -> Error {
+        Error::Remote(error.into())
+    }
+}
+
+impl Error {
+    fn local(error: impl std::fmt::Display) -> Error {
+        Error::Local(error.to_string())
+    }
+
+    fn corrupt(key: &str, reason: impl std::fmt::Display) -> Error {
+        Error::Remote(RemoteError::Corrupt {
+            key: key.to_owned(),
+            reason: reason.to_string(),
+        })
+    }
+
+    /// Whether an object is damaged or missing, as opposed to the store being unavailable.
+    fn is_damage(&self) -> bool {
+        matches!(
+            self,
+            Error::Remote(
+                RemoteError::Corrupt { .. } | RemoteError::Store(StoreError::NotFound(_))
+            )
+        )
+    }
+}
+
+const GROUP_OFFSETS_TOPIC: &str = "__consumer_offsets";
+const SHARE_STATE_TOPIC: &str = "__share_group_state";
+
+fn is_tiered(image: &Image, topic: &str) -> bool {
+    let value = image
+        .configs
+        .value(&ConfigResource::topic(topic), "remote.storage.enable");
+    value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}

@@ -1,0 +1,238 @@
+//! Writes the restored logs to a broker's directories.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use milena_base::{Epoch, Now, Offset, TopicIdPartition, TopicPartition};
+use milena_disk::Disk;
+use milena_log::{Cleanup, Closed, Log, LogDir, LogOptions, OpenHints, Tiering};
+use milena_node_dirs::recovery::EPOCH_STEP;
+use milena_records::{BatchBuilder, Compression, ControlType, NewRecord, control_record_key};
+use milena_tiered::catalog::{self, MetadataRecord, partition_for};
+use milena_tiered::{RemoteStorage, SegmentMetadata, SegmentState};
+
+use super::offsets::StoredOffsets;
+use super::{PartitionPlan, Plan, Source};
+use crate::Error;
+use crate::blobs::Input;
+
+const SEGMENT_BYTES: u32 = 100 << 20;
+const BATCH_BYTES: usize = 256 << 10;
+
+pub(super) async fn write_all(
+    storage: &RemoteStorage,
+    plan: &Plan,
+    disk: &Arc<dyn Disk>,
+    dirs: &[LogDir],
+) -> Result<(), Error> {
+    let mut closed: Vec<Vec<(TopicPartition, Closed)>> = dirs.iter().map(|_| Vec::new()).collect();
+    let mut segments = segments_by_metadata_partition(plan)?;
+    for (number, (id, partition)) in plan.partitions.iter().enumerate() {
+        let topic = plan
+            .image
+            .topics
+            .get(id.topic_id)
+            .map_or("", |topic| &topic.name);
+        let name = TopicPartition::new(topic, id.partition);
+        let (at, now) = (number % dirs.len(), storage.runtime().now());
+        let mut log = NewLog::create(disk, &dirs[at], &name, (*id, partition), now)?;
+        let mut stored = StoredOffsets::new(topic, plan);
+        for piece in &partition.pieces {
+            let input = Input::open(storage, &plan.layout.piece(*id, piece)).await?;
+            log.copy(input, &mut stored).await?;
+        }
+        log.abort_transactions()?;
+        log.append(stored.corrections())?;
+        if topic == catalog::TOPIC {
+            for segment in segments.remove(&id.partition).unwrap_or_default() {
+                log.append(segment_records(segment)?)?;
+            }
+        }
+        closed[at].push((name, log.close(partition.start)?));
+    }
+    for (dir, closed) in dirs.iter().zip(&closed) {
+        let ends = || closed.iter().map(|(name, log)| (name, log.recovery_point));
+        let starts = closed.iter().map(|(name, log)| (name, log.log_start));
+        dir.write_recovery_points(ends()).map_err(Error::local)?;
+        dir.write_high_watermarks(ends()).map_err(Error::local)?;
+        dir.write_log_starts(starts).map_err(Error::local)?;
+        dir.sync_names().map_err(Error::local)?;
+    }
+    Ok(())
+}
+
+/// Segments outside of a restored log are recorded too, so that they are deleted once deletion is enabled.
+fn segments_by_metadata_partition(
+    plan: &Plan,
+) -> Result<BTreeMap<i32, Vec<&SegmentMetadata>>, Error> {
+    let topic = plan.image.topics.named(catalog::TOPIC);
+    let count = topic.map_or(0, |topic| topic.partitions.len());
+    let mut segments: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (id, partition) in plan
+        .partitions
+        .iter()
+        .filter(|(_, partition)| !partition.segments.is_empty())
+    {
+        if count == 0 {
+            return super::refuse(format!(
+                "the metadata backup has no topic {}",
+                catalog::TOPIC
+            ));
+        }
+        segments
+            .entry(partition_for(*id, count) as i32)
+            .or_default()
+            .extend(&partition.segments);
+    }
+    Ok(segments)
+}
+
+fn segment_records(segment: &SegmentMetadata) -> Result<Vec<(Option<Bytes>, Bytes)>, Error> {
+    let record = |state| {
+        let record =
+            MetadataRecord::transition(segment, state, segment.broker, segment.event_timestamp);
+        Ok((None, record.encode().map_err(Error::local)?))
+    };
+    [SegmentState::CopyStarted, SegmentState::CopyFinished]
+        .into_iter()
+        .map(record)
+        .collect()
+}
+
+struct NewLog {
+    log: Log,
+    /// The leader epoch of the records that the restore adds. The lost cluster cannot have reached it.
+    epoch: Epoch,
+    now: Now,
+}
+
+impl NewLog {
+    fn create(
+        disk: &Arc<dyn Disk>,
+        dir: &LogDir,
+        name: &TopicPartition,
+        (id, plan): (TopicIdPartition, &PartitionPlan),
+        now: Now,
+    ) -> Result<NewLog, Error> {
+        let tiering = Tiering {
+            local_retention_ms: None,
+            local_retention_bytes: None,
+            is_copy_disabled: false,
+        };
+        let options = LogOptions {
+            segment_bytes: SEGMENT_BYTES,
+            cleanup: Cleanup {
+                delete: false,
+                compact: plan.source == Source::Backup,
+            },
+            tiering: plan.remote_state.is_some().then_some(tiering),
+            ..LogOptions::default()
+        };
+        let path = dir.partition_path(name);
+        let opened = Log::open(
+            disk.clone(),
+            &path,
+            name.clone(),
+            options,
+            OpenHints::NEW,
+            now,
+        );
+        let (mut log, _) = opened.map_err(Error::local)?;
+        log.assign_topic_id(id.topic_id).map_err(Error::local)?;
+        log.write_topic_id().map_err(Error::local)?;
+        let start = plan.pieces.first().map_or(plan.start, |piece| piece.from);
+        if let Some(state) = &plan.remote_state {
+            log.start_after_remote(state, now).map_err(Error::local)?;
+        } else if start > Offset::ZERO {
+            log.truncate_fully_and_start_at(start, now)
+                .map_err(Error::local)?;
+        }
+        let epoch = Epoch(plan.epoch.0.saturating_add(EPOCH_STEP));
+        Ok(NewLog { log, epoch, now })
+    }
+
+    async fn copy(
+        &mut self,
+        mut input: Input,
+        stored: &mut StoredOffsets<'_>,
+    ) -> Result<(), Error> {
+        while let Some(batch) = input.batch().await? {
+            // A piece begins with the whole batch that contains its first offset.
+            if batch.header().next_offset() <= self.log.log_end() {
+                continue;
+            }
+            stored.replay(&batch)?;
+            self.log
+                .append_as_follower(&[batch], self.now)
+                .map_err(Error::local)?;
+        }
+        Ok(())
+    }
+
+    fn abort_transactions(&mut self) -> Result<(), Error> {
+        let producers = self.log.active_producers();
+        let open: Vec<_> = producers
+            .filter(|entry| entry.txn_first_offset.is_some())
+            .cloned()
+            .collect();
+        let key = control_record_key(ControlType::Abort);
+        for entry in open {
+            let builder = BatchBuilder::new(Compression::None).producer(
+                entry.producer_id,
+                entry.producer_epoch,
+                -1,
+            );
+            let mut builder = builder.transactional(true).control(true);
+            let value = [&[0, 0][..], &entry.coordinator_epoch.max(0).to_be_bytes()].concat();
+            builder
+                .append(self.record(Some(&key), &value))
+                .map_err(Error::local)?;
+            self.append_batch(builder)?;
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, records: Vec<(Option<Bytes>, Bytes)>) -> Result<(), Error> {
+        let mut builder = BatchBuilder::new(Compression::None);
+        for (key, value) in &records {
+            builder
+                .append(self.record(key.as_deref(), value))
+                .map_err(Error::local)?;
+            if builder.written_bytes() >= BATCH_BYTES {
+                self.append_batch(std::mem::replace(
+                    &mut builder,
+                    BatchBuilder::new(Compression::None),
+                ))?;
+            }
+        }
+        if builder.is_empty() {
+            Ok(())
+        } else {
+            self.append_batch(builder)
+        }
+    }
+
+    fn record<'a>(&self, key: Option<&'a [u8]>, value: &'a [u8]) -> NewRecord<'a> {
+        NewRecord {
+            timestamp: self.now.wall,
+            key,
+            value: Some(value),
+            headers: &[],
+        }
+    }
+
+    fn append_batch(&mut self, builder: BatchBuilder) -> Result<(), Error> {
+        let mut batch = builder.build();
+        batch.stamp(self.log.log_end(), self.epoch, None);
+        self.log
+            .append_as_follower(&[batch], self.now)
+            .map_err(Error::local)?;
+        Ok(())
+    }
+
+    fn close(mut self, start: Offset) -> Result<Closed, Error> {
+        self.log.advance_log_start(start.min(self.log.log_end()));
+        self.log.close_cleanly(self.now).map_err(Error::local)
+    }
+}

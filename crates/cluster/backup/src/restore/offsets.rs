@@ -1,0 +1,189 @@
+//! Moves the offsets of groups into the restored logs. A group whose offset is beyond the end would skip the records
+//! that are written there next.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use milena_base::{TopicIdPartition, Uuid};
+use milena_protocol::{
+    GroupCoordinatorKey, GroupCoordinatorValue, ShareCoordinatorKey, ShareCoordinatorValue,
+    ShareSnapshotKey, ShareSnapshotValue,
+};
+use milena_records::{ControlType, Limits, ValidBatch};
+
+use super::{Plan, Source};
+use crate::{Error, GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC};
+
+/// A key, and the value that corrects it if one is needed.
+type Correction = (Bytes, Option<Bytes>);
+
+/// Follows the records of a coordinator's partition, and ignores those of other topics.
+pub(super) struct StoredOffsets<'a> {
+    topic: &'a str,
+    plan: &'a Plan,
+    corrections: BTreeMap<Bytes, Bytes>,
+    /// The offset commits of open transactions, by producer id.
+    pending: BTreeMap<i64, Vec<Correction>>,
+    /// The snapshot of each share partition without its batches, and the offset after the last acknowledged record.
+    shares: BTreeMap<(String, Uuid, i32), (ShareSnapshotValue, i64)>,
+}
+
+impl<'a> StoredOffsets<'a> {
+    pub fn new(topic: &'a str, plan: &'a Plan) -> StoredOffsets<'a> {
+        StoredOffsets {
+            topic,
+            plan,
+            corrections: BTreeMap::new(),
+            pending: BTreeMap::new(),
+            shares: BTreeMap::new(),
+        }
+    }
+
+    pub fn replay(&mut self, batch: &ValidBatch) -> Result<(), Error> {
+        if ![GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC].contains(&self.topic) {
+            return Ok(());
+        }
+        let header = batch.header();
+        for record in batch.records(Limits::default()) {
+            let record = record.map_err(|why| Error::corrupt(self.topic, why))?;
+            let Some(key) = record.key else { continue };
+            if header.is_control() {
+                let pending = self
+                    .pending
+                    .remove(&header.producer_id())
+                    .unwrap_or_default();
+                if ControlType::of_key(&key) == Some(ControlType::Commit) {
+                    pending
+                        .into_iter()
+                        .for_each(|correction| self.set(correction));
+                }
+            } else if self.topic == SHARE_STATE_TOPIC {
+                self.replay_share(&key, record.value.as_ref());
+            } else {
+                let value = record
+                    .value
+                    .and_then(|value| self.corrected_commit(&key, &value));
+                let correction = (Bytes::copy_from_slice(&key), value);
+                if header.is_transactional() {
+                    self.pending
+                        .entry(header.producer_id())
+                        .or_default()
+                        .push(correction);
+                } else {
+                    self.set(correction);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn set(&mut self, (key, value): Correction) {
+        match value {
+            Some(value) => self.corrections.insert(key, value),
+            None => self.corrections.remove(&key),
+        };
+    }
+
+    /// The offset to use instead, if this one is outside of the restored log.
+    fn clamped(&self, topic_id: Uuid, partition: i32, offset: i64) -> Option<i64> {
+        let log = self.plan.partitions.get(&TopicIdPartition {
+            topic_id,
+            partition,
+        })?;
+        // Below the start of an empty log, `auto.offset.reset=latest` would skip new records.
+        let is_below = log.source == Source::Nothing && (0..log.end.0).contains(&offset);
+        (offset > log.end.0 || is_below).then_some(log.end.0)
+    }
+
+    fn corrected_commit(&self, key: &Bytes, value: &Bytes) -> Option<Bytes> {
+        let key = GroupCoordinatorKey::decode(key).ok()?;
+        let (topic, partition) = match &key {
+            GroupCoordinatorKey::OffsetCommit(key) => (&key.topic, key.partition),
+            GroupCoordinatorKey::LegacyOffsetCommit(key) => (&key.topic, key.partition),
+            _ => return None,
+        };
+        let topic_id = self.plan.image.topics.id(topic)?;
+        let (mut value, version) = GroupCoordinatorValue::decode(key.type_id(), value).ok()?;
+        match &mut value {
+            GroupCoordinatorValue::OffsetCommit(commit) => {
+                commit.offset = self.clamped(topic_id, partition, commit.offset)?;
+                commit.leader_epoch = -1;
+            }
+            GroupCoordinatorValue::LegacyOffsetCommit(commit) => {
+                commit.offset = self.clamped(topic_id, partition, commit.offset)?;
+            }
+            _ => return None,
+        }
+        value.encode(version).ok()
+    }
+
+    /// Like the coordinator, this skips records that it cannot parse.
+    fn replay_share(&mut self, key: &Bytes, value: Option<&Bytes>) -> Option<()> {
+        let key = ShareCoordinatorKey::decode(key).ok()?;
+        let id = match &key {
+            ShareCoordinatorKey::ShareSnapshot(key) => {
+                (key.group_id.to_string(), key.topic_id, key.partition)
+            }
+            ShareCoordinatorKey::ShareUpdate(key) => {
+                (key.group_id.to_string(), key.topic_id, key.partition)
+            }
+        };
+        let Some(value) = value else {
+            return self.shares.remove(&id).map(drop);
+        };
+        match ShareCoordinatorValue::decode(key.type_id(), value).ok()?.0 {
+            ShareCoordinatorValue::ShareSnapshot(mut snapshot) => {
+                let batches = std::mem::take(&mut snapshot.state_batches);
+                let ends = batches
+                    .iter()
+                    .map(|batch| batch.last_offset.saturating_add(1));
+                let reach = ends.fold(snapshot.start_offset, i64::max);
+                self.shares.insert(id, (snapshot, reach));
+            }
+            ShareCoordinatorValue::ShareUpdate(update) => {
+                let (snapshot, reach) = self.shares.get_mut(&id)?;
+                snapshot.start_offset = snapshot.start_offset.max(update.start_offset);
+                let ends = update
+                    .state_batches
+                    .iter()
+                    .map(|batch| batch.last_offset.saturating_add(1));
+                *reach = ends.fold(snapshot.start_offset.max(*reach), i64::max);
+            }
+        }
+        Some(())
+    }
+
+    /// A share partition that reaches beyond the log loses its acknowledgements after its start offset, so those
+    /// records are delivered again.
+    fn corrected_share(
+        &self,
+        (group, topic_id, partition): &(String, Uuid, i32),
+        snapshot: &ShareSnapshotValue,
+        reach: i64,
+    ) -> Option<(Bytes, Bytes)> {
+        let end = self
+            .clamped(*topic_id, *partition, reach)
+            .filter(|end| *end < reach)?;
+        let key = ShareCoordinatorKey::ShareSnapshot(ShareSnapshotKey {
+            group_id: group.clone().into(),
+            topic_id: *topic_id,
+            partition: *partition,
+        });
+        let value = ShareCoordinatorValue::ShareSnapshot(ShareSnapshotValue {
+            snapshot_epoch: snapshot.snapshot_epoch.wrapping_add(1),
+            start_offset: snapshot.start_offset.min(end),
+            delivery_complete_count: 0,
+            ..snapshot.clone()
+        });
+        key.encode().ok().zip(value.encode(0).ok())
+    }
+
+    /// The keys and values to append.
+    pub fn corrections(&self) -> Vec<(Option<Bytes>, Bytes)> {
+        let shares = self.shares.iter();
+        let shares =
+            shares.filter_map(|(id, (snapshot, reach))| self.corrected_share(id, snapshot, *reach));
+        let all = self.corrections.clone().into_iter().chain(shares);
+        all.map(|(key, value)| (Some(key), value)).collect()
+    }
+}

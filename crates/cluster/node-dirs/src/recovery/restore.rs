@@ -1,0 +1,64 @@
+//! Founds a quorum with metadata from a backup. Its counters advance as in a recovery.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use milena_base::{Timestamp, Uuid};
+use milena_config::NodeConfig;
+use milena_disk::Disk;
+use milena_metadata::Image;
+use milena_protocol::MetadataRecord;
+use milena_raft::{OffsetAndEpoch, VoterSet};
+
+use super::{RecoveryError, advance, sole_voter, write_snapshot};
+use crate::metadata_log::{at, metadata_partition_dir};
+
+/// A new controller that will be the only voter.
+pub struct RestoredQuorum {
+    log_dir: PathBuf,
+    voters: Option<VoterSet>,
+}
+
+impl RestoredQuorum {
+    /// Checks that the node can be the only voter with this configuration.
+    pub fn new(
+        config: &NodeConfig,
+        image: &Image,
+        directory_id: Uuid,
+    ) -> Result<RestoredQuorum, RecoveryError> {
+        Ok(RestoredQuorum {
+            log_dir: config.metadata_log_dir().to_owned(),
+            voters: sole_voter(config, image, directory_id, false)?,
+        })
+    }
+
+    /// Writes the first snapshot. `broker` is a replica of every partition, and the only one in sync.
+    pub fn write(
+        self,
+        disk: Arc<dyn Disk>,
+        image: Image,
+        broker: i32,
+        now: Timestamp,
+    ) -> Result<(), RecoveryError> {
+        let last = image.provenance;
+        let epochs = advance::Epochs::at(now, Some(last.timestamp));
+        let end = OffsetAndEpoch::new(last.offset.0 + 1, last.epoch.0);
+        let id = advance::snapshot_id(end, 0, epochs)?;
+        let mut records = advance::records(image, now, epochs)?;
+        for (record, _) in &mut records {
+            if let MetadataRecord::Partition(partition) = record {
+                partition.isr = vec![broker];
+                partition.last_known_elr = None;
+            }
+        }
+        let dir = metadata_partition_dir(&self.log_dir);
+        let created = disk
+            .create_dir_all(&dir)
+            .and_then(|()| disk.keep_private(&dir));
+        created
+            .and_then(|()| disk.sync_dir(&self.log_dir))
+            .map_err(|error| at(&dir, error))?;
+        write_snapshot(disk, &dir, id, self.voters.as_ref(), records, now)?;
+        Ok(())
+    }
+}
