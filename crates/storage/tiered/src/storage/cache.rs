@@ -26,7 +26,7 @@ const RECORDS_TTL: Duration = Duration::from_secs(300);
 /// What an entry costs beside its bytes.
 const ENTRY_BYTES: usize = 512;
 /// The most that is copied to separate the unread end of an extent from the rest.
-const TAIL_BYTES_MAX: usize = 1 << 20;
+const TAIL_BYTES_MAX: usize = 256 << 10;
 
 pub(super) type SegmentKey = (TopicIdPartition, Uuid);
 pub(super) type Key = (SegmentKey, Part);
@@ -260,6 +260,11 @@ impl Cache {
     pub fn release(&mut self, segment: SegmentKey, range: Range<u32>, lease: Duration) {
         let first = self.extent_at(segment, range.start);
         let start = first.map_or(range.start, |extent| extent.start);
+        // If that extent is a tail, the one that it was split from overlaps it.
+        let whole = self.extents(segment, 0..start).next_back();
+        let start = whole
+            .filter(|it| it.end > start)
+            .map_or(start, |it| it.start);
         let extents = self.extents(segment, start..range.end.max(start));
         let received: Vec<_> = extents.filter(|extent| extent.end <= range.end).collect();
         for extent in received {

@@ -338,6 +338,25 @@ fn a_long_read_is_served_from_the_cache_across_segments() {
 }
 
 #[test]
+fn a_sequential_reader_leaves_no_leases_behind() {
+    let log = [sample(0, 0, 400, 16 * KIB)];
+    let rig = Rig::new(StorageSettings {
+        cache_bytes: 2 * MIB,
+        ..settings(0, MIB)
+    });
+    rig.upload(&log[0]).unwrap();
+    rig.runtime
+        .run(rig.consume(&log, 512 * KIB, usize::MAX))
+        .unwrap();
+    // In simulated time, in which only the reader's pauses and waiting for a lease take any.
+    assert!(
+        rig.runtime.now().mono.as_millis() < 50,
+        "{:?}",
+        rig.runtime.now()
+    );
+}
+
+#[test]
 fn ten_readers_share_their_downloads() {
     let log = [sample(0, 0, 1000, 16 * KIB)];
     let ratio = Rig::new(settings(0, MIB)).amplification(&[&log[..]; 10], 1, usize::MAX);
