@@ -58,6 +58,7 @@ const FLOORS: &[(&str, &[&str])] = &[
             "os",
         ],
     ),
+    ("object-store", &["cloud", "settings"]),
     ("records", &["old", "codec"]),
     ("registry", &["service", "rest", "rules"]),
     ("replica", &["fetcher role"]),

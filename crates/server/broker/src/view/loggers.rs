@@ -33,6 +33,7 @@ const SPEAKERS: &[&str] = &[
     "milena_object_store",
     "milena_registry",
     "milena_share",
+    "milena_tiered",
     "milena_txn",
     "milena_web",
     "milena_zk_migration",
