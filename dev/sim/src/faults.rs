@@ -12,7 +12,7 @@ use milena_metadata::{Image, Partition};
 
 use crate::clients::admin::Wish;
 use crate::net::Host;
-use crate::node::{CATCH_UP, Ended, FOLLOWERS, Live, Node, Rot};
+use crate::node::{CATCH_UP, Ended, FOLLOWERS, Live, Node, Rot, mailbox_of};
 use crate::plan::{Cut, Kind, MILLI, Pick, SECOND, Time, Whom};
 use crate::world::{Event, World};
 
@@ -268,15 +268,18 @@ impl World {
     }
 
     fn stall(&mut self, node: usize, mailboxes: &[usize], time: Time) {
-        for mailbox in mailboxes {
-            let Some(live) = &mut self.nodes[node].live else {
-                return;
-            };
-            let slot = &mut live.slots[*mailbox];
+        let Some(live) = &mut self.nodes[node].live else {
+            return;
+        };
+        let mut slots = live.slots_in_use();
+        slots.retain(|slot| mailboxes.contains(&mailbox_of(*slot)));
+        for index in slots {
+            let live = self.nodes[node].live.as_mut().expect("it was there");
+            let slot = &mut live.slots[index];
             slot.free_at = slot.free_at.max(self.now + time);
             // The scheduled step is postponed.
             slot.next = Time::MAX;
-            self.schedule(node, *mailbox);
+            self.schedule(node, index);
         }
     }
 

@@ -14,7 +14,7 @@ use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
 
 use crate::logins;
 use crate::net::{ConnId, Opener, Parcel};
-use crate::node::{Ended, Live, MAILBOXES, Node, RATE_ONE, Rot};
+use crate::node::{Ended, Live, Node, RATE_ONE, Rot};
 use crate::partition_checks::broken;
 use crate::plan::{MICRO, MILLI, Plan, Roles, SECOND, Shape, Time};
 use crate::quorum_checks::FETCH_TIMEOUT;
@@ -139,7 +139,7 @@ fn config(id: i32, roles: Roles, shape: &Shape) -> Result<NodeConfig, String> {
         .map_err(|why| why.to_string())
 }
 
-/// A node's storage settings.
+/// A node's storage and thread settings.
 fn storage(id: usize, shape: &Shape) -> Vec<(&'static str, String)> {
     let among_last = |count: usize| id + count > shape.nodes.len();
     let snapshots = if shape.small_snapshots {
@@ -155,6 +155,8 @@ fn storage(id: usize, shape: &Shape) -> Vec<(&'static str, String)> {
         ),
         ("log.dir.reserve.bytes", "65536".into()),
     ];
+    let threads = shape.threads.iter();
+    settings.extend(threads.map(|(key, count)| (*key, count.to_string())));
     if among_last(shape.second_dirs) {
         settings.push(("log.dirs", format!("/data,{SECOND_DIR}")));
     }
@@ -298,6 +300,7 @@ impl Node {
         Bound {
             ports: listeners.map(|l| l.endpoint.port).collect(),
             host: self.name(),
+            cores: 1,
             random: [self.id() as u8; 32],
             kerberos: Arc::new(NoKerberos),
         }
@@ -372,11 +375,12 @@ impl World {
         }
     }
 
-    fn begin(&mut self, node: usize, live: Live, out: Outbox) {
+    fn begin(&mut self, node: usize, mut live: Live, out: Outbox) {
+        let slots = live.slots_in_use();
         self.nodes[node].live = Some(live);
         self.reset_old_connections(node);
         self.deliver(node, out);
-        for slot in 0..MAILBOXES {
+        for slot in slots {
             self.schedule(node, slot);
         }
         self.it_starts(node);

@@ -5,14 +5,15 @@ use std::collections::VecDeque;
 use milena_base::{Instant, Now, Timestamp, Uuid};
 use milena_broker::start::Parts;
 use milena_broker::{
-    Broker, CleanerEvent, ListenerKind, Mailbox, MovesEvent, Outbox, Post, Quorum, Transactions,
+    Broker, CleanerEvent, HasShards, ListenerKind, Mailbox, MovesEvent, Outbox, Post, Quorum,
+    Router, Sharded, Transactions,
 };
 use milena_config::NodeConfig;
 use milena_disk::SimDisk;
 
 use crate::link::Links;
 use crate::losses::{Copied, Forgotten};
-use crate::plan::{MILLI, Time};
+use crate::plan::{MILLI, SHARDS_MAX, Time};
 
 /// Milliseconds since 1970 at virtual time zero.
 const WALL_AT_ZERO: i64 = 1_795_440_000_000;
@@ -20,6 +21,7 @@ const WALL_AT_ZERO: i64 = 1_795_440_000_000;
 pub const RATE_ONE: u64 = 1000;
 
 pub const MAILBOXES: usize = NAMES.len();
+const SLOTS: usize = MAILBOXES * SHARDS_MAX;
 pub const QUORUM: usize = Index::Quorum as usize;
 pub const METADATA: usize = Index::Metadata as usize;
 pub const LIFECYCLE: usize = Index::Lifecycle as usize;
@@ -29,8 +31,29 @@ pub const FOLLOWERS: usize = Index::Followers as usize;
 pub const CLEANER: usize = Index::Cleaner as usize;
 pub const CATCH_UP: usize = Index::CatchUp as usize;
 
+/// The slot of a mailbox's shard. The first shard has the slot of the mailbox.
+fn slot_of(mailbox: usize, shard: usize) -> usize {
+    shard * MAILBOXES + mailbox
+}
+
+/// The mailbox that a slot belongs to.
+pub fn mailbox_of(slot: usize) -> usize {
+    slot % MAILBOXES
+}
+
+/// The type that holds a mailbox, selected by the column `runs`.
+macro_rules! holder {
+    (AloneShards, $mailbox:ty) => { PostedShards<<$mailbox as HasShards>::Shard> };
+    (SharedShards, $mailbox:ty) => { holder!(AloneShards, $mailbox) };
+    (FetcherShards, $mailbox:ty) => { holder!(AloneShards, $mailbox) };
+    (BackgroundFetcherShards, $mailbox:ty) => { holder!(AloneShards, $mailbox) };
+    ($runs:ident, $mailbox:ty) => { PostedMailbox<$mailbox> };
+}
+
 macro_rules! mailboxes {
-    ($($field:ident: $mailbox:ty { post: $post:ident($event:ty), thread: $thread:literal, $($rest:tt)* })*) => {
+    ($($field:ident: $mailbox:ty {
+        post: $post:ident($event:ty), thread: $thread:literal, runs: $runs:ident, $($rest:tt)*
+    })*) => {
         /// The slot of each mailbox.
         enum Index {
             $($post,)*
@@ -40,22 +63,23 @@ macro_rules! mailboxes {
         pub const NAMES: &[&str] = &[$($thread,)*];
 
         struct Mailboxes {
-            $($field: PostedMailbox<$mailbox>,)*
+            $($field: holder!($runs, $mailbox),)*
         }
 
         impl Mailboxes {
             fn of(parts: Parts) -> (Broker, Mailboxes) {
-                (parts.broker, Mailboxes { $($field: PostedMailbox::new(parts.$field),)* })
+                (parts.broker, Mailboxes { $($field: <holder!($runs, $mailbox)>::new(parts.$field),)* })
             }
 
-            fn get(&mut self, slot: usize) -> &mut dyn Runs {
-                match slot {
-                    $(_ if slot == Index::$post as usize => &mut self.$field,)*
+            /// Returns `None` if the mailbox has fewer shards.
+            fn get(&mut self, slot: usize) -> Option<&mut dyn Runs> {
+                match mailbox_of(slot) {
+                    $(mailbox if mailbox == Index::$post as usize => self.$field.shard(slot / MAILBOXES),)*
                     _ => unreachable!("there are {MAILBOXES} mailboxes"),
                 }
             }
 
-            fn post(&mut self, post: Post) -> Result<usize, Box<Post>> {
+            fn post(&mut self, post: Post) -> Result<Vec<usize>, Box<Post>> {
                 match post {
                     $(Post::$post(event) => Ok(self.$field.take(event, Index::$post as usize)),)*
                     other => Err(Box::new(other)),
@@ -65,6 +89,34 @@ macro_rules! mailboxes {
     };
 }
 milena_broker::each_mailbox!(mailboxes);
+
+/// The shards of a mailbox. Each has its own queue and slot, so they run in any order.
+struct PostedShards<M: Mailbox> {
+    router: Router<M::Event>,
+    shards: Vec<PostedMailbox<M>>,
+}
+
+impl<M: Mailbox> PostedShards<M> {
+    fn new(sharded: Sharded<M>) -> PostedShards<M> {
+        PostedShards {
+            router: sharded.router,
+            shards: sharded.shards.into_iter().map(PostedMailbox::new).collect(),
+        }
+    }
+
+    fn shard(&mut self, shard: usize) -> Option<&mut dyn Runs> {
+        Some(self.shards.get_mut(shard)?)
+    }
+
+    fn take(&mut self, event: M::Event, mailbox: usize) -> Vec<usize> {
+        let mut slots = Vec::new();
+        self.router.route(event, |shard, event| {
+            self.shards[shard].queue.push_back(event);
+            slots.push(slot_of(mailbox, shard));
+        });
+        slots
+    }
+}
 
 /// A mailbox and its queued events.
 struct PostedMailbox<M: Mailbox> {
@@ -80,9 +132,13 @@ impl<M: Mailbox> PostedMailbox<M> {
         }
     }
 
-    fn take(&mut self, event: M::Event, slot: usize) -> usize {
+    fn shard(&mut self, shard: usize) -> Option<&mut dyn Runs> {
+        if shard == 0 { Some(self) } else { None }
+    }
+
+    fn take(&mut self, event: M::Event, slot: usize) -> Vec<usize> {
         self.queue.push_back(event);
-        slot
+        vec![slot]
     }
 }
 
@@ -133,7 +189,7 @@ pub struct Slot {
 pub struct Live {
     pub broker: Broker,
     mailboxes: Mailboxes,
-    pub slots: [Slot; MAILBOXES],
+    pub slots: [Slot; SLOTS],
     pub waiters_at: Time,
     pub links: Links,
     /// Clients are served, as far as the controller knows.
@@ -154,7 +210,7 @@ impl Live {
         Live {
             broker,
             mailboxes,
-            slots: [slot; MAILBOXES],
+            slots: [slot; SLOTS],
             waiters_at: Time::MAX,
             links: Links::default(),
             unfenced: false,
@@ -186,7 +242,13 @@ impl Live {
     }
 
     fn held(&mut self, slot: usize) -> &mut dyn Runs {
-        self.mailboxes.get(slot)
+        self.mailboxes.get(slot).expect("the slot is in use")
+    }
+
+    /// The slots of all mailboxes and their shards.
+    pub fn slots_in_use(&mut self) -> Vec<usize> {
+        let slots = (0..SLOTS).filter(|slot| self.mailboxes.get(*slot).is_some());
+        slots.collect()
     }
 
     /// Runs one event or tick of a mailbox.
@@ -205,10 +267,9 @@ impl Live {
 
     /// Stops the background work on the logs.
     pub fn stop_work(&mut self, now: Now, out: &mut Outbox) {
-        self.mailboxes
-            .cleaner
-            .mailbox
-            .step(CleanerEvent::Stop, now, out);
+        for shard in &mut self.mailboxes.cleaner.shards {
+            shard.mailbox.step(CleanerEvent::Stop, now, out);
+        }
         self.mailboxes
             .moves
             .mailbox
@@ -228,8 +289,8 @@ impl Live {
         }
     }
 
-    /// Queues an event and returns its mailbox's index. A post that is not for a mailbox is returned as `Err`.
-    pub fn post(&mut self, post: Post) -> Result<usize, Box<Post>> {
+    /// Queues an event and returns the slots that received it. A post that is not for a mailbox is returned as `Err`.
+    pub fn post(&mut self, post: Post) -> Result<Vec<usize>, Box<Post>> {
         self.mailboxes.post(post)
     }
 }

@@ -23,6 +23,9 @@ pub const KEYED_TOPIC: &str = "keyed";
 /// A topic of one partition whose records may be deleted at any time.
 pub const PASSING_TOPIC: &str = "passing";
 
+/// The maximum number of shards of a mailbox.
+pub const SHARDS_MAX: usize = 3;
+
 /// Faults start within this time after the topics are created.
 const FAULTY: Time = 25 * SECOND;
 
@@ -88,6 +91,8 @@ pub struct Shape {
     pub expires_early: bool,
     /// Whether nodes and clients authenticate and re-authenticate. One client needs ACLs.
     pub logs_in: bool,
+    /// The keys that shard the followers, the cleaner and the group coordinator, with their values.
+    pub threads: Vec<(&'static str, usize)>,
 }
 
 impl Shape {
@@ -176,7 +181,7 @@ pub enum Kind {
     Replace { down: Time },
     /// Stopped and continued (SIGSTOP, SIGCONT).
     Pause { time: Time },
-    /// One of the node's threads does not run.
+    /// The threads of one of the node's mailboxes do not run.
     Stall { mailbox: usize, time: Time },
     /// Its followers stop fetching.
     Rest { time: Time },
@@ -398,6 +403,7 @@ fn shape(prng: &mut Prng) -> Shape {
         has_passing_topic: false,
         expires_early: false,
         logs_in: false,
+        threads: Vec::new(),
     }
 }
 

@@ -7,7 +7,9 @@ use milena_base::Now;
 use milena_broker::{Outbox, Post, QuorumEvent, Reply};
 use milena_disk::Op;
 
-use crate::node::{CATCH_UP, CLEANER, Ended, FOLLOWERS, Live, METADATA, NextStep, QUORUM};
+use crate::node::{
+    CATCH_UP, CLEANER, Ended, FOLLOWERS, Live, METADATA, NextStep, QUORUM, mailbox_of,
+};
 use crate::partition_checks::broken;
 use crate::plan::{MICRO, SECOND, Time};
 use crate::world::{Event, World};
@@ -126,7 +128,7 @@ impl World {
         };
         let took = (syncs(&self.nodes[node].disk) - before) * self.prng.below(SYNC_MAX);
         if idle_ticks > IDLE_TICKS_MAX {
-            let name = crate::node::NAMES[slot];
+            let name = crate::node::NAMES[mailbox_of(slot)];
             self.check(broken("nothing-spins", format!("{name} of n{}", node + 1)));
         }
         let wrote = self.nodes[node].disk.mutations() > changes;
@@ -140,7 +142,7 @@ impl World {
         self.schedule(node, slot);
         self.schedule_waiters(node);
         self.end_if_stopped(node);
-        match slot {
+        match mailbox_of(slot) {
             METADATA => self.look_for_signs(),
             FOLLOWERS | CATCH_UP => {
                 self.look_who_is_ahead(node);
@@ -226,7 +228,7 @@ impl World {
             return;
         };
         match live.post(post) {
-            Ok(slot) => self.schedule(node, slot),
+            Ok(slots) => slots.into_iter().for_each(|slot| self.schedule(node, slot)),
             Err(post) => self.carry_out_post(node, *post),
         }
     }

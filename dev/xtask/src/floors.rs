@@ -24,7 +24,7 @@ const FLOORS: &[(&str, &[&str])] = &[
             "partitions",
             "view",
             "events",
-            "counts mailboxes",
+            "counts mailboxes stripes",
         ],
     ),
     ("client", &["producer share", "consumer"]),

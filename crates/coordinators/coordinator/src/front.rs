@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, VecDeque};
 use milena_base::{Epoch, ErrorCode, Instant, Now, Prng};
 
 use crate::event::{Effect, Event, LargeAnswer};
-use crate::place::partition_for;
+use crate::handoff::{Content, Handoff};
+use crate::place::{Owner, owner_of, partition_for};
 use crate::question::{Outcome, Question, Response, settled};
 use crate::runtime::Runtime;
 use crate::shard::{Marker, Shard};
@@ -22,6 +23,8 @@ enum AnswerRoute<To> {
     /// The result is one part of a combined response, identified by the response's number and the part's index.
     Part(u64, usize),
     Marker(To),
+    /// The result is returned to the front with this index, under that front's ticket.
+    Front(usize, u64),
 }
 
 /// A response that combines the results of several shards, in request order.
@@ -36,9 +39,11 @@ struct Gather<To> {
 
 /// All shards of one kind that this node leads. Requests enter through [`crate::Request::ask`], and partition events
 /// through [`Front::step`]. The owner performs the effects of [`Front::poll`] in order. `To` is the destination of a
-/// response.
+/// response. Several fronts can divide the partitions between them ([`Front::owned_by`]).
 pub struct Front<S: Shard, To> {
     runtime: Runtime<S>,
+    owner: Owner,
+    handoffs: VecDeque<Handoff<S>>,
     partitions: i32,
     tickets: u64,
     asked: BTreeMap<u64, AnswerRoute<To>>,
@@ -53,6 +58,8 @@ impl<S: Shard, To> Front<S, To> {
     pub fn new(shared: S::Shared, partitions: i32, prng: Prng) -> Front<S, To> {
         Front {
             runtime: Runtime::new(shared, prng),
+            owner: Owner::SOLE,
+            handoffs: VecDeque::new(),
             partitions: partitions.max(1),
             tickets: 0,
             asked: BTreeMap::new(),
@@ -60,6 +67,23 @@ impl<S: Shard, To> Front<S, To> {
             outputs: Vec::new(),
             effects: VecDeque::new(),
         }
+    }
+
+    /// Makes this one of several fronts. It must receive the events and markers of the partitions that [`owner_of`]
+    /// assigns to it, and no others. It accepts requests for any partition.
+    #[must_use]
+    pub fn owned_by(mut self, owner: Owner) -> Front<S, To> {
+        self.owner = owner;
+        self
+    }
+
+    /// The partitions that this front leads and all partitions of the other fronts, in ascending order.
+    pub fn possibly_led(&self) -> Vec<i32> {
+        let Owner { index, count } = self.owner;
+        let others = (0..self.partitions).filter(|shard| owner_of(*shard, count) != index);
+        let mut shards: Vec<i32> = others.chain(self.runtime.led()).collect();
+        shards.sort_unstable();
+        shards
     }
 
     /// The state shared by all shards.
@@ -218,6 +242,16 @@ impl<S: Shard, To> Front<S, To> {
         if let Some(asked) = asked {
             self.asked.insert(ticket, asked);
         }
+        let to = owner_of(shard, self.owner.count);
+        if to != self.owner.index {
+            let content = Content::Question {
+                from: self.owner.index,
+                shard,
+                partitions: self.partitions,
+                question: Box::new(question),
+            };
+            return self.hand_off(to, ticket, content);
+        }
         let outputs = &mut self.outputs;
         match self.runtime.availability(shard) {
             Ok(()) => self.runtime.with(shard, now, outputs, |slot, context| {
@@ -229,6 +263,58 @@ impl<S: Shard, To> Front<S, To> {
             }
         }
         self.deliver();
+    }
+
+    // Other fronts.
+
+    /// The next message for another front, which receives it through [`Front::take_handoff`].
+    pub fn poll_handoff(&mut self) -> Option<Handoff<S>> {
+        self.handoffs.pop_front()
+    }
+
+    fn hand_off(&mut self, to: usize, ticket: u64, content: Content<S>) {
+        self.handoffs.push_back(Handoff {
+            to,
+            ticket,
+            content,
+        });
+    }
+
+    /// Handles a message from another front.
+    pub fn take_handoff(&mut self, handoff: Handoff<S>, now: Now) {
+        match handoff.content {
+            Content::Question {
+                from,
+                shard,
+                partitions,
+                question,
+            } => {
+                self.tickets += 1;
+                let ticket = self.tickets;
+                self.asked
+                    .insert(ticket, AnswerRoute::Front(from, handoff.ticket));
+                // With an outdated number of partitions, the other front may have chosen the wrong one.
+                let available = if partitions == self.partitions {
+                    self.runtime.availability(shard)
+                } else {
+                    Err(ErrorCode::CoordinatorLoadInProgress)
+                };
+                let outputs = &mut self.outputs;
+                match available {
+                    Ok(()) => self.runtime.with(shard, now, outputs, |slot, context| {
+                        question.ask(slot, ticket, context)
+                    }),
+                    Err(error) => {
+                        outputs.push(Output::Answer((ticket, question.refusal(error)), Ok(())));
+                    }
+                }
+                self.deliver();
+            }
+            Content::Result(outcome) => {
+                let effect = self.answered(handoff.ticket, outcome);
+                self.effects.extend(effect);
+            }
+        }
     }
 
     // Event loop.
@@ -281,6 +367,10 @@ impl<S: Shard, To> Front<S, To> {
                     return Some(Effect::LargeAnswer { to, answer });
                 }
                 (to, compose(parts))
+            }
+            AnswerRoute::Front(to, ticket) => {
+                self.hand_off(to, ticket, Content::Result(outcome));
+                return None;
             }
             AnswerRoute::Marker(to) => {
                 let error = outcome.1.err().unwrap_or(ErrorCode::None);

@@ -24,6 +24,7 @@ mod batch;
 mod event;
 mod fake_logs;
 mod front;
+mod handoff;
 mod place;
 mod question;
 mod runtime;
@@ -36,7 +37,8 @@ pub use batch::{build_batch, build_marker, build_transactional_batch, read_batch
 pub use event::{Batch, Effect, Event, LargeAnswer, LoadedRecord, LogEnd, Payload};
 pub use fake_logs::FakeLogs;
 pub use front::Front;
-pub use place::partition_for;
+pub use handoff::Handoff;
+pub use place::{Owner, owner_of, partition_for};
 pub use question::{
     Question, Request, RequestContext, Response, Ticket, TopicAuthorizer, append_error,
 };

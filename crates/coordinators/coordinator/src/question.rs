@@ -48,6 +48,12 @@ impl RequestContext {
 
 /// A request of a client, in any version. It may concern several shards.
 pub trait Request<S: Shard>: Debug + Send + Sized + 'static {
+    /// The first group id or transactional id that the request names. If several fronts divide the partitions, the
+    /// request goes to the front of this id. Any other front would also work, at the cost of a handoff.
+    fn first_id(&self) -> Option<&str> {
+        None
+    }
+
     /// Validates the request and routes it to its shards. Exactly one response is sent to `to`.
     fn ask<To>(self, front: &mut Front<S, To>, to: To, context: RequestContext, now: Now);
 }

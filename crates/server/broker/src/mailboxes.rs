@@ -14,6 +14,8 @@
 ///   - `Fetcher`, `BackgroundFetcher`: it shares a thread with the connections of its lane. The latter has a lower
 ///     priority.
 ///   - `Last`: like `Alone`, but it starts after the others and stops after the logs are closed.
+///   - `AloneShards`, `SharedShards`, `FetcherShards`, `BackgroundFetcherShards`: its type is a `Sharded`, and each
+///     shard runs in that way on a thread of its own.
 /// - `stop`: the event that finishes it.
 /// - `new`: creates it from a `start::parts::Context`. This is omitted for the mailboxes that `start` creates itself.
 ///
@@ -34,10 +36,10 @@ macro_rules! each_mailbox {
                 runs: Alone,
                 stop: $crate::MetadataEvent::Stop,
             }
-            groups: $crate::Groups {
+            groups: $crate::Sharded<$crate::Groups> {
                 post: Groups($crate::CoordinatorEvent<$crate::GroupsKind>),
                 thread: "groups",
-                runs: Shared,
+                runs: SharedShards,
                 stop: $crate::CoordinatorEvent::Stop,
             }
             lifecycle: $crate::Lifecycle {
@@ -60,12 +62,12 @@ macro_rules! each_mailbox {
                 stop: $crate::Chore::Stop,
                 new: |s| $crate::Housekeeper::new(s.broker.clone(), s.now),
             }
-            followers: $crate::Followers {
+            followers: $crate::Sharded<$crate::Followers> {
                 post: Followers($crate::FollowersEvent),
                 thread: "followers",
-                runs: Fetcher,
+                runs: FetcherShards,
                 stop: $crate::FollowersEvent::Stop,
-                new: |s| $crate::Followers::new(s.broker.clone()),
+                new: |s| $crate::Followers::sharded(&s.broker),
             }
             insync: $crate::InSync {
                 post: InSync($crate::InSyncEvent),
@@ -80,12 +82,12 @@ macro_rules! each_mailbox {
                 runs: Shared,
                 stop: $crate::CoordinatorEvent::Stop,
             }
-            cleaner: $crate::Cleaner {
+            cleaner: $crate::Sharded<$crate::Cleaner> {
                 post: Cleaner($crate::CleanerEvent),
                 thread: "cleaner",
-                runs: Alone,
+                runs: AloneShards,
                 stop: $crate::CleanerEvent::Stop,
-                new: |s| $crate::Cleaner::new(s.broker.clone(), s.prng.fork(), s.now),
+                new: |s| $crate::Cleaner::sharded(&s.broker, s.prng.fork(), s.now),
             }
             moves: $crate::Moves {
                 post: Moves($crate::MovesEvent),
@@ -94,12 +96,12 @@ macro_rules! each_mailbox {
                 stop: $crate::MovesEvent::Stop,
                 new: |s| $crate::Moves::new(s.broker.partitions.clone(), s.prng.fork()),
             }
-            catch_up: $crate::CatchUp {
+            catch_up: $crate::Sharded<$crate::CatchUp> {
                 post: CatchUp($crate::CatchUpEvent),
                 thread: "catch-up",
-                runs: BackgroundFetcher,
+                runs: BackgroundFetcherShards,
                 stop: $crate::CatchUpEvent::Stop,
-                new: |s| $crate::CatchUp::new(s.broker.clone()),
+                new: |s| $crate::CatchUp::sharded(&s.broker),
             }
             share_states: $crate::ShareStates {
                 post: ShareState($crate::CoordinatorEvent<$crate::ShareStateKind>),

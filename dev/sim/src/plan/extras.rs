@@ -2,7 +2,9 @@
 
 use milena_base::Prng;
 
-use super::{FAULTY, Fault, Kind, LATE, MILLI, Pick, SECOND, Shape, Sign, Time, changes, losses};
+use super::{
+    FAULTY, Fault, Kind, LATE, MILLI, Pick, SECOND, SHARDS_MAX, Shape, Sign, Time, changes, losses,
+};
 use crate::node::{LIFECYCLE, METADATA};
 
 /// Each extra appears in one of this many plans.
@@ -34,6 +36,21 @@ pub(super) fn draw(shape: &mut Shape, faults: &mut Vec<Fault>, seed: u64) {
         if has {
             extra(shape, faults, &mut prng);
         }
+    }
+    shards(shape, &mut Prng::new(seed ^ 0x7368_7264));
+}
+
+/// In one of three plans, mailboxes are sharded. That is more often than the other extras, so that it combines with
+/// each of them.
+fn shards(shape: &mut Shape, prng: &mut Prng) {
+    if prng.chance(1, 3) {
+        let keys = [
+            "num.replica.fetchers",
+            "log.cleaner.threads",
+            "group.coordinator.threads",
+        ];
+        let count = |key| (key, 2 + prng.below(SHARDS_MAX as u64 - 1) as usize);
+        shape.threads = keys.map(count).into();
     }
 }
 

@@ -22,6 +22,10 @@ use crate::topics::Topics;
 use crate::turn::StateOperation;
 
 impl Request<GroupShard> for AlterShareGroupOffsetsRequest {
+    fn first_id(&self) -> Option<&str> {
+        Some(&self.group_id)
+    }
+
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         share_offsets::ask(self, front, to, now);
     }

@@ -9,6 +9,10 @@ use super::describing::Describe;
 use crate::shard::{Committed, GroupShard};
 
 impl Request<GroupShard> for ConsumerGroupDescribeRequest {
+    fn first_id(&self) -> Option<&str> {
+        self.group_ids.first().map(|id| &**id)
+    }
+
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         if !front.shared().topics.consumer_protocol() {
             return front.answer(to, self.refusal(ErrorCode::UnsupportedVersion));

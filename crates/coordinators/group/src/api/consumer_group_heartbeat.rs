@@ -13,6 +13,10 @@ use crate::shard::{After, GroupShard, Write};
 use crate::turn::Turn;
 
 impl Request<GroupShard> for ConsumerGroupHeartbeatRequest {
+    fn first_id(&self) -> Option<&str> {
+        Some(&self.group_id)
+    }
+
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let shared = front.shared();
         if !shared.topics.consumer_protocol() {

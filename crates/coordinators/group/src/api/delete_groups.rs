@@ -12,6 +12,10 @@ use crate::shard::{GroupShard, Write};
 use crate::turn::Turn;
 
 impl Request<GroupShard> for DeleteGroupsRequest {
+    fn first_id(&self) -> Option<&str> {
+        self.groups_names.first().map(|id| &**id)
+    }
+
     /// Duplicate groups are dropped, and the request order is kept.
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         let mut seen = BTreeSet::new();

@@ -16,6 +16,10 @@ use crate::share::Then;
 use crate::turn::StateOperation;
 
 impl Request<GroupShard> for DeleteShareGroupOffsetsRequest {
+    fn first_id(&self) -> Option<&str> {
+        Some(&self.group_id)
+    }
+
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         share_offsets::ask(self, front, to, now);
     }

@@ -16,6 +16,10 @@ const GROUP_ID_NOT_FOUND_FROM: i16 = 6;
 const DEAD: &str = "Dead";
 
 impl Request<GroupShard> for DescribeGroupsRequest {
+    fn first_id(&self) -> Option<&str> {
+        self.groups.first().map(|id| &**id)
+    }
+
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let describe = |id: Str| {
             let describe = Describe {

@@ -16,6 +16,10 @@ use crate::shard::{GroupShard, Write};
 use crate::turn::Turn;
 
 impl Request<GroupShard> for DescribeShareGroupOffsetsRequest {
+    fn first_id(&self) -> Option<&str> {
+        self.groups.first().map(|group| &*group.group_id)
+    }
+
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         if !front.shared().topics.share_protocol() {
             return front.answer(to, self.refusal(ErrorCode::UnsupportedVersion));

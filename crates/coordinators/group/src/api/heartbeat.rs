@@ -9,6 +9,10 @@ use crate::shard::{GroupShard, Write};
 use crate::turn::Turn;
 
 impl Request<GroupShard> for HeartbeatRequest {
+    fn first_id(&self) -> Option<&str> {
+        Some(&self.group_id)
+    }
+
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         if self.group_id.is_empty() {
             return front.answer(to, self.refusal(ErrorCode::InvalidGroupId));

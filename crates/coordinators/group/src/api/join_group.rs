@@ -16,6 +16,10 @@ use crate::turn::Turn;
 const NULL_PROTOCOL_NAME_FROM: i16 = 7;
 
 impl Request<GroupShard> for JoinGroupRequest {
+    fn first_id(&self) -> Option<&str> {
+        Some(&self.group_id)
+    }
+
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let version = context.api_version;
         if let Some(error) = what_is_wrong(&self, &front.shared().config) {

@@ -14,6 +14,10 @@ use crate::turn::Turn;
 const MEMBERS_FROM: i16 = 3;
 
 impl Request<GroupShard> for LeaveGroupRequest {
+    fn first_id(&self) -> Option<&str> {
+        Some(&self.group_id)
+    }
+
     fn ask<To>(
         mut self,
         front: &mut GroupCoordinator<To>,

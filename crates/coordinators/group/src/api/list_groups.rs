@@ -16,7 +16,7 @@ use crate::turn::Turn;
 
 impl Request<GroupShard> for ListGroupsRequest {
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
-        let shards = front.runtime().led();
+        let shards = front.possibly_led().into_iter();
         let questions = shards.map(|shard| (shard, List)).collect();
         front.ask_each_large(to, questions, move |parts| answer(&self, parts), now);
     }

@@ -25,6 +25,10 @@ const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
 const TOPIC_IDS_FROM: i16 = 10;
 
 impl Request<GroupShard> for OffsetCommitRequest {
+    fn first_id(&self) -> Option<&str> {
+        Some(&self.group_id)
+    }
+
     fn ask<To>(
         mut self,
         front: &mut GroupCoordinator<To>,

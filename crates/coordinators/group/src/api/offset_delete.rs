@@ -15,6 +15,10 @@ use crate::topics::Topics;
 use crate::turn::Turn;
 
 impl Request<GroupShard> for OffsetDeleteRequest {
+    fn first_id(&self) -> Option<&str> {
+        Some(&self.group_id)
+    }
+
     fn ask<To>(mut self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         if self.group_id.is_empty() {
             return front.answer(to, self.refusal(ErrorCode::InvalidGroupId));

@@ -28,6 +28,11 @@ const TOPIC_IDS_FROM: i16 = 10;
 const GROUP_ERROR_FROM: i16 = 2;
 
 impl Request<GroupShard> for OffsetFetchRequest {
+    fn first_id(&self) -> Option<&str> {
+        let batched = self.groups.first();
+        Some(batched.map_or(&*self.group_id, |group| &*group.group_id))
+    }
+
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let (version, require_stable) = (context.api_version, self.require_stable);
         let topics = front.shared().topics.clone();

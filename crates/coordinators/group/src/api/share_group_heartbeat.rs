@@ -15,6 +15,10 @@ use crate::turn::Turn;
 const MEMBER_ID_CHARS_MAX: usize = 36;
 
 impl Request<GroupShard> for ShareGroupHeartbeatRequest {
+    fn first_id(&self) -> Option<&str> {
+        Some(&self.group_id)
+    }
+
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         if !front.shared().topics.share_protocol() {
             return front.answer(to, self.refusal(ErrorCode::UnsupportedVersion));

@@ -14,6 +14,10 @@ use crate::streams::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_STATIC_EPOCH, StreamsHeartbe
 use crate::turn::Turn;
 
 impl Request<GroupShard> for StreamsGroupHeartbeatRequest {
+    fn first_id(&self) -> Option<&str> {
+        Some(&self.group_id)
+    }
+
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         if !front.shared().topics.streams_protocol() {
             let refused = self.refusal(ErrorCode::UnsupportedVersion);

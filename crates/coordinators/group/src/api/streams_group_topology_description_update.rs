@@ -15,6 +15,10 @@ use crate::shard::{GroupShard, Write};
 use crate::turn::Turn;
 
 impl Request<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest {
+    fn first_id(&self) -> Option<&str> {
+        Some(&self.group_id)
+    }
+
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         if !front.shared().topics.streams_protocol() {
             return front.answer(to, self.refusal(ErrorCode::UnsupportedVersion));

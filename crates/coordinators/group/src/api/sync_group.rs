@@ -14,6 +14,10 @@ use crate::turn::Turn;
 const PROTOCOL_FROM: i16 = 5;
 
 impl Request<GroupShard> for SyncGroupRequest {
+    fn first_id(&self) -> Option<&str> {
+        Some(&self.group_id)
+    }
+
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let unnamed = self.protocol_type.is_none() || self.protocol_name.is_none();
         if context.api_version >= PROTOCOL_FROM && unnamed {

@@ -29,6 +29,10 @@ const LOAD_IN_PROGRESS_FROM: i16 = 2;
 const CONSUMER_ERRORS_FROM: i16 = 6;
 
 impl Request<GroupShard> for TxnOffsetCommitRequest {
+    fn first_id(&self) -> Option<&str> {
+        Some(&self.group_id)
+    }
+
     fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         if self.group_id.is_empty() {
             return front.answer(to, self.refusal(ErrorCode::InvalidGroupId));

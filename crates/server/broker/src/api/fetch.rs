@@ -225,7 +225,7 @@ impl Fetch {
     fn causes(&self, view: &View) -> Vec<Cause> {
         match self.context.session_id() {
             0 => {
-                let image = view.image();
+                let image = view.borrow_image();
                 let asked = self.context.asked().into_iter();
                 let ids = asked.filter_map(|asked| asked.key.resolve(&image).ok());
                 ids.map(Cause::Partition).collect()
@@ -241,7 +241,7 @@ impl Fetch {
 
     fn attempt(&self, waiting: &Waiting, look: Look, out: &mut Outbox) -> Attempt {
         let asked = self.context.asked();
-        let image = waiting.partitions.view.image();
+        let image = waiting.partitions.view.borrow_image();
         let find = |asked: &AskedPartition| {
             let (id, permit) = self.reader.authorize(&self.caller, &image, &asked.key)?;
             let hosted = waiting.partitions.find(id)?;
@@ -497,7 +497,7 @@ fn replica_near(
     listener: usize,
     offset: Offset,
 ) -> Option<BrokerId> {
-    let image = view.image();
+    let image = view.borrow_image();
     let in_rack = |id: BrokerId| {
         let broker = image.cluster.broker(id.0)?;
         let reachable = broker.listeners.contains_key(view.listener_name(listener));

@@ -17,6 +17,10 @@ impl<K: Kind, R: Request<K::Shard>> ToCoordinator<K> for ClientRequest<R> {
     fn is_quick(&self) -> bool {
         self.quick
     }
+
+    fn first_id(&self) -> Option<&str> {
+        self.request.first_id()
+    }
 }
 
 /// `to` holds the destination of the response and the changes to apply to it.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::{BrokerId, ErrorCode, Now, Offset, TopicIdPartition};
+use milena_coordinator::Owner;
 use milena_group::{ShareProgress, StateOperation, StateTask, StateTaskId, StateTaskResults};
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use milena_protocol::read_share_group_state_summary_response::PartitionResult as Summary;
@@ -20,6 +21,7 @@ use crate::broker::Broker;
 use crate::events::coordinators::{GroupsEvent, ShareStateResult};
 use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall};
 use crate::events::reply::Outbox;
+use crate::events::shards::Tags;
 use crate::events::share_state::ask_state;
 
 /// How long to retry finding a coordinator while a client waits.
@@ -44,25 +46,24 @@ pub(crate) struct GroupStates {
     /// `group.share.initialize.retry.interval.ms`.
     initialize_for: Duration,
     gathers: BTreeMap<u64, Gather>,
-    last: u64,
+    tags: Tags,
     /// Pending end offset lookups: the gather, the partition and its state summary.
     ends: BTreeMap<u64, (u64, TopicIdPartition, Summary)>,
 }
 
 impl GroupStates {
-    pub(crate) fn new(broker: Broker, initialize_for: Duration) -> GroupStates {
+    pub(crate) fn new(broker: Broker, owner: Owner, initialize_for: Duration) -> GroupStates {
         GroupStates {
             broker,
             initialize_for,
             gathers: BTreeMap::new(),
-            last: 0,
+            tags: Tags::of(owner),
             ends: BTreeMap::new(),
         }
     }
 
     pub(crate) fn begin(&mut self, task: StateTask, now: Now, out: &mut Outbox) {
-        self.last += 1;
-        let gather = self.last;
+        let gather = self.tags.take();
         for (partition, wish) in &task.partitions {
             let of = SharePartition::new(&task.group, partition.topic_id, partition.partition);
             self.ask(gather, *partition, of, *wish, now, out);
@@ -195,8 +196,7 @@ impl GroupStates {
             }],
             ..Default::default()
         };
-        self.last += 1;
-        let (tag, to) = (self.last, PeerAddress::Broker(leader));
+        let (tag, to) = (self.tags.take(), PeerAddress::Broker(leader));
         self.ends.insert(tag, asked);
         let deadline = now.mono + END_PATIENCE;
         let (lane, asker) = (Lane::ShareState, Asker::SHARE_ENDS);

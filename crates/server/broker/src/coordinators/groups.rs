@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use milena_base::{ErrorCode, Now, Prng, Uuid};
 use milena_config::{GroupSettings, Value};
-use milena_coordinator::{Effect, Producer, Request, RequestContext, Response};
+use milena_coordinator::{Effect, Owner, Producer, Request, RequestContext, Response};
 use milena_group::{
     ConsumerGroupSettings, DeletedTopic, GroupConfig, GroupCoordinator, GroupShared,
     StreamsGroupSettings, Topics, TopicsChanged, TopicsDeleted,
@@ -19,17 +19,19 @@ use milena_replica::TransactionCheck;
 
 use crate::broker::Broker;
 use crate::coordinators::asked;
+use crate::coordinators::group_routes::OffsetsPartitions;
 use crate::coordinators::group_states::GroupStates;
 use crate::coordinators::mailbox::{Coordinator, Duties, EffectOf};
 use crate::events::coordinators::{self, AnswerTo, FrontOf, GroupsAsker, GroupsEvent, GroupsKind};
 use crate::events::reply::{Outbox, ReplyTo};
+use crate::events::shards::{Sharded, prng_of};
 use crate::events::survey::{SeenGroups, SurveyEvent};
 use crate::view::remembered::Remembered;
 use crate::view::{View, configs, topics};
 use crate::waiting::Waiting;
 use crate::waiting::parked::Cause;
 
-/// The groups' mailbox.
+/// One shard of the groups' mailbox.
 pub type Groups = Coordinator<GroupDuties>;
 
 /// The coordinator's view of the topics that exist.
@@ -192,6 +194,8 @@ impl ImageTopics {
 
 /// The behavior specific to the group coordinator.
 pub struct GroupDuties {
+    owner: Owner,
+    partitions: OffsetsPartitions,
     /// The verification of each producer's next transactional batch in a partition. It is kept until the batch is
     /// appended or its request completes.
     txn_check: BTreeMap<(i32, i64), (ReplyTo, TransactionCheck)>,
@@ -202,31 +206,42 @@ pub struct GroupDuties {
 impl Groups {
     /// `load_bytes` is the read size for loading a partition (`offsets.load.buffer.size`). `codec` compresses written
     /// batches (`offsets.topic.compression.codec`).
-    pub fn new(
-        broker: Broker,
+    pub fn sharded(
+        broker: &Broker,
         config: GroupConfig,
         load_bytes: u32,
         codec: Codec,
-        prng: Prng,
-    ) -> Groups {
+        mut prng: Prng,
+    ) -> Sharded<Groups> {
+        let settings = &broker.view.settings;
         let layers = broker.view.layers();
         let initialize_for = "group.share.initialize.retry.interval.ms";
         let initialize_for = layers.current().millis(initialize_for);
-        let partitions = broker.view.settings.offsets_topic_partitions;
-        let shared = GroupShared {
-            config: Arc::new(config),
-            topics: Arc::new(ImageTopics {
-                view: broker.view.clone(),
-                streams: Remembered::default(),
-            }),
+        let config = Arc::new(config);
+        let partitions = OffsetsPartitions::new(settings.offsets_topic_partitions);
+        let shard = |owner| {
+            let shared = GroupShared {
+                config: config.clone(),
+                topics: Arc::new(ImageTopics {
+                    view: broker.view.clone(),
+                    streams: Remembered::default(),
+                }),
+            };
+            let front = GroupCoordinator::new(shared, partitions.get(), prng_of(owner, &mut prng));
+            let duties = GroupDuties {
+                owner,
+                partitions: partitions.clone(),
+                txn_check: BTreeMap::new(),
+                waiting: broker.waiting.clone(),
+                states: GroupStates::new(broker.clone(), owner, initialize_for),
+            };
+            let front = front.owned_by(owner);
+            Groups::with(duties, broker.clone(), front, load_bytes, codec)
         };
-        let coordinator = GroupCoordinator::new(shared, partitions, prng);
-        let duties = GroupDuties {
-            txn_check: BTreeMap::new(),
-            waiting: broker.waiting.clone(),
-            states: GroupStates::new(broker.clone(), initialize_for),
-        };
-        Groups::with(duties, broker, coordinator, load_bytes, codec)
+        let routes = partitions.clone();
+        Sharded::new(settings.threads.groups, shard, move |event, count, to| {
+            routes.route(event, count, to);
+        })
     }
 }
 
@@ -276,7 +291,22 @@ impl Duties for GroupDuties {
                     front.tell(shard, told, now);
                 }
             }
-            GroupsEvent::Survey { shares } => survey(front, shares, now, out),
+            GroupsEvent::Survey {
+                shares, mut seen, ..
+            } => {
+                add_groups(front, &mut seen, now);
+                let mailbox = self.owner.index + 1;
+                if mailbox < self.owner.count {
+                    out.post(GroupsEvent::Survey {
+                        shares,
+                        mailbox,
+                        seen,
+                    });
+                } else {
+                    report(front, seen, shares, now, out);
+                }
+            }
+            GroupsEvent::Handoff(handoff) => front.take_handoff(handoff, now),
             GroupsEvent::TopicsChanged { names, created } => {
                 let names = names.into();
                 front.tell_all(&TopicsChanged { names, created }, now);
@@ -332,6 +362,20 @@ impl Duties for GroupDuties {
         said.map_or(TransactionCheck::AlreadyOpen, |(_, txn_check)| txn_check)
     }
 
+    fn stepping(&mut self, front: &mut FrontOf<GroupsKind>) {
+        front.set_partitions(self.partitions.get());
+    }
+
+    fn counted(&mut self, partitions: i32) {
+        self.partitions.set(partitions);
+    }
+
+    fn hand_off(&mut self, front: &mut FrontOf<GroupsKind>, out: &mut Outbox) {
+        while let Some(handoff) = front.poll_handoff() {
+            out.post(GroupsEvent::Handoff(handoff));
+        }
+    }
+
     fn is_quick(event: &GroupsEvent) -> bool {
         matches!(
             event,
@@ -340,16 +384,25 @@ impl Duties for GroupDuties {
     }
 }
 
-/// Reports the committed state of the groups. If `shares` is true, share group progress follows.
-fn survey(front: &mut FrontOf<GroupsKind>, shares: bool, now: Now, out: &mut Outbox) {
+/// Adds the committed state of this mailbox's groups to a survey.
+fn add_groups(front: &FrontOf<GroupsKind>, seen: &mut SeenGroups, now: Now) {
     let runtime = front.runtime();
-    let mut seen = SeenGroups::default();
     for shard in runtime.active() {
         if let Some((shard, committed)) = runtime.peek(shard) {
             seen.groups.extend(shard.seen(&committed, now.mono));
             seen.offsets.push(committed.offsets);
         }
     }
+}
+
+/// Reports the groups of all mailboxes. If `shares` is true, share group progress follows.
+fn report(
+    front: &mut FrontOf<GroupsKind>,
+    mut seen: Box<SeenGroups>,
+    shares: bool,
+    now: Now,
+    out: &mut Outbox,
+) {
     let of_shares = seen.groups.iter().filter(|group| group.kind == "share");
     let groups = of_shares.map(|group| DescribeShareGroupOffsetsRequestGroup {
         group_id: group.id.clone(),
@@ -357,7 +410,7 @@ fn survey(front: &mut FrontOf<GroupsKind>, shares: bool, now: Now, out: &mut Out
     });
     let groups: Vec<_> = groups.filter(|_| shares).collect();
     seen.awaits_shares = !groups.is_empty();
-    out.post(SurveyEvent::Groups(Box::new(seen)));
+    out.post(SurveyEvent::Groups(seen));
     if !groups.is_empty() {
         let context = RequestContext::own(1);
         let request = DescribeShareGroupOffsetsRequest { groups };

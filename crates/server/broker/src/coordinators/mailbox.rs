@@ -63,6 +63,15 @@ pub trait Duties: Sized {
     /// Called after each event.
     fn stepped(&mut self, _front: &mut FrontOf<Self::Kind>, _now: Now, _out: &mut Outbox) {}
 
+    /// Called before each event.
+    fn stepping(&mut self, _front: &mut FrontOf<Self::Kind>) {}
+
+    /// Posts the messages for the other mailboxes of a sharded coordinator.
+    fn hand_off(&mut self, _front: &mut FrontOf<Self::Kind>, _out: &mut Outbox) {}
+
+    /// Called with the number of partitions of the internal topic, before one of them is loaded.
+    fn counted(&mut self, _partitions: i32) {}
+
     fn tick(&mut self, _front: &mut FrontOf<Self::Kind>, _now: Now, _out: &mut Outbox) {}
 
     fn deadline(&self) -> Instant {
@@ -145,6 +154,7 @@ impl<D: Duties> Coordinator<D> {
                 other => duties.carry_out(other, front, now, out),
             }
         }
+        duties.hand_off(front, out);
     }
 
     fn log_event(&mut self, event: LogEvent, now: Now, out: &mut Outbox) {
@@ -152,6 +162,7 @@ impl<D: Duties> Coordinator<D> {
             LogEvent::Elected { shard, epoch } => {
                 if let Some(topic) = self.broker.view.image().topics.named(D::TOPIC) {
                     self.front.set_partitions(topic.partitions.len() as i32);
+                    self.duties.counted(topic.partitions.len() as i32);
                 }
                 self.front.step(Event::Elected { shard, epoch }, now);
                 self.duties.led(shard, &self.front, out);
@@ -184,6 +195,7 @@ impl<D: Duties> Mailbox for Coordinator<D> {
     type Event = CoordinatorEvent<D::Kind>;
 
     fn step(&mut self, event: Self::Event, now: Now, out: &mut Outbox) {
+        self.duties.stepping(&mut self.front);
         match event {
             CoordinatorEvent::Request(request) => request.ask(&mut self.front, now),
             CoordinatorEvent::Log(event) => self.log_event(event, now, out),

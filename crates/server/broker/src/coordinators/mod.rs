@@ -4,6 +4,7 @@
 pub(crate) mod appends;
 pub(crate) mod asked;
 pub(crate) mod coordinator_log;
+mod group_routes;
 pub(crate) mod group_states;
 pub(crate) mod groups;
 pub(crate) mod mailbox;

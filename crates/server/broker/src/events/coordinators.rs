@@ -4,7 +4,7 @@ use std::any::Any;
 use std::fmt;
 
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, TopicIdPartition, TopicPartition, Uuid};
-use milena_coordinator::{Front, LargeAnswer, Marker, Response, Shard};
+use milena_coordinator::{Front, Handoff, LargeAnswer, Marker, Response, Shard};
 use milena_group::GroupShard;
 use milena_protocol::read_share_group_state_summary_response::PartitionResult as ShareSummary;
 use milena_protocol::{Request, Str, TxnOffsetCommitRequest};
@@ -14,6 +14,7 @@ use milena_txn::TxnShard;
 use super::caller::{Amends, ClientRequest};
 use super::peers::{Asker, Lane, PeerAnswer};
 use super::reply::{Outbox, ReplyTo};
+use super::survey::SeenGroups;
 use super::verification::Question;
 
 /// The types that distinguish one kind of coordinator's events.
@@ -73,6 +74,9 @@ pub trait ToCoordinator<K: Kind>: fmt::Debug + Send {
     fn ask(self: Box<Self>, front: &mut FrontOf<K>, now: Now);
 
     fn is_quick(&self) -> bool;
+
+    /// See [`milena_coordinator::Request::first_id`].
+    fn first_id(&self) -> Option<&str>;
 }
 
 /// An event on partition `shard` of the coordinator's internal topic.
@@ -96,6 +100,17 @@ pub enum LogEvent {
         number: u64,
         result: Result<Written, ErrorCode>,
     },
+}
+
+impl LogEvent {
+    pub(crate) fn shard(&self) -> i32 {
+        match self {
+            LogEvent::Elected { shard, .. }
+            | LogEvent::Resigned { shard, .. }
+            | LogEvent::HighWatermark { shard }
+            | LogEvent::Appended { shard, .. } => *shard,
+        }
+    }
 }
 
 /// The group coordinator.
@@ -144,10 +159,15 @@ pub enum GroupsEvent {
     },
     /// The result of an end offset lookup on another broker.
     EndOffsetResult(PeerAnswer),
-    /// Requests a report of all groups, including share group progress if `shares` is true.
+    /// Requests a report of all groups, including share group progress if `shares` is true. Each mailbox adds its
+    /// groups and passes the event to the next.
     Survey {
         shares: bool,
+        mailbox: usize,
+        seen: Box<SeenGroups>,
     },
+    /// A part of a request that another mailbox of the group coordinator received, or its result.
+    Handoff(Handoff<GroupShard>),
     /// Topics were created, deleted or reassigned. `created` is true if at least one was created.
     TopicsChanged {
         names: Vec<Str>,

@@ -9,6 +9,7 @@ pub(crate) mod metadata;
 pub(crate) mod peers;
 pub(crate) mod replication;
 pub(crate) mod reply;
+pub(crate) mod shards;
 pub(crate) mod share_state;
 pub(crate) mod survey;
 pub(crate) mod upkeep;

@@ -39,7 +39,7 @@ pub enum Chore {
 }
 
 /// An event for the log cleaner.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub enum CleanerEvent {
     /// The broker configuration changed, so the next scan may be due earlier.
     Reconfigured,

@@ -15,10 +15,11 @@ pub(crate) mod workers;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock, RwLock};
+use std::sync::{Arc, OnceLock, RwLock, RwLockWriteGuard};
 
 use milena_base::{ErrorCode, TopicIdPartition};
 
+use crate::stripes::{Stripes, key_of};
 use crate::view::View;
 use dirs::Dirs;
 use hosted::Hosted;
@@ -26,11 +27,15 @@ use throttle::Throttles;
 use unopened::UnopenedLogs;
 use workers::Workers;
 
+type HostedById = BTreeMap<TopicIdPartition, Arc<Hosted>>;
+
 /// This node's log directories and their partitions. Shared by all threads.
 pub struct Partitions {
     pub view: Arc<View>,
     pub dirs: Dirs,
-    hosted: RwLock<BTreeMap<TopicIdPartition, Arc<Hosted>>>,
+    hosted: RwLock<HostedById>,
+    /// The same partitions, for the lookups of requests. It changes only under the write lock of `hosted`.
+    lookup: Stripes<RwLock<HostedById>>,
     pub(crate) unopened: UnopenedLogs,
     pub(crate) throttles: Throttles,
     /// Whether any log directory is slow.
@@ -44,6 +49,7 @@ impl Partitions {
         let partitions = Partitions {
             dirs,
             hosted: RwLock::default(),
+            lookup: Stripes::default(),
             unopened: UnopenedLogs::default(),
             throttles: Throttles::new(&view.settings),
             any_slow: AtomicBool::new(false),
@@ -62,8 +68,8 @@ impl Partitions {
 
     /// The partition, if this broker holds it and its log is open.
     pub(crate) fn hosted_open(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
-        let hosted = self.hosted.read().expect("no panic while held");
-        hosted.get(&id).cloned()
+        let stripe = self.lookup.of(key_of(id)).read();
+        stripe.expect("no panic while held").get(&id).cloned()
     }
 
     /// The partition, or the error for a partition that is not hosted here.
@@ -121,6 +127,7 @@ impl Partitions {
     pub(crate) fn host(&self, id: TopicIdPartition, partition: Arc<Hosted>) {
         let mut hosted = self.hosted.write().expect("no panic while held");
         hosted.insert(id, partition.clone());
+        self.lookup_mut(id).insert(id, partition.clone());
         drop(hosted);
         // From now on, checkpoints take their values from the open log.
         let log_dir = &self.dirs.get(partition.dir()).log_dir;
@@ -134,8 +141,14 @@ impl Partitions {
         }
         let mut all = self.hosted.write().expect("no panic while held");
         let hosted = all.remove(&id)?;
+        self.lookup_mut(id).remove(&id);
         hosted.set_gone();
         Some(hosted)
+    }
+
+    fn lookup_mut(&self, id: TopicIdPartition) -> RwLockWriteGuard<'_, HostedById> {
+        let stripe = self.lookup.of(key_of(id));
+        stripe.write().expect("no panic while held")
     }
 
     /// Stops new work from starting, because all logs are about to be closed.

@@ -19,6 +19,7 @@ use super::hosted::Hosted;
 use crate::events::coordinators::Deferred;
 use crate::events::metadata::LifecycleEvent;
 use crate::events::reply::Outbox;
+use crate::stripes::{Stripes, key_of};
 
 /// A directory is slow if I/O is in progress and none has completed for this long. An append takes a thousandth of
 /// this.
@@ -39,13 +40,18 @@ const SILENT: u8 = 2;
 /// Tracks the I/O in progress in one directory.
 #[derive(Default)]
 pub struct Pace {
-    begun: AtomicU64,
-    ended: AtomicU64,
+    calls: Stripes<Calls>,
     stage: AtomicU8,
 }
 
+#[derive(Default)]
+struct Calls {
+    begun: AtomicU64,
+    ended: AtomicU64,
+}
+
 /// A guard for I/O that may block on the device.
-pub struct Begun<'a>(&'a Pace);
+pub struct Begun<'a>(&'a Calls);
 
 impl Drop for Begun<'_> {
     fn drop(&mut self) {
@@ -55,8 +61,18 @@ impl Drop for Begun<'_> {
 
 impl Pace {
     pub fn begin(&self) -> Begun<'_> {
-        self.begun.fetch_add(1, Ordering::Release);
-        Begun(self)
+        self.begin_on(0)
+    }
+
+    fn begin_on(&self, stripe: u64) -> Begun<'_> {
+        let calls = self.calls.of(stripe);
+        calls.begun.fetch_add(1, Ordering::Release);
+        Begun(calls)
+    }
+
+    fn sum(&self, count: fn(&Calls) -> &AtomicU64) -> u64 {
+        let counts = self.calls.iter().map(count);
+        counts.map(|count| count.load(Ordering::Acquire)).sum()
     }
 
     /// Whether threads that serve many clients should avoid the directory.
@@ -107,8 +123,8 @@ impl PaceWatch {
         self.last_look = now.mono;
         let partitions = self.partitions.clone();
         for (index, dir) in partitions.dirs.all().iter().enumerate() {
-            let ended = dir.pace.ended.load(Ordering::Acquire);
-            let is_idle = dir.pace.begun.load(Ordering::Acquire) == ended;
+            let ended = dir.pace.sum(|calls| &calls.ended);
+            let is_idle = dir.pace.sum(|calls| &calls.begun) == ended;
             let seen = &mut self.seen[index];
             if is_idle || seen.was_idle || ended != seen.ended || stood_still {
                 *seen = Seen {
@@ -227,6 +243,7 @@ impl Partitions {
 
     /// Registers I/O in a partition's directory that may block on the device.
     pub(crate) fn begin_in(&self, hosted: &Hosted) -> Begun<'_> {
-        self.dirs.get(hosted.dir()).pace.begin()
+        let pace = &self.dirs.get(hosted.dir()).pace;
+        pace.begin_on(key_of(hosted.partition.id))
     }
 }

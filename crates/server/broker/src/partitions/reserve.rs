@@ -21,6 +21,7 @@ use milena_disk::{
 use milena_raft::METADATA_TOPIC;
 use tracing::{error, info};
 
+use crate::stripes::Stripes;
 use crate::view::topics;
 
 /// The name of the reserve file in a log directory.
@@ -44,7 +45,7 @@ pub(super) struct Reserve {
     /// The size of the largest write that failed for lack of space.
     wanted: AtomicU64,
     /// Bytes of all records that were written.
-    written: AtomicU64,
+    written: Stripes<AtomicU64>,
     /// The length of the file, or `None` until it is first read.
     kept: Mutex<Option<u64>>,
 }
@@ -149,14 +150,19 @@ impl Reserve {
     }
 
     /// Writes client records and other potentially large data.
-    fn write_records(&self, len: u64, write: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    fn write_records(
+        &self,
+        len: u64,
+        stripe: u64,
+        write: impl FnOnce() -> io::Result<()>,
+    ) -> io::Result<()> {
         if self.is_full.load(Ordering::Acquire) && !self.has_room() {
             let why = format!("no space in {} for records", self.dir.display());
             return Err(io::Error::new(ErrorKind::StorageFull, why));
         }
         let done = write();
         match &done {
-            Ok(()) => _ = self.written.fetch_add(len, Ordering::Relaxed),
+            Ok(()) => _ = self.written.of(stripe).fetch_add(len, Ordering::Relaxed),
             Err(why) if is_full(why) => {
                 self.wanted.fetch_max(len, Ordering::AcqRel);
                 self.note_full(why);
@@ -178,7 +184,11 @@ impl Reserve {
         Ok(Usage {
             available,
             shortfall: (self.bytes + self.room_needed()).saturating_sub(available),
-            written: self.written.load(Ordering::Relaxed),
+            written: self
+                .written
+                .iter()
+                .map(|bytes| bytes.load(Ordering::Relaxed))
+                .sum(),
         })
     }
 
@@ -224,7 +234,7 @@ impl ReservingDisk {
                 bytes,
                 is_full: AtomicBool::new(false),
                 wanted: AtomicU64::new(0),
-                written: AtomicU64::new(0),
+                written: Stripes::default(),
                 kept: Mutex::new(None),
             })
         });
@@ -289,6 +299,12 @@ impl Disk for ReservingDisk {
             file,
             reserve: reserve.clone(),
             used: Use::of(path),
+            stripe: path
+                .as_os_str()
+                .as_encoded_bytes()
+                .iter()
+                .map(|byte| u64::from(*byte))
+                .sum(),
         }))
     }
 
@@ -354,6 +370,8 @@ struct ReservingFile {
     file: Arc<dyn File>,
     reserve: Arc<Reserve>,
     used: Use,
+    /// Selects the counter of its writes.
+    stripe: u64,
 }
 
 impl File for ReservingFile {
@@ -370,7 +388,7 @@ impl File for ReservingFile {
         match self.used {
             Use::Records => {
                 let len = parts.iter().map(|part| part.len() as u64).sum();
-                self.reserve.write_records(len, write)
+                self.reserve.write_records(len, self.stripe, write)
             }
             Use::Coordination => self.reserve.make_room_for(self.reserve.bytes / 2, write),
             Use::Other => self.reserve.make_room_for(0, write),

@@ -2,16 +2,19 @@
 //! [`CatchUp`], which returns each one when it reaches the leader's high watermark. It is not fetched again until this
 //! mailbox resumes it, so it rejoins the ISR only through this mailbox's fetches, which large responses never delay.
 //!
-//! All fetchers of a mailbox share its thread, because appends only write to the page cache.
+//! Both mailboxes are sharded by partition in the same way, so a replica always passes between the same two shards. All
+//! fetchers of a shard share its thread, because appends only write to the page cache.
 
 mod answers;
 mod catch_up;
 mod copier;
 mod requests;
+mod shards;
 
 use std::collections::BTreeMap;
 
 use milena_base::{Epoch, Instant, Now, TopicIdPartition};
+use milena_coordinator::Owner;
 
 use crate::broker::Broker;
 use crate::events::mailbox::Mailbox;
@@ -51,9 +54,9 @@ pub struct Followers {
 }
 
 impl Followers {
-    pub fn new(broker: Broker) -> Followers {
+    fn new(broker: Broker, owner: Owner) -> Followers {
         Followers {
-            copier: Copier::new(broker, Role::InSync),
+            copier: Copier::new(broker, Role::InSync, owner),
             behind: Behind::default(),
             stopped: false,
         }

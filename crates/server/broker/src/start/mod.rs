@@ -37,6 +37,7 @@ use crate::coordinators::groups::Groups;
 use crate::coordinators::share_state::ShareStates;
 use crate::coordinators::transactions::{Transactions, TransactionsOptions};
 use crate::events::reply::Outbox;
+use crate::events::shards::Sharded;
 use crate::metadata::controller_registration::ControllerRegistrationState;
 use crate::metadata::lifecycle::{Lifecycle, Registration};
 use crate::metadata::publisher::Publisher;
@@ -47,6 +48,7 @@ use crate::view::View;
 use crate::view::peer_logins::{PeerLogins, derived};
 use crate::view::settings::ListenerKind;
 use crate::view::settings::{ListenerSettings, Settings};
+use crate::view::threads::Threads;
 use dirs::{Owned, own_dirs};
 use milena_node_dirs::metadata_log::{self, MetadataLog, MetadataLogOptions};
 use parts::{Context, Prepared};
@@ -55,6 +57,9 @@ pub use parts::Parts;
 
 /// The retry backoff for a failed marker write.
 const MARKER_RETRY: Duration = Duration::from_millis(100);
+
+/// The longest interval between two checks for logs that are due to be flushed.
+const FLUSH_CHECK_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// The wildcard address in `listeners`.
 const ANY_ADDRESS: &str = "0.0.0.0";
@@ -85,6 +90,8 @@ pub struct Bound {
     pub ports: Vec<u16>,
     /// The machine's name, for listeners that name no host.
     pub host: String,
+    /// The number of cores that the process may use.
+    pub cores: usize,
     /// Secret random bytes from the operating system, which make authentication unpredictable.
     pub random: [u8; 32],
     /// The system's Kerberos library, for GSSAPI.
@@ -247,11 +254,11 @@ fn settings(
     cluster_id: &str,
     peer_logins: PeerLogins,
 ) -> Settings {
-    let checked_often = Duration::from_secs(5);
     Settings {
         node: config.node_id(),
         cluster_id: cluster_id.to_owned(),
         listeners: listeners(config, bound),
+        threads: Threads::of(config, bound.cores),
         inter_broker_listener: config.inter_broker_listener().to_owned(),
         peer_logins: Arc::new(peer_logins),
         forwarding: Arc::new(ForwardingKey::new(derived(&bound.random, FORWARDING_KEY))),
@@ -305,7 +312,7 @@ fn settings(
         producer_expiry_interval: config.millis("producer.id.expiration.check.interval.ms"),
         flush_check_interval: config
             .millis("log.flush.scheduler.interval.ms")
-            .min(checked_often),
+            .min(FLUSH_CHECK_INTERVAL_MAX),
     }
 }
 
@@ -531,7 +538,7 @@ fn controller(
     })
 }
 
-fn groups(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> Groups {
+fn groups(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> Sharded<Groups> {
     let group_config = GroupConfig {
         session_timeout_ms_min: config.int("group.min.session.timeout.ms"),
         session_timeout_ms_max: config.int("group.max.session.timeout.ms"),
@@ -556,7 +563,7 @@ fn groups(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> Groups {
     };
     let load_bytes = config.int("offsets.load.buffer.size").max(1) as u32;
     let codec = codec(config, "offsets.topic.compression.codec");
-    Groups::new(broker.clone(), group_config, load_bytes, codec, prng.fork())
+    Groups::sharded(broker, group_config, load_bytes, codec, prng.fork())
 }
 
 fn codec(config: &NodeConfig, key: &str) -> Codec {

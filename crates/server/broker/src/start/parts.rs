@@ -6,6 +6,7 @@ use crate::broker::Broker;
 use crate::coordinators::groups::Groups;
 use crate::coordinators::share_state::ShareStates;
 use crate::coordinators::transactions::Transactions;
+use crate::events::shards::Sharded;
 use crate::metadata::lifecycle::Lifecycle;
 use crate::metadata::publisher::Publisher;
 use crate::metadata::quorum::Quorum;
@@ -21,7 +22,7 @@ pub(super) struct Context {
 pub(super) struct Prepared {
     pub quorum: Quorum,
     pub publisher: Publisher,
-    pub groups: Groups,
+    pub groups: Sharded<Groups>,
     pub transactions: Transactions,
     pub share_states: ShareStates,
     pub lifecycle: Lifecycle,
@@ -41,7 +42,7 @@ macro_rules! parts {
     ($($field:ident: $mailbox:ty {
         post: $post:ident($event:ty), thread: $thread:literal, runs: $runs:ident, stop: $stop:expr, $(new: $new:expr,)?
     })*) => {
-        /// A node that is ready to run. Each mailbox needs a thread.
+        /// A node that is ready to run. Each mailbox, or each of its shards, needs a thread.
         pub struct Parts {
             pub broker: Broker,
             $(pub $field: $mailbox,)*

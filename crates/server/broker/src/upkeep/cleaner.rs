@@ -1,14 +1,16 @@
 //! The log cleaner. It picks the dirtiest compacted log, cleans it incrementally, and maintains the cleaner checkpoint.
-//! It has a separate thread, so flushes and retention never wait for it.
+//! It has separate threads, so flushes and retention never wait for it.
 //!
-//! Up to `log.cleaner.threads` logs are cleaned concurrently, round-robin. A cleaning's memory is allocated when it
-//! starts and freed when it ends.
+//! Up to `log.cleaner.threads` logs are cleaned concurrently. A free shard claims the dirtiest partition that no other
+//! has, so a few large logs never queue behind one another. A shard with several cleanings runs them round-robin. A
+//! cleaning's memory is allocated when it starts and freed when it ends.
 
-use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use milena_base::{Instant, Now, Offset, Prng, TopicIdPartition};
+use milena_coordinator::Owner;
 use milena_log::{CleanError, CleanStep, Cleanable, CleanerOptions, Cleaning, Fault, Log};
 use milena_replica::AppendRefused;
 use tracing::{info, warn};
@@ -16,6 +18,7 @@ use tracing::{info, warn};
 use crate::broker::Broker;
 use crate::events::mailbox::Mailbox;
 use crate::events::reply::Outbox;
+use crate::events::shards::{Deliver, Sharded, broadcast, prng_of};
 use crate::events::upkeep::CleanerEvent;
 use crate::partitions::hosted::Hosted;
 
@@ -39,12 +42,29 @@ struct Candidate {
     high_watermark: Offset,
 }
 
-/// The log cleaner's mailbox.
+/// The state that all shards share.
+#[derive(Default)]
+struct Pool {
+    /// Held while a shard scans the logs and claims some, so that no other shard cleans a candidate in between.
+    scanning: Mutex<()>,
+    /// The logs that are being cleaned, with the index of their shard.
+    claimed: Mutex<BTreeMap<TopicIdPartition, usize>>,
+    /// Logs that cannot be cleaned. Each is reported once.
+    uncleanable: Mutex<BTreeSet<TopicIdPartition>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex
+        .lock()
+        .expect("another cleaner thread broke an invariant")
+}
+
+/// One shard of the log cleaner.
 pub struct Cleaner {
     broker: Broker,
+    owner: Owner,
+    pool: Arc<Pool>,
     prng: Prng,
-    /// Logs that cannot be cleaned. Each is reported once.
-    uncleanable: BTreeSet<TopicIdPartition>,
     jobs: VecDeque<Job>,
     next_look: Instant,
     /// The bytes of I/O in excess of the throttle, and when they were counted.
@@ -56,7 +76,16 @@ pub struct Cleaner {
 }
 
 impl Cleaner {
-    pub fn new(broker: Broker, prng: Prng, now: Now) -> Cleaner {
+    pub fn sharded(broker: &Broker, mut prng: Prng, now: Now) -> Sharded<Cleaner> {
+        let pool = Arc::new(Pool::default());
+        let shard = |owner| {
+            let prng = prng_of(owner, &mut prng);
+            Cleaner::new(broker.clone(), owner, pool.clone(), prng, now)
+        };
+        Sharded::new(broker.view.settings.threads.cleaners, shard, route)
+    }
+
+    fn new(broker: Broker, owner: Owner, pool: Arc<Pool>, prng: Prng, now: Now) -> Cleaner {
         let layers = broker.view.layers();
         let is_enabled = layers.current().boolean("log.cleaner.enable");
         Cleaner {
@@ -67,7 +96,8 @@ impl Cleaner {
             },
             broker,
             prng,
-            uncleanable: BTreeSet::new(),
+            owner,
+            pool,
             jobs: VecDeque::new(),
             owed: 0.0,
             owed_at: now.mono,
@@ -77,13 +107,8 @@ impl Cleaner {
     }
 
     fn jobs_max(&self) -> usize {
-        let threads = self
-            .broker
-            .view
-            .layers()
-            .current()
-            .int("log.cleaner.threads");
-        threads.max(1) as usize
+        let view = &self.broker.view;
+        view.settings.threads.cleanings(view.layers().current())
     }
 
     /// Starts as many cleanings as allowed, dirtiest logs first.
@@ -91,7 +116,16 @@ impl Cleaner {
         let jobs_max = self.jobs_max();
         let layers = self.broker.view.layers();
         self.next_look = now.mono + layers.current().millis("log.cleaner.backoff.ms");
-        if self.jobs.len() >= jobs_max {
+        let own_room = jobs_max
+            .div_ceil(self.owner.count)
+            .saturating_sub(self.jobs.len());
+        if own_room == 0 {
+            return;
+        }
+        let pool = self.pool.clone();
+        let _scanning = lock(&pool.scanning);
+        let room = own_room.min(jobs_max.saturating_sub(lock(&pool.claimed).len()));
+        if room == 0 {
             return;
         }
         let mut candidates = self.candidates(now, out);
@@ -100,7 +134,7 @@ impl Cleaner {
             let ratio = |candidate: &Candidate| candidate.cleanable.dirty_ratio();
             ratio(b).total_cmp(&ratio(a))
         });
-        for candidate in candidates.into_iter().take(jobs_max - self.jobs.len()) {
+        for candidate in candidates.into_iter().take(room) {
             self.begin(candidate, jobs_max, now, out);
         }
     }
@@ -109,7 +143,8 @@ impl Cleaner {
     fn tell(&self, now: Now) {
         let dir = |id: &TopicIdPartition| self.broker.partitions.lies_in(*id);
         let counts = &self.broker.view.counts.cleaner;
-        counts.looked(now.mono, self.uncleanable.iter().filter_map(dir));
+        let uncleanable = lock(&self.pool.uncleanable).clone();
+        counts.looked(now.mono, uncleanable.iter().filter_map(dir));
     }
 
     /// The logs that need cleaning. Also corrects checkpoints that are inconsistent with their logs.
@@ -117,14 +152,14 @@ impl Cleaner {
         let mut found = Vec::new();
         let mut wrong = BTreeSet::new();
         let mut dirtiest = 0.0;
-        let is_here = |id: &TopicIdPartition| self.broker.partitions.hosted(*id).is_some();
-        self.uncleanable.retain(is_here);
         self.broker.partitions.open_all_now();
+        let is_here = |id: &TopicIdPartition| self.broker.partitions.hosted_open(*id).is_some();
+        lock(&self.pool.uncleanable).retain(is_here);
         for (id, hosted) in self.broker.partitions.open_where(Hosted::is_compacted) {
-            let is_busy = self.jobs.iter().any(|job| job.id == id) || hosted.future().is_some();
+            let is_busy = lock(&self.pool.claimed).contains_key(&id) || hosted.future().is_some();
             let dir = self.broker.partitions.dirs.get(hosted.dir());
             let is_lost = dir.is_offline() || dir.pace.is_silent();
-            if is_busy || is_lost || self.uncleanable.contains(&id) {
+            if is_busy || is_lost || lock(&self.pool.uncleanable).contains(&id) {
                 continue;
             }
             self.flush_closed(id, &hosted, now, out);
@@ -192,13 +227,16 @@ impl Cleaner {
             .partition
             .with_log(|log| log.begin_cleaning(&cleanable, high_watermark, now.wall, &options));
         match begun {
-            Some(Ok(cleaning)) => self.jobs.push_back(Job {
-                id,
-                hosted,
-                cleaning,
-                begun: now.mono,
-                steps: 0,
-            }),
+            Some(Ok(cleaning)) => {
+                lock(&self.pool.claimed).insert(id, self.owner.index);
+                self.jobs.push_back(Job {
+                    id,
+                    hosted,
+                    cleaning,
+                    begun: now.mono,
+                    steps: 0,
+                });
+            }
             Some(Err(error)) => self.failed(id, &hosted, error, out),
             None => {}
         }
@@ -253,12 +291,20 @@ impl Cleaner {
         let config = layers.current();
         let rate = config
             .double("log.cleaner.io.max.bytes.per.second")
-            .max(1.0);
+            .max(1.0)
+            * self.share();
         let passed = now.mono.since(self.owed_at).as_secs_f64();
         self.owed = (self.owed - passed * rate).max(0.0) + bytes as f64;
         self.owed_at = now.mono;
         let pause = (self.owed / rate).min(THROTTLE_PAUSE_S_MAX);
         self.next_step = now.mono + Duration::from_secs_f64(pause);
+    }
+
+    /// This shard's fraction of the broker's I/O rate, which is its fraction of the cleanings in progress.
+    fn share(&self) -> f64 {
+        let claimed = lock(&self.pool.claimed);
+        let own = claimed.values().filter(|shard| **shard == self.owner.index);
+        own.count().max(1) as f64 / claimed.len().max(1) as f64
     }
 
     fn place(&mut self, mut job: Job, now: Now, out: &mut Outbox) {
@@ -298,6 +344,9 @@ impl Cleaner {
         counts.cleaned(took, stats.bytes_read, stats.bytes_written);
         job.hosted.set_cleaned_to(cleaned_to);
         self.write_checkpoint(dir, out);
+        // The memory is freed before another shard can start a cleaning in its place.
+        drop(job.cleaning);
+        lock(&self.pool.claimed).remove(&job.id);
         // There may be more to clean, in this log or another.
         self.next_look = now.mono;
     }
@@ -311,6 +360,7 @@ impl Cleaner {
         } = job;
         let abandoned = cleaning.abandon();
         self.failed(id, &hosted, error, out);
+        lock(&self.pool.claimed).remove(&id);
         if let Err(fault) = abandoned {
             self.broker.partitions.on_fault(fault, out);
         }
@@ -330,7 +380,7 @@ impl Cleaner {
             CleanError::Uncleanable(why) => {
                 let name = &hosted.partition.name;
                 warn!(partition = %name, "the log will not be cleaned until the next restart: {why}");
-                self.uncleanable.insert(id);
+                lock(&self.pool.uncleanable).insert(id);
             }
         }
     }
@@ -356,6 +406,10 @@ impl Cleaner {
             self.broker.partitions.on_fault(fault, out);
         }
     }
+}
+
+fn route(event: CleanerEvent, count: usize, to: Deliver<'_, CleanerEvent>) {
+    broadcast(count, to, || event);
 }
 
 /// The cleanable range of a log, and whether it needs cleaning.

@@ -30,6 +30,12 @@ impl View {
         self.layers.load_full()
     }
 
+    /// The current number of threads that may execute requests at the same time (`num.network.threads`).
+    pub fn requests_at_once(&self) -> usize {
+        let layers = self.layers.load();
+        self.settings.threads.requests_at_once(layers.current())
+    }
+
     /// Applies the dynamic broker configs. An invalid value is logged and ignored.
     pub(crate) fn relayer(&self, image: &Image) {
         let default = own(image, &ConfigResource::default_broker());
@@ -43,6 +49,8 @@ impl View {
         self.logins.renew(earlier.current(), now.current());
         let own = &self.settings.peer_logins;
         own.renew(earlier.current(), now.current());
+        let threads = &self.settings.threads;
+        threads.log_changes(earlier.current(), now.current());
     }
 
     /// A share group's current redelivery delays for released records.

@@ -14,6 +14,7 @@ pub(crate) mod quotas;
 pub(crate) mod remembered;
 mod rights;
 pub(crate) mod settings;
+pub(crate) mod threads;
 pub(crate) mod topic_rules;
 pub mod topics;
 
@@ -21,7 +22,7 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicI16, AtomicI32, AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, Guard};
 use milena_auth::{Authorizer, Principal, Session, StandardAuthorizer};
 use milena_base::{BrokerId, ErrorCode, Offset, Plant, TopicIdPartition, Uuid, planted};
 use milena_config::{Layers, NodeConfig};
@@ -160,6 +161,11 @@ impl View {
     /// The published metadata. Hold it only for the duration of one request.
     pub fn image(&self) -> Arc<Image> {
         self.image.load_full()
+    }
+
+    /// Like [`View::image`], for the fetch path: it does not update a reference count that all threads share.
+    pub(crate) fn borrow_image(&self) -> Guard<Arc<Image>> {
+        self.image.load()
     }
 
     /// Publishes new metadata. Only the metadata mailbox calls this.

@@ -10,6 +10,7 @@ use milena_protocol::ApiKey;
 use milena_quota::Windows;
 
 use super::peer_logins::PeerLogins;
+use super::threads::Threads;
 
 /// Which kind of listener a connection came in on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +45,7 @@ pub struct Settings {
     pub node: BrokerId,
     pub cluster_id: String,
     pub listeners: Vec<ListenerSettings>,
+    pub threads: Threads,
     /// `inter.broker.listener.name`, or the listener of the inter-broker security protocol.
     pub inter_broker_listener: String,
     pub peer_logins: Arc<PeerLogins>,

@@ -8,8 +8,10 @@ use milena_base::{Instant, Now, TopicIdPartition};
 
 use super::Waiting;
 pub(crate) use super::waiters::WaiterId;
+use super::waiters::Watchable;
 use crate::events::mailbox::Post;
 use crate::events::reply::{ConnectionId, Outbox, Reply, ReplyTo};
+use crate::stripes::key_of;
 
 /// An event that a parked request can watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,6 +21,16 @@ pub enum Cause {
     Session(i32),
     /// Topics were created, perhaps an internal one.
     InternalTopic,
+}
+
+impl Watchable for Cause {
+    fn stripe(self) -> u64 {
+        match self {
+            Cause::Partition(id) => key_of(id),
+            Cause::Session(id) => id.unsigned_abs().into(),
+            Cause::InternalTopic => 0,
+        }
+    }
 }
 
 /// A parked request and its continuation.

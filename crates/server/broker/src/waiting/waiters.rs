@@ -2,18 +2,28 @@
 //!
 //! A waiter is removed exactly once: by a wake-up that completes it, by its deadline, or when its connection closes.
 //! The table is generic over the events.
+//!
+//! It has no lock that all requests take. Waiters are striped by connection, and their watches by event. A thread may
+//! lock a stripe of watches while it holds a stripe of waiters, but not the other way around.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use milena_base::{Instant, reached};
 
 use crate::events::reply::ConnectionId;
+use crate::stripes::Stripes;
 
 /// A waiter's key: its connection, if any, and a sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WaiterId(Option<ConnectionId>, u64);
+
+/// An event that may complete a waiter.
+pub trait Watchable: Copy + Ord {
+    /// The key that selects the stripe of its watches.
+    fn stripe(self) -> u64;
+}
 
 struct Parked<C, W: ?Sized> {
     waiter: Arc<W>,
@@ -24,59 +34,76 @@ struct Parked<C, W: ?Sized> {
 struct Table<C, W: ?Sized> {
     next: u64,
     parked: BTreeMap<WaiterId, Parked<C, W>>,
-    by_cause: BTreeMap<C, BTreeSet<WaiterId>>,
     by_deadline: BTreeSet<(Instant, WaiterId)>,
     /// Connections whose request is held elsewhere and may be parked later.
     held: BTreeSet<ConnectionId>,
-    /// When the expiry thread next runs, unless it is woken.
-    watched_until: Instant,
 }
+
+/// The waiters of some connections.
+struct Stripe<C, W: ?Sized> {
+    table: Mutex<Table<C, W>>,
+    /// The table's earliest deadline. It is written under the lock, and read without it.
+    earliest: AtomicU64,
+}
+
+impl<C, W: ?Sized> Default for Stripe<C, W> {
+    fn default() -> Stripe<C, W> {
+        let table = Table {
+            next: 0,
+            parked: BTreeMap::new(),
+            by_deadline: BTreeSet::new(),
+            held: BTreeSet::new(),
+        };
+        Stripe {
+            table: Mutex::new(table),
+            earliest: AtomicU64::new(Instant::NEVER.0),
+        }
+    }
+}
+
+impl<C, W: ?Sized> Stripe<C, W> {
+    fn publish_earliest(&self, table: &Table<C, W>) {
+        let first = table.by_deadline.first();
+        let earliest = first.map_or(Instant::NEVER, |(at, _)| *at);
+        self.earliest.store(earliest.0, Ordering::SeqCst);
+    }
+
+    fn earliest(&self) -> Instant {
+        Instant(self.earliest.load(Ordering::SeqCst))
+    }
+}
+
+type Watches<C, W> = BTreeMap<(C, WaiterId), Arc<W>>;
 
 /// The table of parked requests. `C` names what may complete a waiter.
 pub struct Waiters<C, W: ?Sized> {
-    table: Mutex<Table<C, W>>,
-    /// The number of parked waiters. It is read without the lock, so an append with no waiters costs one load.
-    count: AtomicUsize,
+    stripes: Stripes<Stripe<C, W>>,
+    watches: Stripes<Mutex<Watches<C, W>>>,
+    /// When the expiry thread next runs, unless it is woken.
+    watched_until: AtomicU64,
 }
 
 impl<C, W: ?Sized> Default for Waiters<C, W> {
     fn default() -> Waiters<C, W> {
-        let table = Table {
-            next: 0,
-            parked: BTreeMap::new(),
-            by_cause: BTreeMap::new(),
-            by_deadline: BTreeSet::new(),
-            held: BTreeSet::new(),
-            watched_until: Instant::NEVER,
-        };
         Waiters {
-            table: Mutex::new(table),
-            count: AtomicUsize::new(0),
+            stripes: Stripes::default(),
+            watches: Stripes::default(),
+            watched_until: AtomicU64::new(Instant::NEVER.0),
         }
     }
 }
 
-impl<C: Copy + Ord, W: ?Sized> Table<C, W> {
-    fn take(&mut self, id: WaiterId) -> bool {
-        let Some(parked) = self.parked.remove(&id) else {
-            return false;
-        };
-        self.by_deadline.remove(&(parked.deadline, id));
-        for cause in parked.causes {
-            if let Some(ids) = self.by_cause.get_mut(&cause) {
-                ids.remove(&id);
-                if ids.is_empty() {
-                    self.by_cause.remove(&cause);
-                }
-            }
-        }
-        true
-    }
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no panic while the table is held")
 }
 
-impl<C: Copy + Ord, W: ?Sized> Waiters<C, W> {
-    fn table(&self) -> MutexGuard<'_, Table<C, W>> {
-        self.table.lock().expect("no panic while the table is held")
+impl<C: Watchable, W: ?Sized> Waiters<C, W> {
+    fn stripe(&self, of: Option<ConnectionId>) -> &Stripe<C, W> {
+        self.stripes.of(of.map_or(0, |connection| connection.0))
+    }
+
+    fn watches(&self, cause: C) -> MutexGuard<'_, Watches<C, W>> {
+        lock(self.watches.of(cause.stripe()))
     }
 
     /// Parks a waiter. The caller must recheck its condition afterwards, since it may have missed a wake-up. Returns
@@ -88,61 +115,69 @@ impl<C: Copy + Ord, W: ?Sized> Waiters<C, W> {
         causes: Vec<C>,
         deadline: Instant,
     ) -> (WaiterId, bool) {
-        let mut table = self.table();
+        let stripe = self.stripe(of);
+        let mut table = lock(&stripe.table);
         let id = WaiterId(of, table.next);
         table.next += 1;
         for &cause in &causes {
-            table.by_cause.entry(cause).or_default().insert(id);
+            self.watches(cause).insert((cause, id), waiter.clone());
         }
         table.by_deadline.insert((deadline, id));
-        let too_late = deadline < table.watched_until;
-        if too_late {
-            table.watched_until = deadline;
-        }
         let parked = Parked {
             waiter,
             causes,
             deadline,
         };
         table.parked.insert(id, parked);
-        self.count.store(table.parked.len(), Ordering::SeqCst);
+        stripe.publish_earliest(&table);
+        // Most deadlines are later, and a load leaves the cache line shared.
+        let too_late = deadline.0 < self.watched_until.load(Ordering::SeqCst)
+            && deadline.0 < self.watched_until.fetch_min(deadline.0, Ordering::SeqCst);
         (id, too_late)
     }
 
     /// The waiters that watch this event, to be rechecked outside the lock.
     pub fn on(&self, cause: C) -> Vec<(WaiterId, Arc<W>)> {
-        if self.count.load(Ordering::SeqCst) == 0 {
-            return Vec::new();
-        }
-        let table = self.table();
-        let Some(ids) = table.by_cause.get(&cause) else {
-            return Vec::new();
-        };
-        let found = ids.iter().map(|id| (*id, table.parked[id].waiter.clone()));
-        found.collect()
+        let watches = self.watches(cause);
+        let from = watches.range((cause, WaiterId(None, 0))..);
+        let found = from.take_while(|((watched, _), _)| *watched == cause);
+        found.map(|((_, id), w)| (*id, w.clone())).collect()
     }
 
     /// Removes a waiter. Returns false if another thread did so first and will respond.
     pub fn take(&self, id: WaiterId) -> bool {
-        let mut table = self.table();
-        let is_there = table.take(id);
-        self.count.store(table.parked.len(), Ordering::SeqCst);
-        is_there
+        self.remove(&mut lock(&self.stripe(id.0).table), id)
+    }
+
+    fn remove(&self, table: &mut Table<C, W>, id: WaiterId) -> bool {
+        let Some(parked) = table.parked.remove(&id) else {
+            return false;
+        };
+        table.by_deadline.remove(&(parked.deadline, id));
+        self.stripe(id.0).publish_earliest(table);
+        for &cause in &parked.causes {
+            self.watches(cause).remove(&(cause, id));
+        }
+        true
     }
 
     pub fn has(&self, id: WaiterId) -> bool {
-        self.table().parked.contains_key(&id)
+        lock(&self.stripe(id.0).table).parked.contains_key(&id)
+    }
+
+    fn table(&self, connection: ConnectionId) -> MutexGuard<'_, Table<C, W>> {
+        lock(&self.stripe(Some(connection)).table)
     }
 
     /// Marks a request of this connection as held elsewhere until [`Waiters::go_on`].
     pub fn hold(&self, connection: ConnectionId) {
-        self.table().held.insert(connection);
+        self.table(connection).held.insert(connection);
     }
 
     /// Called once the held request has been executed, and parked if necessary. If its connection closed meanwhile, its
     /// waiters are removed.
     pub fn go_on(&self, connection: ConnectionId) {
-        let is_there = self.table().held.remove(&connection);
+        let is_there = self.table(connection).held.remove(&connection);
         if !is_there {
             reached("a connection ended while its produce was held");
             self.hung_up(connection);
@@ -151,43 +186,81 @@ impl<C: Copy + Ord, W: ?Sized> Waiters<C, W> {
 
     /// Removes the waiters of a closed connection, regardless of their deadlines.
     pub fn hung_up(&self, connection: ConnectionId) {
-        let mut table = self.table();
+        let mut table = self.table(connection);
         table.held.remove(&connection);
         let all = WaiterId(Some(connection), 0)..=WaiterId(Some(connection), u64::MAX);
         let ids: Vec<WaiterId> = table.parked.range(all).map(|(id, _)| *id).collect();
         for id in ids {
-            table.take(id);
+            self.remove(&mut table, id);
         }
-        self.count.store(table.parked.len(), Ordering::SeqCst);
     }
 
-    /// The expired waiters. They remain in the table.
+    /// The expired waiters, in the order of their deadlines. They remain in the table.
     pub fn expired(&self, now: Instant) -> Vec<(WaiterId, Arc<W>)> {
-        let table = self.table();
-        let due = table.by_deadline.iter().take_while(|(at, _)| *at <= now);
-        due.map(|(_, id)| (*id, table.parked[id].waiter.clone()))
-            .collect()
+        let mut all = BTreeMap::new();
+        for stripe in self.stripes.iter().filter(|s| s.earliest() <= now) {
+            let table = lock(&stripe.table);
+            let due = table.by_deadline.iter().take_while(|(at, _)| *at <= now);
+            all.extend(due.map(|key| (*key, table.parked[&key.1].waiter.clone())));
+        }
+        all.into_iter().map(|((_, id), w)| (id, w)).collect()
     }
 
     /// Visits all waiters with their number of causes. The callback must be fast, because it blocks parking.
     pub fn look_at_all(&self, mut look: impl FnMut(&W, usize)) {
-        for parked in self.table().parked.values() {
-            look(&parked.waiter, parked.causes.len());
+        for stripe in self.stripes.iter() {
+            for parked in lock(&stripe.table).parked.values() {
+                look(&parked.waiter, parked.causes.len());
+            }
         }
     }
 
     /// Returns the earliest deadline, until which the caller sleeps. Only a waiter with an earlier deadline wakes it.
     pub fn watch(&self) -> Option<Instant> {
-        let mut table = self.table();
-        let next = table.by_deadline.first().map(|(at, _)| *at);
-        table.watched_until = next.unwrap_or(Instant::NEVER);
-        next
+        // A waiter that is parked in a stripe after it was read finds no scheduled check, and wakes the caller.
+        self.watched_until.store(Instant::NEVER.0, Ordering::SeqCst);
+        let mut next = Instant::NEVER.0;
+        for stripe in self.stripes.iter() {
+            next = next.min(stripe.earliest().0);
+        }
+        self.watched_until.fetch_min(next, Ordering::SeqCst);
+        Some(Instant(next)).filter(|next| *next != Instant::NEVER)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl Watchable for char {
+        fn stripe(self) -> u64 {
+            self.into()
+        }
+    }
+
+    fn is_empty<W>(waiters: &Waiters<char, W>) -> bool {
+        let is_empty = |stripe: &Stripe<char, W>| {
+            let table = lock(&stripe.table);
+            table.parked.is_empty() && table.by_deadline.is_empty() && table.held.is_empty()
+        };
+        waiters.stripes.iter().all(is_empty) && waiters.watches.iter().all(|w| lock(w).is_empty())
+    }
+
+    #[test]
+    fn waiters_of_all_stripes_expire_in_the_order_of_their_deadlines() {
+        let waiters = Waiters::default();
+        for n in 0..100 {
+            let of = Some(ConnectionId(n));
+            waiters.park(of, Arc::new(100 - n), vec!['a', '!'], Instant(100 - n));
+        }
+        assert_eq!(waiters.watch(), Some(Instant(1)));
+        assert_eq!(waiters.on('a').len(), 100);
+        assert!(waiters.on('A').is_empty(), "it has the same stripe");
+        let expired = waiters.expired(Instant(60));
+        assert!(expired.iter().map(|(_, deadline)| **deadline).eq(1..=60));
+        assert!(expired.iter().all(|(id, _)| waiters.take(*id)));
+        assert_eq!(waiters.watch(), Some(Instant(61)));
+    }
 
     #[test]
     fn a_waiter_is_taken_once() {
@@ -203,7 +276,7 @@ mod tests {
         assert!(waiters.on(a).is_empty());
         assert_eq!(waiters.watch(), Some(Instant(10)));
         assert!(waiters.take(second));
-        assert_eq!(waiters.count.load(Ordering::SeqCst), 0);
+        assert!(is_empty(&waiters));
         assert_eq!(waiters.watch(), None);
     }
 
@@ -218,15 +291,13 @@ mod tests {
         park(Some(ends), 10);
         waiters.hung_up(ends);
         let mut left: Vec<_> = waiters.on('a').into_iter().map(|(id, _)| id).collect();
-        left.sort_by_key(|id| id.1);
+        left.reverse();
         assert_eq!(left, others);
         assert_eq!(waiters.watch(), Some(Instant(late)));
         for id in others {
             assert!(waiters.take(id));
         }
-        let table = waiters.table();
-        assert!(table.parked.is_empty() && table.by_cause.is_empty());
-        assert!(table.by_deadline.is_empty());
+        assert!(is_empty(&waiters));
     }
 
     #[test]
@@ -246,7 +317,7 @@ mod tests {
         waiters.go_on(stays);
         assert!(!waiters.take(gone));
         assert!(waiters.take(waits));
-        assert!(waiters.table().held.is_empty());
+        assert!(is_empty(&waiters));
     }
 
     #[test]

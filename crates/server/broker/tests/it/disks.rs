@@ -71,6 +71,7 @@ fn start_on(disk: &Arc<dyn Disk>, log_dirs: &[&str]) -> Result<(), String> {
     let bound = Bound {
         ports: vec![9092, 9093],
         host: "n1".to_owned(),
+        cores: 1,
         random: [1; 32],
         kerberos: Arc::new(NoKerberos),
     };

@@ -84,6 +84,7 @@ impl Lone {
         let bound = Bound {
             ports: vec![9092, 9093],
             host: "n1".to_owned(),
+            cores: 1,
             random: [1; 32],
             kerberos: Arc::new(NoKerberos),
         };

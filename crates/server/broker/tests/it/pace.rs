@@ -29,6 +29,7 @@ fn node() -> Parts {
     let bound = Bound {
         ports: vec![9092, 9093],
         host: "n1".to_owned(),
+        cores: 1,
         random: [1; 32],
         kerberos: Arc::new(NoKerberos),
     };

@@ -40,6 +40,7 @@ fn elected(extra: &[(&str, &str)]) -> Quorum {
     let bound = Bound {
         ports: vec![29193],
         host: "here".into(),
+        cores: 1,
         random: [1; 32],
         kerberos: Arc::new(NoKerberos),
     };

@@ -7,10 +7,10 @@ pub mod memory;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use milena_base::Instant;
-use milena_broker::{ConnectionId, ListenerTraffic, Reply, ReplyTo};
+use milena_broker::{ConnectionId, ListenerTraffic, Reply, ReplyTo, Stripes};
 use milena_metrics::Tally;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -69,7 +69,8 @@ impl Table {
 /// All open connections of the node.
 #[derive(Default)]
 pub struct Connections {
-    table: RwLock<Table>,
+    /// Striped by connection, because every deferred response needs a lookup.
+    tables: Stripes<RwLock<Table>>,
     last: AtomicU64,
 }
 
@@ -91,8 +92,7 @@ impl Connections {
             listener,
             traffic: traffic.clone(),
         };
-        let mut table = self.table.write().expect("no panic while held");
-        table.open.insert(id, open);
+        write(self.tables.of(id.0)).open.insert(id, open);
         Opened {
             id,
             answers,
@@ -102,47 +102,47 @@ impl Connections {
 
     /// Records a failed TLS handshake.
     pub fn refused(&self, listener: usize) {
-        let mut table = self.table.write().expect("no panic while held");
+        let mut table = write(self.tables.of(0));
         table.ended.entry(listener).or_default().refused_logins += 1;
     }
 
     /// The number of connections that have not been asked to close.
     pub fn count(&self) -> usize {
-        self.table.read().expect("no panic while held").open.len()
+        self.tables.iter().map(|table| read(table).open.len()).sum()
     }
 
     pub fn has(&self, id: ConnectionId) -> bool {
-        let table = self.table.read().expect("no panic while held");
-        table.open.contains_key(&id)
+        read(self.tables.of(id.0)).open.contains_key(&id)
     }
 
     pub fn close(&self, id: ConnectionId) {
-        self.table.write().expect("no panic while held").end(id);
+        write(self.tables.of(id.0)).end(id);
     }
 
     /// Closes up to `count` connections of these listeners, longest idle first.
     pub fn close_idlest(&self, count: usize, listeners: impl Fn(usize) -> bool) -> usize {
-        let mut table = self.table.write().expect("no panic while held");
-        let open = table.open.iter();
-        let open = open.filter(|(_, open)| listeners(open.listener));
-        let mut open: Vec<_> = open
-            .map(|(id, open)| (open.traffic.last_request.get(), *id))
-            .collect();
-        open.sort_unstable();
-        open.truncate(count);
-        open.iter().for_each(|(_, id)| table.end(*id));
-        open.len()
+        let mut idlest = Vec::new();
+        for table in self.tables.iter().map(read) {
+            let open = table.open.iter();
+            let open = open.filter(|(_, open)| listeners(open.listener));
+            idlest.extend(open.map(|(id, open)| (open.traffic.last_request.get(), *id)));
+        }
+        idlest.sort_unstable();
+        idlest.truncate(count);
+        idlest.iter().for_each(|(_, id)| self.close(*id));
+        idlest.len()
     }
 
     /// Drops every connection's sender, which ends its task.
     pub fn close_all(&self) {
-        let mut table = self.table.write().expect("no panic while held");
-        table.open.clear();
+        for table in self.tables.iter() {
+            write(table).open.clear();
+        }
     }
 
     pub fn answer(&self, replies: impl Iterator<Item = (ReplyTo, Reply)>) {
-        let table = self.table.read().expect("no panic while held");
         for (to, reply) in replies {
+            let table = read(self.tables.of(to.connection.0));
             if let Some(open) = table.open.get(&to.connection) {
                 // The receiver is gone if the connection has closed meanwhile.
                 let _ = open.answers.send((to.sequence, reply));
@@ -152,16 +152,37 @@ impl Connections {
 
     /// The traffic of each listener, including closed connections.
     pub fn traffic(&self, listeners: usize) -> Vec<ListenerTraffic> {
-        let table = self.table.read().expect("no panic while held");
-        let ended = |listener| table.ended.get(&listener).copied().unwrap_or_default();
-        let mut all: Vec<ListenerTraffic> = (0..listeners).map(ended).collect();
-        for open in table.open.values() {
-            let of_listener = &mut all[open.listener];
-            add(of_listener, &open.traffic);
-            of_listener.connections += 1;
+        let mut all = vec![ListenerTraffic::default(); listeners];
+        for table in self.tables.iter().map(read) {
+            for (listener, ended) in &table.ended {
+                add_ended(&mut all[*listener], ended);
+            }
+            for open in table.open.values() {
+                let of_listener = &mut all[open.listener];
+                add(of_listener, &open.traffic);
+                of_listener.connections += 1;
+            }
         }
         all
     }
+}
+
+fn read(table: &RwLock<Table>) -> RwLockReadGuard<'_, Table> {
+    table.read().expect("no panic while held")
+}
+
+fn write(table: &RwLock<Table>) -> RwLockWriteGuard<'_, Table> {
+    table.write().expect("no panic while held")
+}
+
+fn add_ended(to: &mut ListenerTraffic, ended: &ListenerTraffic) {
+    to.opened += ended.opened;
+    to.bytes_in += ended.bytes_in;
+    to.bytes_out += ended.bytes_out;
+    to.requests += ended.requests;
+    to.answers += ended.answers;
+    to.logins += ended.logins;
+    to.refused_logins += ended.refused_logins;
 }
 
 fn add(to: &mut ListenerTraffic, traffic: &Traffic) {

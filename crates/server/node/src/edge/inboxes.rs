@@ -2,7 +2,7 @@
 
 use std::sync::mpsc::Sender;
 
-use milena_broker::{Mailbox, Outbox, Post};
+use milena_broker::{HasShards, Mailbox, Outbox, Post, Router};
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::edge::shared_mailbox::SharedMailbox;
@@ -13,6 +13,25 @@ pub type Alone<M> = Sender<<M as Mailbox>::Event>;
 pub type Last<M> = Alone<M>;
 pub type Shared<M> = SharedMailbox<M>;
 pub type BackgroundFetcher<M> = Fetcher<M>;
+
+type ShardOf<S> = <S as HasShards>::Shard;
+pub type AloneShards<S> = Shards<ShardOf<S>, Alone<ShardOf<S>>>;
+pub type SharedShards<S> = Shards<ShardOf<S>, Shared<ShardOf<S>>>;
+pub type FetcherShards<S> = Shards<ShardOf<S>, Fetcher<ShardOf<S>>>;
+pub type BackgroundFetcherShards<S> = Shards<ShardOf<S>, BackgroundFetcher<ShardOf<S>>>;
+
+/// The inboxes of a mailbox's shards. The sending thread routes each event, so sharding adds no thread switch.
+pub struct Shards<M: Mailbox, I> {
+    pub router: Router<M::Event>,
+    pub inboxes: Vec<I>,
+}
+
+impl<M: Mailbox> Shards<M, Fetcher<M>> {
+    /// The calls of a fetcher, whose connections are on the thread of its shard.
+    pub fn calls(&self, fetcher: u16) -> &Calls {
+        &self.inboxes[usize::from(fetcher) % self.inboxes.len()].calls
+    }
+}
 
 pub struct Fetcher<M: Mailbox> {
     pub events: UnboundedSender<M::Event>,
@@ -55,6 +74,25 @@ impl<M: Mailbox> Inbox<M::Event> for SharedMailbox<M> {
         answer: impl FnMut(&mut Outbox),
     ) {
         self.step_or_send(event, clock, out, answer);
+    }
+}
+
+impl<M: Mailbox, I: Inbox<M::Event>> Inbox<M::Event> for Shards<M, I> {
+    fn put(&self, event: M::Event) {
+        let put = |shard: usize, event| self.inboxes[shard].put(event);
+        self.router.route(event, put);
+    }
+
+    fn step_or_put(
+        &self,
+        event: M::Event,
+        clock: &Clock,
+        out: &mut Outbox,
+        mut answer: impl FnMut(&mut Outbox),
+    ) {
+        self.router.route(event, |shard, event| {
+            self.inboxes[shard].step_or_put(event, clock, out, &mut answer);
+        });
     }
 }
 

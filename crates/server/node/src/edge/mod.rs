@@ -57,8 +57,8 @@ impl Senders {
     /// The channel for a lane's calls.
     pub fn calls_in(&self, lane: Lane) -> &Calls {
         match lane {
-            Lane::Fetch(_) => &self.mailboxes.followers.calls,
-            Lane::CatchUp(_) => &self.mailboxes.catch_up.calls,
+            Lane::Fetch(fetcher) => self.mailboxes.followers.calls(fetcher),
+            Lane::CatchUp(fetcher) => self.mailboxes.catch_up.calls(fetcher),
             _ => &self.calls,
         }
     }

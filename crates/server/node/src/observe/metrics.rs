@@ -17,9 +17,8 @@ use tracing::{info, warn};
 use crate::edge::Edge;
 use crate::edge::last_minute::{Mark, idle};
 use crate::observe::process;
-use crate::os::limits::cores;
 use crate::os::thread;
-use crate::threads::{NETWORK_THREADS, NETWORK_THREADS_MIN};
+use crate::threads::NETWORK_THREADS;
 
 /// How long a scrape waits while another page is being rendered.
 const TURN_MAX: Duration = Duration::from_secs(10);
@@ -212,7 +211,7 @@ fn machine(edge: &Edge) -> Machine {
     let time = until.at.since(from.at);
     let idle = |busy: fn(&Mark) -> Duration| {
         let busy = busy(&until).saturating_sub(busy(&from));
-        idle(busy, time, cores().max(NETWORK_THREADS_MIN))
+        idle(busy, time, view.requests_at_once())
     };
     let mut started = now.wall;
     started.0 -= now.mono.as_millis() as i64;

@@ -35,7 +35,7 @@ use crate::server::local_broker::ThisBroker;
 use crate::server::stopping::Stopping;
 use crate::threads::mailbox_threads::{self, RunningMailboxes};
 use crate::threads::network_threads::Network;
-use crate::threads::{self, NETWORK_THREADS, NETWORK_THREADS_MIN};
+use crate::threads::{self, NETWORK_THREADS};
 use crate::tls::certificates::Certificates;
 use crate::zookeeper;
 
@@ -101,6 +101,7 @@ pub fn run_with(
     let bound = Bound {
         ports: listeners.iter().map(port).collect(),
         host: crate::os::host::advertised(&config),
+        cores: limits::cores(),
         random: limits::random().map_err(no_randomness)?,
         kerberos: milena_kerberos::system(),
     };
@@ -229,7 +230,7 @@ impl Node {
         ready: impl FnOnce(&Ready) + Send + 'static,
         stop: Option<tokio::sync::oneshot::Receiver<()>>,
     ) -> Result<(), ServerError> {
-        let at_once = limits::cores().max(NETWORK_THREADS_MIN);
+        let at_once = self.edge.broker.view.settings.threads.network;
         let network = Network::start(NETWORK_THREADS, at_once).map_err(no_thread)?;
         threads::watch(
             self.edge.clone(),

@@ -6,10 +6,10 @@ use std::sync::mpsc::{Sender, channel};
 use std::thread::JoinHandle;
 
 use milena_broker::start::Parts;
-use milena_broker::{Broker, Mailbox, Post};
+use milena_broker::{Broker, Mailbox, Post, Sharded};
 use tokio::sync::mpsc::unbounded_channel;
 
-use crate::edge::inboxes::{Fetcher, Inboxes};
+use crate::edge::inboxes::{Fetcher, Inboxes, Shards};
 use crate::edge::shared_mailbox::SharedMailbox;
 use crate::edge::{Edge, Senders};
 use crate::os::thread;
@@ -28,12 +28,13 @@ pub struct MailboxThreads {
 
 impl MailboxThreads {
     /// Adds a mailbox that only its own thread steps.
-    fn mailbox<M>(&mut self, name: &'static str, mailbox: M) -> Sender<M::Event>
+    fn mailbox<M>(&mut self, name: &str, mailbox: M) -> Sender<M::Event>
     where
         M: Mailbox + Send + 'static,
         M::Event: Send,
     {
         let (sender, events) = channel();
+        let name = name.to_owned();
         let start = move |edge| Ok(threads::mailbox(name, edge, events, mailbox));
         self.starts.push(Box::new(start));
         sender
@@ -42,39 +43,40 @@ impl MailboxThreads {
     /// Adds a mailbox that network threads may also step.
     fn shared<M>(
         &mut self,
-        name: &'static str,
+        name: &str,
         mailbox: M,
-        find: fn(&Senders) -> &SharedMailbox<M>,
+        find: impl Fn(&Senders) -> &SharedMailbox<M> + Send + 'static,
     ) -> SharedMailbox<M>
     where
         M: Mailbox + Send + 'static,
         M::Event: Send,
     {
         let (thread, woken) = channel();
+        let name = name.to_owned();
         let start = move |edge| Ok(threads::shared_mailbox(name, edge, woken, find));
         self.starts.push(Box::new(start));
         SharedMailbox::new(mailbox, thread)
     }
 
     /// Adds a replication mailbox, which shares a thread with the connections of its lane.
-    fn fetcher<M>(&mut self, name: &'static str, mailbox: M, yields: bool) -> Fetcher<M>
+    fn fetcher<M>(&mut self, name: &str, mailbox: M, yields: bool) -> Fetcher<M>
     where
         M: Mailbox + Send + 'static,
         M::Event: Send,
     {
         let (sender, events) = unbounded_channel();
         let (calls, made_calls) = unbounded_channel();
-        let again = calls.clone();
+        let (again, name) = (calls.clone(), name.to_owned());
         self.starts.push(Box::new(move |edge| {
             let dispatch = peers::dispatch(edge.clone(), made_calls, again);
-            let task = threads::mailbox_task(name, edge, events, mailbox);
+            let task = threads::mailbox_task(name.clone(), edge, events, mailbox);
             let main = async move {
                 if yields {
                     thread::yield_cores();
                 }
                 task.await;
             };
-            thread::tasks(name, vec![dispatch], main)
+            thread::tasks(&name, vec![dispatch], main)
         }));
         Fetcher {
             events: sender,
@@ -89,6 +91,30 @@ impl MailboxThreads {
             threads: threads?,
             stops: self.stops,
         })
+    }
+}
+
+/// Adds each shard of a mailbox through `add`, which receives the name of its thread and its index.
+fn shards<M: Mailbox, I>(
+    name: &str,
+    sharded: Sharded<M>,
+    mut add: impl FnMut(&str, usize, M) -> I,
+) -> Shards<M, I> {
+    let is_single = sharded.shards.len() == 1;
+    let inboxes = sharded
+        .shards
+        .into_iter()
+        .enumerate()
+        .map(|(index, shard)| {
+            if is_single {
+                add(name, index, shard)
+            } else {
+                add(&format!("{name}-{index}"), index, shard)
+            }
+        });
+    Shards {
+        inboxes: inboxes.collect(),
+        router: sharded.router,
     }
 }
 
@@ -141,6 +167,26 @@ macro_rules! add {
     };
     (BackgroundFetcher, $to:ident, $name:expr, $mailbox:expr, $field:ident) => {
         $to.fetcher($name, $mailbox, true)
+    };
+    (AloneShards, $to:ident, $name:expr, $mailbox:expr, $field:ident) => {
+        shards($name, $mailbox, |name, _, shard| $to.mailbox(name, shard))
+    };
+    (SharedShards, $to:ident, $name:expr, $mailbox:expr, $field:ident) => {
+        shards($name, $mailbox, |name, index, shard| {
+            $to.shared(name, shard, move |senders| {
+                &senders.mailboxes.$field.inboxes[index]
+            })
+        })
+    };
+    (FetcherShards, $to:ident, $name:expr, $mailbox:expr, $field:ident) => {
+        shards($name, $mailbox, |name, _, shard| {
+            $to.fetcher(name, shard, false)
+        })
+    };
+    (BackgroundFetcherShards, $to:ident, $name:expr, $mailbox:expr, $field:ident) => {
+        shards($name, $mailbox, |name, _, shard| {
+            $to.fetcher(name, shard, true)
+        })
     };
 }
 

@@ -1,4 +1,4 @@
-//! One thread per mailbox, and one for the deadlines of parked requests. A mailbox that only sends requests and handles
+//! One thread per mailbox or shard, and one for the deadlines of parked requests. A mailbox that only sends requests and handles
 //! their responses instead runs as a task on its connections' thread, which avoids a wake-up per response.
 
 pub mod mailbox_threads;
@@ -23,9 +23,7 @@ use crate::os::clock::sleep_until;
 use crate::os::thread::{STACK_BYTES, spawn};
 use crate::threads::network_threads::NetworkThreads;
 
-/// Even on a single core, one long request must not block all connections.
-pub const NETWORK_THREADS_MIN: usize = 2;
-/// Their name.
+/// The name of the network threads.
 pub const NETWORK_THREADS: &str = "network";
 /// A request takes microseconds, so one that is still executing at the next check is blocking its thread.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -35,7 +33,7 @@ const REST_MAX: Duration = Duration::from_secs(1);
 
 /// Runs a mailbox on a thread until its senders are gone, or it is finished.
 pub fn mailbox<M>(
-    name: &'static str,
+    name: String,
     edge: Arc<Edge>,
     events: Receiver<M::Event>,
     mut mailbox: M,
@@ -44,10 +42,10 @@ where
     M: Mailbox + Send + 'static,
     M::Event: Send,
 {
-    spawn(name, move || {
+    spawn(&name.clone(), move || {
         let mut out = Outbox::default();
         while let Some(event) = next(&edge, &events, mailbox.deadline()) {
-            if !goes_on(name, &edge, &mut mailbox, event, &mut out) {
+            if !goes_on(&name, &edge, &mut mailbox, event, &mut out) {
                 return;
             }
         }
@@ -56,16 +54,16 @@ where
 
 /// Runs the dedicated thread of a mailbox that network threads may also step.
 pub fn shared_mailbox<M>(
-    name: &'static str,
+    name: String,
     edge: Arc<Edge>,
     woken: Receiver<()>,
-    mailbox: fn(&Senders) -> &SharedMailbox<M>,
+    mailbox: impl Fn(&Senders) -> &SharedMailbox<M> + Send + 'static,
 ) -> JoinHandle<()>
 where
     M: Mailbox + Send + 'static,
     M::Event: Send,
 {
-    spawn(name, move || {
+    spawn(&name.clone(), move || {
         let mut out = Outbox::default();
         let shared = mailbox(&edge.senders);
         let run = catch_unwind(AssertUnwindSafe(|| {
@@ -89,7 +87,7 @@ where
 
 /// Runs a mailbox as a task.
 pub async fn mailbox_task<M: Mailbox>(
-    name: &'static str,
+    name: String,
     edge: Arc<Edge>,
     mut events: UnboundedReceiver<M::Event>,
     mut mailbox: M,
@@ -105,7 +103,7 @@ pub async fn mailbox_task<M: Mailbox>(
             },
             () = sleep_until(edge.clock, deadline) => None,
         };
-        if !goes_on(name, &edge, &mut mailbox, event, &mut out) {
+        if !goes_on(&name, &edge, &mut mailbox, event, &mut out) {
             return;
         }
     }
@@ -188,6 +186,7 @@ pub fn watch(edge: Arc<Edge>, network: Arc<NetworkThreads>, runtime: Handle) -> 
             }
             // Mark slow directories first, so that the requests that are unblocked next avoid them.
             let is_awaited = paces.look(edge.clock.now(), &mut out);
+            network.set_limit(edge.broker.view.requests_at_once());
             let is_busy = network.look(&runtime).is_busy;
             idle_looks = if is_busy || is_awaited {
                 0

@@ -2,8 +2,8 @@
 //! without warning: an append waits for a device that hangs, or a batch takes long to decompress. Three rules keep the
 //! other connections served, and they rely only on tokio's documented behavior.
 //!
-//! 1. Executing requests takes a permit. There is one for each core, and the runtime has one worker more. So one worker
-//!    is always free to poll sockets and timers.
+//! 1. Executing requests takes a permit. There is one for each core (or `num.network.threads`), and the runtime has one
+//!    worker more. So one worker is always free to poll sockets and timers.
 //! 2. The thread `watch` adds a permit for each blocked thread. If all workers but one are executing requests, further
 //!    requests run in [`block_in_place`], which moves the worker to another thread.
 //! 3. If a thread stays blocked, all tasks are spawned again, since one may be stuck in its worker ([`crate::threads::respawn`]).
@@ -61,15 +61,20 @@ impl Network {
             on_workers: AtomicUsize::new(0),
             cold_reads: Arc::new(Semaphore::new(spare)),
             tasks: Tasks::default(),
-            state: Mutex::default(),
+            state: Mutex::new(State {
+                threads: Vec::new(),
+                limit: at_once,
+                permits: at_once,
+                has_stopped: false,
+            }),
             watch_sleeps: AtomicBool::new(false),
             wakes_watch: Condvar::new(),
         });
         let watched = threads.clone();
         let runtime = Builder::new_multi_thread()
             .worker_threads(at_once + 1)
-            // For blocked requests, for cold reads of responses, and for handlers that wait for a device.
-            .max_blocking_threads(3 * spare)
+            // For blocked requests, cold reads of responses, handlers that wait for a device, and a raised limit.
+            .max_blocking_threads(3 * spare + at_once)
             .thread_name(name)
             .thread_stack_size(STACK_BYTES)
             .on_thread_start(move || {
@@ -227,11 +232,12 @@ struct Watched {
     blocked_looks: u32,
 }
 
-#[derive(Default)]
 struct State {
     threads: Vec<Watched>,
-    /// Permits that were added for blocked threads.
-    added: usize,
+    /// The configured number of permits.
+    limit: usize,
+    /// All permits, including those that were added for blocked threads.
+    permits: usize,
     has_stopped: bool,
 }
 
@@ -280,6 +286,12 @@ impl NetworkThreads {
         THIS_THREAD.with(|own| _ = own.set(activity));
     }
 
+    /// Sets the number of permits, which the next [`NetworkThreads::look`] applies. Requests beyond the number of
+    /// workers run in [`block_in_place`].
+    pub fn set_limit(&self, limit: usize) {
+        self.state().limit = limit;
+    }
+
     /// Finds the blocked threads, and lets other threads do their work. Call this from outside of the runtime.
     pub fn look(&self, runtime: &Handle) -> Look {
         let (mut look, mut respawns) = (Look::default(), false);
@@ -301,13 +313,13 @@ impl NetworkThreads {
             }
             true
         });
-        let needed = look.blocked.min(self.spare);
-        let added = std::mem::replace(&mut state.added, needed);
+        let needed = state.limit + look.blocked.min(self.spare);
+        let before = std::mem::replace(&mut state.permits, needed);
         drop(state);
-        if needed > added {
-            self.permits.add_permits(needed - added);
-        } else if needed < added {
-            let in_use = added - needed - self.permits.forget_permits(added - needed);
+        if needed > before {
+            self.permits.add_permits(needed - before);
+        } else if needed < before {
+            let in_use = before - needed - self.permits.forget_permits(before - needed);
             self.revoked.fetch_add(in_use, Ordering::AcqRel);
         }
         if look.blocked > 0 {

@@ -143,7 +143,11 @@ impl Surveyor {
             self.next_shares = now.mono + SHARES_EVERY;
         }
         out.post(TxnEvent::Survey);
-        out.post(GroupsEvent::Survey { shares });
+        out.post(GroupsEvent::Survey {
+            shares,
+            mailbox: 0,
+            seen: Box::default(),
+        });
     }
 
     fn take_shares(&mut self, told: &DescribeShareGroupOffsetsResponse) {

@@ -2,6 +2,7 @@
 //! separate connections and a separate thread, so it never delays acks=all writes.
 
 use milena_base::{Instant, Now};
+use milena_coordinator::Owner;
 
 use super::copier::{Copier, Role};
 use crate::broker::Broker;
@@ -16,9 +17,9 @@ pub struct CatchUp {
 }
 
 impl CatchUp {
-    pub fn new(broker: Broker) -> CatchUp {
+    pub(super) fn new(broker: Broker, owner: Owner) -> CatchUp {
         CatchUp {
-            copier: Copier::new(broker, Role::CatchUp),
+            copier: Copier::new(broker, Role::CatchUp, owner),
             stopped: false,
         }
     }

@@ -4,15 +4,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::{BrokerId, Epoch, Instant, Now, TopicIdPartition};
+use milena_coordinator::Owner;
 use milena_protocol::{FetchRequest, ListOffsetsRequest};
 use milena_replica::fetcher::{Fetcher, LeaderOffset, LogState, NextRequest};
 
 use super::answers::{on_fetched, on_offsets};
 use super::requests::{fetch_request, offsets_request};
+use super::shards::fetcher_of;
 use crate::broker::Broker;
 use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall};
 use crate::events::replication::Leader;
 use crate::events::reply::Outbox;
+use crate::events::shards::Tags;
 use crate::partitions::Partitions;
 use crate::view::View;
 
@@ -50,14 +53,16 @@ pub(super) struct Copier {
     role: Role,
     /// Whether the fetch wait time is shortened.
     pub hurries: bool,
+    owner: Owner,
+    /// The number of fetchers for each leader, in all shards together.
     fetchers: u16,
     seats: BTreeMap<Place, Seat>,
     followed: BTreeMap<TopicIdPartition, Leader>,
-    next_tag: u64,
+    tags: Tags,
 }
 
 impl Copier {
-    pub fn new(broker: Broker, role: Role) -> Copier {
+    pub fn new(broker: Broker, role: Role, owner: Owner) -> Copier {
         Copier {
             role,
             hurries: role == Role::CatchUp,
@@ -65,7 +70,8 @@ impl Copier {
             broker,
             seats: BTreeMap::new(),
             followed: BTreeMap::new(),
-            next_tag: 0,
+            owner,
+            tags: Tags::of(owner),
         }
     }
 
@@ -110,11 +116,7 @@ impl Copier {
 
     /// Partitions of one topic go to different fetchers.
     fn place(&self, id: TopicIdPartition, leader: Leader) -> Place {
-        let of_topic = id.topic_id.0.iter().fold(7u32, |sum, byte| {
-            sum.wrapping_mul(31).wrapping_add(u32::from(*byte))
-        });
-        let number = of_topic.wrapping_add(id.partition as u32) % u32::from(self.fetchers);
-        (leader.0, number as u16)
+        (leader.0, fetcher_of(id, self.owner, self.fetchers))
     }
 
     /// Redistributes the partitions if the configured number of fetchers has changed.
@@ -154,8 +156,7 @@ impl Copier {
         else {
             return;
         };
-        let tag = self.next_tag;
-        self.next_tag += 1;
+        let tag = self.tags.take();
         let (lane, asker) = match self.role {
             Role::InSync => (Lane::Fetch(place.1), Asker::FOLLOWERS),
             Role::CatchUp => (Lane::CatchUp(place.1), Asker::CATCH_UP),
@@ -233,8 +234,7 @@ impl Copier {
 }
 
 fn fetchers_of(view: &View) -> u16 {
-    let wanted = view.layers().current().int("num.replica.fetchers");
-    wanted.clamp(1, i32::from(u16::MAX)) as u16
+    view.settings.threads.fetchers(view.layers().current()) as u16
 }
 
 fn standing(partitions: &Partitions, id: TopicIdPartition, now: Now) -> Option<LogState> {

@@ -31,6 +31,7 @@ use milena_auth::Principal;
 use milena_base::{ErrorCode, Instant, Prng, TopicIdPartition};
 use milena_protocol::FetchRequest;
 
+use crate::stripes::{STRIPES, Stripes, key_of};
 use session::{EPOCH_INITIAL, Session, forgotten_of, wanted_of};
 
 pub use session::{AskedPartition, FetchKey, FetchParameters, FetchRights, Looked};
@@ -44,8 +45,10 @@ const EVICTABLE_AFTER: Duration = Duration::from_secs(120);
 const EXPIRED_AFTER: Duration = Duration::from_secs(600);
 /// The maximum total number of partitions in all sessions. Further fetches get no session.
 const PARTITIONS_MAX: usize = 1_000_000;
-/// Stale watches are not swept until there are more than this many watches.
-const WATCHES_FEW: usize = 1000;
+/// The stale watches of a stripe are not swept until it has more than this many watches.
+const WATCHES_FEW: usize = 1000 / STRIPES;
+/// A session's last use is recorded at most this often, so that most fetches do not lock the table of all sessions.
+const USE_RECORDED_EVERY: Duration = Duration::from_secs(1);
 
 type Shared = Arc<Mutex<Session>>;
 
@@ -167,12 +170,30 @@ impl Watched {
 struct Open {
     owner: Arc<Principal>,
     session: Shared,
-    /// The number of its partitions after its last request.
-    partitions: usize,
 }
 
+/// The sessions by id. It changes only under the lock of the [`Table`].
+#[derive(Default)]
+struct Lookup(Stripes<Mutex<BTreeMap<i32, Open>>>);
+
+impl Lookup {
+    fn stripe(&self, id: i32) -> MutexGuard<'_, BTreeMap<i32, Open>> {
+        lock(self.0.of(id.unsigned_abs().into()))
+    }
+
+    /// The session, if it belongs to the principal. A delegation token counts as its owner.
+    fn find(&self, id: i32, principal: &Principal) -> Option<Shared> {
+        let stripe = self.stripe(id);
+        let open = stripe.get(&id)?;
+        (open.owner.as_str() == principal.as_str()).then(|| open.session.clone())
+    }
+}
+
+/// Enforces the limits on all sessions together.
 struct Table {
-    sessions: BTreeMap<i32, Open>,
+    lookup: Arc<Lookup>,
+    /// The number of partitions of each session after its last request.
+    sessions: BTreeMap<i32, usize>,
     by_use: BTreeSet<(Instant, i32)>,
     /// Partitions of all sessions together.
     partitions: usize,
@@ -192,7 +213,8 @@ pub struct SessionsSeen {
 /// All sessions of this node.
 pub struct FetchSessions {
     table: Mutex<Table>,
-    watched: Mutex<Watched>,
+    lookup: Arc<Lookup>,
+    watched: Stripes<Mutex<Watched>>,
     sessions_max: usize,
     whole_every: Duration,
 }
@@ -202,7 +224,9 @@ impl FetchSessions {
     /// `replica.lag.time.max.ms`. It is how often a session reads all its partitions, so that a follower is also
     /// recorded as caught up on idle ones.
     pub fn new(sessions_max: usize, whole_every: Duration, prng: Prng) -> FetchSessions {
+        let lookup = Arc::new(Lookup::default());
         let table = Table {
+            lookup: lookup.clone(),
             sessions: BTreeMap::new(),
             by_use: BTreeSet::new(),
             partitions: 0,
@@ -211,7 +235,8 @@ impl FetchSessions {
         };
         FetchSessions {
             table: Mutex::new(table),
-            watched: Mutex::default(),
+            lookup,
+            watched: Stripes::default(),
             sessions_max,
             whole_every,
         }
@@ -227,17 +252,17 @@ impl FetchSessions {
         let Some((session_id, session)) = &context.session else {
             return;
         };
-        let mut watched = lock(&self.watched);
         for (asked, id) in all {
             let watch = Watch {
                 session_id: *session_id,
                 session: Arc::downgrade(session),
                 key: Arc::downgrade(&asked.key),
             };
+            let mut watched = lock(self.watched.of(key_of(id)));
             watched.add(id, watch);
-        }
-        if watched.count > watched.sweep_at {
-            watched.sweep();
+            if watched.count > watched.sweep_at {
+                watched.sweep();
+            }
         }
     }
 
@@ -252,7 +277,7 @@ impl FetchSessions {
 
     /// Marks a partition as ready in the sessions that watch it, and returns their ids.
     pub fn mark_changed(&self, id: TopicIdPartition) -> Vec<i32> {
-        let watches = lock(&self.watched).take(id);
+        let watches = lock(self.watched.of(key_of(id))).take(id);
         let alive = watches.iter().filter_map(|watch| {
             let (session, key) = (watch.session.upgrade()?, watch.key.upgrade()?);
             lock(&*session).mark_changed(&key);
@@ -279,7 +304,7 @@ impl FetchSessions {
             table.close(id);
         }
         drop(table);
-        lock(&self.watched).sweep();
+        self.watched.iter().for_each(|stripe| lock(stripe).sweep());
     }
 
     /// Resolves a fetch request against its session.
@@ -292,7 +317,9 @@ impl FetchSessions {
     ) -> Result<FetchContext, ErrorCode> {
         let by_id = version >= 13;
         if request.session_epoch == EPOCH_FINAL || version < 7 {
-            lock(&self.table).close_own(request.session_id, principal);
+            if request.session_id != 0 {
+                lock(&self.table).close_own(request.session_id, principal);
+            }
             return Ok(outside(wanted_of(request, by_id)));
         }
         if request.session_epoch == EPOCH_INITIAL {
@@ -325,9 +352,8 @@ impl FetchSessions {
         let open = Open {
             owner: principal.clone(),
             session: session.clone(),
-            partitions,
         };
-        table.open(id, open, now);
+        table.open(id, open, partitions, now);
         FetchContext {
             session: Some((id, session)),
             whole: Some(wanted),
@@ -342,9 +368,9 @@ impl FetchSessions {
         now: Instant,
     ) -> Result<FetchContext, ErrorCode> {
         let id = request.session_id;
-        let found = lock(&self.table).find(id, principal);
+        let found = self.lookup.find(id, principal);
         let shared = found.ok_or(ErrorCode::FetchSessionIdNotFound)?;
-        let (was_used_at, partitions) = {
+        let used = {
             let mut session = lock(&shared);
             if session.epoch != request.session_epoch {
                 return Err(ErrorCode::InvalidFetchSessionEpoch);
@@ -357,6 +383,7 @@ impl FetchSessions {
             } else {
                 session.epoch + 1
             };
+            let had = session.len();
             for asked in wanted_of(request, by_id) {
                 session.want(asked.key, asked.wanted);
             }
@@ -367,10 +394,12 @@ impl FetchSessions {
                 session.whole_at = now + self.whole_every;
                 session.mark_all_changed();
             }
-            let was_used_at = std::mem::replace(&mut session.used_at, now);
-            (was_used_at, session.len())
+            let is_due = session.len() != had || now.since(session.used_at) >= USE_RECORDED_EVERY;
+            is_due.then(|| (std::mem::replace(&mut session.used_at, now), session.len()))
         };
-        lock(&self.table).used(id, partitions, was_used_at, now)?;
+        if let Some((was_used_at, partitions)) = used {
+            lock(&self.table).used(id, partitions, was_used_at, now)?;
+        }
         Ok(FetchContext {
             session: Some((id, shared)),
             whole: None,
@@ -379,20 +408,15 @@ impl FetchSessions {
 }
 
 impl Table {
-    fn open(&mut self, id: i32, open: Open, now: Instant) {
-        self.partitions += open.partitions;
-        self.sessions.insert(id, open);
+    fn open(&mut self, id: i32, open: Open, partitions: usize, now: Instant) {
+        self.partitions += partitions;
+        self.sessions.insert(id, partitions);
+        self.lookup.stripe(id).insert(id, open);
         self.by_use.insert((now, id));
     }
 
-    /// The session, if it belongs to the principal. A delegation token counts as its owner.
-    fn find(&self, id: i32, principal: &Principal) -> Option<Shared> {
-        let open = self.sessions.get(&id)?;
-        (open.owner.as_str() == principal.as_str()).then(|| open.session.clone())
-    }
-
     fn close_own(&mut self, id: i32, principal: &Principal) {
-        if self.find(id, principal).is_some() {
+        if self.lookup.find(id, principal).is_some() {
             self.close(id);
         }
     }
@@ -406,12 +430,12 @@ impl Table {
         was_used_at: Instant,
         now: Instant,
     ) -> Result<(), ErrorCode> {
-        let Some(open) = self.sessions.get_mut(&id) else {
+        let Some(had) = self.sessions.get_mut(&id) else {
             return Ok(()); // closed meanwhile, but this request still gets a response
         };
-        let grows = partitions > open.partitions;
-        self.partitions = self.partitions - open.partitions + partitions;
-        open.partitions = partitions;
+        let grows = partitions > *had;
+        self.partitions = self.partitions - *had + partitions;
+        *had = partitions;
         if grows && self.partitions > PARTITIONS_MAX {
             self.close(id);
             return Err(ErrorCode::FetchSessionIdNotFound);
@@ -423,8 +447,9 @@ impl Table {
     }
 
     fn close(&mut self, id: i32) {
-        if let Some(open) = self.sessions.remove(&id) {
-            self.partitions -= open.partitions;
+        if let Some(partitions) = self.sessions.remove(&id) {
+            self.partitions -= partitions;
+            self.lookup.stripe(id).remove(&id);
             self.by_use.retain(|(_, used)| *used != id);
         }
     }
@@ -602,6 +627,24 @@ mod tests {
         let later = Instant::from_millis(5001);
         assert_eq!(looked_at(&next(4, &[], later)), [0, 1, 2]);
         assert!(looked_at(&next(5, &[], later)).is_empty());
+    }
+
+    #[test]
+    fn a_session_in_use_is_not_evicted_and_an_evicted_one_is_not_found() {
+        let sessions = sessions();
+        let fetch = |id, epoch, ms| {
+            let at = Instant::from_millis(ms);
+            let context = sessions.open(&request(id, epoch, &[0]), 13, &owner(), at);
+            context.map(|context| context.session_id())
+        };
+        let id = fetch(0, 0, 0).unwrap();
+        for epoch in 1..=300 {
+            assert_eq!(fetch(id, epoch, 500 * epoch as u64), Ok(id));
+        }
+        assert_eq!(fetch(0, 0, 150_000), Ok(0));
+        assert_ne!(fetch(0, 0, 270_000), Ok(0));
+        let gone = Err(ErrorCode::FetchSessionIdNotFound);
+        assert_eq!(fetch(id, 301, 270_000), gone);
     }
 
     #[test]

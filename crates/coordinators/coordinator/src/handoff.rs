@@ -1,0 +1,70 @@
+//! Messages between the fronts that divide the partitions of one internal topic. A front that receives a request builds
+//! the whole response, and hands off the questions for partitions that it does not own.
+
+use std::any::Any;
+use std::fmt;
+
+use milena_base::ErrorCode;
+
+use crate::event::Batch;
+use crate::question::{Outcome, Question};
+use crate::shard::Shard;
+use crate::slot::{Context, Slot};
+
+/// A message from one front to another. See [`crate::Front::poll_handoff`].
+pub struct Handoff<S: Shard> {
+    /// The index of the receiving front.
+    pub to: usize,
+    /// The ticket of the question at the front that received the request.
+    pub(crate) ticket: u64,
+    pub(crate) content: Content<S>,
+}
+
+pub(crate) enum Content<S: Shard> {
+    Question {
+        /// The index of the front that receives the result.
+        from: usize,
+        shard: i32,
+        /// The number of partitions from which `shard` was computed.
+        partitions: i32,
+        question: Box<dyn AnyQuestion<S>>,
+    },
+    Result(Outcome),
+}
+
+impl<S: Shard> fmt::Debug for Handoff<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (to, ticket) = (self.to, self.ticket);
+        match &self.content {
+            Content::Question { shard, .. } => write!(f, "question {ticket} for partition {shard}"),
+            Content::Result(_) => write!(f, "result {ticket} for front {to}"),
+        }
+    }
+}
+
+/// A type-erased [`Question`].
+pub(crate) trait AnyQuestion<S: Shard>: Send {
+    fn ask(
+        self: Box<Self>,
+        slot: &mut Slot<S>,
+        ticket: u64,
+        context: &mut Context<'_, S::Task>,
+    ) -> Option<Batch>;
+
+    fn refusal(self: Box<Self>, error: ErrorCode) -> Box<dyn Any + Send>;
+}
+
+impl<S: Shard, Q: Question<S>> AnyQuestion<S> for Q {
+    fn ask(
+        self: Box<Self>,
+        slot: &mut Slot<S>,
+        ticket: u64,
+        context: &mut Context<'_, S::Task>,
+    ) -> Option<Batch> {
+        slot.ask(ticket, *self, context)
+    }
+
+    fn refusal(self: Box<Self>, error: ErrorCode) -> Box<dyn Any + Send> {
+        Box::new(self.refused(error))
+    }
+}

@@ -1,0 +1,64 @@
+//! Divides the partitions of `__consumer_offsets` between the mailboxes of the group coordinator.
+//!
+//! Everything that concerns one partition goes directly to its mailbox, so a transaction's marker cannot overtake its
+//! offsets. A request for several groups goes to the mailbox of the first, which hands off the other parts and builds
+//! the response ([`milena_coordinator::Handoff`]).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, Ordering};
+
+use milena_coordinator::{owner_of, partition_for};
+
+use crate::events::coordinators::{CoordinatorEvent, GroupsEvent, GroupsKind};
+use crate::events::shards::{Deliver, broadcast, shard_of_tag};
+
+type Event = CoordinatorEvent<GroupsKind>;
+
+/// The number of partitions of `__consumer_offsets`. The router and all mailboxes share it, because a mailbox that
+/// leads no partition would not learn that it differs from the configured number.
+#[derive(Clone)]
+pub(super) struct OffsetsPartitions(Arc<AtomicI32>);
+
+impl OffsetsPartitions {
+    pub fn new(configured: i32) -> OffsetsPartitions {
+        OffsetsPartitions(Arc::new(AtomicI32::new(configured)))
+    }
+
+    pub fn get(&self) -> i32 {
+        self.0.load(Ordering::Acquire)
+    }
+
+    pub fn set(&self, partitions: i32) {
+        self.0.store(partitions, Ordering::Release);
+    }
+
+    pub fn route(&self, event: Event, count: usize, to: Deliver<'_, Event>) {
+        let of_group = |id: &str| owner_of(partition_for(id, self.get()), count);
+        let mailbox = match &event {
+            Event::Request(request) => request.first_id().map_or(0, of_group),
+            Event::Log(event) => owner_of(event.shard(), count),
+            Event::Stop => return broadcast(count, to, || Event::Stop),
+            Event::Own(event) => match event {
+                GroupsEvent::TxnOffsetCommit { asked, .. } => of_group(&asked.request.group_id),
+                GroupsEvent::EndTransaction { shard, .. } => owner_of(*shard, count),
+                GroupsEvent::ShareStateResult { gather, .. } => shard_of_tag(*gather, count),
+                GroupsEvent::EndOffsetResult(answer) => shard_of_tag(answer.tag, count),
+                GroupsEvent::Survey { mailbox, .. } => *mailbox,
+                GroupsEvent::Handoff(handoff) => handoff.to,
+                GroupsEvent::TopicDeleted { id, name } => {
+                    return broadcast(count, to, || {
+                        let (id, name) = (*id, name.clone());
+                        Event::Own(GroupsEvent::TopicDeleted { id, name })
+                    });
+                }
+                GroupsEvent::TopicsChanged { names, created } => {
+                    return broadcast(count, to, || {
+                        let (names, created) = (names.clone(), *created);
+                        Event::Own(GroupsEvent::TopicsChanged { names, created })
+                    });
+                }
+            },
+        };
+        to(mailbox, event);
+    }
+}

@@ -1,0 +1,155 @@
+//! Mailboxes that are divided into shards, so that their work can use several threads. Each shard is a mailbox of its
+//! own. A post names only the kind of mailbox, and its [`Router`] selects the shards that receive it. Events from one
+//! sender to one shard stay in order.
+
+use std::sync::Arc;
+
+use milena_base::{Instant, Now, Prng, TopicIdPartition};
+use milena_coordinator::{Owner, owner_of};
+
+use super::mailbox::Mailbox;
+use super::reply::Outbox;
+
+/// Delivers an event to the shard with this index.
+pub(crate) type Deliver<'a, E> = &'a mut dyn FnMut(usize, E);
+
+type Route<E> = Arc<dyn Fn(E, usize, Deliver<'_, E>) + Send + Sync>;
+
+/// Selects the shards for an event. It may split the event, or copy it to every shard.
+pub struct Router<E> {
+    count: usize,
+    route: Route<E>,
+}
+
+impl<E> Router<E> {
+    /// Calls `to` with the index of each receiving shard and its event.
+    pub fn route(&self, event: E, mut to: impl FnMut(usize, E)) {
+        if self.count == 1 {
+            to(0, event);
+        } else {
+            (self.route)(event, self.count, &mut to);
+        }
+    }
+}
+
+/// The shards of a mailbox. `node` and `sim` run each shard separately. A test can step them as one mailbox.
+pub struct Sharded<M: Mailbox> {
+    pub shards: Vec<M>,
+    pub router: Router<M::Event>,
+}
+
+/// Names the type of a shard, for the consumers of [`crate::each_mailbox`].
+pub trait HasShards {
+    type Shard: Mailbox;
+}
+
+impl<M: Mailbox> HasShards for Sharded<M> {
+    type Shard = M;
+}
+
+impl<M: Mailbox> Sharded<M> {
+    /// `route` receives an event and the number of shards.
+    pub(crate) fn new(
+        count: usize,
+        shard: impl FnMut(Owner) -> M,
+        route: impl Fn(M::Event, usize, Deliver<'_, M::Event>) + Send + Sync + 'static,
+    ) -> Sharded<M> {
+        let owners = (0..count).map(|index| Owner { index, count });
+        let route = Arc::new(route);
+        Sharded {
+            shards: owners.map(shard).collect(),
+            router: Router { count, route },
+        }
+    }
+}
+
+impl<M: Mailbox> Mailbox for Sharded<M> {
+    type Event = M::Event;
+
+    fn step(&mut self, event: M::Event, now: Now, out: &mut Outbox) {
+        let step = |index: usize, event| self.shards[index].step(event, now, out);
+        self.router.route(event, step);
+    }
+
+    fn tick(&mut self, now: Now, out: &mut Outbox) {
+        let due = self.shards.iter_mut().filter(|s| s.deadline() <= now.mono);
+        due.for_each(|shard| shard.tick(now, out));
+    }
+
+    fn deadline(&self) -> Instant {
+        let deadlines = self.shards.iter().map(M::deadline);
+        deadlines.min().unwrap_or(Instant::NEVER)
+    }
+
+    fn is_finished(&self) -> bool {
+        self.shards.iter().all(M::is_finished)
+    }
+}
+
+/// Delivers an event to every shard.
+pub(crate) fn broadcast<E>(count: usize, to: Deliver<'_, E>, event: impl Fn() -> E) {
+    (0..count).for_each(|index| to(index, event()));
+}
+
+/// Delivers to each shard the items that concern its partitions, if there are any.
+pub(crate) fn split<T, E>(
+    items: Vec<T>,
+    id: fn(&T) -> TopicIdPartition,
+    event: fn(Vec<T>) -> E,
+    count: usize,
+    to: Deliver<'_, E>,
+) {
+    let mut parts: Vec<Vec<T>> = (0..count).map(|_| Vec::new()).collect();
+    for item in items {
+        parts[shard_of(id(&item), count)].push(item);
+    }
+    for (index, part) in parts.into_iter().enumerate() {
+        if !part.is_empty() {
+            to(index, event(part));
+        }
+    }
+}
+
+/// The shard of a partition. Topics start at different shards, because many have only one partition.
+pub(crate) fn shard_of(id: TopicIdPartition, count: usize) -> usize {
+    (topic_hash(id) as usize % count + owner_of(id.partition, count)) % count
+}
+
+pub(crate) fn topic_hash(id: TopicIdPartition) -> u32 {
+    id.topic_id.0.iter().fold(7u32, |sum, byte| {
+        sum.wrapping_mul(31).wrapping_add(u32::from(*byte))
+    })
+}
+
+/// The random numbers of one shard, derived from those of its mailbox.
+pub(crate) fn prng_of(owner: Owner, prng: &mut Prng) -> Prng {
+    if owner.count == 1 {
+        prng.clone()
+    } else {
+        prng.fork()
+    }
+}
+
+/// The tags of a shard's requests. No two shards use the same tag, so a response finds its shard ([`shard_of_tag`]).
+pub(crate) struct Tags {
+    next: u64,
+    step: u64,
+}
+
+impl Tags {
+    pub fn of(owner: Owner) -> Tags {
+        Tags {
+            next: owner.index as u64,
+            step: owner.count as u64,
+        }
+    }
+
+    pub fn take(&mut self) -> u64 {
+        self.next += self.step;
+        self.next - self.step
+    }
+}
+
+pub(crate) fn shard_of_tag(tag: u64, count: usize) -> usize {
+    (tag % count as u64) as usize
+}

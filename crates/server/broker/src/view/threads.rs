@@ -1,0 +1,214 @@
+//! The number of threads for each kind of work that can use several cores. A value that is set wins. Otherwise the
+//! number follows the cores, and a machine with fewer than eight has one thread for each mailbox.
+//!
+//! Mailbox threads are started once, from the properties file. A dynamic value changes the number of fetchers or
+//! concurrent cleanings that those threads share.
+
+use milena_config::NodeConfig;
+use tracing::{info, warn};
+
+const FETCHERS: &str = "num.replica.fetchers";
+const CLEANERS: &str = "log.cleaner.threads";
+const GROUPS: &str = "group.coordinator.threads";
+const NETWORK: &str = "num.network.threads";
+
+/// The maximum number of threads of one mailbox.
+const SHARDS_MAX: usize = 64;
+/// Even on a single core, one long request must not block all connections.
+const NETWORK_MIN: usize = 2;
+const NETWORK_MAX: usize = 1024;
+/// Unless `log.cleaner.threads` is set, each cleaning gets at least this much of the dedupe buffer. With less, a large
+/// log needs more passes.
+const DEDUPE_BYTES_MIN: i64 = 32 << 20;
+
+/// The numbers of threads that a node starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Threads {
+    cores: usize,
+    /// For the followers, and as many again for replicas that are catching up.
+    pub followers: usize,
+    pub cleaners: usize,
+    pub groups: usize,
+    pub network: usize,
+}
+
+fn explicit(config: &NodeConfig, key: &str) -> Option<usize> {
+    config.is_set(key).then(|| config.int(key).max(1) as usize)
+}
+
+fn fetchers(config: &NodeConfig, cores: usize) -> usize {
+    explicit(config, FETCHERS).unwrap_or((cores / 4).clamp(1, 8))
+}
+
+fn cleanings(config: &NodeConfig, cores: usize) -> usize {
+    let buffers = config.long("log.cleaner.dedupe.buffer.size") / DEDUPE_BYTES_MIN;
+    explicit(config, CLEANERS).unwrap_or((cores / 8).clamp(1, buffers.clamp(1, 4) as usize))
+}
+
+fn network(config: &NodeConfig, cores: usize) -> usize {
+    explicit(config, NETWORK).unwrap_or(cores.max(NETWORK_MIN))
+}
+
+/// Limits the number of threads that a key requests, and logs if that changes it.
+fn limited(key: &str, requested: usize, max: usize) -> usize {
+    if requested > max {
+        warn!("{key}={requested}: only {max} threads are started");
+    }
+    requested.min(max)
+}
+
+impl Threads {
+    pub(crate) fn of(config: &NodeConfig, cores: usize) -> Threads {
+        let shards = |key, requested| {
+            if config.is_broker() {
+                limited(key, requested, SHARDS_MAX)
+            } else {
+                1
+            }
+        };
+        let groups = explicit(config, GROUPS).unwrap_or((cores / 4).clamp(1, 8));
+        let threads = Threads {
+            cores,
+            followers: shards(FETCHERS, fetchers(config, cores)),
+            cleaners: shards(CLEANERS, cleanings(config, cores)),
+            groups: shards(GROUPS, groups),
+            network: limited(NETWORK, network(config, cores), NETWORK_MAX),
+        };
+        if config.is_broker() {
+            threads.warn_of_network(config);
+        }
+        threads
+    }
+
+    /// The number of fetchers for each leader. Each thread has at least one.
+    pub(crate) fn fetchers(&self, config: &NodeConfig) -> usize {
+        fetchers(config, self.cores).clamp(self.followers, usize::from(u16::MAX))
+    }
+
+    /// The number of logs that are cleaned concurrently.
+    pub(crate) fn cleanings(&self, config: &NodeConfig) -> usize {
+        cleanings(config, self.cores)
+    }
+
+    /// The number of threads that may execute requests at the same time. It can grow to twice the initial number.
+    pub fn requests_at_once(&self, config: &NodeConfig) -> usize {
+        network(config, self.cores).min(2 * self.network)
+    }
+
+    /// Apache Kafka's sample configuration sets the key to 3, but executes requests on other threads.
+    fn warn_of_network(&self, config: &NodeConfig) {
+        let (threads, cores) = (self.requests_at_once(config), self.cores);
+        if config.is_set(NETWORK) && threads < cores {
+            warn!(
+                "{NETWORK}={} limits requests to {threads} of {cores} cores, because network threads also process \
+                 the requests: remove the key to use all cores",
+                config.int(NETWORK)
+            );
+        }
+        for key in listener_keys(config) {
+            warn!("{key} has no effect: all listeners share the threads of {NETWORK}");
+        }
+    }
+
+    /// Logs the effect of dynamic changes, which do not start or stop mailbox threads.
+    pub(crate) fn log_changes(&self, before: &NodeConfig, after: &NodeConfig) {
+        let changed = |key| explicit(before, key) != explicit(after, key);
+        for (key, count, what, threads) in [
+            (
+                FETCHERS,
+                self.fetchers(after),
+                "fetchers for each leader",
+                self.followers,
+            ),
+            (
+                CLEANERS,
+                self.cleanings(after),
+                "concurrent cleanings",
+                self.cleaners,
+            ),
+        ] {
+            if changed(key) {
+                info!(
+                    "{key} changed: {count} {what} on {threads} threads. To change the number of threads, set the key \
+                     in the properties file and restart"
+                );
+            }
+        }
+        if changed(NETWORK) {
+            let (count, max) = (self.requests_at_once(after), 2 * self.network);
+            info!(
+                "{NETWORK} changed: {count} threads process requests (at most {max} without a restart)"
+            );
+        }
+        if changed(NETWORK) || !listener_keys(before).eq(listener_keys(after)) {
+            self.warn_of_network(after);
+        }
+    }
+}
+
+/// The keys that set the network threads of one listener.
+fn listener_keys(config: &NodeConfig) -> impl Iterator<Item = &String> {
+    let keys = config.originals().keys();
+    keys.filter(|key| key.starts_with("listener.name.") && key.ends_with(NETWORK))
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_config::Properties;
+
+    use super::*;
+
+    fn config(more: &str) -> NodeConfig {
+        let text = format!(
+            "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://n1:9092,CONTROLLER://n1:9093\n\
+             controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@n1:9093\n{more}"
+        );
+        let properties = Properties::parse(text.as_bytes()).unwrap();
+        NodeConfig::from_properties(&properties).unwrap().0
+    }
+
+    fn counts(more: &str, cores: usize) -> [usize; 4] {
+        let threads = Threads::of(&config(more), cores);
+        [
+            threads.followers,
+            threads.cleaners,
+            threads.groups,
+            threads.network,
+        ]
+    }
+
+    #[test]
+    fn threads_follow_the_cores() {
+        assert_eq!(counts("", 1), [1, 1, 1, 2]);
+        assert_eq!(counts("", 7), [1, 1, 1, 7]);
+        assert_eq!(counts("", 16), [4, 2, 4, 16]);
+        assert_eq!(counts("", 128), [8, 4, 8, 128]);
+        let small_buffer = "log.cleaner.dedupe.buffer.size=2000000";
+        assert_eq!(counts(small_buffer, 128), [8, 1, 8, 128]);
+    }
+
+    #[test]
+    fn a_value_that_is_set_wins_even_if_it_is_the_default() {
+        let keys = "num.replica.fetchers=1\nlog.cleaner.threads=1\ngroup.coordinator.threads=4\nnum.network.threads=3";
+        assert_eq!(counts(keys, 2), [1, 1, 4, 3]);
+        assert_eq!(counts(keys, 64), [1, 1, 4, 3]);
+        assert_eq!(counts("num.replica.fetchers=1000", 2), [64, 1, 1, 2]);
+    }
+
+    #[test]
+    fn dynamic_values_are_shared_by_the_threads_that_run() {
+        let threads = Threads::of(&config(""), 16);
+        let lower = config("num.replica.fetchers=2\nlog.cleaner.threads=1\nnum.network.threads=6");
+        let higher =
+            config("num.replica.fetchers=6\nlog.cleaner.threads=4\nnum.network.threads=99");
+        let at = |c| {
+            (
+                threads.fetchers(c),
+                threads.cleanings(c),
+                threads.requests_at_once(c),
+            )
+        };
+        assert_eq!(at(&lower), (4, 1, 6));
+        assert_eq!(at(&higher), (6, 4, 32));
+    }
+}
