@@ -58,7 +58,7 @@ fn create(wire: &mut Wire, name: &str, brokers: &[i32]) {
     assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
 }
 
-/// One combined node and two brokers.
+/// One combined node and two brokers. Their group coordinators have one, two and three threads.
 fn three() -> Vec<Home> {
     let ports = milena_testkit::free_ports::<1>();
     let voters = static_voters(&ports);
@@ -70,6 +70,7 @@ fn three() -> Vec<Home> {
             .with("broker.heartbeat.interval.ms", "200")
             .with("offsets.topic.replication.factor", "3")
             .with("offsets.topic.num.partitions", "6")
+            .with("group.coordinator.threads", &(at + 1).to_string())
             .with("transaction.state.log.replication.factor", "3")
             .with("transaction.state.log.num.partitions", "6");
         home.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);

@@ -282,6 +282,35 @@ fn the_keys_of_the_broker_rule_the_cleaner() {
 }
 
 #[test]
+fn several_cleaner_threads_compact_all_logs_and_stop_cleanly() {
+    let home = home().with("log.cleaner.threads", "3");
+    let node = home.start();
+    let mut wire = Wire::connect(&node.address);
+    let topics = ["a", "b", "c", "d", "e"];
+    for topic in topics {
+        compacted(&mut wire, topic, &[("min.cleanable.dirty.ratio", "0")]);
+    }
+    for _ in 0..6 {
+        for topic in topics {
+            round(&mut wire, topic, 20, Some("v"));
+        }
+    }
+    for topic in topics {
+        home.within(EFFECT_WITHIN, topic, || is_clean(&mut wire, topic, 20, 5));
+    }
+    node.stop();
+    let node = home.start();
+    let mut wire = Wire::connect(&node.address);
+    for topic in topics {
+        // The last closed segment and the active one.
+        let offsets = read_all(&mut wire, topic)
+            .into_iter()
+            .map(|record| record.0);
+        assert!(offsets.eq(80..120), "{topic}");
+    }
+}
+
+#[test]
 fn the_topic_keys_of_the_broker_rule_where_a_topic_says_nothing() {
     let never = i64::MAX.to_string();
     let home = Home::new()

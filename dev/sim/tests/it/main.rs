@@ -44,6 +44,19 @@ fn each_record_of_a_share_group_has_one_end_whatever_happens() {
 }
 
 #[test]
+fn sharded_nodes_keep_the_invariants_and_run_deterministically() {
+    let plans = (1..).map(Plan::of_seed);
+    let mut sharded = plans.filter(|plan| !plan.shape.threads.is_empty());
+    let mut plan = sharded.find(|plan| plan.shape.transactors > 0).unwrap();
+    plan.shape.compacts = true;
+    plan.shape.share_members = 2;
+    let [first, second] = [(); 2].map(|()| run(&plan, Transcript::default()));
+    assert_eq!(first.failure, None, "seed {}", plan.seed);
+    assert!(first.figures.acked > 0 && first.figures.shared > 0);
+    assert_eq!(first.digest, second.digest);
+}
+
+#[test]
 fn a_queue_with_delays_and_small_limits_drains_and_keeps_its_dead_letters() {
     let plans = (1..).map(Plan::of_seed);
     for plan in plans.filter(|plan| plan.shape.delays_jobs).take(2) {

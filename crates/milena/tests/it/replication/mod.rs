@@ -9,6 +9,7 @@ mod moves;
 mod nearby;
 pub mod network;
 pub mod records;
+mod shards;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};

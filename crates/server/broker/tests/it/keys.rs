@@ -90,7 +90,7 @@ pub fn create_at(lone: &mut Lone, name: &'static str, partitions: i32, replicas:
 }
 
 /// Sets one dynamic config of a resource (2 is a topic, 4 a broker, 16 a metrics subscription).
-fn set(
+pub fn set(
     lone: &mut Lone,
     on: ConnectionId,
     kind: i8,

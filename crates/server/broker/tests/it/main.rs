@@ -21,6 +21,7 @@ mod rights_matrix;
 /// `interop` asks the same of Apache Kafka, and needs some more of it.
 #[allow(dead_code, unused_imports)]
 mod rights_table;
+mod shards;
 mod shares;
 mod start;
 mod streams;

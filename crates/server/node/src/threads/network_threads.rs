@@ -420,6 +420,16 @@ mod tests {
     }
 
     #[test]
+    fn the_number_of_permits_follows_the_limit() {
+        let network = network();
+        for limit in [2 * AT_ONCE, 1, AT_ONCE] {
+            network.threads.set_limit(limit);
+            network.threads.look(network.runtime.handle());
+            assert_eq!(permits(&network), limit);
+        }
+    }
+
+    #[test]
     fn a_task_that_a_blocked_thread_has_woken_runs() {
         let network = network();
         let ((waiting, is_waiting), (done, is_done)) = (channel(), channel());

@@ -1,0 +1,238 @@
+//! Tests sharded mailboxes: clients see no difference, and the broker's limits apply to all shards together.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use milena_base::Timestamp;
+use milena_broker::{Lane, SurveyEvent};
+use milena_disk::OsDisk;
+use milena_protocol::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
+use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
+use milena_protocol::*;
+use milena_records::{BatchBuilder, Codec, NewRecord};
+use milena_testkit::temp_dir;
+
+use crate::keys::{OTHER, TIMEOUT, create_at, register_other, set};
+use crate::lone::Lone;
+
+const TOPIC: &str = "t";
+const GROUPS: usize = 30;
+const BROKER: i8 = 4;
+
+fn ask<R: Request>(lone: &mut Lone, version: i16, request: &R) -> R::Response {
+    let on = lone.connect();
+    lone.ask(on, version, request)
+}
+
+fn groups() -> Vec<Str> {
+    (0..GROUPS).map(|n| format!("g{n}").into()).collect()
+}
+
+/// A node on which group `n` has committed offset `n`. The offsets topic does not have the configured 50 partitions.
+fn with_groups(threads: usize, partitions: i32) -> Lone {
+    let mut lone = Lone::start(&format!(
+        "group.coordinator.threads={threads}\ngroup.consumer.assignment.interval.ms=0"
+    ));
+    assert_eq!(lone.parts.groups.shards.len(), threads);
+    create_at(&mut lone, "__consumer_offsets", partitions, &[1]);
+    create_at(&mut lone, TOPIC, 1, &[1]);
+    for (committed_offset, group_id) in (0..).zip(groups()) {
+        let partition = OffsetCommitRequestPartition {
+            committed_offset,
+            ..Default::default()
+        };
+        let request = OffsetCommitRequest {
+            group_id,
+            generation_id_or_member_epoch: -1,
+            topics: vec![OffsetCommitRequestTopic {
+                name: TOPIC.into(),
+                partitions: vec![partition],
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let response = ask(&mut lone, 8, &request);
+        assert_eq!(response.topics[0].partitions[0].error_code, 0);
+    }
+    lone
+}
+
+/// The offsets of all groups, from one request.
+fn offsets(lone: &mut Lone) -> Vec<i64> {
+    let all_topics = |group_id| OffsetFetchRequestGroup {
+        group_id,
+        topics: None,
+        ..Default::default()
+    };
+    let request = OffsetFetchRequest {
+        groups: groups().into_iter().map(all_topics).collect(),
+        ..Default::default()
+    };
+    let response = ask(lone, 8, &request);
+    assert!(response.groups.iter().all(|group| group.error_code == 0));
+    let topics = response.groups.iter().flat_map(|group| &group.topics);
+    topics.map(|t| t.partitions[0].committed_offset).collect()
+}
+
+#[test]
+fn requests_for_many_groups_get_the_same_responses_from_several_mailboxes() {
+    // With two partitions, some mailboxes have none.
+    for partitions in [2, 7] {
+        let responses = [1, 4].map(|threads| {
+            let lone = &mut with_groups(threads, partitions);
+            assert!(offsets(lone).into_iter().eq(0..GROUPS as i64));
+            let listed = ask(lone, 5, &ListGroupsRequest::default());
+            assert_eq!(listed.groups.len(), GROUPS);
+            let mut named = groups();
+            named.insert(0, "unknown".into());
+            let describe = DescribeGroupsRequest {
+                groups: named.clone(),
+                ..Default::default()
+            };
+            let described = ask(lone, 6, &describe);
+            named.truncate(11);
+            let delete = DeleteGroupsRequest {
+                groups_names: named,
+            };
+            let deleted = ask(lone, 2, &delete);
+            assert!(offsets(lone).into_iter().eq(10..GROUPS as i64));
+            format!("{listed:#?} {described:#?} {deleted:#?}")
+        });
+        assert_eq!(responses[0], responses[1]);
+    }
+}
+
+#[test]
+fn surveys_and_topic_deletions_reach_every_mailbox() {
+    let lone = &mut with_groups(3, 7);
+    let shards = lone.parts.groups.shards.iter();
+    let led = shards.map(|shard| shard.coordinator().runtime().led().count());
+    let led: Vec<usize> = led.collect();
+    assert!(!led.contains(&0) && led.iter().sum::<usize>() == 7);
+    lone.post(SurveyEvent::Wanted);
+    lone.pass(1000);
+    let survey = lone.parts.broker.surveyed.newest().unwrap();
+    assert_eq!(survey.groups.len(), GROUPS);
+    assert_eq!(survey.places(lone.now).count(), GROUPS);
+    let delete = DeleteTopicsRequest {
+        topic_names: vec![TOPIC.into()],
+        timeout_ms: 1000,
+        ..Default::default()
+    };
+    assert_eq!(ask(lone, 5, &delete).responses[0].error_code, 0);
+    create_at(lone, TOPIC, 1, &[1]);
+    assert_eq!(offsets(lone), [0; 0]);
+}
+
+#[test]
+fn a_new_topic_is_assigned_to_the_matching_subscriptions_of_every_mailbox() {
+    let lone = &mut with_groups(3, 7);
+    let join = |group_id| ConsumerGroupHeartbeatRequest {
+        group_id,
+        member_id: "m".into(),
+        rebalance_timeout_ms: 10_000,
+        subscribed_topic_regex: Some("new-.*".into()),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    };
+    let mut members: Vec<_> = groups().into_iter().map(join).collect();
+    let mut assigned = BTreeSet::new();
+    for round in 0..10 {
+        if round == 2 {
+            create_at(lone, "new-topic", 1, &[1]);
+        }
+        for member in &mut members {
+            let response = ask(lone, 1, member);
+            assert_eq!(response.error_code, 0, "{response:?}");
+            member.member_epoch = response.member_epoch;
+            if response
+                .assignment
+                .is_some_and(|a| !a.topic_partitions.is_empty())
+            {
+                assigned.insert(member.group_id.clone());
+            }
+        }
+        lone.pass(3000);
+    }
+    assert_eq!(assigned.len(), GROUPS);
+}
+
+#[test]
+fn a_dynamic_number_of_fetchers_is_shared_by_the_threads() {
+    let mut lone = Lone::start(&format!("{TIMEOUT}num.replica.fetchers=2"));
+    register_other(&mut lone, true);
+    create_at(&mut lone, TOPIC, 12, &[OTHER, 1]);
+    // Each of the two threads keeps a fetcher.
+    for (set_to, fetchers) in [(4, 4), (3, 3), (2, 2), (1, 2)] {
+        let on = lone.connect();
+        let key = "num.replica.fetchers";
+        set(&mut lone, on, BROKER, "1", key, set_to.to_string());
+        lone.pass(3000);
+        lone.forget();
+        lone.pass(3000);
+        let lanes = lone.calls.iter().map(|(_, call)| call.lane);
+        let lanes: BTreeSet<_> = lanes.filter(|l| matches!(l, Lane::Fetch(_))).collect();
+        assert_eq!(lanes, (0..fetchers).map(Lane::Fetch).collect());
+    }
+}
+
+/// Appends 20 records of 1,000 bytes with the same key.
+fn produce(lone: &mut Lone, index: i32) {
+    let mut builder = BatchBuilder::new(Codec::NONE);
+    for _ in 0..20 {
+        let record = NewRecord {
+            timestamp: Timestamp(lone.now.wall.0),
+            key: Some(b"key"),
+            value: Some(&[0; 1000]),
+            ..Default::default()
+        };
+        builder.append(record).unwrap();
+    }
+    let records = Some(Records::Bytes(builder.build().to_bytes()));
+    let request = ProduceRequest {
+        acks: -1,
+        timeout_ms: 1000,
+        topic_data: vec![TopicProduceData {
+            name: TOPIC.into(),
+            partition_data: vec![PartitionProduceData { index, records }],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let response = ask(lone, 9, &request);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+}
+
+/// The simulated seconds until six logs are in the cleaner's checkpoint.
+fn seconds_to_clean(threads: usize) -> u64 {
+    const LOGS: i32 = 6;
+    let dir = temp_dir();
+    let keys = format!(
+        "log.cleaner.threads={threads}\nlog.cleaner.io.max.bytes.per.second=10000\nlog.cleaner.backoff.ms=1000\n\
+         log.cleanup.policy=compact\nlog.roll.ms=1"
+    );
+    let mut lone = Lone::on(Arc::new(OsDisk), dir.path(), &keys);
+    assert_eq!(lone.parts.cleaner.shards.len(), threads);
+    create_at(&mut lone, TOPIC, LOGS, &[1]);
+    for _ in 0..2 {
+        (0..LOGS).for_each(|partition| produce(&mut lone, partition));
+        lone.pass(2);
+    }
+    let checkpoint = dir.path().join("cleaner-offset-checkpoint");
+    let is_done = |_: &u64| {
+        lone.pass(1000);
+        let text = std::fs::read_to_string(&checkpoint).unwrap_or_default();
+        (0..LOGS).all(|partition| text.contains(&format!("{TOPIC} {partition} 20")))
+    };
+    (1..200).find(is_done).expect("all logs are cleaned")
+}
+
+#[test]
+fn the_cleaner_threads_share_the_io_rate() {
+    let (one, three) = (seconds_to_clean(1), seconds_to_clean(3));
+    assert!(one >= 12, "120 kB are read at 10 kB/s, in {one} s");
+    assert!(one.abs_diff(three) <= one / 4, "{one} s and {three} s");
+}
