@@ -1,4 +1,4 @@
-//! The partition of an internal topic that has the records of a group or transactional id, and the owner of a partition.
+//! The partition of an internal topic that has the records of a group or transactional id, and its owner.
 
 /// One of several owners, such as threads, that divide partitions between them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -53,7 +53,7 @@ const WHY: &[(&str, &str)] = &[
     ),
     (
         "coordinator.threads",
-        "a coordinator has one thread, assisted by the network threads",
+        "the share coordinator has one thread, assisted by the network threads",
     ),
     (
         "coordinator.cached.buffer.max.bytes",
