@@ -26,7 +26,7 @@ const FLOORS: &[(&str, &[&str])] = &[
             "partitions",
             "view",
             "events",
-            "counts mailboxes",
+            "counts mailboxes stripes",
         ],
     ),
     ("client", &["producer share", "consumer"]),
