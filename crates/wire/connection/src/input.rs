@@ -73,25 +73,34 @@ impl Input {
     /// The buffer to append received bytes to, with room for a sensible read. The room exceeds what the peer
     /// has sent by at most [`TRUSTED_BYTES_MAX`].
     pub fn buffer(&mut self) -> &mut BytesMut {
-        let room = self.room();
-        if self.buffer.capacity() - self.buffer.len() < room {
-            self.buffer.reserve(room);
+        let (needed, wanted) = self.room();
+        let has_room = self.buffer.capacity() - self.buffer.len() >= needed;
+        if !has_room && !self.buffer.try_reclaim(wanted) {
+            // `reserve` would double the allocation and copy the frames that were consumed already.
+            let mut larger = BytesMut::with_capacity(self.buffer.len() + wanted);
+            larger.extend_from_slice(&self.buffer);
+            self.buffer = larger;
         }
         &mut self.buffer
     }
 
-    fn room(&self) -> usize {
+    /// The room that the next read needs, and the room to allocate if there is less.
+    fn room(&self) -> (usize, usize) {
         let Some(announced) = self.announced() else {
-            return self.read_ahead_bytes;
+            return (self.read_ahead_bytes, self.read_ahead_bytes);
         };
         let whole = 4 + announced.clamp(0, self.frame_bytes_max as i64) as usize;
         let missing = whole.saturating_sub(self.buffer.len());
-        missing.clamp(
-            1,
-            TRUSTED_BYTES_MAX
-                .max(self.buffer.len())
-                .max(READ_AHEAD_BYTES),
-        )
+        let trusted = TRUSTED_BYTES_MAX.max(self.buffer.len());
+        if missing > trusted {
+            // The buffer grows only when it is full, so that the frame is copied only a few times.
+            (1, trusted)
+        } else if whole <= READ_AHEAD_BYTES || missing == 0 {
+            // Without room for further frames, a backlog of small requests would be read and answered one by one.
+            (missing.max(1), missing + self.read_ahead_bytes)
+        } else {
+            (missing, missing)
+        }
     }
 
     /// Chooses the capacity for the next read, after a frame of `length` bytes.
@@ -202,6 +211,54 @@ mod tests {
         assert_eq!(room_behind(&[100]), 1282);
         assert_eq!(room_behind(&[100, 100, 100]), READ_AHEAD_BYTES / 2);
         assert_eq!(room_behind(&[100_000]), READ_AHEAD_BYTES);
+    }
+
+    /// Reads a backlog of equal frames as a socket would. Returns the number of reads and the largest buffer capacity.
+    fn read_backlog(frames: usize, length: usize) -> (usize, usize) {
+        let frame = [&(length as i32).to_be_bytes()[..], &vec![7; length]].concat();
+        let stream = frame.repeat(frames);
+        let (mut rest, mut input) = (&stream[..], Input::new(1 << 20));
+        let (mut reads, mut largest, mut received) = (0, 0, 0);
+        while !rest.is_empty() {
+            let buffer = input.buffer();
+            let count = rest.len().min(buffer.capacity() - buffer.len());
+            buffer.put_slice(rest.split_off(..count).unwrap());
+            (reads, largest) = (reads + 1, largest.max(buffer.capacity()));
+            while let Some(body) = input.next_frame().unwrap() {
+                assert!(body == frame[4..]);
+                received += 1;
+            }
+        }
+        assert_eq!(received, frames);
+        (reads, largest)
+    }
+
+    #[test]
+    fn a_backlog_of_small_frames_is_read_many_at_a_time() {
+        for length in [100, 508, 1136] {
+            let (reads, _) = read_backlog(1000, length);
+            assert!(reads <= 100, "{reads} reads for frames of {length} bytes");
+        }
+    }
+
+    #[test]
+    fn the_buffer_for_large_frames_does_not_outgrow_them() {
+        assert_eq!(read_backlog(10, 100_000).1, 100_004);
+    }
+
+    #[test]
+    fn a_frame_above_the_trusted_size_is_copied_only_a_few_times() {
+        let mut input = Input::new(100 << 20);
+        input.buffer().put_i32(70 << 20);
+        let (piece, mut capacities) = (vec![0; 1 << 20], Vec::new());
+        while !input.has_frame() {
+            let buffer = input.buffer();
+            let count = piece.len().min(buffer.capacity() - buffer.len());
+            buffer.put_slice(&piece[..count]);
+            capacities.push(buffer.capacity());
+        }
+        capacities.dedup();
+        assert!(capacities.len() <= 5, "{capacities:?}");
     }
 
     #[test]
