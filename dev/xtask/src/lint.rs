@@ -1,4 +1,5 @@
-//! `cargo xtask lint`: runs ruff, mypy and go vet on the Python and Go code that is newer than these checks.
+//! `cargo xtask lint`: runs ruff, mypy and go vet on the Python and Go code that is newer than these checks, and
+//! the tests of the benchmark harness.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -19,6 +20,8 @@ pub fn run(_: &[String]) -> Result<(), String> {
         .iter()
         .filter(|file| is_python(&file.path, &file.text));
     lint_python(&python.map(|file| &*file.path).collect::<Vec<_>>())?;
+    let harness_tests = ["-m", "unittest", "discover", "-s", "bench", "-t", "bench"];
+    succeed(Command::new("python3").args(harness_tests))?;
     let go = files.iter().filter(|file| file.path.ends_with(".go"));
     let packages: BTreeSet<&Path> = go
         .filter_map(|file| Path::new(&file.path).parent())

@@ -58,7 +58,7 @@ const TASKS: &[(&str, &str, Task)] = &[
     ),
     (
         "bench",
-        "[OPTION…] [PHASE…]  compares Milena with Apache Kafka under the same load (bench/compare --help); \
+        "[OPTION…] [ROW…]  compares Milena with Apache Kafka under the same load (bench/compare --help); \
          --against BINARY  compares with another build of Milena; --micro [FILTER]  runs microbenchmarks; \
          --metadata [BROKERS PARTITIONS]  models a large cluster; --growth  tests ten times the size; --soak  \
          checks for drift over time",

@@ -1,0 +1,84 @@
+"""The results file: every round of every row, with the circumstances of its measurement."""
+
+import json
+import statistics
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from . import BENCH, BenchError
+from .row import Metric
+
+VERSION = 1
+PUBLISHED = BENCH / "results.json"
+# Medians that differ by less than this factor are a tie.
+TIE = 1.05
+
+
+class Results:
+    """`rows[NAME]` has the `context` of its run, and by broker its `rounds` and `warm_up`, or an `error`."""
+
+    def __init__(self, path: Path | None) -> None:
+        self.path = path
+        self.rows: dict[str, Any] = {}
+        self.limit: dict[str, float] = {}
+        if path and path.exists():
+            try:
+                stored = json.loads(path.read_text())
+            except ValueError:
+                stored = None
+            if not isinstance(stored, dict) or stored.get("version") != VERSION:
+                raise BenchError(f"{path} is not a results file of version {VERSION}")
+            self.rows, self.limit = stored["rows"], stored["limit"]
+
+    def save(self) -> None:
+        if self.path:
+            unfinished = self.path.with_suffix(".new")
+            stored = {"version": VERSION, "limit": self.limit, "rows": self.rows}
+            unfinished.write_text(json.dumps(stored, indent=1) + "\n")
+            unfinished.replace(self.path)
+
+
+@dataclass(frozen=True)
+class Summary:
+    median: float
+    low: float
+    high: float
+
+    @staticmethod
+    def of(measured: dict[str, Any], metric: Metric) -> "Summary | None":
+        """Returns `None` if the broker failed in any round."""
+        if "error" in measured or not measured["rounds"]:
+            return None
+        values = [figures[metric.key] for figures in measured["rounds"]]
+        return Summary(statistics.median(values), min(values), max(values))
+
+
+@dataclass(frozen=True)
+class Comparison:
+    """`ratio` is above 1 if Milena is better. `verdict` is `better`, `worse` or `tie`."""
+
+    ratio: float
+    verdict: str
+
+    @staticmethod
+    def of(other: Summary | None, milena: Summary | None, metric: Metric) -> "Comparison | None":
+        if other is None or milena is None or other.median <= 0 or milena.median <= 0:
+            return None
+        ratio = milena.median / other.median if metric.higher_is_better else other.median / milena.median
+        ranges_overlap = other.low <= milena.high and milena.low <= other.high
+        if ranges_overlap or 1 / TIE < ratio < TIE:
+            return Comparison(ratio, "tie")
+        return Comparison(ratio, "better" if ratio > 1 else "worse")
+
+    def __str__(self) -> str:
+        return f"{number(self.ratio, 2)}×" + ("" if self.verdict == "better" else f" ({self.verdict})")
+
+
+def number(value: float, digits: int = 3) -> str:
+    """Rounds to significant digits, without an exponent."""
+    if value == 0:
+        return "0"
+    scientific = f"{value:.{digits - 1}e}"
+    decimals = max(0, digits - 1 - int(scientific.split("e")[1]))
+    return f"{float(scientific):,.{decimals}f}"

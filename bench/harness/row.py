@@ -1,0 +1,159 @@
+"""What a row of the benchmark consists of, and the operations that its rounds can use."""
+
+import itertools
+import json
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from . import BenchError, tools
+from .cluster import TLS_PORT, Cluster, Setup
+
+# The figures of one round, by the keys of metrics.
+Figures = dict[str, float]
+
+GB = 10**9
+_topic_numbers = itertools.count(1)
+
+
+@dataclass(frozen=True)
+class Metric:
+    key: str
+    title: str
+    unit: str
+    higher_is_better: bool = False
+
+
+CPU_PER_GB = Metric("cpu_per_gb", "CPU per GB", "s")
+CPU_PER_MILLION = Metric("cpu_per_million", "CPU per million records", "s")
+THROUGHPUT = Metric("MBps", "throughput", "MB/s", higher_is_better=True)
+RECORD_RATE = Metric("rps", "records per second", "", higher_is_better=True)
+P50 = Metric("e2e_p50", "end-to-end p50", "ms")
+P99 = Metric("e2e_p99", "end-to-end p99", "ms")
+CPU = Metric("cpu", "CPU", "s")
+DURATION = Metric("secs", "duration", "s")
+READY = Metric("ready_s", "time until ready", "s")
+RESIDENT = Metric("rss_mb", "resident memory", "MiB")
+
+
+class Session:
+    """One row on one cluster. `scale` multiplies the amount of work in a round."""
+
+    def __init__(self, cluster: Cluster, scale: float) -> None:
+        self.cluster, self.scale = cluster, scale
+        # The topic that the row's `prepare` has created, if any.
+        self.prepared = ""
+        # The topics to delete. The runner deletes a round's topics after the round, and the others after the row.
+        self.topics: list[str] = []
+
+    def scaled(self, amount: float, least: int = 1) -> int:
+        return max(least, round(amount * self.scale))
+
+    def seconds(self, standard: int) -> int:
+        """Scales a duration, which never exceeds the standard one."""
+        return min(standard, self.scaled(standard))
+
+    def name(self) -> str:
+        """Returns an unused name for a topic or a prefix of names."""
+        return f"bench{next(_topic_numbers)}"
+
+    def topic(self, partitions: int = 1, *configs: str) -> str:
+        """Creates a topic with a replica on every node. `configs` have the form `KEY=VALUE`."""
+        cluster, name = self.cluster, self.name()
+        options = [word for config in configs for word in ("--config", config)]
+        shape = ["--partitions", partitions, "--replication-factor", len(cluster.nodes)]
+        cluster.tool("kafka-topics", "--create", "--topic", name, *shape, *options)
+        self.topics.append(name)
+        replicas = partitions * len(cluster.nodes)
+        tools.wait_until(f"{name} has its logs", lambda: self._log_count(name) == replicas, pause_s=0.02)
+        tools.run([tools.probe(), "ready", cluster.address(1), 60, f"{name}:{partitions - 1}"])
+        return name
+
+    def _log_count(self, topic: str) -> int:
+        return len(list(self.cluster.root.glob(f"data*/{topic}-*")))
+
+    def delete_topics(self, keep: int = 0) -> None:
+        """Deletes all but the first `keep` topics, and waits until their files are gone."""
+        while len(self.topics) > keep:
+            name = self.topics[-1]
+            self.cluster.tool("kafka-topics", "--delete", "--topic", name)
+            tools.wait_until(f"{name} is deleted", lambda: self._log_count(self.topics[-1]) == 0, pause_s=0.02)
+            self.topics.pop()
+
+    def measure(self, work: Callable[[], Figures]) -> Figures:
+        """Adds the brokers' CPU time and memory to the figures of `work`."""
+        cluster = self.cluster
+        cluster.reset_peak()
+        jit, cpu = cluster.jit_cpu(), cluster.cpu()
+        figures = work()
+        cpu = cluster.cpu() - cpu
+        figures.update(cpu=cpu, jit_share=max(0, cluster.jit_cpu() - jit) / cpu)
+        figures.update(rss_mb=cluster.resident_mib(), peak_mb=cluster.peak_mib())
+        if figures.get("gb"):
+            figures["cpu_per_gb"] = cpu / figures["gb"]
+        if figures.get("records"):
+            figures.setdefault("cpu_per_million", cpu / figures["records"] * 1e6)
+        return figures
+
+    def load(self, mode: str, tls: bool = False, **flags: object) -> Figures:
+        """Measures one run of the load generator in `bench/load`, with these command-line flags."""
+        return self.measure(lambda: self.generate(mode, tls, **flags))
+
+    def generate(self, mode: str, tls: bool = False, **flags: object) -> Figures:
+        """Runs the load generator without measuring the brokers."""
+        cluster = self.cluster
+        common = {"bootstrap": cluster.bootstrap(TLS_PORT if tls else 0), "ca": cluster.pem if tls else ""}
+        common.update(mode=mode, rf=str(len(cluster.nodes)), pids=",".join(map(str, cluster.pids)))
+        output = tools.run([tools.load(), *(f"-{key}={value}" for key, value in {**common, **flags}.items())], 900)
+        figures = json.loads(output.splitlines()[-1])
+        del figures["mode"]
+        if figures.get("failed"):
+            raise BenchError(f"{figures['failed']} requests failed")
+        return figures
+
+    def probe(self, topic: str, rate: int, seconds: int, size: int = 1024, acks: int = -1) -> Figures:
+        """Measures latency on partition 0, in milliseconds. The probe runs one more second that it does not count."""
+
+        def work() -> Figures:
+            raw = json.loads(tools.run([tools.probe(), self.cluster.address(1), topic, rate, seconds, size, acks]))
+            if raw["received"] < raw["expected"]:
+                raise BenchError(f"{raw['received']} of {raw['expected']} records arrived")
+            latencies = {key.replace("_us_", "_"): value / 1000 for key, value in raw.items() if "_us_" in key}
+            return {**latencies, "records": rate * (seconds + 1)}
+
+        return self.measure(work)
+
+    def timed(self, work: Callable[[], None]) -> Figures:
+        """Measures the duration and the CPU time of something that the brokers do by themselves."""
+
+        def run() -> Figures:
+            begun = time.monotonic()
+            work()
+            return {"secs": time.monotonic() - begun}
+
+        return self.measure(run)
+
+
+@dataclass(frozen=True)
+class Row:
+    """One measurement. `round` runs once per round, and raises `BenchError` if a record is lost or refused."""
+
+    name: str
+    # The heading of its table in bench/README.md.
+    section: str
+    title: str
+    metrics: tuple[Metric, ...]
+    round: Callable[[Session], Figures]
+    setup: Setup = Setup()  # noqa: RUF009 (it is frozen)
+    # Runs once before the first round.
+    prepare: Callable[[Session], None] | None = None
+    # Runs once after the last round.
+    finish: Callable[[Session], None] | None = None
+    # If true, rounds are repeated without counting until the broker's CPU time is stable.
+    warm_up: bool = True
+    # The most rounds that make sense, for a row that is slow or that changes the cluster permanently.
+    rounds_max: int | None = None
+    # The expected time for both brokers on two cores, including warm-up. A suite divides its time in this proportion.
+    seconds: int = 30
+    # The keys of the metrics that README.md and the chart show.
+    headline: tuple[str, ...] = ()

@@ -1,0 +1,109 @@
+import itertools
+import math
+import tempfile
+import unittest
+from pathlib import Path
+from xml.etree import ElementTree
+
+from .. import BENCH, PROJECT, BenchError, chart, report, rounds, tools
+from ..results import PUBLISHED, Comparison, Results, Summary, number
+from ..row import CPU_PER_GB, THROUGHPUT
+from ..rows import SUITES, catalog
+
+
+def warm_up(costs, jit_share=0.0, seconds_max=100, available_s=math.inf):
+    """Each round takes one second."""
+    costs, now = iter(costs), [0]
+
+    def run_round():
+        now[0] += 1
+        return {"cpu": next(costs), "jit_share": jit_share}
+
+    warm = rounds.warm_up(run_round, seconds_max, available_s, 5, lambda: now[0])
+    return warm.rounds, warm.is_stable
+
+
+def measured(*costs, stable=True):
+    return {"rounds": [{"cpu_per_gb": cost, "MBps": 100 / cost} for cost in costs], "warm_up": {"stable": stable}}
+
+
+class WarmUpTest(unittest.TestCase):
+    def test_it_ends_after_three_similar_rounds(self):
+        self.assertEqual(warm_up([16, 9, 6, 5.2, 5, 5.1, 1]), (6, True))
+
+    def test_a_busy_compiler_is_not_stable(self):
+        self.assertEqual(warm_up(itertools.repeat(5), jit_share=0.3, seconds_max=8), (8, False))
+
+    def test_it_leaves_time_for_the_counted_rounds(self):
+        self.assertEqual(warm_up(itertools.cycle([1, 2]), available_s=12), (7, False))
+        self.assertEqual(warm_up([1], available_s=0), (1, False))
+
+
+class ResultsTest(unittest.TestCase):
+    def test_ties_and_losses_are_named(self):
+        def compare(kafka, milena, metric):
+            return str(Comparison.of(Summary.of(kafka, metric), Summary.of(milena, metric), metric))
+
+        for metric in (CPU_PER_GB, THROUGHPUT):
+            self.assertEqual(compare(measured(5, 6, 9), measured(2, 2, 3), metric), "3.0×")
+            self.assertEqual(compare(measured(1, 1, 1), measured(2, 2, 3), metric), "0.50× (worse)")
+            self.assertEqual(compare(measured(2, 4, 5), measured(2, 2, 3), metric), "2.0× (tie)")
+            self.assertEqual(compare(measured(102), measured(100), metric), "1.0× (tie)")
+            self.assertEqual(compare({**measured(5), "error": "lost"}, measured(2), metric), "None")
+
+    def test_numbers_have_three_digits(self):
+        values = [0, 0.012345, 9.996, 1234567]
+        self.assertEqual([number(value) for value in values], ["0", "0.0123", "10.0", "1,230,000"])
+
+    def test_a_later_run_keeps_earlier_rows_and_other_files(self):
+        with tempfile.TemporaryDirectory() as directory:
+            path = Path(directory, "results.json")
+            for name in ("first", "second"):
+                results = Results(path)
+                results.rows[name] = {}
+                results.save()
+            self.assertEqual(list(Results(path).rows), ["first", "second"])
+            path.write_text("[]")
+            self.assertRaises(BenchError, Results, path)
+
+    def test_the_source_hash_follows_the_contents(self):
+        with tempfile.TemporaryDirectory() as directory:
+            hashes = []
+            for text in ("a", "b", "a"):
+                Path(directory, "main.go").write_text(text)
+                hashes.append(tools.source_hash(Path(directory)))
+            self.assertNotEqual(hashes[0], hashes[1])
+            self.assertEqual(hashes[0], hashes[2])
+
+
+class ReportTest(unittest.TestCase):
+    def test_a_table_shows_ranges_and_caveats(self):
+        results = Results(None)
+        context = {"date": "D", "cores": 2, "cpu": "C", "commit": "M", "kafka": "K", "java": "J"}
+        brokers = {"kafka": measured(5, 6, 9, stable=False), "milena": measured(2, 2, 3)}
+        results.rows["produce-1k"] = {"context": context, "brokers": brokers}
+        text = report.details([row for row in catalog() if row.name == "produce-1k"], results)
+        self.assertIn("(3 rounds) | 6.00 s (5.00–9.00) † | 2.00 s (2.00–3.00) | 3.0× |", text)
+        self.assertIn(report.UNSTABLE_NOTE, text)
+
+    def test_the_chart_has_a_bar_for_each_ratio(self):
+        drawn = chart.svg([("a < b", Comparison(0.2, "worse")), ("c", Comparison(200, "better"))])
+        _, loss, gain = ElementTree.fromstring(drawn).findall("{*}rect")
+        self.assertAlmostEqual(float(loss.get("x")) + float(loss.get("width")), float(gain.get("x")), delta=0.2)
+
+    def test_the_documents_match_the_published_results(self):
+        results = Results(PUBLISHED)
+        rows = [row for row in catalog() if row.name in results.rows]
+        for path, generate in ((PROJECT / "README.md", report.summary), (BENCH / "README.md", report.details)):
+            text = path.read_text()
+            self.assertEqual(
+                text, report.replace_generated(text, generate(rows, results) if rows else report.NO_RESULTS)
+            )
+
+    def test_the_catalog_is_consistent(self):
+        names = [row.name for row in catalog()]
+        self.assertEqual(len(names), len(set(names)))
+        for suite in SUITES.values():
+            self.assertLessEqual(set(suite.rows), set(names))
+        for row in catalog():
+            self.assertLessEqual(set(row.headline), {metric.key for metric in row.metrics})
