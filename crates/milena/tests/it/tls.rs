@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use milena_base::ErrorCode;
+use milena_connection::call;
 use milena_records::Codec;
 use milena_testkit::free_ports;
 use milena_tls::{Certificate, ClientTls};
@@ -15,7 +16,7 @@ use rustls::{ClientConnection, StreamOwned};
 
 use crate::fetching::{Topic, bytes, only};
 use crate::node::{Home, TIMEOUT};
-use crate::wire::{Wire, api_versions, batch};
+use crate::wire::{ANSWER_WITHIN, Outcome, Wire, api_versions, batch, produce};
 
 /// `ResourceType.BROKER`.
 const BROKER: i8 = 4;
@@ -123,6 +124,46 @@ fn records_go_through_tls_and_others_are_refused_with_a_reason() {
     let mut nobody = Wire::connect_by(&node.address, &authority.client(None));
     assert!(nobody.try_call(&api_versions(), 3).is_none());
     home.wait_for_log("it sent no certificate");
+    node.stop();
+}
+
+#[test]
+fn pipelined_requests_and_responses_of_any_size_pass_through_tls() {
+    let authority = Authority::new();
+    let (home, own) = home(&authority);
+    let node = home.start();
+    let mut wire = Wire::connect_by(&node.address, &authority.client(Some(&own)));
+    // The sizes lie around those of the read buffers, of a TLS record, and of a piece that is encrypted at once.
+    let sizes = [1, 500, 16_300, 900_000, 7, 17_400, 131_000, 131_072, 40];
+    let topic = Topic::new(&mut wire, "t", sizes.len() as i32);
+    let value = |size: usize| -> Vec<u8> { (0..size).map(|at| (at % 251) as u8).collect() };
+    let sent = sizes.map(|size| batch(&[&value(size)], 1_700_000_000_000, Codec::NONE));
+    let mut requests = Vec::new();
+    for (partition, records) in (0..).zip(&sent) {
+        let mut request = produce("t", records.clone(), -1);
+        request.topic_data[0].partition_data[0].index = partition;
+        requests.extend(call::encode(&request, 9, partition, None).expect("a request"));
+    }
+    wire.send_raw(&requests);
+    for partition in 0..sizes.len() as i32 {
+        let Outcome::Answered(frame) = wire.outcome(ANSWER_WITHIN) else {
+            panic!("request {partition} has no response");
+        };
+        assert_eq!(call::correlation_id(&frame), Some(partition));
+    }
+    let all: Vec<(i32, i64)> = (0..sizes.len() as i32).map(|index| (index, 0)).collect();
+    let response = wire.call(&topic.fetch(&all), 16);
+    let partitions = &response.responses[0].partitions;
+    assert_eq!(partitions.len(), sizes.len());
+    for data in partitions {
+        let expected = &sent[data.partition_index as usize];
+        // The broker sets the leader epoch, which ends at byte 16.
+        assert!(
+            bytes(data)[16..] == expected[16..],
+            "{}",
+            data.partition_index
+        );
+    }
     node.stop();
 }
 

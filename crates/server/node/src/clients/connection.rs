@@ -80,7 +80,8 @@ pub async fn serve(
         (Ok(()), Some(why)) => {
             task.say_refused(why);
             drop(task);
-            close_gracefully(stream).await;
+            // Boxed, so that its buffer is not part of every connection's task.
+            Box::pin(close_gracefully(stream)).await;
         }
     }
 }
@@ -159,7 +160,7 @@ impl Task {
                 biased;
                 answer = answers.recv() => {
                     let Some(answer) = answer else { return Ok(()) };
-                    self.take_answers(answer, answers);
+                    self.take_answers(*answer, answers);
                 }
                 ready = wait.over(&writing) => {
                     ready?;
@@ -255,15 +256,15 @@ impl Task {
         is_muted.then(|| self.connection.muted_for(now()))
     }
 
-    fn take_answers(&mut self, first: Answer, answers: &mut UnboundedReceiver<Answer>) {
+    fn take_answers(&mut self, first: (u64, Reply), answers: &mut UnboundedReceiver<Answer>) {
         self.was_used = true;
         self.settle(first);
         while let Ok(answer) = answers.try_recv() {
-            self.settle(answer);
+            self.settle(*answer);
         }
     }
 
-    fn settle(&mut self, (sequence, reply): Answer) {
+    fn settle(&mut self, (sequence, reply): (u64, Reply)) {
         self.times.answered(sequence, &self.edge.clock);
         self.connection.settle(sequence, reply);
         self.count_login();

@@ -315,6 +315,17 @@ mod tests {
         runtime.expect("a runtime").block_on(task)
     }
 
+    /// Every connection holds its task's future and 32 slots for responses, however idle it is.
+    #[test]
+    fn an_idle_connection_is_small() {
+        fn future_bytes<A, B, C, D, E, F>(_: fn(A, B, C, D, E) -> F) -> usize {
+            size_of::<F>()
+        }
+        let task = future_bytes(serve_accepted);
+        assert!(task <= 2048, "{task}");
+        assert_eq!(size_of::<crate::connections::Answer>(), size_of::<usize>());
+    }
+
     #[test]
     fn buffer_sizes_are_the_system_defaults_unless_set() {
         let set = options(&[

@@ -1,6 +1,7 @@
 //! Sends frames over a socket: bytes and small file slices by `writev`, large file slices by `sendfile`. With TLS, file slices are
 //! read and encrypted in pieces.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::os::fd::AsFd;
@@ -13,7 +14,7 @@ use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::net::tcp::WriteHalf;
 
-use crate::tls::Tls;
+use crate::tls::{ENCRYPT_BYTES_MAX, Tls};
 
 /// One write gathers frames up to this total size.
 const GATHER_BYTES_MAX: usize = 64 * 1024;
@@ -25,8 +26,11 @@ const SENDFILE_BYTES_MAX: u32 = 1024 * 1024;
 /// slice, above all in a Fetch response with many partitions.
 const SENDFILE_BYTES_MIN: u32 = 16 * 1024;
 
-/// Bytes that are encrypted at once.
-const PIECE_BYTES_MAX: usize = 64 * 1024;
+thread_local! {
+    /// The bytes that are encrypted at once. Each thread keeps the buffer, so that a piece costs no allocation and no
+    /// zeroing. It holds bytes of other connections, so only the part that was just written may be sent.
+    static PIECE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// Why a write has ended.
 pub enum Sent {
@@ -68,21 +72,13 @@ impl Transmit {
     pub fn write(&mut self, socket: &WriteHalf<'_>) -> io::Result<Sent> {
         loop {
             self.read_small()?;
-            let Some(part) = self.parts.front() else {
-                return Ok(Sent::All);
-            };
-            let result = match part {
-                Part::Bytes(_) => self.write_bytes(socket),
-                Part::Slice(slice) => {
-                    if self.cached == 0 {
-                        let head = slice.head(SENDFILE_BYTES_MAX);
-                        self.cached = head.length as usize;
-                        if !head.is_cached() {
-                            return Ok(Sent::NotCached(head));
-                        }
-                    }
-                    send_slice(socket, slice, self.cached)
-                }
+            if let Some(slice) = self.uncached_front() {
+                return Ok(Sent::NotCached(slice));
+            }
+            let result = match self.parts.front() {
+                None => return Ok(Sent::All),
+                Some(Part::Bytes(_)) => self.write_bytes(socket),
+                Some(Part::Slice(slice)) => send_slice(socket, slice, self.cached),
             };
             match result {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
@@ -100,67 +96,78 @@ impl Transmit {
             if !tls.flush(socket)? {
                 return Ok(Sent::Full);
             }
-            if self.parts.is_empty() {
-                return Ok(Sent::All);
-            }
-            if let Some(slice) = self.read_piece()? {
+            if let Some(slice) = self.uncached_front() {
                 return Ok(Sent::NotCached(slice));
             }
-            let run: Vec<IoSlice<'_>> = self.leading_bytes().map(|b| IoSlice::new(b)).collect();
-            match tls.encrypt(&run)? {
-                0 => return Err(io::ErrorKind::WriteZero.into()),
-                count => self.advance(count),
+            let count = match self.parts.front() {
+                None => return Ok(Sent::All),
+                Some(Part::Bytes(bytes))
+                    if self.parts.len() == 1 || bytes.len() >= ENCRYPT_BYTES_MAX =>
+                {
+                    tls.encrypt(&[IoSlice::new(bytes)])?
+                }
+                Some(_) => {
+                    let mut piece = PIECE.take();
+                    piece.resize(ENCRYPT_BYTES_MAX, 0);
+                    let length = self.gather(&mut piece)?;
+                    let count = tls.encrypt(&[IoSlice::new(&piece[..length])])?;
+                    PIECE.set(piece);
+                    count
+                }
+            };
+            if count == 0 {
+                return Err(io::ErrorKind::WriteZero.into());
             }
+            self.advance(count);
         }
     }
 
-    /// Reads the file slices of the next chunk. If the first one is not in the page cache, it is returned instead.
-    fn read_piece(&mut self) -> io::Result<Option<FileSlice>> {
-        let (mut gathered, mut place) = (0, 0);
-        while gathered < PIECE_BYTES_MAX && place < GATHER_PARTS_MAX {
-            match self.parts.get(place) {
-                None => break,
-                Some(Part::Bytes(_)) => {}
-                Some(Part::Slice(slice)) => {
-                    let head = slice.head((PIECE_BYTES_MAX - gathered) as u32);
-                    if head.length >= SENDFILE_BYTES_MIN
-                        && !(place == 0 && self.cached > 0)
-                        && !head.is_cached()
+    /// If the first part is a large file slice whose next bytes are not in the page cache, returns those bytes. They
+    /// count as cached afterwards, because the caller has them read.
+    fn uncached_front(&mut self) -> Option<FileSlice> {
+        let Some(Part::Slice(slice)) = self.parts.front() else {
+            return None;
+        };
+        if self.cached > 0 {
+            return None;
+        }
+        let head = slice.head(SENDFILE_BYTES_MAX);
+        self.cached = head.length as usize;
+        (head.length >= SENDFILE_BYTES_MIN && !head.is_cached()).then_some(head)
+    }
+
+    /// Copies the next bytes into `piece` and returns their number. It stops before a large file slice that is not in
+    /// the page cache.
+    fn gather(&self, piece: &mut [u8]) -> io::Result<usize> {
+        let mut filled = 0;
+        for (place, part) in self.parts.iter().enumerate() {
+            let mut length = part.len().min(piece.len() - filled);
+            match part {
+                Part::Bytes(bytes) => piece[filled..][..length].copy_from_slice(&bytes[..length]),
+                Part::Slice(slice) => {
+                    if place == 0 {
+                        length = length.min(self.cached);
+                    } else if slice.length >= SENDFILE_BYTES_MIN
+                        && !slice.head(length as u32).is_cached()
                     {
-                        if place > 0 {
-                            break;
-                        }
-                        self.cached = head.length as usize;
-                        return Ok(Some(head));
+                        break;
                     }
-                    match head
-                        .read()
-                        .and_then(|read| check_valid(slice).map(|()| read))
-                    {
-                        Ok(bytes) => self.put_bytes(place, bytes.into()),
+                    let read =
+                        (slice.file).read_exact_at(&mut piece[filled..][..length], slice.position);
+                    match read.and_then(|()| check_valid(slice)) {
+                        Ok(()) => {}
                         Err(error) if place == 0 => return Err(error),
                         // Send the bytes before the slice first, because they may complete an earlier response.
                         Err(_) => break,
                     }
                 }
             }
-            gathered += self.parts[place].len();
-            place += 1;
+            filled += length;
+            if length < part.len() || filled == piece.len() {
+                break;
+            }
         }
-        Ok(None)
-    }
-
-    /// Replaces the start of the slice at this position with the given bytes.
-    fn put_bytes(&mut self, place: usize, bytes: Bytes) {
-        if let Part::Slice(slice) = &mut self.parts[place] {
-            slice.position += bytes.len() as u64;
-            slice.length -= bytes.len() as u32;
-        }
-        if self.parts[place].is_empty() {
-            self.parts[place] = Part::Bytes(bytes);
-        } else {
-            self.parts.insert(place, Part::Bytes(bytes))
-        }
+        Ok(filled)
     }
 
     /// Reads the small file slices of the next write.

@@ -14,8 +14,9 @@ use milena_broker::{ConnectionId, ListenerTraffic, Reply, ReplyTo};
 use milena_metrics::Tally;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-/// A reply and the sequence number of its request, sent to the connection's task.
-pub type Answer = (u64, Reply);
+/// A reply and the sequence number of its request, sent to the connection's task. It is boxed because every
+/// connection's channel allocates 32 slots in advance.
+pub type Answer = Box<(u64, Reply)>;
 
 /// One connection's traffic counters. Only its own task updates them.
 #[derive(Debug, Default)]
@@ -145,7 +146,7 @@ impl Connections {
         for (to, reply) in replies {
             if let Some(open) = table.open.get(&to.connection) {
                 // The receiver is gone if the connection has closed meanwhile.
-                let _ = open.answers.send((to.sequence, reply));
+                let _ = open.answers.send(Box::new((to.sequence, reply)));
             }
         }
     }

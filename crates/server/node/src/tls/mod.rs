@@ -5,31 +5,45 @@ pub mod handshake;
 mod tls_settings;
 
 use std::io::{self, BufRead, IoSlice, Write};
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::pin::pin;
+use std::task::{Context, Poll, ready};
 
-use bytes::BytesMut;
-use tokio::io::{AsyncRead, ReadBuf};
+use bytes::{Buf, BytesMut};
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::net::tcp::ReadHalf;
 use tokio_rustls::rustls::Connection;
 
-/// The socket read size, which fits the largest TLS record.
-const READ_BYTES: usize = 17 * 1024;
-/// One read returns about this many decrypted bytes at most.
-const READ_AT_ONCE: usize = 64 * 1024;
+/// The bounds of one socket read. The lower one fits the largest TLS record, and the upper one stays in the CPU's cache
+/// until it is decrypted.
+const READ_BYTES_MIN: usize = 17 * 1024;
+const READ_BYTES_MAX: usize = 112 * 1024;
+/// One call decrypts about this much at most, so that one connection does not hold a worker for long.
+const DECRYPT_BYTES_MAX: usize = 1024 * 1024;
+/// One call encrypts at most this much.
+pub const ENCRYPT_BYTES_MAX: usize = 128 * 1024;
 
 /// The state of one connection.
 pub struct Tls {
     session: Connection,
+    /// Bytes from the socket that the session has not read yet. It holds no memory while the connection is idle.
+    received: BytesMut,
 }
 
 impl Tls {
-    pub fn new(session: Connection) -> Tls {
-        Tls { session }
+    pub fn new(mut session: Connection) -> Tls {
+        session.set_buffer_limit(Some(ENCRYPT_BYTES_MAX));
+        Tls {
+            session,
+            received: BytesMut::new(),
+        }
     }
 
-    /// Reads and decrypts. Returns zero if the peer has closed the connection.
+    /// Reads and decrypts into the spare capacity of `into`, which must not be zero. Returns zero if the peer has
+    /// closed the connection.
+    ///
+    /// `into` never grows, because that would copy the whole frame that it holds. Bytes that do not fit are returned by
+    /// the next call, so the caller must not wait for the socket before that call.
     pub fn poll_read(
         &mut self,
         socket: &mut ReadHalf<'_>,
@@ -37,54 +51,68 @@ impl Tls {
         into: &mut BytesMut,
     ) -> Poll<io::Result<usize>> {
         let before = into.len();
+        assert!(before < into.capacity(), "there is no room to read into");
         loop {
-            let goes_on = self.take_plain(into)?;
-            let count = into.len() - before;
-            if !goes_on || count >= READ_AT_ONCE {
+            let is_open = self.take_plain(into)?;
+            let (count, room) = (into.len() - before, into.capacity() - into.len());
+            if !is_open || room == 0 || count >= DECRYPT_BYTES_MAX {
                 return Poll::Ready(Ok(count));
             }
-            let mut bytes = [0; READ_BYTES];
-            let mut buffer = ReadBuf::new(&mut bytes);
-            match Pin::new(&mut *socket).poll_read(context, &mut buffer) {
-                Poll::Ready(read) => read?,
-                Poll::Pending if count > 0 => return Poll::Ready(Ok(count)),
-                Poll::Pending => return Poll::Pending,
+            if self.received.is_empty() && self.poll_receive(socket, context, room)?.is_pending() {
+                self.received = BytesMut::new();
+                return if count > 0 {
+                    Poll::Ready(Ok(count))
+                } else {
+                    Poll::Pending
+                };
             }
-            self.decrypt(buffer.filled(), into)?;
+            self.decrypt()?;
         }
     }
 
-    /// Decrypts bytes from the socket. Empty input means that the socket has closed.
-    fn decrypt(&mut self, mut bytes: &[u8], into: &mut BytesMut) -> io::Result<()> {
-        loop {
-            let taken = self.session.read_tls(&mut bytes)?;
-            let processed = self.session.process_new_packets();
-            processed.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-            // Everything after the peer's close_notify is ignored.
-            if bytes.is_empty() || taken == 0 {
-                return Ok(());
-            }
-            self.take_plain(into)?;
+    /// Reads about `wanted` bytes from the socket. Nothing is received only if the socket has closed.
+    fn poll_receive(
+        &mut self,
+        socket: &mut ReadHalf<'_>,
+        context: &mut Context<'_>,
+        wanted: usize,
+    ) -> Poll<io::Result<usize>> {
+        ready!(socket.as_ref().poll_read_ready(context))?;
+        let wanted = wanted.clamp(READ_BYTES_MIN, READ_BYTES_MAX);
+        if !self.received.try_reclaim(wanted) {
+            self.received = BytesMut::with_capacity(wanted);
         }
+        pin!(socket.read_buf(&mut self.received)).poll(context)
     }
 
-    /// Appends the decrypted bytes. Returns false if the peer has closed the connection. A missing close_notify is
-    /// tolerated, because Kafka frames are length-prefixed, so truncation is detected anyway.
+    /// Passes some of the received bytes to the session. If there are none, the session sees the end of the stream.
+    fn decrypt(&mut self) -> io::Result<()> {
+        let count = self.session.read_tls(&mut &self.received[..])?;
+        self.received.advance(count);
+        let processed = self.session.process_new_packets();
+        processed.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        Ok(())
+    }
+
+    /// Appends the decrypted bytes that fit. Returns false if the peer has closed the connection. A missing close_notify
+    /// is tolerated, because Kafka frames are length-prefixed, so truncation is detected anyway.
     fn take_plain(&mut self, into: &mut BytesMut) -> io::Result<bool> {
-        loop {
+        while into.len() < into.capacity() {
             let mut reader = self.session.reader();
             let count = match reader.fill_buf() {
                 Ok([]) => return Ok(false),
                 Ok(plain) => {
-                    into.extend_from_slice(plain);
-                    plain.len()
+                    let count = plain.len().min(into.capacity() - into.len());
+                    into.extend_from_slice(&plain[..count]);
+                    count
                 }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(true),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(false),
                 Err(error) => return Err(error),
             };
             reader.consume(count);
         }
+        Ok(true)
     }
 
     /// Encrypts a prefix of these bytes and returns its length, which is zero while the send buffer is full.
