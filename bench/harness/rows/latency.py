@@ -68,7 +68,7 @@ ROWS = [
     Row(
         "cold-reader",
         SECTION,
-        "The same beside a consumer that reads from disk",
+        "2,000 per second beside a reader from disk",
         (ACK_P99, P99, Metric("MBps", f"read rate (at most {COLD_MB_PER_S})", "MB/s", higher_is_better=True)),
         probe_beside_cold_reader,
         prepare=write_backlog,

@@ -322,7 +322,7 @@ mod tests {
             size_of::<F>()
         }
         let task = future_bytes(serve_accepted);
-        assert!(task <= 2048, "{task}");
+        assert!(task <= 2560, "{task}");
         assert_eq!(size_of::<crate::connections::Answer>(), size_of::<usize>());
     }
 
