@@ -40,6 +40,7 @@ mod recreated;
 mod refusals;
 mod remote_reads;
 mod replication;
+mod restore;
 mod schema_registry;
 mod secure;
 mod secure_existing;

@@ -24,6 +24,7 @@ const BANNED_BELOW_EDGE: &[&str] = &[
 ];
 /// Tiered storage waits for the object store in futures. They use only the ports of `tiered`, which the simulator implements.
 const USES_FUTURES: &[&str] = &[
+    "crates/cluster/backup/",
     "crates/storage/tiered/",
     "crates/server/broker/src/remote/",
     "crates/server/broker/src/tiering/",

@@ -1,0 +1,535 @@
+//! Backups to a directory, and `milena restore` from it after all disks are lost.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use milena_base::{Timestamp, Uuid};
+use milena_node_dirs::format::InitialControllers;
+use milena_protocol::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use milena_protocol::{FindCoordinatorRequest, OffsetCommitRequest, Records, Str};
+use milena_records::{BatchBuilder, Codec, Limits, NewRecord, batches};
+use milena_testkit::free_ports;
+
+use crate::cluster::{home, until};
+use crate::node::{Home, Node};
+use crate::recover_quorum::{milena, properties_file, start_all};
+use crate::replication::cluster::{Client, Cluster};
+use crate::replication::network::Network;
+use crate::tools::tool;
+use crate::transactional::{
+    NEW, Producer, READ_COMMITTED, fetch_request, last_stable, now_ms, offset_of_group, values,
+};
+use crate::wire::Wire;
+
+const TIERED: [(&str, &str); 3] = [
+    ("internal.segment.bytes", "1024"),
+    ("remote.storage.enable", "true"),
+    ("local.retention.bytes", "1"),
+];
+const COMPACTED: [(&str, &str); 1] = [("cleanup.policy", "compact")];
+const LATEST_TIERED: i64 = -5;
+
+fn with_backups(home: Home, bucket: &Path) -> Home {
+    home.with(
+        "remote.storage.url",
+        &format!("file://{}", bucket.display()),
+    )
+    .with("remote.storage.backup.interval.ms", "250")
+    .with("remote.log.manager.task.interval.ms", "100")
+    .with("rlmm.config.remote.log.metadata.topic.num.partitions", "2")
+    .with("offsets.topic.num.partitions", "1")
+    .with("log.retention.check.interval.ms", "100")
+    .with("share.coordinator.state.topic.replication.factor", "1")
+    .with("share.coordinator.state.topic.min.isr", "1")
+    .with("share.coordinator.state.topic.num.partitions", "1")
+}
+
+fn restore(home: &Home, args: &[&str]) -> (bool, String) {
+    milena(&[&["restore", "-c", &properties_file(home)], args].concat())
+}
+
+fn restored(home: &Home, args: &[&str]) -> String {
+    let (succeeded, printed) = restore(home, args);
+    assert!(succeeded, "{printed}");
+    printed
+}
+
+fn refused(home: &Home, args: &[&str], reason: &str) {
+    let (succeeded, printed) = restore(home, args);
+    assert!(!succeeded && printed.contains(reason), "{printed}");
+}
+
+/// The source, the number of offsets and the number of lost ones in a topic's row.
+fn row(printed: &str, topic: &str) -> Option<(String, i64, i64)> {
+    let line = printed
+        .lines()
+        .find(|line| line.starts_with(&format!("{topic} ")))?;
+    let cells: Vec<&str> = line
+        .split("  ")
+        .map(str::trim)
+        .filter(|cell| !cell.is_empty())
+        .collect();
+    Some((
+        cells[2].into(),
+        cells[3].parse().ok()?,
+        cells[4].parse().ok()?,
+    ))
+}
+
+/// Waits until two more backups have begun, so one has begun and ended after this call.
+fn wait_for_backup(bucket: &Path) {
+    let newest = || {
+        files(bucket)
+            .into_keys()
+            .rfind(|path| path.parent().unwrap().ends_with("metadata"))
+    };
+    for _ in 0..2 {
+        let before = newest();
+        until("another backup", || (newest() != before).then_some(()));
+    }
+}
+
+fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut found = BTreeMap::new();
+    for path in fs::read_dir(dir)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path())
+    {
+        if path.is_dir() {
+            found.extend(files(&path));
+        } else if let Ok(bytes) = fs::read(&path) {
+            found.insert(path, bytes);
+        }
+    }
+    found
+}
+
+fn value(number: i64) -> String {
+    format!("{number:0200}")
+}
+
+fn record(number: i64) -> bytes::Bytes {
+    let (mut builder, value) = (BatchBuilder::new(Codec::NONE), value(number));
+    let record = NewRecord {
+        timestamp: Timestamp(now_ms()),
+        key: Some(value.as_bytes()),
+        value: Some(value.as_bytes()),
+        headers: &[],
+    };
+    builder.append(record).unwrap();
+    builder.build().to_bytes()
+}
+
+fn write(wire: &mut Wire, topic: &str, numbers: std::ops::Range<i64>) {
+    for number in numbers {
+        let response = wire.produce(topic, record(number), -1);
+        assert_eq!((response.error_code, response.base_offset), (0, number));
+    }
+}
+
+/// The committed values, and all values by offset.
+fn read(wire: &mut Wire, topic: &str) -> (Vec<String>, BTreeMap<i64, String>) {
+    let end = wire.log_end(topic);
+    let (mut offset, mut committed, mut all) = (
+        wire.list_offset(topic, 0, -2).2,
+        Vec::new(),
+        BTreeMap::new(),
+    );
+    while offset < end {
+        until("records", || {
+            let request = fetch_request(wire, topic, offset, READ_COMMITTED);
+            let data = wire
+                .call(&request, 17)
+                .responses
+                .remove(0)
+                .partitions
+                .remove(0);
+            let Some(Records::Bytes(bytes)) = data.records.clone().filter(|_| data.error_code == 0)
+            else {
+                return None;
+            };
+            let read: Vec<_> = batches(bytes).map(Result::unwrap).collect();
+            offset = read.last()?.header().next_offset().0;
+            committed.extend(values(&data));
+            for record in read
+                .iter()
+                .flat_map(|batch| batch.records(Limits::default()))
+                .map(Result::unwrap)
+            {
+                all.insert(
+                    record.offset.0,
+                    String::from_utf8_lossy(&record.value.unwrap()).into(),
+                );
+            }
+            Some(())
+        });
+    }
+    (committed, all)
+}
+
+fn commit(wire: &mut Wire, group: &str, topic: &str, offset: i64) {
+    let find = FindCoordinatorRequest {
+        coordinator_keys: vec![Str::copy(group)],
+        ..Default::default()
+    };
+    let request = OffsetCommitRequest {
+        group_id: Str::copy(group),
+        topics: vec![OffsetCommitRequestTopic {
+            name: Str::copy(topic),
+            partitions: vec![OffsetCommitRequestPartition {
+                committed_offset: offset,
+                ..Default::default()
+            }],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    until("the offset is committed", || {
+        wire.call(&find, 4);
+        (wire.call(&request, 8).topics[0].partitions[0].error_code == 0).then_some(())
+    });
+}
+
+fn committed_offset(wire: &mut Wire, group: &str, topic: &str) -> i64 {
+    until("the group is loaded", || {
+        let (error, offset) = offset_of_group(wire, group, topic, true);
+        (error == 0).then_some(offset)
+    })
+}
+
+fn run(node: &Node, name: &str, args: &str) -> String {
+    let (status, printed, errors) = tool(node, name, &args.split(' ').collect::<Vec<_>>());
+    assert_eq!(status, 0, "{printed}{errors}");
+    printed
+}
+
+/// A node with 30 records in a tiered, a compacted and a plain topic. Some of the tiered ones are only local.
+fn filled(bucket: &Path) -> (Home, Node) {
+    let home = with_backups(Home::new(), bucket);
+    let node = home.start();
+    let mut wire = Wire::connect(&node.address);
+    for (topic, configs) in [
+        ("tiered", &TIERED[..]),
+        ("table", &COMPACTED),
+        ("plain", &[]),
+    ] {
+        wire.create_topic(topic, 1, configs);
+        write(&mut wire, topic, 0..20);
+        wait_for_backup(bucket);
+        write(&mut wire, topic, 20..30);
+    }
+    until("uploads", || {
+        (wire.list_offset("tiered", 0, LATEST_TIERED).2 >= 27).then_some(())
+    });
+    (home, node)
+}
+
+#[test]
+fn records_offsets_and_metadata_return_after_the_disk_is_lost() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_home, node) = filled(bucket.path());
+    let mut wire = Wire::connect(&node.address);
+    let commits = [
+        ("early", "tiered", 7),
+        ("late", "tiered", 30),
+        ("early", "table", 30),
+        ("early", "plain", 3),
+    ];
+    for (group, topic, offset) in commits {
+        commit(&mut wire, group, topic, offset);
+    }
+    run(
+        &node,
+        "kafka-configs",
+        "--alter --entity-type users --entity-name ann --add-config SCRAM-SHA-256=[password=x]",
+    );
+    run(
+        &node,
+        "kafka-configs",
+        "--alter --entity-type users --entity-name ann --add-config producer_byte_rate=77",
+    );
+    run(
+        &node,
+        "kafka-configs",
+        "--alter --entity-type groups --entity-name jobs --add-config share.auto.offset.reset=earliest",
+    );
+    run(
+        &node,
+        "kafka-console-share-consumer",
+        "--topic tiered --group jobs --max-messages 30 --timeout-ms 30000",
+    );
+    let topic_id = wire.topic_id("tiered");
+    wait_for_backup(bucket.path());
+    node.kill();
+
+    let home = with_backups(Home::unformatted(), bucket.path());
+    let printed = restored(&home, &["--dry-run"]);
+    assert_eq!(
+        row(&printed, "tiered"),
+        Some(("remote segments".into(), 28, 2)),
+        "{printed}"
+    );
+    assert_eq!(row(&printed, "table"), Some(("backup".into(), 30, 0)));
+    assert_eq!(row(&printed, "plain"), Some(("empty".into(), 0, 30)));
+    assert!(files(&home.data()).is_empty());
+    restored(&home, &[]);
+    refused(&home, &[], "needs empty, unformatted directories");
+
+    let node = home.start();
+    let mut wire = Wire::connect(&node.address);
+    for (topic, numbers) in [("tiered", 0..28), ("table", 0..30), ("plain", 30..30)] {
+        let expected = BTreeMap::from_iter(numbers.clone().map(|number| (number, value(number))));
+        assert_eq!(read(&mut wire, topic).1, expected);
+        write(&mut wire, topic, numbers.end..40);
+    }
+    assert_eq!(wire.topic_id("tiered"), topic_id);
+    let offsets = commits.map(|(group, topic, _)| committed_offset(&mut wire, group, topic));
+    assert_eq!(offsets, [7, 28, 30, 30]);
+    let args = "--topic tiered --group jobs --max-messages 1 --timeout-ms 30000";
+    assert_eq!(
+        run(&node, "kafka-console-share-consumer", args).trim(),
+        value(28)
+    );
+    let user = run(
+        &node,
+        "kafka-configs",
+        "--describe --entity-type users --entity-name ann",
+    );
+    assert!(
+        user.contains("SCRAM-SHA-256") && user.contains("producer_byte_rate=77"),
+        "{user}"
+    );
+    let defaults = run(
+        &node,
+        "kafka-configs",
+        "--describe --entity-type brokers --entity-default",
+    );
+    assert!(
+        defaults.contains("remote.storage.deletion.enable=false"),
+        "{defaults}"
+    );
+
+    // The restored cluster continues the same bucket, and can be restored in turn.
+    until("uploads", || {
+        (wire.list_offset("tiered", 0, LATEST_TIERED).2 >= 37).then_some(())
+    });
+    wait_for_backup(bucket.path());
+    node.kill();
+    let home = with_backups(Home::unformatted(), bucket.path());
+    restored(&home, &[]);
+    let node = home.start();
+    for (topic, end) in [("tiered", 38), ("table", 40)] {
+        assert_eq!(
+            read(&mut Wire::connect(&node.address), topic).0,
+            Vec::from_iter((0..end).map(value))
+        );
+    }
+}
+
+#[test]
+fn a_transaction_whose_marker_was_not_uploaded_is_aborted() {
+    let bucket = tempfile::tempdir().unwrap();
+    let home = with_backups(Home::new(), bucket.path());
+    let node = home.start();
+    let mut wire = Wire::connect(&node.address);
+    wire.create_topic("tiered", 1, &TIERED);
+    let mut first = Producer::start(&node, "first", NEW, 60_000);
+    first.sent("tiered", "committed");
+    assert_eq!(first.end(true), 0);
+    (0..10).for_each(|number| first.sent("tiered", &value(number)));
+    // This transaction holds the last stable offset below the first one's marker.
+    let mut second = Producer::start(&node, "second", NEW, 60_000);
+    second.sent("tiered", "open");
+    assert_eq!(first.end(true), 0);
+    until("uploads", || {
+        (wire.list_offset("tiered", 0, LATEST_TIERED).2 >= 5).then_some(())
+    });
+    wait_for_backup(bucket.path());
+    node.kill();
+
+    let home = with_backups(Home::unformatted(), bucket.path());
+    restored(&home, &[]);
+    let node = home.start();
+    let mut wire = Wire::connect(&node.address);
+    let (committed, all) = read(&mut wire, "tiered");
+    assert_eq!(committed, ["committed"]);
+    assert_eq!(all[&2], value(0));
+    assert_eq!(last_stable(&mut wire, "tiered"), wire.log_end("tiered"));
+    assert!(Producer::start(&node, "first", NEW, 60_000).id > second.id);
+}
+
+#[test]
+fn a_running_cluster_is_restored_only_as_a_copy_that_changes_nothing() {
+    let bucket = tempfile::tempdir().unwrap();
+    let home = with_backups(Home::unformatted(), bucket.path());
+    refused(&home, &[], "has no backup");
+    let (_original, node) = filled(bucket.path());
+    wait_for_backup(bucket.path());
+    refused(&home, &[], "is still writing to this bucket");
+    refused(
+        &home,
+        &["--from", "file:///elsewhere"],
+        "the broker reads its records there",
+    );
+    refused(
+        &home,
+        &["--cluster-id", "other"],
+        "choose one of these clusters",
+    );
+    node.kill();
+
+    // A damaged metadata backup is replaced by the one before it. A damaged piece of a log stops the restore.
+    let last = |dir: &str| {
+        files(bucket.path())
+            .into_iter()
+            .rfind(|(path, _)| path.to_string_lossy().contains(dir))
+            .unwrap()
+    };
+    let (metadata, bytes) = last("/metadata/");
+    fs::write(metadata, &bytes[..bytes.len() - 1]).unwrap();
+    let (piece, bytes) = last("/logs/");
+    fs::write(&piece, &bytes[..bytes.len() - 1]).unwrap();
+    let interrupted = with_backups(Home::unformatted(), bucket.path());
+    refused(&interrupted, &["--read-only"], "is corrupt");
+    assert!(!interrupted.data().join("meta.properties").exists());
+    fs::write(piece, bytes).unwrap();
+
+    let before = files(bucket.path());
+    assert!(restored(&home, &["--read-only"]).contains("Skipped a metadata backup"));
+    let copy = home.start();
+    let mut wire = Wire::connect(&copy.address);
+    write(&mut wire, "tiered", 28..60);
+    assert_eq!(read(&mut wire, "tiered").1.len(), 60);
+    run(&copy, "kafka-topics", "--delete --topic tiered");
+    write(&mut wire, "table", 30..60);
+    copy.stop();
+    assert!(
+        before == files(bucket.path()),
+        "the copy changed the bucket"
+    );
+}
+
+#[test]
+fn outdated_backups_and_those_of_deleted_topics_are_removed() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_home, node) = filled(bucket.path());
+    let mut wire = Wire::connect(&node.address);
+    let topic_id = wire.topic_id("table").to_string();
+    let count = |part: &str| {
+        files(bucket.path())
+            .keys()
+            .filter(|path| path.to_string_lossy().contains(part))
+            .count()
+    };
+    until("an incremental piece", || {
+        (count(&topic_id) > 1).then_some(())
+    });
+    // Without time to see each tombstone, a backup must copy the whole log again.
+    assert_eq!(
+        wire.alter_config(2, "table", "delete.retention.ms", Some("0"))
+            .0,
+        0
+    );
+    wait_for_backup(bucket.path());
+    write(&mut wire, "table", 30..31);
+    until("one piece", || (count(&topic_id) == 1).then_some(()));
+    run(&node, "kafka-topics", "--delete --topic table");
+    until("no piece", || (count(&topic_id) == 0).then_some(()));
+    node.kill();
+    assert!((10..=11).contains(&count("/metadata/")));
+}
+
+/// Writes to both topics until `is_stopped`, and returns the acknowledged values by topic and offset.
+fn load(client: &Client, is_stopped: &AtomicBool) -> BTreeMap<(&'static str, i64), String> {
+    let mut acknowledged = BTreeMap::new();
+    for number in (0..100_000).take_while(|_| !is_stopped.load(Ordering::Relaxed)) {
+        let topic = ["tiered", "table"][number as usize % 2];
+        let wire = client
+            .leader(topic, 0)
+            .and_then(|(_, address)| Wire::try_connect(&address));
+        let response = wire.and_then(|mut wire| {
+            wire.try_call(&crate::wire::produce(topic, record(number), -1), 9)
+        });
+        if let Some(result) =
+            response.map(|mut all| all.responses.remove(0).partition_responses.remove(0))
+            && result.error_code == 0
+        {
+            acknowledged.insert((topic, result.base_offset), value(number));
+        }
+    }
+    acknowledged
+}
+
+#[test]
+fn three_nodes_under_load_are_restored_up_to_the_reported_offsets() {
+    let bucket = tempfile::tempdir().unwrap();
+    let mut cluster =
+        Cluster::start_each(Network::Loopback, |home| with_backups(home, bucket.path()));
+    let client = cluster.client();
+    // Node 1 receives the restored logs, although it is no replica of the tiered topic.
+    client.create_topic("tiered", &[&[2, 3]], 1);
+    client.create_topic("table", &[&[3, 1, 2]], 2);
+    let mut wire = Wire::connect(&cluster.node(2).address);
+    for (topic, (key, value)) in TIERED
+        .map(|config| ("tiered", config))
+        .into_iter()
+        .chain([("table", COMPACTED[0])])
+    {
+        assert_eq!(wire.alter_config(2, topic, key, Some(value)).0, 0);
+    }
+    let is_stopped = AtomicBool::new(false);
+    let acknowledged = thread::scope(|scope| {
+        let load = scope.spawn(|| load(&client, &is_stopped));
+        until("uploads", || {
+            (wire.list_offset("tiered", 0, LATEST_TIERED).2 >= 20).then_some(())
+        });
+        wait_for_backup(bucket.path());
+        cluster.kill_all();
+        is_stopped.store(true, Ordering::Relaxed);
+        load.join().unwrap()
+    });
+
+    let ports = free_ports::<3>();
+    let homes = [1, 2, 3].map(|id| {
+        with_backups(home(id, "broker,controller", &ports), bucket.path())
+            .with("controller.quorum.voters", "")
+            .with(
+                "controller.quorum.bootstrap.servers",
+                &format!("127.0.0.1:{}", ports[0]),
+            )
+    });
+    let printed = restored(&homes[0], &[]);
+    let cluster_id: Uuid = printed.split_whitespace().nth(2).unwrap().parse().unwrap();
+    for home in &homes[1..] {
+        home.format_with(&cluster_id.to_string(), InitialControllers::None);
+    }
+    let nodes = start_all(&homes);
+    let addresses = nodes
+        .iter()
+        .map(|node| Some(node.address.clone()))
+        .collect();
+    let client = Client::of(std::sync::Arc::new(std::sync::Mutex::new(addresses)));
+    for (topic, replicas) in [("tiered", vec![2, 3]), ("table", vec![3, 1, 2])] {
+        until("the original replicas are in sync", || {
+            client.all_in_sync(topic)?;
+            (client.topic(topic)?.0[0].replica_nodes == replicas).then_some(())
+        });
+        let (_, address) = until("a leader", || client.leader(topic, 0));
+        let (_, records) = read(&mut Wire::connect(&address), topic);
+        let reported = row(&printed, topic).unwrap().1;
+        assert!(
+            reported > 0 && records.keys().copied().eq(0..reported),
+            "{printed}"
+        );
+        for ((_, offset), value) in acknowledged.range((topic, 0)..(topic, reported)) {
+            assert_eq!(&records[offset], value);
+        }
+    }
+}
