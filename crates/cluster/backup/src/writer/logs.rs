@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition};
-use milena_log::LogReader;
+use milena_log::{LogReader, ReadError};
 use milena_records::check_replicated;
 use milena_tiered::storage::BlobWriter;
 
@@ -178,7 +178,11 @@ async fn copy(
     while from < to {
         let slice = reader
             .read(from, READ_BYTES, to, true)
-            .map_err(|why| failed(&why))?;
+            .map_err(|why| match why {
+                ReadError::OutOfRange => failed(&"its records were deleted during the backup"),
+                ReadError::Corrupt(why) => failed(&why),
+                ReadError::Fault(fault) => failed(&fault),
+            })?;
         let Some(file) = slice.file.filter(|file| file.length > 0) else {
             break;
         };
