@@ -49,6 +49,11 @@ fn with_backups(home: Home, bucket: &Path) -> Home {
     .with("share.coordinator.state.topic.num.partitions", "1")
 }
 
+/// The only voter of a restored cluster needs a fixed port.
+fn empty_node(bucket: &Path) -> Home {
+    with_backups(home(1, "broker,controller", &free_ports::<1>()), bucket)
+}
+
 fn restore(home: &Home, args: &[&str]) -> (bool, String) {
     milena(&[&["restore", "-c", &properties_file(home)], args].concat())
 }
@@ -269,7 +274,7 @@ fn records_offsets_and_metadata_return_after_the_disk_is_lost() {
     wait_for_backup(bucket.path());
     node.kill();
 
-    let home = with_backups(Home::unformatted(), bucket.path());
+    let home = empty_node(bucket.path());
     let printed = restored(&home, &["--dry-run"]);
     assert_eq!(
         row(&printed, "tiered"),
@@ -322,7 +327,7 @@ fn records_offsets_and_metadata_return_after_the_disk_is_lost() {
     });
     wait_for_backup(bucket.path());
     node.kill();
-    let home = with_backups(Home::unformatted(), bucket.path());
+    let home = empty_node(bucket.path());
     restored(&home, &[]);
     let node = home.start();
     for (topic, end) in [("tiered", 38), ("table", 40)] {
@@ -354,7 +359,7 @@ fn a_transaction_whose_marker_was_not_uploaded_is_aborted() {
     wait_for_backup(bucket.path());
     node.kill();
 
-    let home = with_backups(Home::unformatted(), bucket.path());
+    let home = empty_node(bucket.path());
     restored(&home, &[]);
     let node = home.start();
     let mut wire = Wire::connect(&node.address);
@@ -368,7 +373,7 @@ fn a_transaction_whose_marker_was_not_uploaded_is_aborted() {
 #[test]
 fn a_running_cluster_is_restored_only_as_a_copy_that_changes_nothing() {
     let bucket = tempfile::tempdir().unwrap();
-    let home = with_backups(Home::unformatted(), bucket.path());
+    let home = empty_node(bucket.path());
     refused(&home, &[], "has no backup");
     let (_original, node) = filled(bucket.path());
     wait_for_backup(bucket.path());
@@ -396,7 +401,7 @@ fn a_running_cluster_is_restored_only_as_a_copy_that_changes_nothing() {
     fs::write(metadata, &bytes[..bytes.len() - 1]).unwrap();
     let (piece, bytes) = last("/logs/");
     fs::write(&piece, &bytes[..bytes.len() - 1]).unwrap();
-    let interrupted = with_backups(Home::unformatted(), bucket.path());
+    let interrupted = empty_node(bucket.path());
     refused(&interrupted, &["--read-only"], "is corrupt");
     assert!(!interrupted.data().join("meta.properties").exists());
     fs::write(piece, bytes).unwrap();
