@@ -30,10 +30,18 @@ file_of() {
         ps -p "$1" -o args= | tr ' ' '\n'
     fi | awk 'NR < 3 { next } value { value = 0; next } $0 == "--override" { value = 1; next } !/^-/ { print; exit }'
 }
+# The working directory of a process. macOS has no /proc.
+directory_of() {
+    if [ -d "/proc/$1" ]; then
+        echo "/proc/$1/cwd"
+    else
+        lsof -a -p "$1" -d cwd -Fn | sed -n 's/^n//p'
+    fi
+}
 asked=
 for pid in $pids; do
     file=$(file_of "$pid")
-    case $file in /*) ;; ?*) file=/proc/$pid/cwd/$file ;; esac
+    case $file in /*) ;; ?*) file=$(directory_of "$pid")/$file ;; esac
     value() { sed -n "s/^$1=//p" "$file" 2>/dev/null | tail -n 1; }
     if [ -n "$given" ]; then
         [ "$file" = "$given" ] || [ "$file" -ef "$given" ] || continue

@@ -26,7 +26,12 @@ const BINARY: Binary = Binary {
 };
 
 fn main() -> ExitCode {
-    milena_kerberos::configure(&milena_client::system_properties());
+    if let Err(error) = milena_kerberos::configure(&milena_client::system_properties()) {
+        err(format_args!(
+            "milena: cannot apply java.security.krb5.conf: {error}\n"
+        ));
+        return ExitCode::FAILURE;
+    }
     let mut args = std::env::args_os();
     let program = args.next().unwrap_or_default();
     let mut args: Vec<OsString> = args.collect();

@@ -202,8 +202,6 @@ fn start_alone(keys: &Keys) -> Result<Registry, String> {
             .or(keys.get(key))
             .cloned()
     };
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname");
-    let host = host.as_deref().unwrap_or("localhost").trim();
-    let settings = Settings::new(keys, &tls, client, host)?;
+    let settings = Settings::new(keys, &tls, client, &milena_node::host_name())?;
     Registry::start(settings, Arc::new(ClusterUsers::new(keys)?))
 }

@@ -12,7 +12,7 @@ mod error;
 mod open_files;
 mod os;
 mod os_lock;
-mod os_system;
+mod platform;
 mod port;
 mod private;
 mod replace;

@@ -1,4 +1,4 @@
-//! The disk of the operating system, with pread, pwritev and fdatasync. For Linux and other Unix systems.
+//! The disk of the operating system, with pread, pwritev and fdatasync. `platform` has the calls that differ.
 
 use std::cell::Cell;
 use std::fs;
@@ -10,14 +10,14 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use milena_base::Timestamp;
-use rustix::fs::{Advice as OsAdvice, fadvise, statvfs};
+use rustix::fs::statvfs;
 
 use crate::{
     Advice, DirEntry, DirLock, Disk, DiskError, File, FileSystem, Op, OpenFiles, OpenMode, Space,
-    Stat, open_files, os_lock, os_system, private,
+    Stat, open_files, os_lock, platform, private,
 };
 
-/// The largest number of parts for one pwritev (`IOV_MAX` on Linux).
+/// The largest number of parts for one pwritev (`IOV_MAX` on Linux and macOS).
 const WRITE_PARTS_MAX: usize = 1024;
 
 /// A hook for blocking I/O. It hands the thread's other work to other threads and then runs its argument once.
@@ -82,12 +82,12 @@ impl Disk for OsDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        let synced = fs::File::open(path).and_then(|dir| dir.sync_all());
+        let synced = fs::File::open(path).and_then(|dir| platform::sync_all(&dir));
         synced.map_err(at(Op::SyncDir, path))
     }
 
     fn file_system(&self, path: &Path) -> io::Result<Option<Arc<dyn FileSystem>>> {
-        os_system::of(path).map_err(at(Op::Open, path))
+        platform::file_system(path).map_err(at(Op::Open, path))
     }
 
     fn open_files(&self) -> &OpenFiles {
@@ -199,15 +199,8 @@ impl OsFile {
         }
     }
 
-    /// Reads from the page cache only. Fails with `EAGAIN` on a miss.
-    fn read_cached(&self, buf: &mut [u8], position: u64) -> rustix::io::Result<usize> {
-        let mut buffers = [io::IoSliceMut::new(buf)];
-        let flags = rustix::io::ReadWriteFlags::NOWAIT;
-        rustix::io::preadv2(&self.file, &mut buffers, position, flags)
-    }
-
     fn reads_at_once(&self, position: u64) -> bool {
-        is_known_cached(self.read_cached(&mut [0], position))
+        is_known_cached(platform::read_cached(&self.file, &mut [0], position))
     }
 
     /// Reads once. A blocking read goes through this thread's hook ([`wait_by`]).
@@ -215,7 +208,7 @@ impl OsFile {
         let Some(wait) = WAIT_BY.get() else {
             return self.file.read_at(buf, position);
         };
-        if let Some(read) = cached_bytes(self.read_cached(buf, position)) {
+        if let Some(read) = cached_bytes(platform::read_cached(&self.file, buf, position)) {
             return Ok(read);
         }
         let mut read = Ok(0);
@@ -284,11 +277,11 @@ impl File for OsFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data().map_err(at(Op::Sync, &self.path))
+        platform::sync_data(&self.file).map_err(at(Op::Sync, &self.path))
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.file.sync_all().map_err(at(Op::Sync, &self.path))
+        platform::sync_all(&self.file).map_err(at(Op::Sync, &self.path))
     }
 
     fn fd(&self) -> Option<BorrowedFd<'_>> {
@@ -300,13 +293,7 @@ impl File for OsFile {
     }
 
     fn advise(&self, position: u64, len: u64, advice: Advice) {
-        let advice = match advice {
-            Advice::Sequential => OsAdvice::Sequential,
-            Advice::WillNeed => OsAdvice::WillNeed,
-            Advice::DontNeed => OsAdvice::DontNeed,
-        };
-        // This is only a hint, so an error does not matter.
-        let _ = fadvise(&self.file, position, std::num::NonZeroU64::new(len), advice);
+        platform::advise(&self.file, position, len, advice);
     }
 }
 

@@ -33,13 +33,14 @@ pub fn system() -> Arc<dyn Kerberos> {
     Arc::new(milena_auth::NoKerberos)
 }
 
-/// Points the library at the krb5.conf of `-Djava.security.krb5.conf`. Call it at the start of a program: it does
-/// nothing once there are several threads.
-pub fn configure(options: &SystemProperties) {
+/// Points the library at the krb5.conf of `-Djava.security.krb5.conf`. Call it at the start of a program: it may
+/// restart the program with the same arguments.
+pub fn configure(options: &SystemProperties) -> std::io::Result<()> {
     #[cfg(feature = "gssapi")]
     if let Some(path) = &options.krb5_conf {
-        system::set_config(path);
+        system::set_config(path)?;
     }
     #[cfg(not(feature = "gssapi"))]
     let _ = options;
+    Ok(())
 }

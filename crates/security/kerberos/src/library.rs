@@ -7,8 +7,28 @@ use std::sync::OnceLock;
 use libloading::Library;
 use milena_auth::KerberosError;
 
-/// The library has had this name since version 1.2 (2001).
-const NAME: &str = "libgssapi_krb5.so.2";
+/// The names under which the library is tried, and the error if none of them loads. It has had this name since version
+/// 1.2 (2001).
+#[cfg(not(target_os = "macos"))]
+const LIBRARY: (&[&str], &str) = (
+    &["libgssapi_krb5.so.2"],
+    "libgssapi_krb5.so.2 is missing on this machine: install MIT Kerberos (libgssapi-krb5-2 on Debian, krb5-libs on Red Hat)",
+);
+/// The paths of Homebrew and MacPorts. The system's library of the same name is Heimdal, which lacks MIT's extensions.
+#[cfg(all(target_os = "macos", target_arch = "aarch64"))]
+const LIBRARY: (&[&str], &str) = (
+    &[
+        "/opt/homebrew/opt/krb5/lib/libgssapi_krb5.dylib",
+        "/opt/local/lib/libgssapi_krb5.dylib",
+    ],
+    "libgssapi_krb5.dylib is missing on this machine: install MIT Kerberos (brew install krb5)",
+);
+/// On these machines the library packs its structures differently from the declarations below.
+#[cfg(all(target_os = "macos", not(target_arch = "aarch64")))]
+const LIBRARY: (&[&str], &str) = (
+    &[],
+    "Kerberos is not supported on Macs with an Intel processor",
+);
 
 pub const ESTABLISHED: u32 = 0;
 pub const CONTINUE_NEEDED: u32 = 1;
@@ -136,16 +156,15 @@ functions! {
 pub fn functions() -> Result<&'static Functions, KerberosError> {
     static OPENED: OnceLock<Result<Functions, KerberosError>> = OnceLock::new();
     let open = || {
+        let (names, missing) = LIBRARY;
         // SAFETY: the library's initializers are harmless. They also run in every program that links to it.
-        let library = unsafe { Library::new(NAME) }.map_err(|_| {
-            KerberosError::Unavailable(format!(
-                "{NAME} is missing on this machine: install MIT Kerberos (libgssapi-krb5-2 on Debian, krb5-libs on Red Hat)"
-            ))
-        })?;
+        let load = |name| Some((name, unsafe { Library::new(name) }.ok()?));
+        let loaded = names.iter().find_map(load);
+        let (name, library) = loaded.ok_or_else(|| KerberosError::Unavailable(missing.into()))?;
         let library = Box::leak(Box::new(library));
         // SAFETY: the library is never unloaded, and the functions have had these types since version 1.15 (2016).
         let functions = unsafe { Functions::of(library) };
-        functions.map_err(|error| KerberosError::Unavailable(format!("{NAME} is too old: {error}")))
+        functions.map_err(|error| KerberosError::Unavailable(format!("{name} is too old: {error}")))
     };
     OPENED
         .get_or_init(open)

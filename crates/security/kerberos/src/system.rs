@@ -1,7 +1,10 @@
 //! The implementation of the [`Kerberos`] trait.
 #![allow(unsafe_code)]
 
+use std::io;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use milena_auth::{Context, Identity, Kerberos, KerberosError};
@@ -11,6 +14,8 @@ use crate::context::SecurityContext;
 use crate::credential::{Credential, Name};
 use crate::library::functions;
 use crate::realm::Settings;
+
+const CONFIG: &str = "KRB5_CONFIG";
 
 #[derive(Debug)]
 pub struct System;
@@ -52,11 +57,23 @@ impl Kerberos for System {
     }
 }
 
-/// The library reads this path only from the environment.
-pub fn set_config(path: &Path) {
-    let threads = std::fs::read_dir("/proc/self/task").map_or(0, Iterator::count);
-    if threads == 1 {
-        // SAFETY: there is no other thread that could read the environment at the same time.
-        unsafe { std::env::set_var("KRB5_CONFIG", path) };
+/// The library reads this path only from the environment, which may be changed only while there is a single thread.
+/// If the threads cannot be counted, as on macOS, the program is restarted with the variable instead.
+pub fn set_config(path: &Path) -> io::Result<()> {
+    if std::env::var_os(CONFIG).is_some_and(|set| set == path) {
+        return Ok(());
     }
+    if std::fs::read_dir("/proc/self/task").is_ok_and(|threads| threads.count() == 1) {
+        // SAFETY: there is no other thread that could read the environment at the same time.
+        unsafe { std::env::set_var(CONFIG, path) };
+        return Ok(());
+    }
+    let mut args = std::env::args_os();
+    let name = args.next().unwrap_or_default();
+    let program = std::env::current_exe().unwrap_or_else(|_| name.clone().into());
+    Err(Command::new(program)
+        .arg0(name)
+        .args(args)
+        .env(CONFIG, path)
+        .exec())
 }

@@ -15,5 +15,6 @@ mod tls;
 pub mod zookeeper;
 
 pub use os::clock::Clock;
+pub use os::host::name as host_name;
 pub use os::limits::seed;
 pub use server::{LocalView, Ready, ServerError, run, run_with};

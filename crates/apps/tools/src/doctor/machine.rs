@@ -1,6 +1,7 @@
 //! Checks the local machine against a node's properties file: limits, log directories and host names.
 
 use std::fs;
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use milena_admin::health::{DiskUsage, Report};
 use milena_config::NodeConfig;
 use milena_disk::{Disk, OsDisk};
 use milena_node_dirs::format::{Ensemble, FormatRequest, verify};
-use rustix::process::{Resource, getrlimit};
+use rustix::process::{FlockType, Pid, Resource, fcntl_getlk, getrlimit};
 use tokio::net::lookup_host;
 use tokio::time::{Instant, timeout_at};
 
@@ -25,17 +26,33 @@ pub enum Server {
 }
 
 impl Server {
-    /// A server locks the file `.lock` in its log directories.
-    pub fn of(config: &NodeConfig) -> Server {
-        let locks = fs::read_to_string("/proc/locks").unwrap_or_default();
+    /// A server locks the file `.lock` in its log directories. Fails if a lock cannot be examined.
+    pub fn of(config: &NodeConfig) -> Result<Server, String> {
+        // Linux lists the locks, so that the file need not be readable.
+        let locks = fs::read_to_string("/proc/locks").ok();
         let dirs = config.log_dirs().iter().map(|dir| dir.as_path());
-        let mut dirs = dirs.chain([config.metadata_log_dir()]);
-        let holder = dirs.find_map(|dir| {
-            let inode = fs::metadata(dir.join(".lock")).ok()?.ino();
-            holder(&locks, inode)
-        });
-        holder.map_or(Server::Stopped, Server::Running)
+        for dir in dirs.chain([config.metadata_log_dir()]) {
+            let path = dir.join(".lock");
+            let found = match &locks {
+                Some(locks) => fs::metadata(&path).map(|file| holder(locks, file.ino())),
+                None => query_holder(&path),
+            };
+            match found {
+                Ok(Some(pid)) => return Ok(Server::Running(pid)),
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                    return Err(format!("{}: {error}", path.display()));
+                }
+                Ok(None) | Err(_) => {}
+            }
+        }
+        Ok(Server::Stopped)
     }
+}
+
+/// The process that has locked a file, according to `F_GETLK`. The id is 0 if that process is not visible.
+fn query_holder(path: &Path) -> io::Result<Option<u32>> {
+    let lock = fcntl_getlk(fs::File::open(path)?, &FlockType::WriteLock.into())?;
+    Ok(lock.map(|lock| Pid::as_raw(lock.pid) as u32))
 }
 
 /// The process that has locked a file, from a line of `/proc/locks`: `1: POSIX  ADVISORY  WRITE 4711 fe:01:1234 0 EOF`.

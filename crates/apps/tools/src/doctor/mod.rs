@@ -193,8 +193,18 @@ fn check_file(
             return Ok(None);
         }
     };
-    let server = Server::of(&config);
     checks::properties::check(&config, &warnings, report);
+    let server = match Server::of(&config) {
+        Ok(server) => server,
+        Err(why) => {
+            report.not_checked(
+                "server",
+                format!("{why}; run the doctor as the server's user"),
+            );
+            checks::certificates::of_file(&config, report);
+            return Ok(None);
+        }
+    };
     checks::ports::check(&config, server, report);
     machine::check(path, &config, server, report);
     checks::certificates::of_file(&config, report);

@@ -115,6 +115,10 @@ fn evict(file: &dyn File) {
 }
 
 #[test]
+#[cfg_attr(
+    any(not(target_os = "linux"), feature = "portable"),
+    ignore = "only Linux detects page cache misses"
+)]
 fn a_blocking_read_uses_the_wait_hook_of_its_thread() {
     static WAITS: AtomicUsize = AtomicUsize::new(0);
     const BYTES: usize = 1 << 20;

@@ -17,8 +17,8 @@ pub struct Machine {
     pub requests_queued: usize,
     /// `queued.max.request.bytes`, and how much of it is free; `None` without a limit.
     pub request_memory: Option<(usize, usize)>,
-    /// The fraction of the last minute in which the network threads were idle.
-    pub network_idle: f64,
+    /// The fraction of the last minute in which the network threads were idle, if their CPU time is known.
+    pub network_idle: Option<f64>,
     /// The fraction of the last minute in which they were not handling requests.
     pub handlers_idle: f64,
     pub process: Process,

@@ -186,10 +186,11 @@ fn listeners(broker: &Broker, machine: &Machine, sink: &mut dyn Sink) {
 
 pub(super) fn collect(broker: &Broker, machine: &Machine, sink: &mut dyn Sink) {
     listeners(broker, machine, sink);
-    sink.one(&NETWORK_IDLE, machine.network_idle);
-    if sink.family(&PROCESSOR_IDLE) {
-        let labels = [("networkProcessor", Label::Number(0))];
-        sink.series(&labels, machine.network_idle);
+    if let Some(idle) = machine.network_idle {
+        sink.one(&NETWORK_IDLE, idle);
+        if sink.family(&PROCESSOR_IDLE) {
+            sink.series(&[("networkProcessor", Label::Number(0))], idle);
+        }
     }
     sink.one(&HANDLERS_IDLE, machine.handlers_idle);
     sink.one(&BROKER_HANDLERS_IDLE, machine.handlers_idle);

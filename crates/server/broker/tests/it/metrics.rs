@@ -45,7 +45,10 @@ fn page(lone: &Lone) -> Page {
 fn each_name_is_exported_once_and_totals_never_decrease() {
     let mut lone = Lone::start("offsets.topic.replication.factor=1\n");
     let counts = &lone.parts.broker.view.counts;
-    counts.machine.set(Machine::default());
+    counts.machine.set(Machine {
+        network_idle: Some(0.0),
+        ..Machine::default()
+    });
     let client = lone.connect();
     create(&mut lone, client, TOPIC);
     lone.pass(1_000);

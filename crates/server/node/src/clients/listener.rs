@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use milena_broker::{ClientEnd, ListenerKind, Post};
 use rustix::io::Errno;
-use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
+use rustix::net::{AddressFamily, sockopt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
 use tracing::{debug, warn};
@@ -18,6 +18,7 @@ use crate::connections::Opened;
 use crate::connections::admission::{Limits, NotAdmitted, Ticket, named_hosts};
 use crate::connections::connection_rates::Rates;
 use crate::edge::Edge;
+use crate::os::platform;
 use crate::os::socket::SocketOptions;
 use crate::threads::network_threads;
 use crate::tls::handshake::{self, Accepted, LOGIN_MAX, Refused};
@@ -46,8 +47,7 @@ pub fn bind(host: &str, port: u16, options: SocketOptions) -> io::Result<std::ne
 
 /// Binds to all addresses of this machine, IPv4 and IPv6, as a JVM does.
 fn bind_all(port: u16) -> io::Result<std::net::TcpListener> {
-    let (family, kind) = (AddressFamily::INET6, SocketType::STREAM);
-    let Ok(socket) = rustix::net::socket_with(family, kind, SocketFlags::CLOEXEC, None) else {
+    let Ok(socket) = platform::tcp_socket(AddressFamily::INET6) else {
         return std::net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, port));
     };
     sockopt::set_ipv6_v6only(&socket, false)?;

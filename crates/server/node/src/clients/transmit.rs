@@ -8,11 +8,11 @@ use std::os::fd::AsFd;
 use bytes::{Buf, Bytes};
 use milena_connection::{Frame, Part};
 use milena_disk::FileSlice;
-use rustix::net::SendFlags;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::net::tcp::WriteHalf;
 
+use crate::os::platform;
 use crate::tls::Tls;
 
 /// One write gathers frames up to this total size.
@@ -198,11 +198,7 @@ impl Transmit {
         if more && run.len() == 1 {
             // A slice follows: let its bytes share the packet.
             return socket.as_ref().try_io(Interest::WRITABLE, || {
-                Ok(rustix::net::send(
-                    socket.as_ref().as_fd(),
-                    run[0],
-                    SendFlags::MORE,
-                )?)
+                platform::send_more(socket.as_ref().as_fd(), run[0])
             });
         }
         let slices: Vec<IoSlice<'_>> = run.iter().map(|bytes| IoSlice::new(bytes)).collect();
@@ -257,14 +253,8 @@ fn send_slice(socket: &WriteHalf<'_>, slice: &FileSlice, length: usize) -> io::R
     let Some(fd) = slice.file.fd() else {
         return copy_slice(socket, slice, length);
     };
-    let mut position = slice.position;
     socket.as_ref().try_io(Interest::WRITABLE, || {
-        Ok(rustix::fs::sendfile(
-            socket.as_ref().as_fd(),
-            fd,
-            Some(&mut position),
-            length,
-        )?)
+        platform::send_file(socket.as_ref().as_fd(), fd, slice.position, length)
     })
 }
 

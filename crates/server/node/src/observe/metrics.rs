@@ -16,9 +16,8 @@ use tracing::{info, warn};
 
 use crate::edge::Edge;
 use crate::edge::last_minute::{Mark, idle};
-use crate::observe::process;
 use crate::os::limits::cores;
-use crate::os::thread;
+use crate::os::{platform, thread};
 use crate::threads::{NETWORK_THREADS, NETWORK_THREADS_MIN};
 
 /// How long a scrape waits while another page is being rendered.
@@ -202,9 +201,10 @@ fn survey_groups(edge: &Edge) {
 
 fn machine(edge: &Edge) -> Machine {
     let (view, now) = (&edge.broker.view, edge.clock.now());
+    let computed = platform::threads_cpu_time(NETWORK_THREADS);
     let until = Mark {
         at: now.mono,
-        computed: process::threads_on_core(NETWORK_THREADS),
+        computed: computed.unwrap_or_default(),
         executed: view.counts.requests.busy(),
         listeners: edge.connections.traffic(view.settings.listeners.len()),
     };
@@ -217,12 +217,12 @@ fn machine(edge: &Edge) -> Machine {
     let mut started = now.wall;
     started.0 -= now.mono.as_millis() as i64;
     Machine {
-        network_idle: idle(|mark| mark.computed),
+        network_idle: computed.map(|_| idle(|mark| mark.computed)),
         handlers_idle: idle(|mark| mark.executed),
         listeners_before: (time, from.listeners),
         listeners: until.listeners,
         requests_queued: edge.aside.waiting(),
         request_memory: edge.request_memory.seen(),
-        process: process::look(started),
+        process: platform::process(started),
     }
 }

@@ -3,15 +3,17 @@
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;
 
+use super::platform;
+
 /// Raises the open file limit to the hard limit, as the JVM does. Returns `None` if it is unlimited.
 pub fn raise_open_files() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {
-        current: limit.maximum,
+        current: platform::open_files_max(limit),
         maximum: limit.maximum,
     };
     match setrlimit(Resource::Nofile, raised) {
-        Ok(()) => limit.maximum,
+        Ok(()) => raised.current,
         Err(error) => {
             warn!(%error, "failed to raise the limit of open files; it remains {:?}", limit.current);
             limit.current

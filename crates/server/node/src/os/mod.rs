@@ -3,5 +3,6 @@
 pub mod clock;
 pub mod host;
 pub mod limits;
+pub mod platform;
 pub mod socket;
 pub mod thread;

@@ -4,8 +4,6 @@ use std::future::Future;
 use std::thread::{Builder, JoinHandle};
 
 pub const STACK_BYTES: usize = 1024 * 1024;
-/// A thread with this niceness gets about a tenth of a contended core.
-const NICENESS: i32 = 10;
 
 pub fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> JoinHandle<()> {
     try_spawn(name, body).expect("a thread can be started")
@@ -44,8 +42,7 @@ where
     }))
 }
 
-/// Lowers this thread's priority (`nice`).
+/// Lowers this thread's priority.
 pub fn yield_cores() {
-    // A failure is harmless, because the thread also works at normal priority.
-    let _ = rustix::process::setpriority_process(None, NICENESS);
+    super::platform::lower_thread_priority();
 }

@@ -23,7 +23,7 @@ pub fn check(config: &NodeConfig, server: Server, report: &mut Report) {
             (Server::Stopped, true) => report.problem(
                 ABOUT,
                 format!("Port {port} of listener {} is in use by another program.", endpoint.listener),
-                format!("`ss -ltnp 'sport = :{port}'` shows which. Stop that program, or change the listener's port."),
+                format!("`{}` shows which. Stop that program, or change the listener's port.", owner_command(port)),
             ),
             (Server::Running(pid), false) => report.problem(
                 ABOUT,
@@ -32,6 +32,15 @@ pub fn check(config: &NodeConfig, server: Server, report: &mut Report) {
             ),
             _ => {}
         }
+    }
+}
+
+/// The command that shows which program listens on a port.
+fn owner_command(port: u16) -> String {
+    if cfg!(target_os = "linux") {
+        format!("ss -ltnp 'sport = :{port}'")
+    } else {
+        format!("lsof -iTCP:{port} -sTCP:LISTEN")
     }
 }
 

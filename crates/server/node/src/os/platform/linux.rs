@@ -1,17 +1,64 @@
-//! Process statistics from Linux. Unavailable values are omitted from the metrics.
+//! Linux: `sendfile`, priorities for single threads, and statistics from `/proc`.
 
 use std::fs;
+use std::io;
+use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::Path;
 use std::time::Duration;
 
 use milena_base::Timestamp;
 use milena_broker::Process;
-use rustix::process::{Resource, getrlimit};
+use rustix::net::{AddressFamily, SendFlags, SocketFlags, SocketType};
+use rustix::process::{Resource, Rlimit, getrlimit};
 
 /// Linux reports CPU time in hundredths of a second.
 const TICKS_EACH_SECOND: f64 = 100.0;
+/// A thread with this niceness gets about a tenth of a contended core.
+const NICENESS: i32 = 10;
 
-pub fn look(started: Timestamp) -> Process {
+/// Creates a TCP socket that child processes do not inherit.
+pub fn tcp_socket(family: AddressFamily) -> io::Result<OwnedFd> {
+    Ok(rustix::net::socket_with(
+        family,
+        SocketType::STREAM,
+        SocketFlags::CLOEXEC,
+        None,
+    )?)
+}
+
+/// Sends bytes that more bytes will follow at once, so that they can share a packet.
+pub fn send_more(socket: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<usize> {
+    Ok(rustix::net::send(socket, bytes, SendFlags::MORE)?)
+}
+
+/// Sends at most `length` bytes of a file without copying them. Returns 0 at the end of the file.
+pub fn send_file(
+    socket: BorrowedFd<'_>,
+    file: BorrowedFd<'_>,
+    mut position: u64,
+    length: usize,
+) -> io::Result<usize> {
+    Ok(rustix::fs::sendfile(
+        socket,
+        file,
+        Some(&mut position),
+        length,
+    )?)
+}
+
+/// Lowers this thread's priority (`nice`).
+pub fn lower_thread_priority() {
+    // A failure is harmless, because the thread also works at normal priority.
+    let _ = rustix::process::setpriority_process(None, NICENESS);
+}
+
+/// The highest soft limit of open files that can be set.
+pub fn open_files_max(limit: Rlimit) -> Option<u64> {
+    limit.maximum
+}
+
+/// The statistics of this process. Unavailable values are omitted from the metrics.
+pub fn process(started: Timestamp) -> Process {
     let read = |name: &str| fs::read_to_string(format!("/proc/self/{name}")).unwrap_or_default();
     let (status, io) = (read("status"), read("io"));
     let kilobytes = |key| field(&status, key).map(|kilobytes| kilobytes * 1024);
@@ -49,18 +96,14 @@ fn on_core(dir: &Path) -> Option<Duration> {
 }
 
 /// The CPU time of all threads with this name.
-pub fn threads_on_core(name: &str) -> Duration {
-    let Ok(threads) = fs::read_dir("/proc/self/task") else {
-        return Duration::ZERO;
-    };
+pub fn threads_cpu_time(name: &str) -> Option<Duration> {
+    let threads = fs::read_dir("/proc/self/task").ok()?;
     let paths = threads.flatten().map(|thread| thread.path());
     let is_meant = |path: &std::path::PathBuf| {
         fs::read_to_string(path.join("comm")).is_ok_and(|own| own.trim_end() == name)
     };
-    paths
-        .filter(is_meant)
-        .filter_map(|path| on_core(&path))
-        .sum()
+    let times = paths.filter(is_meant).filter_map(|path| on_core(&path));
+    Some(times.sum())
 }
 
 #[cfg(test)]
@@ -69,7 +112,7 @@ mod tests {
 
     #[test]
     fn statistics_of_this_process_are_read() {
-        let seen = look(Timestamp(5));
+        let seen = process(Timestamp(5));
         assert!(
             seen.threads >= Some(1) && seen.open_files >= Some(3),
             "{seen:?}"

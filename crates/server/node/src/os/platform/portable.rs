@@ -1,0 +1,160 @@
+//! macOS, and the fallback that uses only POSIX. Statistics that cannot be measured are `None`.
+
+use std::fs;
+use std::io;
+use std::mem::MaybeUninit;
+use std::os::fd::{BorrowedFd, OwnedFd};
+use std::time::Duration;
+
+use milena_base::Timestamp;
+use milena_broker::Process;
+use rustix::io::FdFlags;
+use rustix::net::{AddressFamily, SendFlags, SocketType};
+use rustix::process::{Resource, Rlimit, getrlimit};
+
+/// The bytes that do not fit into the socket are read again, so one copy is kept small.
+const COPY_BYTES_MAX: usize = 64 * 1024;
+/// macOS reports an unlimited hard limit of open files, but guarantees only `OPEN_MAX`. The JVM uses it too.
+const OPEN_MAX: u64 = 10_240;
+
+/// Creates a TCP socket that child processes do not inherit.
+pub fn tcp_socket(family: AddressFamily) -> io::Result<OwnedFd> {
+    let socket = rustix::net::socket(family, SocketType::STREAM, None)?;
+    rustix::io::fcntl_setfd(&socket, FdFlags::CLOEXEC)?;
+    Ok(socket)
+}
+
+/// Sends bytes that more bytes will follow at once. Here they may get a packet of their own.
+pub fn send_more(socket: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<usize> {
+    Ok(rustix::net::send(socket, bytes, SendFlags::empty())?)
+}
+
+/// Sends at most `length` bytes of a file through a buffer. Returns 0 at the end of the file.
+pub fn send_file(
+    socket: BorrowedFd<'_>,
+    file: BorrowedFd<'_>,
+    position: u64,
+    length: usize,
+) -> io::Result<usize> {
+    let mut buffer = vec![0; length.min(COPY_BYTES_MAX)];
+    // It is unknown whether the bytes are in the page cache, so the read may block.
+    let read = milena_disk::wait(|| rustix::io::pread(file, &mut buffer[..], position))?;
+    Ok(rustix::net::send(
+        socket,
+        &buffer[..read],
+        SendFlags::empty(),
+    )?)
+}
+
+/// Lowers this thread's priority. `setpriority` would lower that of the whole process.
+pub fn lower_thread_priority() {
+    #[cfg(target_os = "macos")]
+    // SAFETY: the call takes no pointers. A failure is harmless.
+    unsafe {
+        libc::pthread_set_qos_class_self_np(libc::qos_class_t::QOS_CLASS_UTILITY, 0);
+    }
+}
+
+/// The highest soft limit of open files that can be set.
+pub fn open_files_max(limit: Rlimit) -> Option<u64> {
+    let guaranteed = || Some(limit.current?.max(OPEN_MAX));
+    limit.maximum.or_else(guaranteed)
+}
+
+pub fn process(started: Timestamp) -> Process {
+    let files = fs::read_dir("/dev/fd").ok();
+    Process {
+        started,
+        cpu_seconds: cpu_seconds(),
+        // Exclude the descriptor of the directory itself.
+        open_files: files.map(|files| files.count().saturating_sub(1) as u64),
+        open_files_max: getrlimit(Resource::Nofile).current,
+        ..Process::default()
+    }
+}
+
+fn cpu_seconds() -> Option<f64> {
+    let mut usage = MaybeUninit::<libc::rusage>::zeroed();
+    // SAFETY: the pointer is valid for one `rusage`, and all bit patterns are valid for that type.
+    let (status, usage) = unsafe {
+        let status = libc::getrusage(libc::RUSAGE_SELF, usage.as_mut_ptr());
+        (status, usage.assume_init())
+    };
+    let seconds = |time: libc::timeval| time.tv_sec as f64 + time.tv_usec as f64 / 1e6;
+    (status == 0).then(|| seconds(usage.ru_utime) + seconds(usage.ru_stime))
+}
+
+/// POSIX cannot list the threads of a process.
+pub fn threads_cpu_time(_name: &str) -> Option<Duration> {
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+    use std::net::{TcpListener, TcpStream};
+    use std::os::fd::AsFd;
+
+    use super::*;
+
+    #[test]
+    fn a_file_is_sent_completely_through_a_socket_that_fills_up() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let socket = tcp_socket(AddressFamily::INET).unwrap();
+        assert_eq!(rustix::io::fcntl_getfd(&socket), Ok(FdFlags::CLOEXEC));
+        rustix::net::sockopt::set_socket_send_buffer_size(&socket, 32 * 1024).unwrap();
+        rustix::net::connect(&socket, &listener.local_addr().unwrap()).unwrap();
+        let (sender, mut receiver) = (TcpStream::from(socket), listener.accept().unwrap().0);
+        sender.set_nonblocking(true).unwrap();
+        let file = fs::File::open(std::env::current_exe().unwrap()).unwrap();
+        let mut expected = vec![0; 1 << 20];
+        (&file).read_exact(&mut expected).unwrap();
+        let send = |position, length| send_file(sender.as_fd(), file.as_fd(), position, length);
+
+        let mut sent = send_more(sender.as_fd(), &expected[..5]).unwrap();
+        let mut received = Vec::new();
+        while received.len() < expected.len() {
+            while sent < expected.len() {
+                match send(sent as u64, expected.len() - sent) {
+                    Ok(0) => panic!("the file has more bytes"),
+                    Ok(count) => sent += count,
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                    Err(error) => panic!("{error}"),
+                }
+            }
+            let in_flight = (sent - received.len()) as u64;
+            (&mut receiver)
+                .take(in_flight)
+                .read_to_end(&mut received)
+                .unwrap();
+        }
+        assert!(received == expected);
+        assert_eq!(send(file.metadata().unwrap().len(), 10).unwrap(), 0);
+    }
+
+    #[test]
+    fn statistics_that_cannot_be_measured_are_absent() {
+        let seen = process(Timestamp(5));
+        assert!(
+            seen.cpu_seconds > Some(0.0) && seen.open_files >= Some(3),
+            "{seen:?}"
+        );
+        assert_eq!((seen.threads, seen.resident_bytes), (None, None));
+        assert_eq!(threads_cpu_time("network"), None);
+    }
+
+    #[test]
+    fn lowering_a_priority_does_not_change_the_niceness() {
+        let before = rustix::process::getpriority_process(None);
+        lower_thread_priority();
+        assert_eq!(rustix::process::getpriority_process(None), before);
+    }
+
+    #[test]
+    fn an_unlimited_hard_limit_is_not_requested() {
+        let highest = |current, maximum| open_files_max(Rlimit { current, maximum });
+        assert_eq!(highest(Some(256), None), Some(OPEN_MAX));
+        assert_eq!(highest(Some(100_000), None), Some(100_000));
+        assert_eq!(highest(Some(256), Some(4096)), Some(4096));
+    }
+}
