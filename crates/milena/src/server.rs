@@ -179,9 +179,9 @@ fn serve(
         if let Some(registry) = &registry {
             announce(&format!("The schema registry serves on {}", registry.url));
         }
-        for line in milena_container::ready_lines(own.node_id().0) {
-            announce(&line);
-        }
+        let view = ready.view.clone();
+        let advertised = move || view.with_config(NodeConfig::advertised_broker_listeners);
+        milena_container::ready::announce(&own, announce, advertised);
         // The other end lives until the node has stopped.
         let _ = keep.send((console, registry, start_balancer(&own, ready)));
     };

@@ -27,6 +27,7 @@ mod listeners;
 mod log_levels;
 mod prepare;
 mod published;
+pub mod ready;
 mod replication;
 mod secrets;
 mod topics;
@@ -43,6 +44,12 @@ use variables::Environment;
 
 /// Runs `milena container ARGS`.
 pub fn start(binary: Binary, args: Vec<OsString>) -> ExitCode {
+    if cfg!(not(target_os = "linux")) {
+        milena_tools::err(
+            "milena container: this is the entry point of the Linux image; run `milena` instead\n",
+        );
+        return ExitCode::from(2);
+    }
     let mut environment: Environment = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
@@ -103,19 +110,6 @@ fn run(binary: Binary, environment: &Environment, task: &[&str]) -> Result<ExitC
             launch::serve(binary, image, environment, &file)
         }
     }
-}
-
-/// Returns the lines of Apache Kafka's log that Testcontainers and scripts wait for. The server prints them when it is
-/// ready. There are none unless the entry point started the server.
-pub fn ready_lines(node: i32) -> Vec<String> {
-    if std::env::var_os(prepare::PREPARED).is_none() {
-        return Vec::new();
-    }
-    vec![
-        format!("[BrokerLifecycleManager id={node}] Transitioning from RECOVERY to RUNNING."),
-        format!("[KafkaServer id={node}] started (kafka.server.KafkaServer)"),
-        format!("[KafkaRaftServer nodeId={node}] Kafka Server started"),
-    ]
 }
 
 /// Replaces this process with a script. Returns only the error.

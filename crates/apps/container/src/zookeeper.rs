@@ -9,10 +9,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use milena_config::DYNAMIC_ADDRESS;
 use milena_tools::settings;
 
 use crate::variables::{Keys, get};
-use crate::warn;
+use crate::{defaults, warn};
 
 /// The stand-in is started in the background, so it may appear after the entry point has begun.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,6 +51,8 @@ pub fn remove_if_embedded(keys: &mut Keys, warnings: &mut Vec<String>) {
             "the node starts as a cluster of its own and ignores {}",
             removed.join(", ")
         ));
+        // A broker with a ZooKeeper allows this, and Rust's module sets the published port this way.
+        defaults::set(keys, DYNAMIC_ADDRESS, "true");
     }
 }
 

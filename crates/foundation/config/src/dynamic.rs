@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::alter::{self, AlterOp, ConfigChanges, ConfigValues, Refused, ResourceType};
 use crate::describe::{Layers, listener_base, synonym_names};
+use crate::dynamic_address::ADVERTISED;
 use crate::java;
 use crate::key::{Key, Scope, Support, Type, Update, keys};
 use crate::node::{ConfigError, NodeConfig, Warning};
@@ -36,8 +37,8 @@ impl Layers {
         broker: &ConfigValues,
     ) -> (Layers, Vec<Warning>) {
         let mut warnings = Vec::new();
-        let dynamic_default = usable(default, false, &mut warnings);
-        let dynamic_broker = usable(broker, true, &mut warnings);
+        let dynamic_default = usable(self, default, false, &mut warnings);
+        let dynamic_broker = usable(self, broker, true, &mut warnings);
         let mut layers = Layers {
             fixed: self.fixed.clone(),
             current: self.current.clone(),
@@ -75,7 +76,7 @@ impl Layers {
             .map(|(name, value)| (name.as_str(), value))
             .collect();
         refuse_names(
-            bare.keys().filter(|name| is_read_only(name)),
+            bare.keys().filter(|name| is_read_only(self, name)),
             "Cannot update these configs dynamically",
         )?;
         refuse_names(
@@ -98,6 +99,9 @@ impl Layers {
         };
         let config =
             overlay(&self.fixed, &layers).map_err(|error| Refused::request(error.to_string()))?;
+        if new.contains_key(ADVERTISED) {
+            self.check_dynamic_address(&config)?;
+        }
         self.check_steps(&config)
     }
 
@@ -210,11 +214,16 @@ fn overlay(fixed: &NodeConfig, layers: &[&ConfigValues]) -> Result<NodeConfig, C
 }
 
 /// The dynamic values that are valid and allowed at this level.
-fn usable(configs: &ConfigValues, one_broker: bool, warnings: &mut Vec<Warning>) -> ConfigValues {
+fn usable(
+    layers: &Layers,
+    configs: &ConfigValues,
+    one_broker: bool,
+    warnings: &mut Vec<Warning>,
+) -> ConfigValues {
     let mut usable = ConfigValues::new();
     for (name, value) in configs {
         let single = ConfigValues::from([(name.clone(), value.clone())]);
-        let why = if is_read_only(name) {
+        let why = if is_read_only(layers, name) {
             Some("it is not a dynamic config".to_owned())
         } else if !one_broker && is_per_broker(name) {
             Some("it must be set per broker".to_owned())
@@ -258,10 +267,9 @@ fn check_types(configs: &ConfigValues) -> Result<(), Refused> {
 }
 
 /// Whether only a properties file can set this key. A name that the table does not have is a custom key.
-fn is_read_only(name: &str) -> bool {
-    keys(Scope::Broker)
-        .get(name)
-        .is_some_and(|key| !key.is_dynamic())
+fn is_read_only(layers: &Layers, name: &str) -> bool {
+    let key = keys(Scope::Broker).get(name);
+    key.is_some_and(|key| !key.is_dynamic()) && !layers.is_dynamic_address(name)
 }
 
 /// The keys of a TLS listener's stores.
@@ -295,6 +303,6 @@ fn is_per_broker(name: &str) -> bool {
         .and_then(|rest| rest.split_once('.'))
     {
         Some((_, base)) => !CLUSTER_LEVEL.contains(&base),
-        None => keys(Scope::Broker).get(name).is_some_and(own),
+        None => name == ADVERTISED || keys(Scope::Broker).get(name).is_some_and(own),
     }
 }

@@ -379,15 +379,19 @@ impl NodeConfig {
     /// Whether the node may advertise the address that a client connected to. This requires a single-node cluster,
     /// since other nodes would have to know the address, and no TLS, since certificates are issued for host names.
     pub(crate) fn tells_arrival(&self, endpoint: &Endpoint) -> bool {
-        let is_alone = self.is_broker()
-            && self.is_controller()
-            && self.voters.len() < 2
-            && self.bootstrap_servers.len() < 2;
         let has_tls = matches!(
             endpoint.protocol,
             SecurityProtocol::Ssl | SecurityProtocol::SaslSsl
         );
-        is_alone && !has_tls && self.advertised.is_none()
+        self.is_alone() && !has_tls && self.advertised.is_none()
+    }
+
+    /// Whether this is the configuration of a single-node cluster.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.is_broker()
+            && self.is_controller()
+            && self.voters.len() < 2
+            && self.bootstrap_servers.len() < 2
     }
 
     /// The addresses of this controller for other nodes, in the order of `controller.listener.names`. If the first

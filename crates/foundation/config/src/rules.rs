@@ -318,6 +318,11 @@ impl RuleCheck<'_> {
             "advertised.container.network",
             "must be an IPv4 gateway and a prefix length, such as 172.18.0.1/16",
         );
+        self.require(
+            !config.boolean(crate::DYNAMIC_ADDRESS) || config.is_alone(),
+            crate::DYNAMIC_ADDRESS,
+            "requires a single node that is both broker and controller",
+        );
         let brokers = config.advertised_broker_listeners();
         let controllers = config.advertised_controller_listeners();
         for endpoint in brokers.iter().chain(&controllers) {

@@ -81,6 +81,7 @@ impl Questions {
 /// Keys that are not in Apache Kafka's table: Milena's own, and those that Kafka's authorizer reads directly.
 const OWN: &[&str] = &[
     "advertised.container.network",
+    "advertised.listeners.dynamic",
     "allow.everyone.if.no.acl.found",
     "super.users",
     "balancer.broker.lost.ms",

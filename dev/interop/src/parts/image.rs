@@ -240,6 +240,7 @@ pub fn run() -> Result<(), String> {
         println!("  {shows}");
     }
     testcontainers::replay(&root, &testcontainers::GO)?;
+    testcontainers::replay(&root, &testcontainers::RUST_CONFLUENT)?;
     time_first_record(&root)
 }
 

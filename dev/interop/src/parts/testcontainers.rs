@@ -1,7 +1,7 @@
 //! Replays the start sequences of Testcontainers' Kafka modules in the image's root file system, without Docker.
 //!
 //! Each module sets variables, runs a start script in the container, and waits for a line in the log. Then a record is
-//! produced and consumed in a group. The client listener advertises a mapped port, which is unreachable from inside.
+//! produced and consumed in a group. The client listener must advertise a mapped port.
 
 use std::fs;
 use std::path::Path;
@@ -70,7 +70,6 @@ const ZOOKEEPER_STARTED: &str = r"\[KafkaServer id=1\] started";
 /// The first request follows the ready line at once, and is not retried.
 const USE: &str = r#"milena container health
 cub kafka-ready -b localhost:9093 1 0
-grep -q PLAINTEXT://localhost:32768 /etc/kafka/kafka.properties
 test "$(ps -o uid= -C milena | sort -n | tail -1)" -eq 1000
 at="--bootstrap-server localhost:9092 --topic test"
 echo record | timeout 60 kafka-console-producer $at
@@ -79,6 +78,15 @@ const SCRAM_CHECK: &str = r#"printf '%s\n' security.protocol=SASL_SSL sasl.mecha
     ssl.truststore.location=/etc/kafka/secrets/server.pem \
     'sasl.jaas.config=ScramLoginModule required username="alice" password="sesame";' > /tmp/alice
 cub kafka-ready -b localhost:9096 -c /tmp/alice 1 10"#;
+const CHANGE_ADDRESS: &str = r#"changed='Checking need to trigger auto leader balancing'
+test -z "$(grep "$changed" /tmp/stdout)"
+kafka-configs --alter --bootstrap-server 0.0.0.0:9092 --entity-type brokers --entity-name 1 \
+    --add-config 'advertised.listeners=[PLAINTEXT://127.0.0.1:32768,BROKER://localhost:9092]' &
+timeout 60 sh -c "until grep -q '$changed' /tmp/stdout; do sleep .01; done""#;
+/// Reads the advertised port from a Metadata response of version 1, because the tools would try to connect to it.
+const MAPPED: &str = r#"exec 3<> /dev/tcp/localhost/9093
+printf '\0\0\0\16\0\3\0\1\0\0\0\1\0\0\0\0\0\0' >&3
+test $(timeout 20 head -c 31 <&3 | tail -c 4 | od -An -tu4 --endian=big) = 32768"#;
 const KEY_STORE: &str = "cd \"$0\" && openssl req -x509 -newkey rsa:2048 -nodes -keyout server.key -out server.pem -subj /CN=localhost \
     -addext subjectAltName=DNS:localhost -addext basicConstraints=CA:FALSE 2> /dev/null \
     && openssl pkcs12 -export -inkey server.key -in server.pem -out server.pfx -passout pass:sesame && chmod 644 server.pfx";
@@ -98,8 +106,22 @@ pub const GO: Module = Module {
     check: "test -z \"$(grep 5L6g3nShT /var/lib/kafka/data/meta.properties)\"",
 };
 
+/// The part `image` replays this module too. It changes the address after the start, and waits for a line in the log.
+pub const RUST_CONFLUENT: Module = Module {
+    name: "Rust, confluent::Kafka",
+    variables: &[
+        COMMON,
+        "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9093,BROKER://localhost:9092",
+        "KAFKA_ZOOKEEPER_CONNECT=localhost:2181 CLUSTER_ID=AAAAAAAAQACAAAAAAAAAAQ",
+    ],
+    steps: &[EMBED_ZOOKEEPER, STEP_BY_STEP],
+    ready: "Creating new log file",
+    check: CHANGE_ADDRESS,
+};
+
 const MODULES: &[Module] = &[
     GO,
+    RUST_CONFLUENT,
     Module {
         name: "Java, KafkaContainer",
         variables: &[COMMON, TUNED, KRAFT, IDS],
@@ -191,7 +213,7 @@ pub fn replay(root: &Path, module: &Module) -> Result<(), String> {
     });
     let wait =
         format!("timeout 60 sh -c 'until grep -qs \"{ready}\" /tmp/stdout; do sleep .05; done'");
-    let checks = format!("set -ex\n{wait}\n{USE}\n{check}");
+    let checks = format!("set -ex\n{wait}\n{USE}\n{check}\n{MAPPED}");
     let output = contain(
         root,
         "sh /tmp/start",

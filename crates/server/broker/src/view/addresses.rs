@@ -54,6 +54,11 @@ impl View {
     pub(crate) fn endpoint(&self, broker: &Broker, caller: &Caller) -> Option<(Str, u16)> {
         let own = &self.settings.listeners[caller.listener];
         let endpoint = broker.listeners.get(own.name.as_str())?;
+        if broker.id == self.settings.node.0
+            && let Some(changed) = self.layers.load().dynamic_address(&own.name)
+        {
+            return Some((changed.host.into(), changed.port));
+        }
         let is_neighbor = broker.id == self.settings.node.0
             && !caller.is_local
             && own

@@ -1,0 +1,51 @@
+//! The log lines of other images that Testcontainers and scripts wait for.
+
+use std::time::{Duration, Instant};
+
+use milena_config::{DYNAMIC_ADDRESS, Endpoint, NodeConfig};
+
+use crate::prepare;
+
+/// Rust's module for Confluent's image waits for this line of ZooKeeper, and then changes `advertised.listeners`.
+const ZOOKEEPER_READY: &str = "[FileTxnLog] Creating new log file: log.1";
+/// That module then waits for this line, and not for its `kafka-configs` to exit. So the line must follow the change.
+const ADDRESS_CHANGED: &str = "Checking need to trigger auto leader balancing";
+/// The module changes the address at once, and other modules never do.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Prints the lines, if the entry point started this server. The server calls this when it is ready. `advertised`
+/// returns its current addresses.
+pub fn announce(
+    config: &NodeConfig,
+    print: fn(&str),
+    advertised: impl Fn() -> Vec<Endpoint> + Send + 'static,
+) {
+    if std::env::var_os(prepare::PREPARED).is_none() {
+        return;
+    }
+    let node = config.node_id().0;
+    print(&format!(
+        "[BrokerLifecycleManager id={node}] Transitioning from RECOVERY to RUNNING."
+    ));
+    print(&format!(
+        "[KafkaServer id={node}] started (kafka.server.KafkaServer)"
+    ));
+    print(&format!(
+        "[KafkaRaftServer nodeId={node}] Kafka Server started"
+    ));
+    if !config.boolean(DYNAMIC_ADDRESS) {
+        return;
+    }
+    print(ZOOKEEPER_READY);
+    let configured = config.advertised_broker_listeners();
+    std::thread::spawn(move || {
+        let deadline = Instant::now() + CHANGE_TIMEOUT;
+        while Instant::now() < deadline {
+            if advertised() != configured {
+                return print(&format!("[Controller id={node}] {ADDRESS_CHANGED}"));
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    });
+}
