@@ -29,6 +29,7 @@ const FLOORS: &[(&str, &[&str])] = &[
     ),
     ("client", &["producer share", "consumer"]),
     ("console", &["pages", "parts"]),
+    ("disk", &["platform sim"]),
     (
         "group",
         &[
@@ -74,6 +75,7 @@ const FLOORS: &[(&str, &[&str])] = &[
             "reset_offsets",
         ],
     ),
+    ("xtask", &["dist tidy"]),
     (
         "zk-migration",
         &["membership old_cluster", "convert give_back properties"],

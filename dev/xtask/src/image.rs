@@ -1,28 +1,42 @@
 //! `cargo xtask image`: builds the container image without Docker, using `docker/image`.
 
-use std::path::absolute;
+use std::path::{Path, absolute};
 use std::process::Command;
 
-use milena_xtask::files;
-use milena_xtask::release::{Platform, debug_binary, succeed};
+use crate::files;
+use crate::release::{Built, Platform, debug_binary, succeed};
 
 pub fn run(arguments: &[String]) -> Result<(), String> {
     let (platforms, [output]) = Platform::named(arguments)? else {
         return Err("[--platform linux/amd64,linux/arm64] FILE.tar".into());
     };
     let output = absolute(output).map_err(|error| format!("{output}: {error}"))?;
-    let mut image = Command::new(files::root().join("docker/image"));
-    let mut tools = None;
+    let (mut binaries, mut tools) = (Vec::new(), None);
     for platform in platforms.unwrap_or_else(Platform::all_that_build_here) {
         let binary = platform.binary()?;
         if platform.is_own() {
             tools = Some(binary.clone());
         }
-        image
-            .arg("--binary")
-            .arg(binary)
-            .args(["--arch", platform.arch]);
+        binaries.push((platform.arch, binary));
     }
     let tools = tools.map_or_else(|| debug_binary("milena"), Ok)?;
-    succeed(image.arg("--tools").arg(tools).arg(output))
+    let built = binaries.into_iter().map(|(arch, binary)| Built {
+        arch,
+        binary,
+        tools: tools.clone(),
+    });
+    make(&built.collect::<Vec<_>>(), &output)
+}
+
+/// Writes one archive with an image for each binary.
+pub fn make(binaries: &[Built], output: &Path) -> Result<(), String> {
+    let first = binaries.first().ok_or("the image needs a platform")?;
+    let mut image = Command::new(files::root().join("docker/image"));
+    for built in binaries {
+        image
+            .arg("--binary")
+            .arg(&built.binary)
+            .args(["--arch", built.arch]);
+    }
+    succeed(image.arg("--tools").arg(&first.tools).arg(output))
 }

@@ -9,7 +9,6 @@ mod faults;
 mod floors;
 mod fuzz;
 mod history;
-mod image;
 mod interop;
 mod lint;
 mod long_test;
@@ -20,7 +19,7 @@ mod tidy;
 
 use std::process::ExitCode;
 
-use milena_xtask::package;
+use milena_xtask::{dist, image, macos, package};
 
 /// A task, which receives the remaining command-line arguments.
 type Task = fn(&[String]) -> Result<(), String>;
@@ -88,6 +87,17 @@ const TASKS: &[(&str, &str, Task)] = &[
         "package",
         "[--platform linux/amd64,linux/arm64] [DIR]  builds a Debian package with a systemd unit",
         package::run,
+    ),
+    (
+        "macos",
+        "[--debug]  cross-links the binary for macOS on arm64",
+        macos::run,
+    ),
+    (
+        "dist",
+        "[--platform PLATFORM,…] [--binary PLATFORM=FILE]… [--only archive,package,image,chart] [DIR]  builds the \
+         files of a release, and runs the README's commands with them; --check DIR  only runs that check",
+        dist::run,
     ),
     (
         "interop",

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf, absolute};
 use std::process::Command;
 
 use crate::files;
-use crate::release::{Built, Platform, succeed};
+use crate::release::{Built, Platform, succeed, version};
 
 /// Project files and their paths in the package.
 const FILES: &[(&str, &str)] = &[
@@ -26,6 +26,32 @@ const CONFIGURATION: &str = "etc/kafka/server.properties";
 const AS_IT_CAME: &str = "usr/share/milena/server.properties";
 /// An alias for existing scripts that run `systemctl restart kafka`. A unit of that name in /etc takes precedence.
 const OTHER_UNIT_NAME: &str = "usr/lib/systemd/system/kafka.service";
+
+/// A shell command that succeeds if [`boot`] can work.
+pub const CAN_BOOT: &str = "[ $(id -u) = 0 ] && command -v dpkg && command -v systemd-nspawn";
+
+/// The unit that runs a script and then shuts down.
+const UNIT: &str = "[Service]\nType=oneshot\nStandardOutput=file:/said\nStandardError=file:/said\n\
+    ExecStart=-/bin/bash /use\nExecStart=systemctl poweroff --force\n";
+
+/// Overlays the host system with a temporary in-memory layer.
+const MACHINE: &str = r#"set -e
+work=$1/machine package=$2 use=$3 unit=$4
+mkdir "$work"
+mount -t tmpfs -o mode=755 tmpfs "$work"
+mkdir "$work/new" "$work/aside" "$work/root"
+mount -t overlay -o "lowerdir=/,upperdir=$work/new,workdir=$work/aside" overlay "$work/root"
+cd "$work/root"
+cp "$package" milena.deb
+printf %s "$use" >use
+printf %s "$unit" >etc/systemd/system/use.service
+printf '127.0.0.1 localhost\n' >etc/hosts
+rm -f usr/sbin/policy-rc.d
+# Another systemd would give the container a scope of its own.
+[ -d /run/systemd/system ] || alone="--register=no --keep-unit"
+timeout 150 systemd-nspawn --quiet --directory=. --private-network --console=pipe $alone --boot -- --unit=use.service </dev/null 2>&1
+cat said
+"#;
 
 pub fn run(arguments: &[String]) -> Result<(), String> {
     let (platforms, rest) = Platform::named(arguments)?;
@@ -79,13 +105,16 @@ pub fn make(built: &Built, compression: &str, dir: &Path) -> Result<PathBuf, Str
     Ok(package)
 }
 
-/// Returns the workspace version.
-fn version() -> Result<String, String> {
-    let manifest = files::read("Cargo.toml")?;
-    let mut lines = manifest.lines();
-    let version = lines.find_map(|line| line.strip_prefix("version = "));
-    let version = version.ok_or("Cargo.toml: there is no version")?;
-    Ok(version.trim_matches('"').to_owned())
+/// Runs a script under systemd on a temporary copy of this machine, which has the package at `/milena.deb` and no
+/// network. Returns the output. `home` is a temporary directory.
+pub fn boot(package: &Path, script: &str, home: &Path) -> Result<String, String> {
+    let run = Command::new("unshare")
+        .args(["--mount", "bash", "-c", MACHINE, "machine"])
+        .args([home, package])
+        .args([script, UNIT])
+        .output();
+    let output = run.map_err(|error| format!("unshare: {error}"))?;
+    Ok(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
 /// Copies a file and creates its parent directories.
@@ -110,7 +139,7 @@ fn control(built: &Built, version: &str, root: &Path) -> Result<String, String> 
 }
 
 /// Runs a shell command and returns its output.
-fn output(command: &str, dir: &Path) -> Result<String, String> {
+pub(crate) fn output(command: &str, dir: &Path) -> Result<String, String> {
     let run = Command::new("sh")
         .args(["-c", command])
         .current_dir(dir)
@@ -119,7 +148,11 @@ fn output(command: &str, dir: &Path) -> Result<String, String> {
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     } else {
-        Err(format!("{command}: {}", output.status))
+        Err(format!(
+            "{command}: {}\n{}",
+            output.status,
+            String::from_utf8_lossy(&output.stderr).trim_end()
+        ))
     }
 }
 

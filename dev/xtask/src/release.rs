@@ -39,18 +39,23 @@ pub struct Built {
 type Named<'a> = (Option<Vec<Platform>>, &'a [String]);
 
 impl Platform {
+    /// Parses `linux/ARCH` or `ARCH`.
+    pub fn find(name: &str) -> Result<Platform, String> {
+        let arch = name.strip_prefix("linux/").unwrap_or(name);
+        let found = PLATFORMS.iter().find(|platform| platform.arch == arch);
+        found
+            .copied()
+            .ok_or_else(|| format!("{name}: linux/amd64 and linux/arm64 are built"))
+    }
+
     /// Parses a leading `--platform linux/ARCH,…` or `--arch ARCH,…`.
     pub fn named(arguments: &[String]) -> Result<Named<'_>, String> {
-        let find = |name: &str| {
-            let arch = name.strip_prefix("linux/").unwrap_or(name);
-            let found = PLATFORMS.iter().find(|platform| platform.arch == arch);
-            found
-                .copied()
-                .ok_or_else(|| format!("{name}: linux/amd64 and linux/arm64 are built"))
-        };
         match arguments {
             [flag, names, rest @ ..] if flag == "--platform" || flag == "--arch" => {
-                let named = names.split(',').map(find).collect::<Result<_, _>>()?;
+                let named = names
+                    .split(',')
+                    .map(Platform::find)
+                    .collect::<Result<_, _>>()?;
                 Ok((Some(named), rest))
             }
             rest => Ok((None, rest)),
@@ -68,27 +73,28 @@ impl Platform {
         let own = Platform::own();
         let mut all = vec![own];
         for other in PLATFORMS.iter().filter(|other| other.arch != own.arch) {
-            if other.has_compilers() {
-                all.push(*other)
-            } else {
-                println!(
-                    "{} is left out: it needs `rustup target add {}` and Debian's package gcc-{}",
-                    other.arch,
-                    other.target,
-                    other.gnu.replace('_', "-")
-                )
+            match other.check_compilers() {
+                Ok(()) => all.push(*other),
+                Err(why) => println!("a platform is left out: {why}"),
             }
         }
         all
     }
 
-    fn has_compilers(&self) -> bool {
-        let said = |command: &mut Command| command.current_dir(files::root()).output().ok();
-        let print = ["--print", "target-libdir", "--target", self.target];
-        let library = said(Command::new("rustc").args(print));
-        let library = library.and_then(|output| String::from_utf8(output.stdout).ok());
-        library.is_some_and(|dir| Path::new(dir.trim()).exists())
-            && said(Command::new(format!("{}-gcc", self.gnu)).arg("--version")).is_some()
+    /// Fails with instructions if a compiler is missing.
+    pub fn check_compilers(&self) -> Result<(), String> {
+        let gcc = Command::new(format!("{}-gcc", self.gnu))
+            .arg("--version")
+            .output();
+        if gcc.is_ok() && has_standard_library(Command::new("rustc"), self.target) {
+            return Ok(());
+        }
+        Err(format!(
+            "linux/{} needs `rustup target add {}` and Debian's package gcc-{}",
+            self.arch,
+            self.target,
+            self.gnu.replace('_', "-")
+        ))
     }
 
     pub fn is_own(&self) -> bool {
@@ -122,20 +128,43 @@ impl Platform {
         succeed(cargo.args(["--", "-C", "lto=fat"]))?;
         let target = files::root().join("target");
         let built = target.join(self.target).join("release/milena");
-        let binary = built.with_extension("stripped");
-        succeed(
-            Command::new(format!("{}-strip", self.gnu))
-                .arg("-o")
-                .args([&binary, &built]),
-        )?;
-        Ok(binary)
+        self.strip(&built, built.with_extension("stripped"))
     }
+
+    /// Writes a copy without symbols to `output`, and returns that path.
+    pub fn strip(&self, binary: &Path, output: PathBuf) -> Result<PathBuf, String> {
+        let mut strip = Command::new(format!("{}-strip", self.gnu));
+        succeed(strip.arg("-o").arg(&output).arg(binary))?;
+        Ok(output)
+    }
+}
+
+/// Whether `rustc` can compile for a target.
+pub fn has_standard_library(mut rustc: Command, target: &str) -> bool {
+    rustc.args(["--print", "target-libdir", "--target", target]);
+    let output = rustc.current_dir(files::root()).output().ok();
+    let dir = output.and_then(|output| String::from_utf8(output.stdout).ok());
+    dir.is_some_and(|dir| Path::new(dir.trim()).exists())
+}
+
+/// Returns the workspace version.
+pub fn version() -> Result<String, String> {
+    let manifest = files::read("Cargo.toml")?;
+    let mut lines = manifest.lines();
+    let version = lines.find_map(|line| line.strip_prefix("version = "));
+    let version = version.ok_or("Cargo.toml: there is no version")?;
+    Ok(version.trim_matches('"').to_owned())
 }
 
 /// A `cargo` command without the variables that `cargo run` set for this process. Build scripts such as ring's watch
 /// them, so a nested cargo would otherwise rebuild those crates and everything above them.
 pub fn cargo() -> Command {
-    let mut cargo = Command::new("cargo");
+    without_package_variables("cargo")
+}
+
+/// Like [`cargo`], for a program that runs cargo.
+pub fn without_package_variables(program: &str) -> Command {
+    let mut cargo = Command::new(program);
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     for name in
         names.filter(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_"))

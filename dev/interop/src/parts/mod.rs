@@ -1,6 +1,7 @@
 //! `cargo xtask interop`: tests Milena against Apache Kafka's published jars. Requires JDK 17 and Maven.
 
 mod answers;
+mod archive;
 mod avro;
 mod batches;
 mod bytes;
@@ -144,6 +145,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         "package",
         "the Debian package under a private systemd: installation, use, kill, upgrade, removal and purge",
         package::run,
+    ),
+    (
+        "archive",
+        "the release archive, unpacked outside the checkout: the README's commands and the sample configuration",
+        archive::run,
     ),
     (
         "zookeeper",

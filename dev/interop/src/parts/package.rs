@@ -54,47 +54,15 @@ dpkg --purge milena
 echo all-is-well
 "#;
 
-/// The units that run the script above and then shut down.
-const UNIT: &str = "[Service]\nType=oneshot\nStandardOutput=file:/said\nStandardError=file:/said\n\
-    ExecStart=-/bin/bash /use\nExecStart=systemctl poweroff --force\n";
-
-/// Overlays the host system with a temporary in-memory layer.
-const MACHINE: &str = r#"set -e
-work=$1/machine package=$2 use=$3 unit=$4
-mkdir "$work"
-mount -t tmpfs -o mode=755 tmpfs "$work"
-mkdir "$work/new" "$work/aside" "$work/root"
-mount -t overlay -o "lowerdir=/,upperdir=$work/new,workdir=$work/aside" overlay "$work/root"
-cd "$work/root"
-cp "$package" milena.deb
-printf %s "$use" >use
-printf %s "$unit" >etc/systemd/system/use.service
-printf '127.0.0.1 localhost\n' >etc/hosts
-rm -f usr/sbin/policy-rc.d
-# Another systemd would give the container a scope of its own.
-[ -d /run/systemd/system ] || alone="--register=no --keep-unit"
-timeout 150 systemd-nspawn --quiet --directory=. --private-network --console=pipe $alone --boot -- --unit=use.service </dev/null 2>&1
-cat said
-"#;
-
 pub fn run() -> Result<(), String> {
-    let found = Command::new("sh")
-        .args(["-c", "[ $(id -u) = 0 ] && command -v dpkg systemd-nspawn"])
-        .output();
+    let found = Command::new("sh").args(["-c", package::CAN_BOOT]).output();
     if !found.is_ok_and(|found| found.status.success()) {
         println!("  not run: it takes root, dpkg and systemd-nspawn");
         return Ok(());
     }
     let home = milena_testkit::temp_dir();
     let package = make(home.path())?;
-    let run = Command::new("unshare")
-        .args(["--mount", "bash", "-c", MACHINE, "machine"])
-        .args([home.path(), &package])
-        .args([USE, UNIT])
-        .output();
-    let output = run.map_err(|error| format!("unshare: {error}"))?;
-    let said = [output.stdout, output.stderr].concat();
-    let said = String::from_utf8_lossy(&said);
+    let said = package::boot(&package, USE, home.path())?;
     if !said.contains("\nall-is-well\n") {
         return Err(format!("the package: {said}"));
     }

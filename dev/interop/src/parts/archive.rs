@@ -1,0 +1,17 @@
+//! Builds the release archive for this machine with `cargo xtask dist`, which unpacks it and runs the README's commands.
+
+use milena_xtask::dist;
+use milena_xtask::release::Platform;
+
+use super::image::is_root;
+use super::server::milena;
+
+pub fn run() -> Result<(), String> {
+    if !is_root() {
+        return Ok(());
+    }
+    let home = milena_testkit::temp_dir();
+    let binary = format!("linux/{}={}", Platform::own().arch, milena()?.display());
+    let dir = home.path().display().to_string();
+    dist::run(&["--only", "archive", "--binary", &binary, &dir].map(String::from))
+}

@@ -1,0 +1,171 @@
+//! `cargo xtask dist`: builds everything that a user downloads, and then tries it as a user would.
+
+mod archive;
+mod options;
+mod verify;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::release::{Built, Platform, debug_binary, succeed, version};
+use crate::{executable, files, image, macos, package};
+use options::Options;
+
+const CHART: &str = "helm/milena";
+const CHECKSUMS: &str = "SHA256SUMS";
+
+pub fn run(arguments: &[String]) -> Result<(), String> {
+    if let [flag, dir] = arguments
+        && flag == "--check"
+    {
+        return verify::all(&options::path(dir)?);
+    }
+    let options = Options::parse(arguments)?;
+    check_prerequisites(&options)?;
+    let dir = &options.dir;
+    fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+    // An earlier list must not vouch for the files of a build that fails halfway.
+    let _ = fs::remove_file(dir.join(CHECKSUMS));
+    let mut artifacts = Vec::new();
+    if options.wants("chart") {
+        artifacts.push(chart(dir)?);
+    }
+    if needs_binaries(&options) {
+        artifacts.extend(from_binaries(&options)?);
+    }
+    write_checksums(dir, &artifacts)?;
+    verify::all(dir)
+}
+
+fn needs_binaries(options: &Options) -> bool {
+    options.kinds != ["chart"]
+}
+
+/// Reports what is missing before the first of several long builds.
+fn check_prerequisites(options: &Options) -> Result<(), String> {
+    for (platform, binary) in &options.prebuilt {
+        executable::check(binary, platform)?;
+    }
+    let has_linux = options
+        .platforms
+        .iter()
+        .any(|name| Platform::find(name).is_ok());
+    for (kind, test, needs) in [
+        ("chart", "command -v helm", "helm"),
+        (
+            "image",
+            "[ $(id -u) = 0 ] && command -v mmdebstrap",
+            "root and mmdebstrap",
+        ),
+        (
+            "package",
+            package::CAN_BOOT,
+            "root, dpkg and systemd-nspawn",
+        ),
+    ] {
+        let is_built = options.wants(kind) && (has_linux || kind == "chart");
+        if is_built && package::output(test, &files::root()).is_err() {
+            return Err(format!(
+                "the {kind} needs {needs}; --only selects other artifacts"
+            ));
+        }
+    }
+    let is_compiled =
+        |name: &&&str| needs_binaries(options) && !options.prebuilt.contains_key(**name);
+    for name in options.platforms.iter().filter(is_compiled) {
+        let checked = Platform::find(name).map_or_else(
+            |_| macos::check_compilers(),
+            |linux| linux.check_compilers(),
+        );
+        checked.map_err(|why| format!("{why}; --platform selects other platforms"))?;
+    }
+    Ok(())
+}
+
+/// Builds the archives, the packages and the image.
+fn from_binaries(options: &Options) -> Result<Vec<PathBuf>, String> {
+    let (dir, scratch) = (&options.dir, Scratch::new()?);
+    let mut binaries = options.prebuilt.clone();
+    for name in &options.platforms {
+        let binary = match (Platform::find(name), options.prebuilt.get(name)) {
+            (Ok(linux), Some(prebuilt)) => linux.strip(prebuilt, scratch.0.join(linux.arch))?,
+            (Ok(linux), None) => linux.binary()?,
+            (Err(_), Some(prebuilt)) => prebuilt.clone(),
+            (Err(_), None) => macos::binary()?,
+        };
+        binaries.insert(name, binary);
+    }
+    let own = binaries.get(format!("linux/{}", Platform::own().arch).as_str());
+    let tools = own.cloned().map_or_else(|| debug_binary("milena"), Ok)?;
+    let (mut artifacts, mut linux) = (Vec::new(), Vec::new());
+    for name in &options.platforms {
+        let binary = binaries[name].clone();
+        if options.wants("archive") {
+            artifacts.push(archive::make(name, &binary, &tools, dir)?);
+        }
+        if let Ok(Platform { arch, .. }) = Platform::find(name) {
+            let tools = tools.clone();
+            linux.push(Built {
+                arch,
+                binary,
+                tools,
+            });
+        }
+    }
+    for built in linux.iter().filter(|_| options.wants("package")) {
+        artifacts.push(package::make(built, "xz", dir)?);
+    }
+    if options.wants("image") && !linux.is_empty() {
+        let output = dir.join(format!("milena-{}-image.tar", version()?));
+        image::make(&linux, &output)?;
+        artifacts.push(output);
+    }
+    Ok(artifacts)
+}
+
+fn chart(dir: &Path) -> Result<PathBuf, String> {
+    let version = version()?;
+    let mut helm = Command::new("helm");
+    helm.args([
+        "package",
+        CHART,
+        "--version",
+        &version,
+        "--app-version",
+        &version,
+    ]);
+    succeed(helm.arg("--destination").arg(dir))?;
+    Ok(dir.join(format!("milena-{version}.tgz")))
+}
+
+fn write_checksums(dir: &Path, artifacts: &[PathBuf]) -> Result<(), String> {
+    if artifacts.is_empty() {
+        return Err(
+            "there is nothing to build: the package and the image exist only for Linux".into(),
+        );
+    }
+    let mut sum = Command::new("sh");
+    sum.args([
+        "-c",
+        &format!("cd \"$0\" && sha256sum \"$@\" > {CHECKSUMS}"),
+    ])
+    .arg(dir);
+    succeed(sum.args(artifacts.iter().filter_map(|path| path.file_name())))
+}
+
+/// A temporary directory outside the checkout.
+struct Scratch(PathBuf);
+
+impl Scratch {
+    fn new() -> Result<Scratch, String> {
+        let dir = package::output("mktemp -d", &files::root())?;
+        Ok(Scratch(dir.trim_end().into()))
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}

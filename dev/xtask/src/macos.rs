@@ -1,0 +1,79 @@
+//! `cargo xtask macos`: cross-links the binary for macOS on arm64. Zig is the C compiler and the linker, so Apple's SDK
+//! is not needed.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::executable;
+use crate::release::{has_standard_library, succeed, target_dir, without_package_variables};
+
+pub const PLATFORM: &str = "darwin/arm64";
+const TARGET: &str = "aarch64-apple-darwin";
+/// The prefix of a Rust installation that has the target, if the default one does not.
+const RUST: &str = "MILENA_MACOS_RUST";
+/// The settings of `--debug`, which only shows that the binary links.
+const UNOPTIMIZED: [&str; 3] = [
+    "profile.dev.package.\"*\".opt-level=0",
+    "profile.dev.debug=false",
+    "profile.dev.strip=false",
+];
+
+pub fn run(arguments: &[String]) -> Result<(), String> {
+    let binary = match arguments {
+        [] => binary()?,
+        [flag] if flag == "--debug" => build("debug", &UNOPTIMIZED)?,
+        _ => return Err("[--debug]".into()),
+    };
+    println!("macos: {} is linked, but was not run", binary.display());
+    Ok(())
+}
+
+/// Builds the release binary. The linker signs it, so it must not be stripped afterwards.
+pub fn binary() -> Result<PathBuf, String> {
+    build("release", &["profile.release.strip=false"])
+}
+
+/// Fails with instructions if a compiler is missing.
+pub fn check_compilers() -> Result<(), String> {
+    if !has_standard_library(command("rustc"), TARGET) {
+        return Err(format!(
+            "{PLATFORM} needs `rustup target add {TARGET}`, or {RUST} set to the prefix of a Rust with that target"
+        ));
+    }
+    let zigbuild = command("cargo-zigbuild")
+        .args(["zig", "cc", "--", "--version"])
+        .output();
+    if !zigbuild.is_ok_and(|output| output.status.success()) {
+        return Err(format!(
+            "{PLATFORM} needs `pip install ziglang cargo-zigbuild`"
+        ));
+    }
+    Ok(())
+}
+
+fn build(profile: &str, settings: &[&str]) -> Result<PathBuf, String> {
+    check_compilers()?;
+    let mut cargo = command("cargo-zigbuild");
+    cargo.args(["zigbuild", "--package", "milena", "--target", TARGET]);
+    cargo.args((profile == "release").then_some("--release"));
+    cargo.args(settings.iter().flat_map(|setting| ["--config", setting]));
+    // Another compiler would replace the build scripts in the usual directory.
+    let dir = target_dir().join("macos");
+    succeed(cargo.env("CARGO_TARGET_DIR", &dir))?;
+    let binary = dir.join(TARGET).join(profile).join("milena");
+    executable::check(&binary, PLATFORM)?;
+    Ok(binary)
+}
+
+/// A command that uses the Rust of [`RUST`], if that is set.
+fn command(program: &str) -> Command {
+    let mut command = without_package_variables(program);
+    if let Some(prefix) = std::env::var_os(RUST) {
+        let bin = Path::new(&prefix).join("bin");
+        let mut path = bin.clone().into_os_string();
+        path.push(":");
+        path.push(std::env::var_os("PATH").unwrap_or_default());
+        command.env("PATH", path).env("CARGO", bin.join("cargo"));
+    }
+    command
+}
