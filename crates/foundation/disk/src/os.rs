@@ -82,7 +82,9 @@ impl Disk for OsDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        let synced = fs::File::open(path).and_then(|dir| platform::sync_all(&dir));
+        // The parent of a relative path such as `data` is the empty path, which cannot be opened.
+        let synced =
+            fs::File::open(Path::new(".").join(path)).and_then(|dir| platform::sync_all(&dir));
         synced.map_err(at(Op::SyncDir, path))
     }
 

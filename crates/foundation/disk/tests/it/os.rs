@@ -30,6 +30,12 @@ fn a_disk_error_names_the_operation_and_the_path() {
 }
 
 #[test]
+fn the_parent_of_a_relative_path_can_be_synced() {
+    let parent = std::path::Path::new("data").parent().unwrap();
+    OsDisk.sync_dir(parent).unwrap();
+}
+
+#[test]
 fn replacing_a_file_leaves_no_temporary_file() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("meta.properties");
