@@ -26,8 +26,8 @@ pub fn sync_all(file: &File) -> io::Result<()> {
 }
 
 /// Each file is synced separately, because `sync(2)` reports no failures.
-pub fn file_system(_path: &Path) -> io::Result<Option<Arc<dyn FileSystem>>> {
-    Ok(None)
+pub fn file_system(path: &Path) -> io::Result<Option<Arc<dyn FileSystem>>> {
+    path.metadata().map(|_| None)
 }
 
 /// Uses `fsync` only if the file system does not support `full_sync`, as network shares may not. After any other
@@ -70,6 +70,7 @@ mod tests {
         sync_all(&File::open(dir.path()).unwrap()).unwrap();
         assert_eq!(read_cached(&file, &mut [0], 0), Err(Errno::OPNOTSUPP));
         assert!(file_system(dir.path()).unwrap().is_none());
+        assert!(file_system(&dir.path().join("absent")).is_err());
     }
 
     #[test]
