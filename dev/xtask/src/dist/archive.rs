@@ -16,7 +16,7 @@ const BINARY: (&str, &str) = ("$here/../target/release/milena", "$here/milena");
 const DEFAULTS: &str = "crates/milena/src/default.properties";
 const DATA: &str = "\n# The data directory, relative to the working directory. Format it before the first start:\n\
     # kafka-storage.sh format --standalone -t $(kafka-storage.sh random-uuid) -c config/server.properties\n\
-    log.dirs=data\n";
+    log.dirs=./data\n";
 const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
 
 /// Writes `milena-VERSION-OS-ARCH.tar.gz` to `dir`. `tools` is a binary that runs on this machine.
