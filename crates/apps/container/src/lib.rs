@@ -5,6 +5,8 @@
 //! apache/kafka, and the start sequences of Testcontainers. A start has two stages: [`prepare`] runs as the container's
 //! user, usually root, and then restarts this program as the owner of the data directory, which does everything else.
 //! Only variables that are defined as commands are passed to a shell.
+//!
+//! The Helm chart does not use these stages. Its commands are in [`kubernetes`].
 #![forbid(unsafe_code)]
 
 mod binary;
@@ -22,6 +24,7 @@ mod health;
 mod ignored;
 pub mod install;
 mod jaas;
+mod kubernetes;
 mod launch;
 mod listeners;
 mod log_levels;
@@ -58,6 +61,9 @@ pub fn start(binary: Binary, args: Vec<OsString>) -> ExitCode {
     let result = match task[..] {
         ["create-topics", address] => Ok(exit_code(topics::create(binary, &environment, address))),
         ["health"] => health::check(binary).map(|()| ExitCode::SUCCESS),
+        ["kubernetes", ref task @ ..] => {
+            kubernetes::run(binary, &environment, task).map(|()| ExitCode::SUCCESS)
+        }
         ["zookeeper", .., file] => zookeeper::stand_in(Path::new(file)),
         _ if !environment.contains_key(prepare::PREPARED) => prepare::restart(environment, &task),
         _ => run(binary, &environment, &task),

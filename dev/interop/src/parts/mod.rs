@@ -14,6 +14,7 @@ mod examples;
 mod formats;
 mod goldens;
 mod groups;
+mod helm;
 mod image;
 mod java;
 mod kafka_python;
@@ -139,6 +140,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         "image",
         "the container's root file system, started with the variables of the four common Kafka images",
         image::run,
+    ),
+    (
+        "helm",
+        "the Helm chart: lint, rejected values, and one node that is installed through a real API server",
+        helm::run,
     ),
     (
         "package",
@@ -296,6 +302,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         testcontainers::run,
     ),
     (
+        "kubernetes",
+        "the Helm chart's pods under load: upgrades, lost volumes, new addresses, scaling, TLS and users",
+        helm::run_all,
+    ),
+    (
         "chains-long",
         "the part `chains` with 6,000 certificate chains",
         chains::run_long,
@@ -377,6 +388,7 @@ const NEEDED: &[(&str, &str)] = &[
     ("kerberos", "krb5kdc"),
     ("zookeeper-login", "krb5kdc"),
     ("console-short", "chromedriver"),
+    ("helm", "micromamba"),
 ];
 
 fn missing_program(part: &str) -> Option<&'static str> {

@@ -1,0 +1,83 @@
+//! The startup probe. `/ready` succeeds as soon as a broker serves requests, but a rolling update must not stop the
+//! next pod until this one is an in-sync replica and a voter again.
+
+use std::path::Path;
+use std::time::Duration;
+
+use milena_admin::Snapshot;
+use milena_admin::snapshot::Partition;
+
+use super::founding::Volume;
+use super::{DATA_DIR, FIRST_CONTROLLER_ID, Release, quorum, text};
+
+const TIMEOUT: Duration = Duration::from_secs(4);
+
+pub fn check(release: &Release) -> Result<(), String> {
+    let node = release.node()?;
+    if release.voters.contains(&node) {
+        check_vote(release, node)?;
+    }
+    if node < FIRST_CONTROLLER_ID {
+        check_replicas(release, node)?;
+    }
+    Ok(())
+}
+
+fn check_vote(release: &Release, node: i32) -> Result<(), String> {
+    let data_dir = Path::new(DATA_DIR);
+    let directory = Volume { data_dir }.meta("directory.id")?;
+    let mut client = release.controller_client()?;
+    let voters = milena_client::run(quorum::voters(&mut client, TIMEOUT)).map_err(text)?;
+    let entry = voters.iter().find(|voter| voter.replica_id == node);
+    if entry.map(|voter| voter.replica_directory_id.to_string()) != directory {
+        return Err(format!("node {node} is not a voter yet"));
+    }
+    if !quorum::caught_up(&voters).contains(&node) {
+        return Err(format!("node {node} lags behind the metadata log"));
+    }
+    Ok(())
+}
+
+fn check_replicas(release: &Release, node: i32) -> Result<(), String> {
+    let mut client = release.broker_client([node].into_iter())?;
+    let snapshot = milena_client::run(Snapshot::take(&mut client, TIMEOUT)).map_err(text)?;
+    if !snapshot.is_live(node) {
+        return Err(format!("broker {node} is fenced"));
+    }
+    let moves = snapshot.reassignments.as_ref().map_err(text)?;
+    let lagging = snapshot.partitions().filter(|(topic, index, partition)| {
+        let ongoing = moves.get(&((*topic).to_owned(), *index));
+        is_lagging(node, partition, ongoing.map_or(&[], |it| &it.adding))
+    });
+    match lagging.count() {
+        0 => Ok(()),
+        count => Err(format!("replicas that are not in sync yet: {count}")),
+    }
+}
+
+/// A replica without a leader cannot catch up, and no partition depends on one that is still being added.
+fn is_lagging(node: i32, partition: &Partition, adding: &[i32]) -> bool {
+    partition.leader.is_some()
+        && partition.replicas.contains(&node)
+        && !partition.isr.contains(&node)
+        && !adding.contains(&node)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_established_replica_with_a_leader_delays_the_start() {
+        let mut partition = Partition {
+            leader: Some(0),
+            replicas: vec![0, 1, 2],
+            isr: vec![0],
+            ..Partition::default()
+        };
+        let lagging = [0, 1, 2, 3].map(|node| is_lagging(node, &partition, &[2]));
+        assert_eq!(lagging, [false, true, false, false]);
+        partition.leader = None;
+        assert!(!is_lagging(1, &partition, &[]));
+    }
+}

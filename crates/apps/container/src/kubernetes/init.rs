@@ -1,0 +1,249 @@
+//! The init container: writes the node's properties file, and formats an empty volume.
+
+use std::fs;
+use std::path::Path;
+
+use milena_base::Uuid;
+use milena_client::Address;
+use serde_json::Value;
+
+use super::api::Api;
+use super::founding::{self, Cluster, Start, Volume};
+use super::record::Record;
+use super::{
+    CONTROLLER_PORT, DATA_DIR, FIRST_CONTROLLER_ID, INTERNAL_PORT, Release, SHARED_DIR, log, retry,
+};
+use crate::variables::{Keys, get, properties_text};
+use crate::{format, warn};
+
+const SERVER_FILE: &str = "/etc/milena/node/server.properties";
+const CLIENT_PORT: u16 = 9092;
+const EXTERNAL_PORT: u16 = 9095;
+/// How many brokers are asked for the id of a cluster that has no record.
+const BROKERS_ASKED_MAX: i32 = 3;
+
+pub fn run(release: &Release) -> Result<(), String> {
+    let (api, node) = (&Api::new(release)?, release.node()?);
+    write_properties(release, api, node)?;
+    let name = release.name;
+    let record = Record { api, name };
+    let volume = Volume {
+        data_dir: Path::new(DATA_DIR),
+    };
+    let new_id = Uuid::random(&mut release.binary.prng()?).to_string();
+    let new_id = (release.voters.first() == Some(&node)).then_some(new_id.as_str());
+    let cluster = Kubernetes { release, record };
+    match retry(|| founding::decide(&cluster, &volume, new_id))? {
+        Start::Resume => log("The volume is already formatted."),
+        Start::Found(id) => {
+            log(format_args!("Founding cluster {id}."));
+            format_volume(release, &id, Some("--standalone"))?;
+        }
+        Start::Join(id) => {
+            log(format_args!(
+                "Joining cluster {id} with an empty volume. This requires a running majority of its controllers."
+            ));
+            let is_controller = release.voters.contains(&node);
+            let flag = is_controller.then_some("--no-initial-controllers");
+            format_volume(release, &id, flag)?;
+        }
+    }
+    volume.remove_claim()
+}
+
+struct Kubernetes<'a> {
+    release: &'a Release<'a>,
+    record: Record<'a>,
+}
+
+impl Cluster for Kubernetes<'_> {
+    fn recorded_id(&self) -> Result<Option<String>, String> {
+        self.record.cluster_id()
+    }
+
+    fn propose(&self, id: &str) -> Result<String, String> {
+        self.record.propose(id)
+    }
+
+    fn running_id(&self) -> Result<Option<String>, String> {
+        let clients = [
+            self.release.controller_client()?,
+            self.release.broker_client(0..BROKERS_ASKED_MAX)?,
+        ];
+        Ok(clients.into_iter().find_map(|mut client| {
+            let cluster = milena_client::run(client.describe_cluster(false));
+            Some(cluster.ok()?.cluster_id.to_string())
+        }))
+    }
+}
+
+fn format_volume(release: &Release, id: &str, flag: Option<&str>) -> Result<(), String> {
+    let id = format!("--cluster-id={id}");
+    let args: Vec<&str> = ["format", &id].into_iter().chain(flag).collect();
+    if format::storage(release.binary, &args, Path::new(SERVER_FILE)) == 0 {
+        Ok(())
+    } else {
+        Err("cannot format the volume".into())
+    }
+}
+
+fn write_properties(release: &Release, api: &Api, node: i32) -> Result<(), String> {
+    let is_broker = node < FIRST_CONTROLLER_ID;
+    let (mut external, mut rack) = (None, None);
+    if is_broker {
+        external = retry(|| external_address(release, api))?;
+        rack = retry(|| zone(release, api))?;
+    }
+    let is_controller = release.voters.contains(&node);
+    let mut keys = node_keys(node, &release.host(node), is_controller, external);
+    keys.extend(rack.map(|rack| ("broker.rack".to_owned(), rack)));
+    let role = if is_broker { "broker" } else { "controller" };
+    let shared = format!("{SHARED_DIR}/{role}.properties");
+    let shared = fs::read_to_string(&shared).map_err(|error| format!("{shared}: {error}"))?;
+    fs::write(SERVER_FILE, shared + "\n" + &properties_text(&keys))
+        .map_err(|error| format!("{SERVER_FILE}: {error}"))
+}
+
+/// The keys that differ between nodes.
+fn node_keys(node: i32, host: &str, is_controller: bool, external: Option<Address>) -> Keys {
+    let (mut roles, mut listeners) = (Vec::new(), Vec::new());
+    let own = |name, port| (name, port, Address::new(host, port));
+    if node < FIRST_CONTROLLER_ID {
+        roles.push("broker");
+        listeners.extend([own("CLIENT", CLIENT_PORT), own("INTERNAL", INTERNAL_PORT)]);
+        listeners.extend(external.map(|address| ("EXTERNAL", EXTERNAL_PORT, address)));
+    }
+    if is_controller {
+        roles.push("controller");
+        listeners.push(own("CONTROLLER", CONTROLLER_PORT));
+    }
+    let (bound, advertised): (Vec<_>, Vec<_>) = listeners
+        .iter()
+        .map(|(name, port, address)| (format!("{name}://:{port}"), format!("{name}://{address}")))
+        .unzip();
+    let keys = [
+        ("node.id", node.to_string()),
+        ("process.roles", roles.join(",")),
+        ("listeners", bound.join(",")),
+        ("advertised.listeners", advertised.join(",")),
+        ("log.dirs", DATA_DIR.to_owned()),
+        (
+            "controller.quorum.auto.join.enable",
+            is_controller.to_string(),
+        ),
+    ];
+    Keys::from(keys.map(|(key, value)| (key.to_owned(), value)))
+}
+
+/// The Kubernetes node on which this pod runs.
+fn machine(release: &Release, api: &Api) -> Result<Value, String> {
+    let name = release.variable("MILENA_KUBERNETES_NODE")?;
+    api.get(&format!("/api/v1/nodes/{name}"))
+}
+
+fn zone(release: &Release, api: &Api) -> Result<Option<String>, String> {
+    let Some(label) = get(release.environment, "MILENA_RACK_LABEL") else {
+        return Ok(None);
+    };
+    let machine = machine(release, api)?;
+    let zone = machine["metadata"]["labels"][label].as_str();
+    let zone = zone.filter(|zone| !zone.is_empty());
+    if zone.is_none() {
+        warn(&format!(
+            "broker.rack is not set, because the Kubernetes node has no label {label}"
+        ));
+    }
+    Ok(zone.map(str::to_owned))
+}
+
+/// The address at which clients outside Kubernetes reach this broker.
+fn external_address(release: &Release, api: &Api) -> Result<Option<Address>, String> {
+    if get(release.environment, "MILENA_EXTERNAL").is_none() {
+        return Ok(None);
+    }
+    let pod = release.variable("MILENA_POD")?;
+    let service = api.get(&api.path("api/v1", &format!("services/{pod}-external")))?;
+    let domain = get(release.environment, "MILENA_EXTERNAL_DOMAIN");
+    let host = domain.map(|domain| format!("{pod}.{domain}"));
+    let address = service_address(&service, host, || machine(release, api))?;
+    let missing = || format!("the Service {pod}-external has no address yet");
+    address.map(Some).ok_or_else(missing)
+}
+
+fn service_address(
+    service: &Value,
+    host: Option<String>,
+    machine: impl Fn() -> Result<Value, String>,
+) -> Result<Option<Address>, String> {
+    let is_node_port = service["spec"]["type"] == "NodePort";
+    let host = if host.is_some() {
+        host
+    } else if is_node_port {
+        machine_address(&machine()?)
+    } else {
+        let ingress = &service["status"]["loadBalancer"]["ingress"][0];
+        let host = ingress["hostname"].as_str().or(ingress["ip"].as_str());
+        host.map(str::to_owned)
+    };
+    let field = if is_node_port { "nodePort" } else { "port" };
+    let port = service["spec"]["ports"][0][field].as_u64();
+    let port = port.and_then(|port| u16::try_from(port).ok());
+    Ok(host.zip(port).map(|(host, port)| Address::new(host, port)))
+}
+
+fn machine_address(machine: &Value) -> Option<String> {
+    let addresses = machine["status"]["addresses"].as_array()?;
+    let of_type = |kind: &str| addresses.iter().find(|address| address["type"] == kind);
+    let address = of_type("ExternalIP").or_else(|| of_type("InternalIP"))?;
+    address["address"].as_str().map(str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn each_role_has_its_listeners() {
+        let combined = node_keys(0, "h", true, Some(Address::new("2001:db8::1", 30_001)));
+        assert_eq!(combined["process.roles"], "broker,controller");
+        assert_eq!(
+            combined["advertised.listeners"],
+            "CLIENT://h:9092,INTERNAL://h:9094,EXTERNAL://[2001:db8::1]:30001,CONTROLLER://h:9093"
+        );
+        let broker = node_keys(3, "h", false, None);
+        assert_eq!(broker["listeners"], "CLIENT://:9092,INTERNAL://:9094");
+        assert_eq!(broker["controller.quorum.auto.join.enable"], "false");
+        let controller = node_keys(1000, "h", true, None);
+        assert_eq!(controller["process.roles"], "controller");
+        assert_eq!(controller["listeners"], "CONTROLLER://:9093");
+    }
+
+    #[test]
+    fn the_external_address_depends_on_the_type_of_the_service() {
+        let address = |kind: &str, ingress: Value, host: Option<&str>| {
+            let service = json!({
+                "spec": {"type": kind, "ports": [{"port": 9095, "nodePort": 30_001}]},
+                "status": {"loadBalancer": {"ingress": ingress}},
+            });
+            let machine = json!({"status": {"addresses": [
+                {"type": "InternalIP", "address": "inner"},
+                {"type": "ExternalIP", "address": "outer"},
+            ]}});
+            let address =
+                service_address(&service, host.map(str::to_owned), || Ok(machine.clone()));
+            address
+                .unwrap()
+                .map(|it| it.to_string())
+                .unwrap_or_default()
+        };
+        assert_eq!(address("NodePort", Value::Null, None), "outer:30001");
+        assert_eq!(address("NodePort", Value::Null, Some("h")), "h:30001");
+        assert_eq!(address("LoadBalancer", Value::Null, None), "");
+        assert_eq!(address("LoadBalancer", Value::Null, Some("h")), "h:9095");
+        for ingress in [json!([{"ip": "lb"}]), json!([{"hostname": "lb"}])] {
+            assert_eq!(address("LoadBalancer", ingress, None), "lb:9095");
+        }
+    }
+}

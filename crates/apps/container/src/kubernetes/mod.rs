@@ -1,0 +1,187 @@
+//! `milena container kubernetes TASK`: the commands of the Helm chart in `helm/milena`, which supplies their variables.
+//!
+//! | Task | Runs in | Does |
+//! |---|---|---|
+//! | `init` | a pod's init container | writes the node's configuration, and formats an empty volume |
+//! | `caught-up` | the startup probe | checks that the node is in sync, so that a rolling update can continue |
+//! | `before-upgrade` | a hook | empties the nodes that the upgrade will remove |
+//! | `after-upgrade` | a hook | unregisters those nodes, reopens the ones that returned, and sets passwords |
+
+mod api;
+mod caught_up;
+mod founding;
+mod init;
+mod quorum;
+mod record;
+mod scale_down;
+mod settle;
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use milena_client::{Client, ClientConfig};
+use milena_tools::settings;
+
+use crate::Binary;
+use crate::variables::{Environment, get};
+
+/// The chart's ConfigMap, with the keys that all nodes share.
+const SHARED_DIR: &str = "/etc/milena/shared";
+const DATA_DIR: &str = "/var/lib/milena/data";
+const CONTROLLER_PORT: u16 = 9093;
+const INTERNAL_PORT: u16 = 9094;
+/// The node id of the first separate controller. A broker's id is the ordinal of its pod.
+const FIRST_CONTROLLER_ID: i32 = 1000;
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// After this long a task fails, and Kubernetes shows the error. It restarts an init container.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(600);
+
+pub fn run(binary: Binary, environment: &Environment, task: &[&str]) -> Result<(), String> {
+    let run = match task {
+        ["init"] => init::run,
+        ["caught-up"] => caught_up::check,
+        ["before-upgrade"] => scale_down::run,
+        ["after-upgrade"] => settle::run,
+        _ => return Err("the tasks are init, caught-up, before-upgrade and after-upgrade".into()),
+    };
+    run(&Release::new(binary, environment)?)
+}
+
+/// A release of the chart, as its variables describe it.
+struct Release<'a> {
+    binary: Binary,
+    environment: &'a Environment,
+    /// The name of the brokers' StatefulSet, and the prefix of all other names.
+    name: &'a str,
+    /// The domain of the headless Service.
+    domain: &'a str,
+    /// The node ids of the controllers.
+    voters: BTreeSet<i32>,
+}
+
+impl<'a> Release<'a> {
+    fn new(binary: Binary, environment: &'a Environment) -> Result<Release<'a>, String> {
+        Ok(Release {
+            binary,
+            environment,
+            name: required(environment, "MILENA_NAME")?,
+            domain: required(environment, "MILENA_DOMAIN")?,
+            voters: parse_ids(required(environment, "MILENA_VOTERS")?)?,
+        })
+    }
+
+    fn variable(&self, name: &str) -> Result<&'a str, String> {
+        required(self.environment, name)
+    }
+
+    /// The number of brokers. Only hooks have it, so that scaling restarts no pod.
+    fn brokers(&self) -> Result<i32, String> {
+        parse_number(self.variable("MILENA_BROKERS")?)
+    }
+
+    /// The id of the node in this pod.
+    fn node(&self) -> Result<i32, String> {
+        node_id(self.name, self.variable("MILENA_POD")?)
+    }
+
+    fn host(&self, node: i32) -> String {
+        let (name, domain) = (self.name, self.domain);
+        if node < FIRST_CONTROLLER_ID {
+            format!("{name}-{node}.{domain}")
+        } else {
+            format!("{name}-controller-{}.{domain}", node - FIRST_CONTROLLER_ID)
+        }
+    }
+
+    /// A client of these brokers. Like every client, it works within one call of `milena_client::run` only.
+    fn broker_client(&self, nodes: impl Iterator<Item = i32>) -> Result<Client, String> {
+        self.client("bootstrap.servers", nodes, INTERNAL_PORT)
+    }
+
+    fn controller_client(&self) -> Result<Client, String> {
+        let voters = self.voters.iter().copied();
+        self.client("bootstrap.controllers", voters, CONTROLLER_PORT)
+    }
+
+    fn client(
+        &self,
+        key: &str,
+        nodes: impl Iterator<Item = i32>,
+        port: u16,
+    ) -> Result<Client, String> {
+        let file = Path::new(SHARED_DIR).join("client.properties");
+        let mut properties = settings::load(&file)?.as_map().clone();
+        let addresses: Vec<_> = nodes
+            .map(|node| format!("{}:{port}", self.host(node)))
+            .collect();
+        properties.insert(key.into(), addresses.join(","));
+        let config = ClientConfig::new(&properties).map_err(text)?;
+        Ok(Client::new(config, self.binary.prng()?))
+    }
+}
+
+fn required<'a>(environment: &'a Environment, name: &str) -> Result<&'a str, String> {
+    get(environment, name).ok_or_else(|| format!("{name} is not set; the Helm chart sets it"))
+}
+
+fn node_id(name: &str, pod: &str) -> Result<i32, String> {
+    let ordinal = |set: &str| {
+        let ordinal: u16 = pod.strip_prefix(name)?.strip_prefix(set)?.parse().ok()?;
+        Some(i32::from(ordinal)).filter(|ordinal| *ordinal < FIRST_CONTROLLER_ID)
+    };
+    let controller = ordinal("-controller-").map(|ordinal| FIRST_CONTROLLER_ID + ordinal);
+    let id = controller.or_else(|| ordinal("-"));
+    id.ok_or_else(|| format!("{pod} is not the name of a pod of {name}"))
+}
+
+fn parse_number(text: &str) -> Result<i32, String> {
+    text.parse()
+        .map_err(|_| format!("{text:?} is not a number"))
+}
+
+fn parse_ids(list: &str) -> Result<BTreeSet<i32>, String> {
+    list.split_terminator(',').map(parse_number).collect()
+}
+
+fn text(error: impl Display) -> String {
+    error.to_string()
+}
+
+fn log(message: impl Display) {
+    milena_tools::out(format_args!("{message}\n"));
+}
+
+/// Repeats an attempt until it succeeds, and logs each new error.
+fn retry<T>(mut attempt: impl FnMut() -> Result<T, String>) -> Result<T, String> {
+    let deadline = Instant::now() + RETRY_TIME_MAX;
+    let mut logged = String::new();
+    loop {
+        match attempt() {
+            Err(error) if Instant::now() < deadline => {
+                if error != logged {
+                    log(format_args!("Waiting: {error}"));
+                    logged = error;
+                }
+                std::thread::sleep(RETRY_INTERVAL);
+            }
+            result => return result,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_node_id_follows_from_the_name_of_the_pod() {
+        assert_eq!(node_id("k", "k-12"), Ok(12));
+        assert_eq!(node_id("k", "k-controller-2"), Ok(1002));
+        assert_eq!(node_id("k-controller", "k-controller-2"), Ok(2));
+        for pod in ["k", "k-", "k--1", "k-1000", "other-1", "k-hook-x7"] {
+            assert!(node_id("k", pod).is_err(), "{pod}");
+        }
+    }
+}

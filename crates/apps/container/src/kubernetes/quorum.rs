@@ -1,0 +1,76 @@
+//! Requests about the metadata quorum. They go to the controllers, so they work while no broker is running.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use milena_admin::snapshot::ReplicaState;
+use milena_base::ErrorCode;
+use milena_client::{Client, Error, Target};
+use milena_protocol::describe_quorum_request::{PartitionData, TopicData};
+use milena_protocol::{DescribeQuorumRequest, RemoveRaftVoterRequest, UnregisterControllerRequest};
+
+/// A voter that has not caught up with the leader for this long does not count as running.
+const LAG_MS_MAX: i64 = 10_000;
+
+pub async fn voters(client: &mut Client, timeout: Duration) -> Result<Vec<ReplicaState>, Error> {
+    let request = DescribeQuorumRequest {
+        topics: vec![TopicData {
+            topic_name: "__cluster_metadata".into(),
+            partitions: vec![PartitionData::default()],
+        }],
+    };
+    let attempt = async |client: &mut Client| {
+        let leader = client.connection(Target::Controller).await?;
+        let response = leader.call(&request).await?;
+        Error::check(response.error_code, response.error_message.as_deref())?;
+        let mut voters = Vec::new();
+        for partition in response.topics.into_iter().flat_map(|it| it.partitions) {
+            Error::check(partition.error_code, partition.error_message.as_deref())?;
+            voters.extend(partition.current_voters);
+        }
+        Ok(voters)
+    };
+    client
+        .retry_within("describeQuorum", timeout, attempt)
+        .await
+}
+
+/// The ids of the voters that follow the leader.
+pub fn caught_up(voters: &[ReplicaState]) -> BTreeSet<i32> {
+    // The timestamps are all from the leader's clock, and its own is the current time.
+    let now = voters.iter().map(|voter| voter.last_fetch_timestamp).max();
+    let oldest = now.unwrap_or_default() - LAG_MS_MAX;
+    let recent = voters
+        .iter()
+        .filter(|voter| voter.last_caught_up_timestamp >= oldest);
+    recent.map(|voter| voter.replica_id).collect()
+}
+
+pub async fn remove_voter(client: &mut Client, voter: &ReplicaState) -> Result<(), Error> {
+    let request = RemoveRaftVoterRequest {
+        cluster_id: None,
+        voter_id: voter.replica_id,
+        voter_directory_id: voter.replica_directory_id,
+    };
+    let attempt = async |client: &mut Client| {
+        let leader = client.connection(Target::Controller).await?;
+        let response = leader.call(&request).await?;
+        Error::check(response.error_code, response.error_message.as_deref())
+    };
+    client
+        .change("removeRaftVoter", ErrorCode::VoterNotFound, attempt)
+        .await
+}
+
+pub async fn unregister(client: &mut Client, controller_id: i32) -> Result<(), Error> {
+    let request = UnregisterControllerRequest { controller_id };
+    let attempt = async |client: &mut Client| {
+        let leader = client.connection(Target::Controller).await?;
+        let response = leader.call(&request).await?;
+        Error::check(response.error_code, response.error_message.as_deref())
+    };
+    match client.retry("unregisterController", attempt).await {
+        Err(error) if error.code() == Some(ErrorCode::ControllerIdNotRegistered) => Ok(()),
+        result => result,
+    }
+}

@@ -1,0 +1,113 @@
+//! The hook after an installation, an upgrade or a rollback. Pods may be restarting, so each step is retried.
+
+use std::time::Duration;
+
+use milena_admin::balance::{State, decommission};
+use milena_base::ScramMechanism;
+use milena_client::{Client, users};
+
+use super::api::Api;
+use super::record::Record;
+use super::scale_down::{decommission_if_known, throttle};
+use super::{Release, log, quorum, retry, text};
+use crate::variables::Environment;
+
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub fn run(release: &Release) -> Result<(), String> {
+    let (api, name) = (&Api::new(release)?, release.name);
+    let record = Record { api, name };
+    let (brokers, throttle) = (release.brokers()?, throttle(release)?);
+    let client = || release.broker_client(0..brokers);
+    for (user, password) in passwords(release.environment)? {
+        let iterations = ScramMechanism::ITERATIONS_MIN;
+        let set = ScramMechanism::ALL.map(|it| (it, iterations, password.to_owned()));
+        retry(|| {
+            milena_client::run(users::alter_credentials(&mut client()?, user, &set, &[]))
+                .map_err(text)
+        })?;
+        log(format_args!("The password of {user} is set."));
+    }
+    let mut cordoned = retry(|| record.cordoned())?;
+    for id in cordoned.clone() {
+        if id < brokers {
+            retry(|| milena_client::run(lift_cordon(&mut client()?, id)))?;
+            cordoned.remove(&id);
+            retry(|| record.set_cordoned(&cordoned))?;
+        } else {
+            retry(|| {
+                milena_client::run(decommission_if_known(&mut client()?, id, throttle, true))
+                    .map_err(text)
+            })?;
+        }
+    }
+    retry(|| milena_client::run(unregister_controllers(release)))
+}
+
+/// The users and their passwords, from the variables `MILENA_USER_N` and `MILENA_PASSWORD_N`.
+fn passwords(environment: &Environment) -> Result<Vec<(&str, &str)>, String> {
+    let mut passwords = Vec::new();
+    while let Some(user) = environment.get(&format!("MILENA_USER_{}", passwords.len())) {
+        let password = environment.get(&format!("MILENA_PASSWORD_{}", passwords.len()));
+        // A Secret that was created from a file usually ends with a line break.
+        let password = password.map_or("", |it| it.trim_end_matches(['\r', '\n']));
+        if password.is_empty() {
+            return Err(format!("the password of {user} is empty"));
+        }
+        passwords.push((user.as_str(), password));
+    }
+    Ok(passwords)
+}
+
+/// Only a running broker accepts a change of its configs.
+async fn lift_cordon(client: &mut Client, id: i32) -> Result<(), String> {
+    let is_cordoned = async |client: &mut Client| {
+        let state = State::fetch(client).await.map_err(text)?;
+        let broker = state.snapshot.brokers.get(&id);
+        let configs = broker.and_then(|broker| broker.configs.as_ref().ok());
+        let configs = configs.ok_or_else(|| format!("broker {id} is not running"))?;
+        Ok::<_, String>(configs.value("cordoned.log.dirs") == Some("*"))
+    };
+    if is_cordoned(client).await? {
+        let cancelled = decommission::cancel(client, id).await.map_err(text)?;
+        cancelled.notes.iter().for_each(log);
+        if is_cordoned(client).await? {
+            return Err(format!("broker {id} is still cordoned"));
+        }
+    }
+    Ok(())
+}
+
+/// The registration of a controller that has left would block later upgrades of `metadata.version`.
+async fn unregister_controllers(release: &Release<'_>) -> Result<(), String> {
+    let client = &mut release.controller_client()?;
+    let voters = quorum::voters(client, QUORUM_TIMEOUT).await.map_err(text)?;
+    let registered = client.describe_cluster(false).await.map_err(text)?;
+    for controller in registered.brokers {
+        let id = controller.broker_id;
+        if release.voters.contains(&id) || *controller.host != *release.host(id) {
+            continue;
+        }
+        // A controller joins the quorum again if it restarts between the two hooks.
+        if let Some(voter) = voters.iter().find(|voter| voter.replica_id == id) {
+            quorum::remove_voter(client, voter).await.map_err(text)?;
+        }
+        quorum::unregister(client, id).await.map_err(text)?;
+        log(format_args!("Controller {id} is unregistered."));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::variables::pairs;
+
+    #[test]
+    fn a_password_loses_its_line_break_and_must_not_be_empty() {
+        let two =
+            pairs("MILENA_USER_0=a MILENA_PASSWORD_0=x,=]\n MILENA_USER_1=b MILENA_PASSWORD_1=y");
+        assert_eq!(passwords(&two), Ok(vec![("a", "x,=]"), ("b", "y")]));
+        assert!(passwords(&pairs("MILENA_USER_0=a MILENA_PASSWORD_0=\n")).is_err());
+    }
+}

@@ -1,0 +1,147 @@
+"""A real etcd and kube-apiserver with RBAC, in the network namespace of the test."""
+
+import base64
+import json
+import ssl
+import subprocess
+import time
+import urllib.error
+import urllib.request
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+# The address of the bridge to which the pods are attached.
+GATEWAY = "10.77.0.1"
+PORT = 6443
+TOKEN = "test-administrator"
+Object = dict[str, Any]
+
+
+def run(*command: str | Path, timeout: float = 120) -> str:
+    done = subprocess.run(command, capture_output=True, text=True, timeout=timeout, check=False)
+    if done.returncode != 0:
+        raise RuntimeError(f"{' '.join(map(str, command))}: {done.stdout}{done.stderr}")
+    return done.stdout
+
+
+def until(what: str, condition: Callable[[], object], seconds: float = 240) -> None:
+    deadline = time.monotonic() + seconds
+    while not condition():
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"timed out waiting until {what}")
+        time.sleep(0.3)
+
+
+def certificate(directory: Path, common_name: str, names: list[str]) -> None:
+    """Writes ca.crt, tls.crt and tls.key, as cert-manager does."""
+    directory.mkdir(parents=True)
+    request = ["openssl", "req", "-x509", "-nodes", "-days", "90", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"]
+    ca, ca_key = directory / "ca.crt", directory / "ca.key"
+    run(*request, "-subj", "/CN=test CA", "-addext", "keyUsage=keyCertSign", "-keyout", ca_key, "-out", ca)
+    extensions = ["-addext", "basicConstraints=CA:FALSE", "-addext", f"subjectAltName={','.join(names)}"]
+    files = ["-keyout", str(directory / "tls.key"), "-out", str(directory / "tls.crt")]
+    run(*request, "-subj", f"/CN={common_name}", "-CA", ca, "-CAkey", ca_key, *extensions, *files)
+
+
+class ControlPlane:
+    def __init__(self, programs: Path, home: Path) -> None:
+        run("ip", "link", "set", "lo", "up")
+        run("ip", "link", "add", "pods", "address", "02:00:00:00:00:01", "type", "bridge")
+        run("ip", "address", "add", f"{GATEWAY}/16", "dev", "pods")
+        run("ip", "link", "set", "pods", "up")
+        pki = home / "pki"
+        certificate(pki, "kubernetes", [f"IP:{GATEWAY}"])
+        self.ca = (pki / "ca.crt").read_text()
+        self.tls = ssl.create_default_context(cadata=self.ca)
+        (home / "tokens").write_text(f"{TOKEN},admin,1,system:masters\n")
+        etcd = [f"--data-dir={home}/etcd"]
+        server = [
+            "--etcd-servers=http://127.0.0.1:2379",
+            f"--bind-address={GATEWAY}",
+            f"--advertise-address={GATEWAY}",
+            f"--secure-port={PORT}",
+            f"--tls-cert-file={pki}/tls.crt",
+            f"--tls-private-key-file={pki}/tls.key",
+            f"--token-auth-file={home}/tokens",
+            "--authorization-mode=RBAC",
+            "--service-account-issuer=test",
+            f"--service-account-key-file={pki}/tls.crt",
+            f"--service-account-signing-key-file={pki}/tls.key",
+            "--service-cluster-ip-range=10.78.0.0/24",
+            "--disable-admission-plugins=StorageObjectInUseProtection",
+        ]
+        for name, flags in [("etcd", etcd), ("kube-apiserver", server)]:
+            with open(home / f"{name}.log", "w") as log:
+                subprocess.Popen([str(programs / name), *flags], stdout=log, stderr=log)
+        self.kubeconfig = home / "kubeconfig"
+        cluster = {"server": f"https://{GATEWAY}:{PORT}", "certificate-authority": f"{pki}/ca.crt"}
+        config = {
+            "clusters": [{"name": "test", "cluster": cluster}],
+            "users": [{"name": "test", "user": {"token": TOKEN}}],
+            "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
+            "current-context": "test",
+        }
+        self.kubeconfig.write_text(json.dumps(config))
+        self.kubeconfig.chmod(0o600)
+        until("the API server is ready", self.is_ready)
+        for index in range(3):
+            metadata = {"name": f"machine-{index}", "labels": {"topology.kubernetes.io/zone": f"zone-{index}"}}
+            status = {"addresses": [{"type": "InternalIP", "address": f"10.77.255.{index + 1}"}]}
+            self.send("POST", "/api/v1/nodes", {"metadata": metadata, "status": status})
+
+    def is_ready(self) -> bool:
+        try:
+            return bool(self.find("/api/v1/namespaces/default") and self.find("/api/v1/namespaces/default/services/kubernetes"))
+        except (OSError, RuntimeError):
+            return False
+
+    def send(self, method: str, path: str, body: Object | None = None) -> Object:
+        media_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": media_type}
+        data = None if body is None else json.dumps(body).encode()
+        request = urllib.request.Request(f"https://{GATEWAY}:{PORT}{path}", data, headers, method=method)
+        try:
+            with urllib.request.urlopen(request, context=self.tls, timeout=60) as response:
+                return dict(json.load(response))
+        except urllib.error.HTTPError as error:
+            kind = LookupError if error.code == 404 else RuntimeError
+            raise kind(f"{method} {path}: {error.read().decode()}") from None
+
+    def find(self, path: str) -> Object | None:
+        try:
+            return self.send("GET", path)
+        except LookupError:
+            return None
+
+
+class Namespace:
+    """A namespace that enforces the restricted Pod Security Standard."""
+
+    def __init__(self, plane: ControlPlane, name: str) -> None:
+        self.plane, self.name = plane, name
+        labels = {"pod-security.kubernetes.io/enforce": "restricted"}
+        plane.send("POST", "/api/v1/namespaces", {"metadata": {"name": name, "labels": labels}})
+        self.send("POST", "configmaps", {"metadata": {"name": "kube-root-ca.crt"}, "data": {"ca.crt": plane.ca}})
+
+    def path(self, resource: str) -> str:
+        group = {"statefulsets": "apis/apps", "jobs": "apis/batch"}.get(resource.split("/")[0], "api")
+        return f"/{group}/v1/namespaces/{self.name}/{resource}"
+
+    def send(self, method: str, resource: str, body: Object | None = None) -> Object:
+        return self.plane.send(method, self.path(resource), body)
+
+    def find(self, resource: str) -> Object | None:
+        return self.plane.find(self.path(resource))
+
+    def items(self, resource: str) -> list[Object]:
+        return list(self.send("GET", resource)["items"])
+
+    def secret(self, name: str) -> dict[str, str]:
+        data = self.send("GET", f"secrets/{name}")["data"]
+        return {key: base64.b64decode(value).decode() for key, value in data.items()}
+
+    def set_secret(self, name: str, data: dict[str, str]) -> None:
+        if self.find(f"secrets/{name}"):
+            self.send("DELETE", f"secrets/{name}")
+        self.send("POST", "secrets", {"metadata": {"name": name}, "stringData": data})

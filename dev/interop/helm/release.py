@@ -1,0 +1,107 @@
+"""A release of the chart as its user sees it, and a producer whose acknowledged records are checked."""
+
+import json
+import re
+import subprocess
+import time
+from pathlib import Path
+
+from control_plane import Namespace, Object, run, until
+from pods import Kubelet, Machine
+
+CHART = Path(__file__).resolve().parents[3] / "helm/milena"
+TOPIC = "load"
+
+
+class Release:
+    def __init__(self, helm: Path, machine: Machine, namespace: Namespace) -> None:
+        self.program, self.machine, self.namespace = helm, machine, namespace
+        self.kubelet = Kubelet(machine, namespace)
+        self.values: Object = {}
+        self.domain = f"milena-headless.{namespace.name}.svc.cluster.local"
+        self.service = f"milena.{namespace.name}.svc.cluster.local"
+        self.bootstrap = f"{self.service}:9092"
+        self.client_file = machine.home / f"{namespace.name}.properties"
+        self.client_file.write_text("")
+        self.acknowledgements = machine.home / f"{namespace.name}.acknowledged"
+        self.producer: subprocess.Popen[bytes] | None = None
+        self.began = time.monotonic()
+
+    def helm(self, *words: str | Path) -> str:
+        flags = [f"--kubeconfig={self.namespace.plane.kubeconfig}", f"--namespace={self.namespace.name}"]
+        return run(self.program, *words, *flags, timeout=400)
+
+    def apply(self, command: str = "upgrade", **changes: object) -> None:
+        """Installs or upgrades the release. The values of a refused upgrade are not kept."""
+        file = self.machine.home / "values.json"
+        file.write_text(json.dumps(self.values | changes))
+        self.helm(command, "milena", CHART, "--values", file)
+        self.values |= changes
+        self.kubelet.settle()
+
+    def refuses(self, reason: str, **changes: object) -> None:
+        before = self.namespace.items("statefulsets")
+        try:
+            self.apply("upgrade", **changes)
+        except RuntimeError as error:
+            assert "pre-upgrade" in str(error), error
+        else:
+            raise AssertionError(f"the upgrade to {changes} succeeded")
+        log = list(self.kubelet.hooks.values())[-1].log.read_text()
+        assert reason in log, log
+        assert self.namespace.items("statefulsets") == before
+
+    def tool(self, name: str, *words: str) -> str:
+        return run(self.machine.milena, name, "--bootstrap-server", self.bootstrap, "--command-config", self.client_file, *words)
+
+    def quorum(self) -> tuple[str, dict[int, str]]:
+        """The cluster id, and the directory id of each voter."""
+        status = self.tool("kafka-metadata-quorum", "describe", "--status")
+        fields = dict(re.findall(r"^(\w+):\s+(.*)$", status, re.MULTILINE))
+        return fields["ClusterId"], {voter["id"]: voter["directoryId"] for voter in json.loads(fields["CurrentVoters"])}
+
+    def brokers(self) -> dict[int, list[str]]:
+        """The host, port, rack and state of each registered broker."""
+        flags = ["--bootstrap-server", self.bootstrap, "--config", str(self.client_file), "--include-fenced-brokers"]
+        rows = [line.split() for line in run(self.machine.milena, "kafka-cluster", "list-endpoints", *flags).splitlines()[1:]]
+        return {int(row[0]): row[1:] for row in rows}
+
+    def hosts(self) -> set[int]:
+        """The brokers that have in-sync replicas of the topic."""
+        lists = re.findall(r"Isr: ([\d,]+)", self.tool("kafka-topics", "--describe", "--topic", TOPIC))
+        return {int(broker) for brokers in lists for broker in brokers.split(",")}
+
+    def start_load(self, partitions: int) -> None:
+        self.tool("kafka-topics", "--create", "--topic", TOPIC, "--partitions", str(partitions))
+        flags = ["--bootstrap-server", self.bootstrap, "--command-config", str(self.client_file), "--topic", TOPIC, "--throughput", "100"]
+        with open(self.acknowledgements, "w") as out:
+            self.producer = subprocess.Popen([str(self.machine.milena), "kafka-verifiable-producer", *flags], stdout=out, stderr=subprocess.DEVNULL)
+
+    def acknowledged(self) -> set[str]:
+        lines = self.acknowledgements.read_text().split("\n")[:-1]
+        events = [json.loads(line) for line in lines if '"producer_send_success"' in line]
+        return {f"Partition:{it['partition']}\tOffset:{it['offset']}\t{it['value']}" for it in events}
+
+    def passed(self, step: str) -> None:
+        """Checks that writes succeed, and that every acknowledged record is at its offset."""
+        before = len(self.acknowledged())
+        until("more records are acknowledged", lambda: len(self.acknowledged()) > before + 50)
+        expected = self.acknowledged()
+        ends = self.tool("kafka-get-offsets", "--topic", TOPIC).split()
+        count = sum(int(line.rsplit(":", 1)[1]) for line in ends)
+        flags = ["--topic", TOPIC, "--from-beginning", "--formatter-property", "print.partition=true", "--formatter-property", "print.offset=true"]
+        missing = set(expected)
+        # The producer continues, so the first `count` records can include newer ones in place of the expected ones.
+        for extra in (100, 2000):
+            missing -= set(self.tool("kafka-console-consumer", *flags, "--max-messages", str(count + extra), "--timeout-ms", "30000").splitlines())
+            if not missing:
+                break
+        assert not missing, f"{len(missing)} acknowledged records are lost, such as {min(missing)!r}"
+        assert not self.kubelet.errors, "\n".join(self.kubelet.errors)
+        print(f"  {time.monotonic() - self.began:4.0f} s  {step}: all {len(expected)} acknowledged records are there", flush=True)
+
+    def close(self) -> None:
+        if self.producer:
+            self.producer.kill()
+            self.producer.wait()
+        self.kubelet.close()

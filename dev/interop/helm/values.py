@@ -1,0 +1,85 @@
+"""Checks of the chart that need no cluster."""
+
+import json
+import re
+import subprocess
+from pathlib import Path
+
+from control_plane import run
+from release import CHART
+
+EVERYTHING = {
+    "controllers": {"separate": True},
+    "config": {"log.retention.bytes": 5_000_000_000, "log.cleaner.min.cleanable.ratio": 0.25, "min.insync.replicas": 1},
+    "tls": {"enabled": True, "issuerRef": {"name": "ca", "kind": "ClusterIssuer"}},
+    "auth": {"acls": True, "users": [{"name": "admin", "secretName": "admin", "superUser": True}]},
+    "external": {"type": "NodePort", "domain": "kafka.test", "firstNodePort": 30100},
+    "console": {"enabled": True},
+    "schemaRegistry": {"enabled": True},
+    "tieredStorage": {
+        "url": "s3://bucket/prefix",
+        "options": {"endpoint": "http://store.test:9000", "region": "north"},
+        "credentialsSecretName": "store",
+        "backupIntervalMs": 3_600_000,
+    },
+    "serviceAccount": {"annotations": {"role": "store"}},
+    "metrics": {"passwordSecretName": "metrics", "serviceMonitor": {"enabled": True}},
+}
+RENDERED = [
+    "log.retention.bytes=5000000000",
+    "log.cleaner.min.cleanable.ratio=0.25",
+    "min.insync.replicas=1",
+    "super.users=User:CN=milena;User:admin",
+    "remote.storage.url=s3://bucket/prefix",
+    "remote.storage.option.endpoint=http://store.test:9000",
+    "remote.storage.option.region=north",
+    "remote.storage.backup.interval.ms=3600000",
+    '- secretRef: {name: "store"}',
+    'annotations: {"role":"store"}',
+    "nodePort: 30103",
+    '- "*.kafka.test"',
+    "kind: Certificate",
+    "kind: ServiceMonitor",
+    "kind: PodDisruptionBudget",
+]
+# Each mistake, with a word that its error must contain.
+MISTAKES = {
+    "replica=3": "replica",
+    "replicas=0": "replicas",
+    "replicas=three": "replicas",
+    "controllers.replicas=2": "controllers",
+    "storage.size=20GB": "size",
+    "external.type=Ingress": "type",
+    r"config.node\.id=1": "node.id",
+    r"config.controller\.quorum\.voters=1@a:9093": "controller.quorum.voters",
+    "config.log.retention.ms=1": "config",
+    r"config.broker\.rack=a": "rack.label",
+    "auth.users[0].name=a": "secretName",
+    "auth.users[0].name=a,auth.users[0].secretName=a": "tls.enabled",
+    "auth.acls=true": "auth.users",
+    "tls.secretName=a": "tls.enabled",
+    "tieredStorage.url=bucket": "url",
+    "tieredStorage.backupIntervalMs=1": "tieredStorage.url",
+    f"fullnameOverride={'a' * 42}": "41 characters",
+}
+
+
+def check(helm: Path, home: Path) -> None:
+    everything = home / "everything.json"
+    everything.write_text(json.dumps(EVERYTHING))
+    template = [str(helm), "template", "milena", str(CHART), "--kube-version=1.30.0"]
+    for flags in [[], ["--values", str(everything)]]:
+        run(helm, "lint", "--strict", CHART, "--kube-version=1.30.0", *flags)
+    rendered = run(*template, "--values", everything)
+    lines = {line.strip() for line in rendered.splitlines()}
+    assert lines.issuperset(RENDERED), set(RENDERED) - lines
+    assert "min.insync.replicas=2" not in lines
+    assert run(*template, "--values", everything) == rendered, "GitOps needs the same output each time"
+    for replicas, voters in [(1, "0"), (2, "0"), (4, "0,1,2"), (9, "0,1,2")]:
+        assert f'milena/voters: "{voters}"' in run(*template, "--set", f"replicas={replicas}")
+    for mistake, word in MISTAKES.items():
+        done = subprocess.run([*template, "--set", mistake], capture_output=True, text=True, timeout=60, check=False)
+        assert done.returncode != 0 and word in done.stderr, f"{mistake}: {done.stderr}"
+    (version,) = re.findall(r'^version = "(.*)"', (CHART.parents[1] / "Cargo.toml").read_text(), re.MULTILINE)
+    assert f'image: "milena:{version}"' in lines, "appVersion differs from the version in Cargo.toml"
+    print(f"  the chart passes lint, and rejects {len(MISTAKES)} mistakes", flush=True)

@@ -1,0 +1,41 @@
+//! The Helm chart. The scenarios are in `dev/interop/helm`.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use super::server::milena;
+use super::{java, python};
+
+const PACKAGES: [&str; 3] = ["kubernetes-helm", "kubernetes-server", "etcd"];
+const PROGRAMS: [&str; 3] = ["helm", "kube-apiserver", "etcd"];
+
+pub fn run() -> Result<(), String> {
+    scenarios(&["values", "single"])
+}
+
+pub fn run_all() -> Result<(), String> {
+    scenarios(&["combined", "separate", "growing"])
+}
+
+/// The namespaces keep all traffic inside the test, and end all of its processes with it.
+fn scenarios(names: &[&str]) -> Result<(), String> {
+    let mut command = Command::new("unshare");
+    command.args(["--net", "--pid", "--mount-proc", "--kill-child"]);
+    command.args(["python3", "-B"]);
+    command.arg(java::root().join("dev/interop/helm/scenarios.py"));
+    python::run(command.arg(milena()?).arg(programs()?).args(names))
+}
+
+/// Returns the directory of Helm and the API server, which are installed from conda-forge once.
+fn programs() -> Result<PathBuf, String> {
+    let _lock = java::lock("kubernetes")?;
+    let prefix = java::target_dir().join("kubernetes");
+    let bin = prefix.join("bin");
+    if !PROGRAMS.iter().all(|program| bin.join(program).exists()) {
+        let mut install = Command::new("micromamba");
+        install.args(["create", "--yes", "--quiet", "--override-channels"]);
+        install.args(["--channel", "conda-forge", "--prefix"]);
+        python::run(install.arg(&prefix).args(PACKAGES))?;
+    }
+    Ok(bin)
+}

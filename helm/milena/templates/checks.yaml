@@ -1,0 +1,60 @@
+{{- /* Rejects combinations of values. values.schema.json checks each value by itself. */}}
+{{- $name := include "milena.name" . }}
+{{- $values := .Values }}
+{{- if gt (len $name) 41 }}
+{{- fail "the name is longer than 41 characters, which is too long for its pods; set fullnameOverride" }}
+{{- end }}
+{{- if and $values.auth.users (not $values.tls.enabled) }}
+{{- fail "auth.users requires tls.enabled, because nodes authenticate each other with their certificate" }}
+{{- end }}
+{{- if and $values.auth.acls (not $values.auth.users) }}
+{{- fail "auth.acls requires auth.users" }}
+{{- end }}
+{{- range $values.auth.users }}
+{{- if and .superUser (not $values.auth.acls) }}
+{{- fail "superUser requires auth.acls; without ACLs, every user has all permissions" }}
+{{- end }}
+{{- end }}
+{{- with $values.tls }}
+{{- if and (not .enabled) (or .secretName .issuerRef .principal) }}
+{{- fail "the values below tls require tls.enabled" }}
+{{- end }}
+{{- if and .issuerRef .principal }}
+{{- fail "tls.principal cannot be combined with tls.issuerRef, whose certificate has the subject CN=NAME" }}
+{{- end }}
+{{- end }}
+{{- with $values.external }}
+{{- if and (not .type) (or .domain .firstNodePort .annotations) }}
+{{- fail "the values below external require external.type" }}
+{{- end }}
+{{- if and .loadBalancerSourceRanges (ne .type "LoadBalancer") }}
+{{- fail "external.loadBalancerSourceRanges requires external.type=LoadBalancer" }}
+{{- end }}
+{{- if and .type $values.tls.issuerRef (not .domain) }}
+{{- fail "external access with tls.issuerRef requires external.domain, so that the certificate can name the brokers" }}
+{{- end }}
+{{- end }}
+{{- with $values.console }}
+{{- if and (not .enabled) (or .tokenSecretName .hosts) }}
+{{- fail "the values below console require console.enabled" }}
+{{- end }}
+{{- end }}
+{{- with $values.tieredStorage }}
+{{- if and (not .url) (or .options .credentialsSecretName .backupIntervalMs) }}
+{{- fail "the values below tieredStorage require tieredStorage.url" }}
+{{- end }}
+{{- end }}
+{{- if and $values.rack.label (hasKey $values.config "broker.rack") }}
+{{- fail "broker.rack in config requires an empty rack.label" }}
+{{- end }}
+
+{{- /* Without this check, the pods would wait forever for a cluster whose volumes were deleted. */}}
+{{- if and .Release.IsInstall (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-cluster" $name)) }}
+{{- $hasVolume := false }}
+{{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
+{{- if regexMatch (printf "^data-%s-(controller-)?[0-9]+$" $name) .metadata.name }}{{ $hasVolume = true }}{{ end }}
+{{- end }}
+{{- if not $hasVolume }}
+{{- fail (printf "an earlier cluster of this name has no volumes left; restore them, or start a new cluster after: kubectl delete configmap --namespace %s %s-cluster" .Release.Namespace $name) }}
+{{- end }}
+{{- end }}

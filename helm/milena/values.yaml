@@ -1,0 +1,125 @@
+# docs/kubernetes.md explains these values. values.schema.json rejects unknown ones.
+
+# The number of brokers. Change it with `helm upgrade`, never with `kubectl scale`.
+replicas: 3
+
+controllers:
+  # If false, the first brokers are also the controllers. This cannot change after the installation.
+  separate: false
+  # 1, 3, 5 or 7. Combined controllers are limited to the largest odd number of brokers.
+  replicas: 3
+  # These two apply to separate controllers only.
+  storageSize: 5Gi
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+
+image:
+  repository: milena
+  # The default is the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# Keys of server.properties, for all nodes. They replace the chart's defaults.
+config: {}
+
+storage:
+  size: 20Gi
+  # The default is the cluster's default StorageClass.
+  className: ""
+
+resources:
+  requests: {cpu: 250m, memory: 512Mi}
+
+rack:
+  # The label of the Kubernetes nodes that pods are spread over, and that becomes broker.rack. Reading it needs a
+  # ClusterRole. An empty label disables both.
+  label: topology.kubernetes.io/zone
+
+tls:
+  # Encrypts all Kafka listeners, the console and the schema registry. This cannot change after the installation.
+  enabled: false
+  # A Secret with tls.crt, tls.key and ca.crt. The default is NAME-tls.
+  secretName: ""
+  # If set, the chart requests that Secret from cert-manager, for example {name: my-ca, kind: ClusterIssuer}.
+  issuerRef: {}
+  # The subject of the certificate, which is a super user. The default is CN=NAME.
+  principal: ""
+
+auth:
+  # If there are users, clients must log in with SCRAM. This requires TLS.
+  #   - {name: admin, secretName: kafka-admin, key: password, superUser: true}
+  users: []
+  # If true, all users except super users need ACLs.
+  acls: false
+
+external:
+  # NodePort or LoadBalancer creates one Service for each broker, and one for bootstrapping.
+  type: ""
+  # If set, a broker advertises POD.DOMAIN instead of the address of its load balancer or Kubernetes node.
+  domain: ""
+  # If set, this is the node port of the bootstrap Service, and the brokers use the following ones.
+  firstNodePort: 0
+  annotations: {}
+  loadBalancerSourceRanges: []
+
+console:
+  enabled: false
+  # A Secret with the key `token`, for a cluster without users. By default, each pod logs a token of its own.
+  tokenSecretName: ""
+  # Further host names under which browsers reach the console.
+  hosts: []
+
+schemaRegistry:
+  enabled: false
+
+tieredStorage:
+  # s3://BUCKET/PREFIX, gs://…, az://… or file:///… enables tiered storage.
+  url: ""
+  # Options of the store, such as endpoint and region.
+  options: {}
+  # A Secret whose keys become variables, such as AWS_ACCESS_KEY_ID. serviceAccount.annotations is the alternative.
+  credentialsSecretName: ""
+  # A positive interval enables backups.
+  backupIntervalMs: 0
+
+metrics:
+  # A Secret with the key `password`. Without it, a cluster with users omits the series that name topics or groups.
+  passwordSecretName: ""
+  serviceMonitor:
+    enabled: false
+    interval: 30s
+    labels: {}
+
+scaleDown:
+  # What each broker may send and receive for the moves of a scale-down.
+  throttleBytesPerSecond: 52428800
+
+podDisruptionBudget:
+  enabled: true
+
+serviceAccount:
+  annotations: {}
+
+# On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+# The default is the release's name, followed by "-milena" unless it contains that word.
+fullnameOverride: ""
+clusterDomain: cluster.local
+terminationGracePeriodSeconds: 120
+priorityClassName: ""
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+affinity: {}
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
