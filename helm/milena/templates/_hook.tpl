@@ -1,11 +1,13 @@
-{{- $name := include "milena.name" . }}
-{{- $after := ternary "post-upgrade,post-rollback" "post-install,post-upgrade,post-rollback" (empty .Values.auth.users) }}
-{{- range $task, $events := dict "before-upgrade" "pre-upgrade,pre-rollback" "after-upgrade" $after }}
-{{- with $ }}
+{{/* A Job that runs `milena container kubernetes TASK`. The arguments are the root, the task and Helm's events. */}}
+{{- define "milena.hook" }}
+{{- $root := .root }}
+{{- $task := .task }}
+{{- $events := .events }}
+{{- $name := include "milena.name" $root }}
 {{- $hook := printf "%s-%s" $name $task }}
 {{- /* Each hook brings its own account, because Argo CD runs the first one before anything else exists. */}}
 {{- range $weight, $kind := list "ServiceAccount" "Role" "RoleBinding" "Job" }}
-{{- with $ }}
+{{- with $root }}
 ---
 apiVersion: {{ get (dict "ServiceAccount" "v1" "Job" "batch/v1") $kind | default "rbac.authorization.k8s.io/v1" }}
 kind: {{ $kind }}
@@ -65,7 +67,6 @@ spec:
         {{- if .Values.tls.enabled }}
         - {name: tls, secret: {secretName: {{ include "milena.tlsSecret" . }}, optional: {{ $optional }}}}
         {{- end }}
-{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}
