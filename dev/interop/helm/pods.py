@@ -14,6 +14,7 @@ import threading
 import time
 import traceback
 import urllib.request
+from collections.abc import Callable
 from pathlib import Path
 
 from control_plane import GATEWAY, PORT, Namespace, Object, run, until
@@ -95,7 +96,7 @@ class Pod:
             if "secret" in source:
                 return self.namespace.secret(source["secret"]["secretName"])
         except LookupError:
-            if not source.get("configMap", source.get("secret")).get("optional"):
+            if not (source.get("configMap") or source["secret"]).get("optional"):
                 raise
         if "serviceAccountToken" in source:
             issued = self.namespace.send("POST", f"serviceaccounts/{self.spec['serviceAccountName']}/token", {"spec": {}})
@@ -161,7 +162,7 @@ class Pod:
                 self.is_ready = self.probe(container["readinessProbe"]) and not self.is_stopping
                 failures = 0 if self.is_stopping or self.probe(container["livenessProbe"]) else failures + 1
                 assert failures < container["livenessProbe"]["failureThreshold"], f"{self.name} is not live"
-            time.sleep(1)
+            time.sleep(2)
         assert self.is_stopping, f"{self.name} exited with status {server.returncode}"
 
     def stop(self, kill: bool = False) -> None:
@@ -187,10 +188,9 @@ class Kubelet:
         self.lock = threading.RLock()
         self.spawn(self.control)
 
-    def spawn(self, target: object, *arguments: object) -> None:
+    def spawn(self, target: Callable[..., None], *arguments: object) -> None:
         def guarded() -> None:
             try:
-                assert callable(target)
                 target(*arguments)
             except Exception:  # noqa: BLE001 - the main thread reports it
                 self.errors.append(traceback.format_exc())
@@ -218,7 +218,7 @@ class Kubelet:
             with self.lock:
                 self.reconcile()
                 self.rounds += 1
-            time.sleep(0.5)
+            time.sleep(1)
 
     def reconcile(self) -> None:
         sets = self.namespace.items("statefulsets")

@@ -11,6 +11,8 @@ from pods import Kubelet, Machine
 
 CHART = Path(__file__).resolve().parents[3] / "helm/milena"
 TOPIC = "load"
+# The address of a deleted pod does not respond at all, and the default timeouts would stall a client for 30 seconds.
+CLIENT_KEYS = "request.timeout.ms=8000\nsocket.connection.setup.timeout.ms=3000\n"
 
 
 class Release:
@@ -22,7 +24,7 @@ class Release:
         self.service = f"milena.{namespace.name}.svc.cluster.local"
         self.bootstrap = f"{self.service}:9092"
         self.client_file = machine.home / f"{namespace.name}.properties"
-        self.client_file.write_text("")
+        self.client_file.write_text(CLIENT_KEYS)
         self.acknowledgements = machine.home / f"{namespace.name}.acknowledged"
         self.producer: subprocess.Popen[bytes] | None = None
         self.began = time.monotonic()
@@ -87,15 +89,16 @@ class Release:
         before = len(self.acknowledged())
         until("more records are acknowledged", lambda: len(self.acknowledged()) > before + 50)
         expected = self.acknowledged()
-        ends = self.tool("kafka-get-offsets", "--topic", TOPIC).split()
-        count = sum(int(line.rsplit(":", 1)[1]) for line in ends)
-        flags = ["--topic", TOPIC, "--from-beginning", "--formatter-property", "print.partition=true", "--formatter-property", "print.offset=true"]
         missing = set(expected)
-        # The producer continues, so the first `count` records can include newer ones in place of the expected ones.
-        for extra in (100, 2000):
-            missing -= set(self.tool("kafka-console-consumer", *flags, "--max-messages", str(count + extra), "--timeout-ms", "30000").splitlines())
-            if not missing:
-                break
+        flags = ["--bootstrap-server", self.bootstrap, "--command-config", str(self.client_file), "--topic", TOPIC, "--from-beginning"]
+        flags += ["--formatter-property", "print.partition=true", "--formatter-property", "print.offset=true"]
+        command = ["timeout", "120", str(self.machine.milena), "kafka-console-consumer", *flags]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as consumer:
+            for line in consumer.stdout or []:
+                missing.discard(line.rstrip("\n"))
+                if not missing:
+                    break
+            consumer.terminate()
         assert not missing, f"{len(missing)} acknowledged records are lost, such as {min(missing)!r}"
         assert not self.kubelet.errors, "\n".join(self.kubelet.errors)
         print(f"  {time.monotonic() - self.began:4.0f} s  {step}: all {len(expected)} acknowledged records are there", flush=True)

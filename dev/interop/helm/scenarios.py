@@ -18,7 +18,7 @@ from pathlib import Path
 import values
 from control_plane import ControlPlane, Namespace, certificate, run, until
 from pods import Machine
-from release import Release
+from release import CLIENT_KEYS, Release
 
 QUICK = {"balancer.settle.ms": 2000, "offsets.topic.num.partitions": 3, "group.initial.rebalance.delay.ms": 0}
 
@@ -138,7 +138,7 @@ def separate(release: Release) -> None:
     def log_in(user: str, password: str) -> None:
         module = f'org.apache.kafka.common.security.scram.ScramLoginModule required username="{user}" password="{password}";'
         keys = f"security.protocol=SASL_SSL\nssl.truststore.location={pki}/ca.crt\nsasl.mechanism=SCRAM-SHA-512\n"
-        release.client_file.write_text(f"{keys}sasl.jaas.config={module}\n")
+        release.client_file.write_text(f"{CLIENT_KEYS}{keys}sasl.jaas.config={module}\n")
 
     def is_refused(user: str, password: str, reason: str) -> bool:
         log_in(user, password)

@@ -1,6 +1,6 @@
 {{- $client := include "milena.commonKeys" . | fromYaml }}
 {{- $_ := set $client "security.protocol" (ternary "SSL" "PLAINTEXT" .Values.tls.enabled) }}
-{{- $_ = set $client "socket.connection.setup.timeout.ms" 2000 }}
+{{- $_ = set $client "socket.connection.setup.timeout.ms" 5000 }}
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -124,7 +124,7 @@ spec:
           startupProbe:
             exec: {command: [milena, container, kubernetes, caught-up]}
             periodSeconds: 5
-            timeoutSeconds: 15
+            timeoutSeconds: 50
             failureThreshold: 17280
           livenessProbe:
             httpGet: {path: /live, port: metrics}

@@ -10,7 +10,8 @@ use milena_admin::snapshot::Partition;
 use super::founding::Volume;
 use super::{DATA_DIR, FIRST_CONTROLLER_ID, Release, quorum, text};
 
-const TIMEOUT: Duration = Duration::from_secs(4);
+/// A check has up to three rounds of requests, which together must fit into the timeout of the probe.
+const TIMEOUT: Duration = Duration::from_secs(15);
 
 pub fn check(release: &Release) -> Result<(), String> {
     let node = release.node()?;

@@ -41,7 +41,7 @@ pub fn run(release: &Release) -> Result<(), String> {
             })?;
         }
     }
-    retry(|| milena_client::run(unregister_controllers(release)))
+    retry(|| milena_client::run(settle_quorum(release)))
 }
 
 /// The users and their passwords, from the variables `MILENA_USER_N` and `MILENA_PASSWORD_N`.
@@ -78,10 +78,18 @@ async fn lift_cordon(client: &mut Client, id: i32) -> Result<(), String> {
     Ok(())
 }
 
-/// The registration of a controller that has left would block later upgrades of `metadata.version`.
-async fn unregister_controllers(release: &Release<'_>) -> Result<(), String> {
+/// Checks that all controllers are voters, and unregisters those that have left. Their registrations would block
+/// later upgrades of `metadata.version`.
+async fn settle_quorum(release: &Release<'_>) -> Result<(), String> {
     let client = &mut release.controller_client()?;
     let voters = quorum::voters(client, QUORUM_TIMEOUT).await.map_err(text)?;
+    // If an upgrade fails after its first hook, the controllers that it removed keep running as observers.
+    let is_voter = |id: i32| voters.iter().any(|voter| voter.replica_id == id);
+    if let Some(id) = release.voters.iter().find(|id| !is_voter(**id)) {
+        return Err(format!(
+            "node {id} is not a voter; it joins the quorum when its pod starts or restarts"
+        ));
+    }
     let registered = client.describe_cluster(false).await.map_err(text)?;
     for controller in registered.brokers {
         let id = controller.broker_id;
