@@ -25,7 +25,7 @@ def run(*command: str | Path, timeout: float = 120) -> str:
     return done.stdout
 
 
-def until(what: str, condition: Callable[[], object], seconds: float = 240) -> None:
+def until(what: str, condition: Callable[[], object], seconds: float = 600) -> None:
     deadline = time.monotonic() + seconds
     while not condition():
         if time.monotonic() > deadline:

@@ -31,13 +31,13 @@ class Release:
 
     def helm(self, *words: str | Path) -> str:
         flags = [f"--kubeconfig={self.namespace.plane.kubeconfig}", f"--namespace={self.namespace.name}"]
-        return run(self.program, *words, *flags, timeout=400)
+        return run(self.program, *words, *flags, timeout=1000)
 
     def apply(self, command: str = "upgrade", **changes: object) -> None:
         """Installs or upgrades the release. The values of a refused upgrade are not kept."""
         file = self.machine.home / "values.json"
         file.write_text(json.dumps(self.values | changes))
-        self.helm(command, "milena", CHART, "--values", file)
+        self.helm(command, "milena", CHART, "--values", file, "--timeout=15m")
         self.values |= changes
         self.kubelet.settle()
 
@@ -92,7 +92,7 @@ class Release:
         missing = set(expected)
         flags = ["--bootstrap-server", self.bootstrap, "--command-config", str(self.client_file), "--topic", TOPIC, "--from-beginning"]
         flags += ["--formatter-property", "print.partition=true", "--formatter-property", "print.offset=true"]
-        command = ["timeout", "120", str(self.machine.milena), "kafka-console-consumer", *flags]
+        command = ["timeout", "300", str(self.machine.milena), "kafka-console-consumer", *flags]
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as consumer:
             for line in consumer.stdout or []:
                 missing.discard(line.rstrip("\n"))

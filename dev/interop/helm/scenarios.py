@@ -76,8 +76,7 @@ def single(release: Release) -> None:
 def combined(release: Release) -> None:
     kubelet = release.kubelet
     release.apply("install", config=QUICK)
-    cluster, voters = release.quorum()
-    assert voters.keys() == {0, 1, 2}
+    assert release.quorum()[1].keys() == {0, 1, 2}
     assert [row[2] for _, row in sorted(release.brokers().items())] == ["zone-0", "zone-1", "zone-2"]
     release.start_load(partitions=10)
     release.passed("install")
@@ -95,6 +94,11 @@ def combined(release: Release) -> None:
     assert release.quorum() == quorum
     release.passed("a killed pod at a new address")
 
+
+def scaling(release: Release) -> None:
+    kubelet = release.kubelet
+    release.apply("install", config=QUICK)
+    release.start_load(partitions=10)
     pods = list(kubelet.pods.values())
     scale(release, 5)
     release.passed("3 to 5 brokers")
@@ -111,6 +115,13 @@ def combined(release: Release) -> None:
     assert release.hosts() == {0, 1, 2} and not any(pod.is_stopping for pod in pods)
     release.passed("rollback to 3 brokers")
 
+
+def lost(release: Release) -> None:
+    kubelet = release.kubelet
+    release.apply("install", config=QUICK)
+    release.start_load(partitions=10)
+    cluster, _ = release.quorum()
+    release.passed("install")
     release.namespace.send("DELETE", "configmaps/milena-cluster")
     replace_volume(release, "milena-0", 0)
     release.passed("pod 0 with an empty volume, after the cluster's ConfigMap was deleted")
@@ -218,6 +229,9 @@ def growing(release: Release) -> None:
     assert release.quorum()[0] != cluster
 
 
+SCENARIOS = {it.__name__: it for it in [single, combined, scaling, lost, separate, growing]}
+
+
 def print_logs(home: Path, scenario: str) -> None:
     for log in sorted(home.glob(f"pods/{scenario}-*/log"), key=lambda log: log.stat().st_mtime)[-8:]:
         print(f"-- {log.parent.name}", *log.read_text().splitlines()[-12:], sep="\n", flush=True)
@@ -243,7 +257,7 @@ def main() -> None:
                     continue
                 release = Release(programs / "helm", machine, Namespace(plane, name))
                 try:
-                    {"single": single, "combined": combined, "separate": separate, "growing": growing}[name](release)
+                    SCENARIOS[name](release)
                 except BaseException:
                     print_logs(home, name)
                     print(*release.kubelet.errors)

@@ -14,7 +14,7 @@ pub fn run() -> Result<(), String> {
 }
 
 pub fn run_all() -> Result<(), String> {
-    scenarios(&["combined", "separate", "growing"])
+    scenarios(&["combined", "scaling", "lost", "separate", "growing"])
 }
 
 /// The namespaces keep all traffic inside the test, and end all of its processes with it.
