@@ -75,31 +75,37 @@ class Release:
 
     def start_load(self, partitions: int) -> None:
         self.tool("kafka-topics", "--create", "--topic", TOPIC, "--partitions", str(partitions))
-        flags = ["--bootstrap-server", self.bootstrap, "--command-config", str(self.client_file), "--topic", TOPIC, "--throughput", "100"]
+        flags = ["--bootstrap-server", self.bootstrap, "--command-config", str(self.client_file), "--topic", TOPIC, "--throughput", "30"]
         with open(self.acknowledgements, "w") as out:
             self.producer = subprocess.Popen([str(self.machine.milena), "kafka-verifiable-producer", *flags], stdout=out, stderr=subprocess.DEVNULL)
 
-    def acknowledged(self) -> set[str]:
+    def acknowledged(self) -> dict[str, str]:
+        """The value that was acknowledged at each partition and offset."""
         lines = self.acknowledgements.read_text().split("\n")[:-1]
         events = [json.loads(line) for line in lines if '"producer_send_success"' in line]
-        return {f"Partition:{it['partition']}\tOffset:{it['offset']}\t{it['value']}" for it in events}
+        records = {f"Partition:{it['partition']}\tOffset:{it['offset']}": str(it["value"]) for it in events}
+        assert len(records) == len(events), "an offset was acknowledged twice"
+        return records
 
     def passed(self, step: str) -> None:
         """Checks that writes succeed, and that every acknowledged record is at its offset."""
         before = len(self.acknowledged())
-        until("more records are acknowledged", lambda: len(self.acknowledged()) > before + 50)
+        until("more records are acknowledged", lambda: len(self.acknowledged()) > before + 30)
         expected = self.acknowledged()
-        missing = set(expected)
+        missing = dict(expected)
         flags = ["--bootstrap-server", self.bootstrap, "--command-config", str(self.client_file), "--topic", TOPIC, "--from-beginning"]
         flags += ["--formatter-property", "print.partition=true", "--formatter-property", "print.offset=true"]
         command = ["timeout", "300", str(self.machine.milena), "kafka-console-consumer", *flags]
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as consumer:
-            for line in consumer.stdout or []:
-                missing.discard(line.rstrip("\n"))
-                if not missing:
-                    break
-            consumer.terminate()
-        assert not missing, f"{len(missing)} acknowledged records are lost, such as {min(missing)!r}"
+            try:
+                for line in consumer.stdout or []:
+                    place, _, value = line.rstrip("\n").rpartition("\t")
+                    assert missing.pop(place, value) == value, f"the acknowledged record at {place!r} was replaced by {value}"
+                    if not missing:
+                        break
+            finally:
+                consumer.terminate()
+        assert not missing, f"the consumer ended before it had read {len(missing)} of {len(expected)} acknowledged records"
         assert not self.kubelet.errors, "\n".join(self.kubelet.errors)
         print(f"  {time.monotonic() - self.began:4.0f} s  {step}: all {len(expected)} acknowledged records are there", flush=True)
 
