@@ -109,7 +109,7 @@ fn remove_brokers(release: &Release, record: &Record, ids: &BTreeSet<i32>) -> Re
     record.set_cordoned(&(&record.cordoned()? | ids))?;
     let mut client = release.broker_client(0..brokers)?;
     milena_client::run(async {
-        let drained = drain(&mut client, &state, ids, throttle).await;
+        let drained = drain(&mut client, ids, throttle).await;
         if drained.is_err() {
             for id in ids {
                 match decommission::cancel(&mut client, *id).await {
@@ -151,10 +151,11 @@ fn check_replication_factors(state: &State, leaving: &BTreeSet<i32>) -> Result<(
 
 async fn drain(
     client: &mut Client,
-    state: &State,
     ids: &BTreeSet<i32>,
     throttle: Option<u64>,
 ) -> Result<(), Failure> {
+    // This also gives the client the addresses of the brokers.
+    let state = State::fetch(client).await?;
     // All are cordoned first, so that no replica moves from one leaving broker to another.
     for id in ids.iter().filter(|id| state.snapshot.is_live(**id)) {
         let (broker, all) = (Resource::Broker(*id), Change::Set("*".into()));
