@@ -200,6 +200,8 @@ def growing(release: Release) -> None:
     release.apply("install", replicas=1, config=QUICK)
     cluster, _ = release.quorum()
     release.start_load(partitions=6)
+    # This also creates the offsets topic with one replica, so that the cluster can shrink again.
+    release.passed("install")
     for brokers in [3, 1, 3]:
         scale(release, brokers)
         assert release.quorum()[1].keys() == set(range(brokers))
