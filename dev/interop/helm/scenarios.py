@@ -250,8 +250,6 @@ def main() -> None:
         # The files disappear with the mount namespace, however the test ends.
         run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", home)
         os.environ["HOME"] = directory
-        # Helm's streaming lists need progress notifications, which old releases of etcd do not send.
-        os.environ["KUBE_FEATURE_WatchListClient"] = "false"
         try:
             plane, machine = ControlPlane(programs, home), Machine(milena, home)
             for name in sys.argv[3:]:
