@@ -18,6 +18,10 @@ UNSTABLE_NOTE = f"{UNSTABLE} The warm-up reached its time limit before this brok
 STANDARD_ROUNDS = 5
 
 
+def _is_stable(measured: dict[str, Any]) -> bool:
+    return bool(measured.get("warm_up", {}).get("stable", True))
+
+
 def _cell(measured: dict[str, Any], metric: Metric, with_range: bool) -> str:
     summary = Summary.of(measured, metric)
     if summary is None:
@@ -25,7 +29,7 @@ def _cell(measured: dict[str, Any], metric: Metric, with_range: bool) -> str:
     text = f"{number(summary.median)} {metric.unit}".strip()
     if with_range and len(measured["rounds"]) > 1:
         text += f" ({number(summary.low)}–{number(summary.high)})"
-    return text if measured.get("warm_up", {}).get("stable", True) else f"{text} {UNSTABLE}"
+    return text if _is_stable(measured) else f"{text} {UNSTABLE}"
 
 
 def _compare(brokers: dict[str, Any], metric: Metric) -> Comparison | None:
@@ -110,6 +114,11 @@ def replace_generated(text: str, generated: str) -> str:
     return replaced
 
 
+def bar_label(row: Row, metric: Metric, brokers: dict[str, Any]) -> str:
+    label = f"{row.title}: {metric.title}"
+    return label if all(map(_is_stable, brokers.values())) else f"{label} {UNSTABLE}"
+
+
 def write(catalog: Sequence[Row], results: Results) -> list[Path]:
     """Rewrites the tables and the chart, and returns their files."""
     rows = [row for row in catalog if row.name in results.rows]
@@ -120,7 +129,7 @@ def write(catalog: Sequence[Row], results: Results) -> list[Path]:
     for path, generate in documents.items():
         path.write_text(replace_generated(path.read_text(), generate(rows, results) if rows else NO_RESULTS))
     bars = [
-        (f"{row.title}: {metric.title}", comparison)
+        (bar_label(row, metric, results.rows[row.name]["brokers"]), comparison)
         for row, metric in _headlines(rows)
         if (comparison := _compare(results.rows[row.name]["brokers"], metric))
     ]

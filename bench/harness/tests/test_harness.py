@@ -86,6 +86,12 @@ class ReportTest(unittest.TestCase):
         self.assertIn("(3 rounds) | 6.00 s (5.00–9.00) † | 2.00 s (2.00–3.00) | 3.0× |", text)
         self.assertIn(report.UNSTABLE_NOTE, text)
 
+    def test_a_bar_is_marked_if_a_broker_was_not_stable(self):
+        row = catalog()[0]
+        for stable in (True, False):
+            label = report.bar_label(row, CPU_PER_GB, {"kafka": measured(5, stable=stable), "milena": measured(2)})
+            self.assertEqual(label.endswith(report.UNSTABLE), not stable)
+
     def test_the_chart_has_a_bar_for_each_ratio(self):
         drawn = chart.svg([("a < b", Comparison(0.2, "worse")), ("c", Comparison(200, "better"))])
         _, loss, gain = ElementTree.fromstring(drawn).findall("{*}rect")
