@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use milena_base::{ErrorCode, Now, Prng, Uuid};
 use milena_config::{GroupSettings, Value};
-use milena_coordinator::{Effect, Owner, Producer, Request, RequestContext, Response};
+use milena_coordinator::{Effect, Owner, Producer, Request, RequestContext, Response, owner_of};
 use milena_group::{
     ConsumerGroupSettings, DeletedTopic, GroupConfig, GroupCoordinator, GroupShared,
     StreamsGroupSettings, Topics, TopicsChanged, TopicsDeleted,
@@ -261,6 +261,10 @@ impl Duties for GroupDuties {
             GroupsEvent::TxnOffsetCommit { asked, txn_check } => {
                 let (to, request) = (asked.caller.to, &asked.request);
                 let producer = (front.shard_of(&request.group_id), request.producer_id);
+                if owner_of(producer.0, self.owner.count) != self.owner.index {
+                    // It was routed before the number of partitions was known. A handoff would lose its verification.
+                    return out.post(GroupsEvent::TxnOffsetCommit { asked, txn_check });
+                }
                 self.txn_check.insert(producer, (to, txn_check));
                 let to = |amends| AnswerTo::Other(GroupsAsker::Producer(to, amends, producer));
                 asked::ask::<GroupsKind, _>(*asked, to, front, now);

@@ -245,7 +245,8 @@ impl Lone {
         self.take(out);
     }
 
-    fn hand_in<R: Request>(&mut self, on: ConnectionId, version: i16, request: &R) -> Outbox {
+    /// Handles a request, and returns its effects without running them.
+    pub fn hand_in<R: Request>(&mut self, on: ConnectionId, version: i16, request: &R) -> Outbox {
         let mut writer = Writer::new();
         request.encode(&mut writer, version).unwrap();
         self.requests += 1;

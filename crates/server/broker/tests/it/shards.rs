@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::Timestamp;
-use milena_broker::{Lane, SurveyEvent};
+use milena_broker::{CoordinatorEvent, Lane, Mailbox, Outbox, Post, SurveyEvent};
 use milena_disk::OsDisk;
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -103,6 +103,28 @@ fn requests_for_many_groups_get_the_same_responses_from_several_mailboxes() {
         });
         assert_eq!(responses[0], responses[1]);
     }
+}
+
+/// Only the partition's own mailbox can attach the transaction's verification to the batch.
+#[test]
+fn a_misrouted_transactional_commit_is_routed_again_instead_of_handed_off() {
+    let mut lone = Lone::start("group.coordinator.threads=3");
+    let request = TxnOffsetCommitRequest {
+        transactional_id: "x".into(),
+        group_id: "g".into(),
+        ..Default::default()
+    };
+    let is_routed_again = |mailbox: &usize| {
+        let on = lone.connect();
+        let Some(Post::Groups(event)) = lone.hand_in(on, 3, &request).posts.pop() else {
+            panic!("the request is for the group coordinator");
+        };
+        let mut out = Outbox::default();
+        lone.parts.groups.shards[*mailbox].step(event, lone.now, &mut out);
+        matches!(&out.posts[..], [Post::Groups(CoordinatorEvent::Own(event))]
+            if format!("{event:?}").starts_with("TxnOffsetCommit"))
+    };
+    assert_eq!((0..3).filter(is_routed_again).count(), 2);
 }
 
 #[test]
