@@ -143,13 +143,15 @@ fn the_groups_of_sharded_coordinators_survive_a_failover() {
 fn settings_of_network_threads_are_applied_or_reported() {
     let home = Home::new()
         .with("num.network.threads", "1")
+        .with("num.io.threads", "1")
         .with("listener.name.plaintext.num.network.threads", "5");
     let node = home.start();
     home.wait_for_log("listener.name.plaintext.num.network.threads has no effect");
     let mut wire = Wire::connect(&node.address);
-    for (value, threads) in [("2", 2), ("4", 2)] {
+    let (network, io) = ("num.network.threads", "num.io.threads");
+    for (key, value, threads) in [(network, "2", 3), (io, "2", 4), (network, "4", 4)] {
         let before = home.log().len();
-        let changed = wire.alter_config(BROKER, "", "num.network.threads", Some(value));
+        let changed = wire.alter_config(BROKER, "", key, Some(value));
         assert_eq!(changed.0, 0, "{changed:?}");
         let line = format!("changed: {threads} threads process requests");
         until(&line, || home.log()[before..].contains(&line).then_some(()));

@@ -59,7 +59,7 @@ impl View {
         self.layers.load_full()
     }
 
-    /// The current number of threads that may execute requests at the same time (`num.network.threads`).
+    /// The current number of threads that may execute requests at the same time.
     pub fn requests_at_once(&self) -> usize {
         let layers = self.layers.load();
         self.settings.threads.requests_at_once(layers.current())

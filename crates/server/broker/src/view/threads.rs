@@ -11,6 +11,7 @@ const FETCHERS: &str = "num.replica.fetchers";
 const CLEANERS: &str = "log.cleaner.threads";
 const GROUPS: &str = "group.coordinator.threads";
 const NETWORK: &str = "num.network.threads";
+const IO: &str = "num.io.threads";
 
 /// The maximum number of threads of one mailbox.
 const SHARDS_MAX: usize = 64;
@@ -45,8 +46,14 @@ fn cleanings(config: &NodeConfig, cores: usize) -> usize {
     explicit(config, CLEANERS).unwrap_or((cores / 8).clamp(1, buffers.clamp(1, 4) as usize))
 }
 
+/// The network threads do the work of both of Apache Kafka's pools. If either key is set, this is their sum.
+fn explicit_network(config: &NodeConfig) -> Option<usize> {
+    let size = |key| config.int(key).max(1) as usize;
+    (config.is_set(NETWORK) || config.is_set(IO)).then(|| size(NETWORK) + size(IO))
+}
+
 fn network(config: &NodeConfig, cores: usize) -> usize {
-    explicit(config, NETWORK).unwrap_or(cores.max(NETWORK_MIN))
+    explicit_network(config).unwrap_or(cores.max(NETWORK_MIN))
 }
 
 /// Limits the number of threads that a key requests, and logs if that changes it.
@@ -67,12 +74,13 @@ impl Threads {
             }
         };
         let groups = explicit(config, GROUPS).unwrap_or((cores / 4).clamp(1, 8));
+        let both = format!("{NETWORK}+{IO}");
         let threads = Threads {
             cores,
             followers: shards(FETCHERS, fetchers(config, cores)),
             cleaners: shards(CLEANERS, cleanings(config, cores)),
             groups: shards(GROUPS, groups),
-            network: limited(NETWORK, network(config, cores), NETWORK_MAX),
+            network: limited(&both, network(config, cores), NETWORK_MAX),
         };
         if config.is_broker() {
             threads.warn_of_network(config);
@@ -95,18 +103,19 @@ impl Threads {
         network(config, self.cores).min(2 * self.network)
     }
 
-    /// Apache Kafka's sample configuration sets the key to 3, but executes requests on other threads.
+    /// Apache Kafka's sample configuration sets both keys, and their sum of 11 is too small for a large machine.
     fn warn_of_network(&self, config: &NodeConfig) {
         let (threads, cores) = (self.requests_at_once(config), self.cores);
-        if config.is_set(NETWORK) && threads < cores {
+        if explicit_network(config).is_some() && threads < cores {
             warn!(
-                "{NETWORK}={} limits requests to {threads} of {cores} cores, because network threads also process \
-                 the requests: remove the key to use all cores",
-                config.int(NETWORK)
+                "{NETWORK}={} and {IO}={} limit requests to {threads} of {cores} cores: remove both keys to use all \
+                 cores",
+                config.int(NETWORK),
+                config.int(IO)
             );
         }
         for key in listener_keys(config) {
-            warn!("{key} has no effect: all listeners share the threads of {NETWORK}");
+            warn!("{key} has no effect: all listeners share the network threads");
         }
     }
 
@@ -134,13 +143,14 @@ impl Threads {
                 );
             }
         }
-        if changed(NETWORK) {
+        let network_changed = explicit_network(before) != explicit_network(after);
+        if network_changed {
             let (count, max) = (self.requests_at_once(after), 2 * self.network);
             info!(
-                "{NETWORK} changed: {count} threads process requests (at most {max} without a restart)"
+                "{NETWORK} or {IO} changed: {count} threads process requests (at most {max} without a restart)"
             );
         }
-        if changed(NETWORK) || !listener_keys(before).eq(listener_keys(after)) {
+        if network_changed || !listener_keys(before).eq(listener_keys(after)) {
             self.warn_of_network(after);
         }
     }
@@ -190,9 +200,21 @@ mod tests {
     #[test]
     fn a_value_that_is_set_wins_even_if_it_is_the_default() {
         let keys = "num.replica.fetchers=1\nlog.cleaner.threads=1\ngroup.coordinator.threads=4\nnum.network.threads=3";
-        assert_eq!(counts(keys, 2), [1, 1, 4, 3]);
-        assert_eq!(counts(keys, 64), [1, 1, 4, 3]);
+        assert_eq!(counts(keys, 2), [1, 1, 4, 11]);
+        assert_eq!(counts(keys, 64), [1, 1, 4, 11]);
         assert_eq!(counts("num.replica.fetchers=1000", 2), [64, 1, 1, 2]);
+    }
+
+    #[test]
+    fn the_network_threads_replace_both_pools_of_apache_kafka() {
+        let network = |keys| Threads::of(&config(keys), 32).network;
+        assert_eq!(network("num.network.threads=3\nnum.io.threads=8"), 11);
+        assert_eq!(network("num.network.threads=1\nnum.io.threads=1"), 2);
+        assert_eq!(network("num.network.threads=6"), 14);
+        assert_eq!(network("num.io.threads=40"), 43);
+        assert_eq!(network("num.io.threads=2147483647"), NETWORK_MAX);
+        let threads = Threads::of(&config(""), 32);
+        assert_eq!(threads.requests_at_once(&config("num.io.threads=16")), 19);
     }
 
     #[test]
@@ -208,7 +230,7 @@ mod tests {
                 threads.requests_at_once(c),
             )
         };
-        assert_eq!(at(&lower), (4, 1, 6));
+        assert_eq!(at(&lower), (4, 1, 14));
         assert_eq!(at(&higher), (6, 4, 32));
     }
 }

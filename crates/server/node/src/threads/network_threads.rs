@@ -2,7 +2,7 @@
 //! without warning: an append waits for a device that hangs, or a batch takes long to decompress. Three rules keep the
 //! other connections served, and they rely only on tokio's documented behavior.
 //!
-//! 1. Executing requests takes a permit. There is one for each core (or `num.network.threads`), and the runtime has one
+//! 1. Executing requests takes a permit. There is one for each core (or as configured), and the runtime has one
 //!    worker more. So one worker is always free to poll sockets and timers.
 //! 2. The thread `watch` adds a permit for each blocked thread. If all workers but one are executing requests, further
 //!    requests run in [`block_in_place`], which moves the worker to another thread.
