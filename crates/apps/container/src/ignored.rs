@@ -183,9 +183,9 @@ mod tests {
             "these variables have no effect: KAFKA_TLS_TYPE, KAFKA_X",
         ];
         assert_eq!(warnings(Image::Bitnami, text), expected);
-        let text = "KAFKA_HEAP_OPTS=-Xmx1g KAFKA_LOG_RETENTION_MS=-1 KAFKA_NODE_ID_COMMAND=a KAFKA_X_COMMAND=b KAFKA_NUM_IO_THREADS=4";
+        let text = "KAFKA_HEAP_OPTS=-Xmx1g KAFKA_LOG_RETENTION_MS=-1 KAFKA_NODE_ID_COMMAND=a KAFKA_X_COMMAND=b KAFKA_QUEUED_MAX_REQUESTS=4";
         let expected = [
-            "these variables have no effect: KAFKA_HEAP_OPTS, KAFKA_NUM_IO_THREADS, KAFKA_X_COMMAND",
+            "these variables have no effect: KAFKA_HEAP_OPTS, KAFKA_QUEUED_MAX_REQUESTS, KAFKA_X_COMMAND",
         ];
         assert_eq!(warnings(Image::Apache, text), expected);
     }
