@@ -6,11 +6,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use milena_protocol::create_partitions_request::CreatePartitionsTopic;
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use milena_protocol::delete_topics_request::DeleteTopicState;
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsPartition;
 use milena_protocol::{
-    DeleteRecordsRequest, DeleteTopicsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse,
+    CreatePartitionsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeLogDirsRequest,
+    DescribeLogDirsResponse,
 };
 use milena_records::{Codec, Limits, batches};
 use tempfile::TempDir;
@@ -297,6 +299,7 @@ fn retention_and_delete_records_remove_objects() {
     bucket.wait_for(&home, 5..5);
     assert_eq!(offset(&node.address, EARLIEST), 5);
     wait_for_metric(&home, "remotelogmetadatacount", 0);
+    assert!(metrics_page(&home).contains("remotelogsizecomputationtime{topic=\"tiered\"} "));
 }
 
 #[test]
@@ -447,6 +450,82 @@ fn a_deleted_metadata_topic_is_recreated_and_no_object_is_deleted() {
     produce(&node.address, 1);
     wait_for_offset(&home, &node.address, LATEST_TIERED, 5);
     assert_eq!(bucket.segments(), Some(Vec::from_iter(0..6)));
+}
+
+#[test]
+fn a_lost_epoch_checkpoint_is_rebuilt_from_the_remote_metadata() {
+    let (bucket, home, mut node) = uploaded(|home| home);
+    let checkpoint = home.data().join("tiered-0/leader-epoch-checkpoint");
+    for round in 0..3 {
+        node.stop();
+        match round {
+            0 => fs::remove_file(&checkpoint).unwrap(),
+            1 => fs::write(&checkpoint, "damaged").unwrap(),
+            _ => assert_eq!(
+                fs::read_to_string(&checkpoint).unwrap().lines().nth(2),
+                Some("0 0")
+            ),
+        }
+        node = home.start();
+        produce(&node.address, 1);
+        wait_for_offset(&home, &node.address, EARLIEST_LOCAL, 6 + round);
+        assert_eq!(offset(&node.address, EARLIEST), 0);
+        // A search by timestamp reads the first remote segment.
+        wait_for_offset(&home, &node.address, 0, 0);
+        assert_eq!(bucket.segments(), Some(Vec::from_iter(0..6 + round)));
+    }
+}
+
+#[test]
+fn no_segment_counts_as_uploaded_while_the_metadata_topic_is_unusable() {
+    let (_bucket, home, node) = uploaded(|home| home);
+    assert_eq!(offset(&node.address, LATEST_TIERED), 4);
+    let request = CreatePartitionsRequest {
+        topics: vec![CreatePartitionsTopic {
+            name: METADATA.into(),
+            count: 4,
+            assignments: None,
+        }],
+        timeout_ms: 10_000,
+        validate_only: false,
+    };
+    let response = Wire::connect(&node.address).call(&request, 3);
+    assert_eq!(response.results[0].error_code, 0);
+    wait_for_offset(&home, &node.address, LATEST_TIERED, -1);
+    assert_eq!(offset(&node.address, EARLIEST), 0);
+}
+
+#[test]
+fn disabling_does_not_delete_what_another_broker_uploads_later() {
+    /// The position of the segment id in a record of this topic.
+    const SEGMENT_ID: usize = 31;
+    let (_bucket, home, node) = uploaded(|home| {
+        home.with(METADATA_PARTITIONS, "1")
+            .with("remote.storage.deletion.enable", "false")
+    });
+    alter(
+        &node.address,
+        TOPIC_CONFIG,
+        "remote.log.delete.on.disable",
+        "true",
+    );
+    alter(
+        &node.address,
+        TOPIC_CONFIG,
+        "remote.storage.enable",
+        "false",
+    );
+    wait_for_metric(&home, "remotedeletelagsegments", 5);
+    let log = fs::read(home.partition_file(METADATA, ".log")).unwrap();
+    let first = batches(log.into()).next().unwrap().unwrap();
+    let record = first.records(Limits::default()).next().unwrap().unwrap();
+    let mut value = record.value.unwrap().to_vec();
+    value[SEGMENT_ID] ^= 1;
+    let records = batch(&[&value], 1, Codec::NONE);
+    let response = Wire::connect(&node.address).produce(METADATA, records, -1);
+    assert_eq!(response.error_code, 0);
+    wait_for_metric(&home, "remotelogmetadatacount", 6);
+    wait_for_metric(&home, "remotedeletelagsegments", 5);
 }
 
 #[test]

@@ -19,6 +19,8 @@ pub(crate) struct Tiers {
     pub remote: Backlog,
     pub copy_lag: Backlog,
     pub delete_lag: Backlog,
+    /// How long the last evaluation of retention took.
+    pub size_time: Duration,
 }
 
 #[derive(Clone, Copy, Debug, Default)]

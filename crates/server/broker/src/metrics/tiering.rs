@@ -55,7 +55,7 @@ static METERS: [Column<Traffic>; 5] = [
     ),
 ];
 
-static GAUGES: [Column<Tiers>; 6] = [
+static GAUGES: [Column<Tiers>; 7] = [
     (
         Family::gauge(
             "kafka_server_brokertopicmetrics_remotecopylagbytes",
@@ -103,6 +103,14 @@ static GAUGES: [Column<Tiers>; 6] = [
             "Remote segments in any state.",
         ),
         |tiers| tiers.remote.segments,
+    ),
+    (
+        Family::gauge(
+            "kafka_server_brokertopicmetrics_remotelogsizecomputationtime",
+            "kafka.server:type=BrokerTopicMetrics,name=RemoteLogSizeComputationTime",
+            "Milliseconds that the last computation of the remote size and its retention took.",
+        ),
+        |tiers| tiers.size_time.as_millis() as u64,
     ),
 ];
 

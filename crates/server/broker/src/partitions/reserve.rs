@@ -267,7 +267,7 @@ impl ReservingDisk {
 enum Use {
     /// Client records and metadata snapshots, which can be large.
     Records,
-    /// Records of coordinators.
+    /// Records of coordinators and of tiered storage, which must record an upload before it can free any space.
     Coordination,
     Other,
 }
@@ -282,6 +282,7 @@ impl Use {
             METADATA_TOPIC if file.ends_with(".part") => Use::Records,
             METADATA_TOPIC => Use::Other,
             _ if !file.contains(".log") => Use::Other,
+            milena_tiered::catalog::TOPIC => Use::Coordination,
             _ if topics::is_internal(topic) => Use::Coordination,
             _ => Use::Records,
         }
@@ -478,6 +479,17 @@ mod tests {
         sim.set_quota(Some(2 * QUOTA));
         records.write_all_at(&[b"x"], end).unwrap();
         assert!(is_kept(&sim), "it is taken back first");
+    }
+
+    #[test]
+    fn a_full_disk_accepts_the_record_of_an_upload() {
+        let (_sim, disk) = disks();
+        let path = Path::new("/data/t-0/00000000000000000000.log");
+        fill(&*disk.open(path, OpenMode::Create).unwrap());
+        let path = Path::new("/data/__remote_log_metadata-7/00000000000000000000.log");
+        disk.create_dir_all(path.parent().unwrap()).unwrap();
+        let metadata = disk.open(path, OpenMode::Create).unwrap();
+        metadata.write_all_at(&[&[1; 8192]], 0).unwrap();
     }
 
     #[test]

@@ -21,6 +21,8 @@ pub(crate) struct ReadKey {
     pub partition: TopicIdPartition,
     pub offset: Offset,
     pub segment: Uuid,
+    /// Where the segment stops being part of the log. An unclean election can lower it while a result is kept.
+    pub end: Offset,
     pub is_read_committed: bool,
 }
 
@@ -115,6 +117,7 @@ mod tests {
             partition: TopicIdPartition::new(Uuid::ONE, 0),
             offset: Offset(offset),
             segment: Uuid::ONE,
+            end: Offset(100),
             is_read_committed: false,
         }
     }

@@ -201,6 +201,7 @@ impl RemoteReads {
             partition: id,
             offset: range.offset,
             segment: segment.id.id,
+            end,
             is_read_committed,
         };
         let downloads = self.downloads();

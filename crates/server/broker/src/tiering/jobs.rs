@@ -172,7 +172,7 @@ impl Manager {
         if is_busy || tracked.upload_backoff.until > now.mono || !self.options.may_upload {
             return None;
         }
-        let (topic, view) = (tracked.topic.clone(), self.refresh(id, out)?);
+        let (topic, view) = (tracked.topic.clone(), self.refresh(id, now, out)?);
         let next = plan::next_upload(
             &view.segments,
             &view.local,

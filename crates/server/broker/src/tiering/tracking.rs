@@ -1,7 +1,8 @@
 //! Follows the partitions that have or may get remote segments, and finds their uploads and deletions.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use milena_base::{
     Epoch, Instant, Now, Offset, Plant, Timestamp, TopicIdPartition, Uuid, planted, reached,
@@ -16,7 +17,7 @@ use tracing::info;
 
 use super::Manager;
 use super::options::Backoff;
-use crate::counts::tiering::Tiers;
+use crate::counts::tiering::{Activity, Tiers};
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 
@@ -51,6 +52,10 @@ pub(super) struct Tracked {
     pub expired_bytes: u64,
     pub upload_backoff: Backoff,
     pub delete_backoff: Backoff,
+    /// The segments that existed when this broker found tiering disabled.
+    purged: Option<BTreeSet<Uuid>>,
+    /// How long the last evaluation of retention took.
+    size_time: Duration,
 }
 
 impl Tracked {
@@ -160,6 +165,8 @@ impl Manager {
                 expired_bytes: 0,
                 upload_backoff: Backoff::default(),
                 delete_backoff: Backoff::default(),
+                purged: None,
+                size_time: Duration::ZERO,
             };
             self.tracked.insert(id, tracked);
         }
@@ -207,6 +214,7 @@ impl Manager {
         let mut ids: Vec<TopicIdPartition> = self.tracked.keys().copied().collect();
         for id in &ids {
             self.untrack(*id);
+            self.forget_uploads(*id);
         }
         ids.extend(
             self.topic
@@ -214,6 +222,15 @@ impl Manager {
                 .filter(|id| self.is_deletion_recorded(*id)),
         );
         self.track(&ids, now);
+    }
+
+    /// Stops local retention, because the metadata may no longer have the segments that it relied on.
+    fn forget_uploads(&self, id: TopicIdPartition) -> Option<()> {
+        let hosted = self.broker.partitions.hosted_open(id)?;
+        let _begun = self.broker.partitions.begin_unless_silent(&hosted)?;
+        hosted
+            .partition
+            .with_log(|log| log.set_highest_remote(None))
     }
 
     /// Activates the partitions whose tickets are reached.
@@ -233,7 +250,7 @@ impl Manager {
             tracked.ticket = None;
             if tracked.is_tiered() {
                 self.broker.remote.catalog.publish(self.remote_log(id));
-                self.refresh(id, out);
+                self.refresh(id, now, out);
                 self.broker.waiting.wake(id, out);
             }
             self.inspect_by(id, now.mono);
@@ -260,7 +277,7 @@ impl Manager {
         };
         tracked.changed_at = now.mono;
         if tracked.is_tiered() {
-            self.refresh(id, out);
+            self.refresh(id, now, out);
         } else if tracked.expired.is_empty() {
             self.inspect_by(id, now.mono);
         }
@@ -296,7 +313,7 @@ impl Manager {
             let mode = tracked.mode;
             self.inspect_by(id, now.mono + self.options.interval);
             match mode {
-                Mode::Follower => drop(self.refresh(id, out)),
+                Mode::Follower => drop(self.refresh(id, now, out)),
                 Mode::Leader(_) => self.inspect_leader(id, now, out),
                 Mode::Disabled(_) => self.expire_all(id, now),
                 Mode::Deleted => self.inspect_deleted(id, now),
@@ -316,7 +333,12 @@ impl Manager {
 
     /// Sets the highest remote offset of a tiered replica. For a leader, also updates the log start and the metrics,
     /// and returns its log.
-    pub(super) fn refresh(&mut self, id: TopicIdPartition, out: &mut Outbox) -> Option<LeaderView> {
+    pub(super) fn refresh(
+        &mut self,
+        id: TopicIdPartition,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Option<LeaderView> {
         let mode = self.tracked.get(&id).filter(|t| t.is_current())?.mode;
         if self.is_purge_unrecorded(id) {
             return None;
@@ -325,12 +347,23 @@ impl Manager {
         let hosted = partitions.hosted(id)?;
         let begun = partitions.begin_unless_silent(&hosted)?;
         // The lock keeps a truncation from coming between the computation and its use.
-        let (mut local, highest_remote) = hosted.partition.with_log(|log| {
+        let (mut local, highest_remote, unknown_below) = hosted.partition.with_log(|log| {
+            let unknown_below = restore_epochs(&hosted, log, &remote);
             let local = local_log(&hosted, log);
             let highest_remote = plan::highest_remote(&remote, &local);
             log.set_highest_remote(highest_remote);
-            (local, highest_remote)
+            (local, highest_remote, unknown_below)
         })?;
+        if let Some(offset) = unknown_below {
+            let error = format!(
+                "{}: its leader-epoch-checkpoint was lost, and the remote metadata does not determine the epochs below \
+                 offset {offset}. As the leader, this replica neither uploads nor deletes, and cannot read those \
+                 records. Stop the broker and copy that file from another replica, or delete the records",
+                hosted.partition.name
+            );
+            self.health.failed(Activity::Upload, &error, now.mono);
+            return None;
+        }
         let Mode::Leader(epoch) = mode else {
             return None;
         };
@@ -366,6 +399,7 @@ impl Manager {
             remote: size(remote.len(), remote.size_bytes()),
             copy_lag: tracked.copy_lag.map_or(Backlog::default(), |_| copy_lag),
             delete_lag: size(tracked.expired.len(), tracked.expired_bytes),
+            size_time: tracked.size_time,
         };
         let mut counts = self.broker.view.counts.tiering.lock();
         counts
@@ -386,7 +420,7 @@ impl Manager {
     }
 
     fn inspect_leader(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
-        let Some(view) = self.refresh(id, out) else {
+        let Some(view) = self.refresh(id, now, out) else {
             return;
         };
         let tracked = &self.tracked[&id];
@@ -405,7 +439,11 @@ impl Manager {
         let unsent = view.segments.iter().filter(is_unsent);
         let unsent_bytes = unsent.map(|segment| u64::from(segment.size)).sum();
         let remote = self.remote_log(id);
+        let began = self.storage.runtime().now().mono;
         let expiry = plan::expire(&remote, &view.local, unsent_bytes, retention, now.wall);
+        if let Some(tracked) = self.tracked.get_mut(&id) {
+            tracked.size_time = self.storage.runtime().now().mono.since(began);
+        }
         if expiry.log_start == view.local.log_start
             || self.raise_log_start(&view.hosted, expiry.log_start, out)
         {
@@ -450,13 +488,17 @@ impl Manager {
 
     fn expire_all(&mut self, id: TopicIdPartition, now: Now) {
         let remote = self.remote_log(id);
-        // A leader that was replaced must not delete the uploads of a successor that has enabled tiering again.
-        let epoch_max = match self.tracked[&id].mode {
-            Mode::Disabled(epoch) => epoch,
-            _ => Epoch(i32::MAX),
-        };
-        let entries = remote.entries(Offset::ZERO);
-        self.set_expired(id, entries.filter(|e| e.last_epoch() <= epoch_max), now);
+        let mut entries: Vec<&Entry> = remote.entries(Offset::ZERO).collect();
+        // A leader that was replaced must not delete the uploads of a successor that has enabled tiering again. Their
+        // epochs alone do not show that, because the successor also uploads records of earlier epochs.
+        if let Some(tracked) = self.tracked.get_mut(&id)
+            && let Mode::Disabled(epoch) = tracked.mode
+        {
+            let all = || entries.iter().map(|entry| entry.id).collect();
+            let purged = tracked.purged.get_or_insert_with(all);
+            entries.retain(|entry| entry.last_epoch() <= epoch && purged.contains(&entry.id));
+        }
+        self.set_expired(id, entries.into_iter(), now);
         if remote.is_empty() {
             self.broker
                 .view
@@ -503,6 +545,22 @@ impl Manager {
             self.topic.write(id, None, vec![value]);
         }
     }
+}
+
+/// Rebuilds the leader epochs of a lost checkpoint. Returns the offset below which they remain unknown, if any.
+fn restore_epochs(hosted: &Hosted, log: &mut Log, remote: &RemoteLog) -> Option<Offset> {
+    if !log.reader().lacks_remote_epochs() {
+        return None;
+    }
+    let lost = plan::lost_epochs(remote, &local_log(hosted, log));
+    for entry in &lost.found {
+        log.restore_epoch(*entry);
+    }
+    if let Some(first) = lost.found.last() {
+        info!(partition = %hosted.partition.name, from = first.start_offset.0,
+            "Rebuilt the lost leader epochs of remote records from their metadata.");
+    }
+    lost.unknown_below
 }
 
 fn local_log(hosted: &Hosted, log: &Log) -> LocalLog {

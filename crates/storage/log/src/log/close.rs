@@ -7,7 +7,6 @@ use std::sync::Arc;
 use milena_base::{Now, Offset};
 use milena_disk::{place, stage};
 
-use crate::checkpoint::format_epochs;
 use crate::error::Fault;
 use crate::log::Log;
 use crate::names::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
@@ -79,7 +78,7 @@ impl Log {
         if self.is_dirty() {
             self.write_last()?;
             if self.epochs_version.is_dirty() {
-                let text = format_epochs(&self.shared.epochs.load());
+                let text = self.epochs_text();
                 small.push((LEADER_EPOCH_CHECKPOINT, text));
             }
             if let (Some(id), false) = (self.topic_id, self.is_id_written) {

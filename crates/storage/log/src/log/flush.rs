@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use milena_base::{Instant, Offset, Plant, planted};
 use milena_disk::replace;
 
-use crate::checkpoint::format_epochs;
 use crate::error::Fault;
 use crate::log::{Log, Shared};
 use crate::names::LEADER_EPOCH_CHECKPOINT;
@@ -105,7 +104,7 @@ impl Log {
     /// records.
     pub(crate) fn write_epochs(&mut self) -> Result<(), Fault> {
         let version = self.epochs_version.current;
-        let text = format_epochs(&self.shared.epochs.load());
+        let text = self.epochs_text();
         let written = write_epochs(&self.shared.env, &text, version, &self.epochs_written);
         self.guard(written)?;
         self.epochs_version.durable = version;
@@ -167,8 +166,7 @@ impl Log {
             let written = self.active.write_indexes();
             self.guard(written)?;
         }
-        let epochs = self.shared.epochs.load();
-        let epochs = (self.epochs_version.is_dirty()).then(|| format_epochs(&epochs));
+        let epochs = (self.epochs_version.is_dirty()).then(|| self.epochs_text());
         Ok(Some(Flush {
             shared: Arc::clone(&self.shared),
             upto,

@@ -94,8 +94,8 @@ struct LogLoader<'a> {
     gaps_allowed_to: Option<Offset>,
     epochs: LeaderEpochs,
     epochs_dirty: bool,
-    /// Where the leader epoch checkpoint begins; 0 if there is no valid one.
-    epochs_start: Offset,
+    /// Where the leader epoch checkpoint begins, if there is a valid one.
+    epochs_start: Option<Offset>,
     producers: Option<ProducerState>,
     recovered: Vec<Offset>,
     /// The last segment that was recovered, if its indexes were rebuilt from the first batch on.
@@ -152,7 +152,7 @@ impl LogLoader<'_> {
             gaps_allowed_to: listing.gaps_allowed_to,
             epochs: LeaderEpochs::default(),
             epochs_dirty: false,
-            epochs_start: Offset::ZERO,
+            epochs_start: None,
             producers: None,
             recovered: Vec::new(),
             rebuilt: None,
@@ -201,7 +201,7 @@ impl LogLoader<'_> {
             .and_then(|bytes| String::from_utf8(bytes).ok())
             .and_then(|text| parse_epochs(&text).ok());
         if let Some(epochs) = parsed {
-            self.epochs_start = epochs.earliest().map_or(Offset::MAX, |e| e.start_offset);
+            self.epochs_start = Some(epochs.earliest().map_or(Offset::MAX, |e| e.start_offset));
             self.epochs = epochs;
             return Ok(());
         }
@@ -246,11 +246,17 @@ impl LogLoader<'_> {
     /// are durable before a local segment is deleted.
     fn start(&self) -> Offset {
         if self.options.tiering.is_some() {
-            let start = self.epochs_start.min(self.local_start());
-            start.max(self.hints.log_start)
+            let start = self.epochs_start.unwrap_or(Offset::ZERO);
+            start.min(self.local_start()).max(self.hints.log_start)
         } else {
             self.local_start()
         }
+    }
+
+    fn tiers(&self, start: Offset, local_start: Offset) -> Tiers {
+        let tiers = Tiers::new(self.options.tiering.is_some(), start, local_start);
+        tiers.set_epochs_lost(self.epochs_start.is_none() && start < local_start);
+        tiers
     }
 
     /// The first offset on the disk. The checkpoint may be older than the last deletion of segments.
@@ -470,7 +476,7 @@ impl LogLoader<'_> {
         let unflushed = Unflushed::at_start(self.snapshots.unsynced(), recovered, is_dir_unsynced);
         let shared = Shared {
             unflushed,
-            tiers: Tiers::new(self.options.tiering.is_some(), start, local_start),
+            tiers: self.tiers(start, local_start),
             env: Arc::clone(&self.env),
             partition,
             segments: ArcSwap::from_pointee(self.segments),

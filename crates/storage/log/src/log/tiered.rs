@@ -15,7 +15,7 @@ use super::recover::replay_to;
 use super::snapshots::read_snapshot;
 use super::{Log, Shared};
 use crate::checkpoint::{format_epochs, parse_epochs};
-use crate::epochs::LeaderEpochs;
+use crate::epochs::{EpochEntry, LeaderEpochs};
 use crate::error::{Fault, Malformed};
 use crate::names::FileKind;
 use crate::producers::{ProducerEntry, ProducerState, format_snapshot, parse_snapshot};
@@ -84,6 +84,8 @@ pub(super) struct Tiers {
     offloaded_to: AtomicI64,
     /// −1 if it is unknown.
     highest_remote: AtomicI64,
+    /// Whether the log was opened with a remote part, but without a valid leader epoch checkpoint.
+    were_epochs_lost: AtomicBool,
 }
 
 impl Tiers {
@@ -97,7 +99,12 @@ impl Tiers {
             is_tiered: AtomicBool::new(is_tiered),
             offloaded_to: AtomicI64::new(offloaded_to),
             highest_remote: AtomicI64::new(-1),
+            were_epochs_lost: AtomicBool::new(false),
         }
+    }
+
+    pub(super) fn set_epochs_lost(&self, are_lost: bool) {
+        self.were_epochs_lost.store(are_lost, Ordering::Release);
     }
 
     /// Records at and above `offset` will be replaced, so their uploads no longer apply.
@@ -110,6 +117,7 @@ impl Tiers {
     pub(super) fn clear(&self) {
         self.offloaded_to.store(0, Ordering::Release);
         self.highest_remote.store(-1, Ordering::Release);
+        self.set_epochs_lost(false);
     }
 }
 
@@ -135,6 +143,14 @@ impl LogReader {
         offset < self.local_start() && offset >= self.log_start()
     }
 
+    /// Whether the leader epochs of remote records are unknown, because their checkpoint was lost.
+    pub fn lacks_remote_epochs(&self) -> bool {
+        let (start, first) = (self.log_start(), self.epochs().earliest());
+        self.shared.tiers.were_epochs_lost.load(Ordering::Acquire)
+            && start < self.local_start()
+            && first.is_none_or(|first| start < first.start_offset)
+    }
+
     /// The last offset that is known to be in remote storage.
     pub fn highest_remote(&self) -> Option<Offset> {
         let offset = Offset(self.shared.tiers.highest_remote.load(Ordering::Acquire));
@@ -157,8 +173,12 @@ impl LogReader {
         Ok(summaries)
     }
 
-    /// The state at the local start offset, for a copy of the local part. `None` if that offset has just changed.
+    /// The state at the local start offset, for a copy of the local part. `None` if that offset has just changed, or
+    /// if the leader epochs are incomplete.
     pub fn remote_state(&self) -> Result<Option<RemoteState>, Fault> {
+        if self.lacks_remote_epochs() {
+            return Ok(None);
+        }
         let (env, end) = (&self.shared.env, self.local_start());
         let producers = read_snapshot(env, end).map_err(|error| env.fault(error))?;
         let mut epochs = LeaderEpochs::clone(&self.epochs());
@@ -178,6 +198,24 @@ impl Log {
         let offset = offset.map_or(Offset::NONE, |offset| offset.min(self.log_end() - 1));
         let highest_remote = &self.shared.tiers.highest_remote;
         highest_remote.store(offset.0, Ordering::Release);
+    }
+
+    /// Adds a leader epoch of remote records, below the known ones. See [`LogReader::lacks_remote_epochs`].
+    pub fn restore_epoch(&mut self, entry: EpochEntry) {
+        self.update_epochs(|epochs| {
+            epochs.learn(entry.epoch, entry.start_offset);
+            true
+        });
+    }
+
+    /// The content of the leader epoch checkpoint. It stays empty while epochs are missing, because the next start
+    /// would raise the log start offset to its first entry.
+    pub(super) fn epochs_text(&self) -> String {
+        if self.reader().lacks_remote_epochs() {
+            String::new()
+        } else {
+            format_epochs(&self.shared.epochs.load())
+        }
     }
 
     /// Whether all records below `end` are in remote storage.
@@ -340,6 +378,7 @@ impl Log {
         let earliest = state.epochs.earliest().map_or(end, |e| e.start_offset);
         let start = earliest.max(self.log_start()).min(end);
         self.delete_all(now)?;
+        shared.tiers.set_epochs_lost(false);
         self.update_epochs(|epochs| {
             epochs.clone_from(&state.epochs);
             epochs.truncate_from_start(start);

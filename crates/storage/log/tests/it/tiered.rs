@@ -6,7 +6,7 @@ use milena_base::{Epoch, Offset, Timestamp};
 use milena_disk::SimDisk;
 use milena_log::checkpoint::parse_epochs;
 use milena_log::{
-    AppendOrigin, Log, LogOptions, ReadError, RemoteState, Tiering, parse_offset_index,
+    AppendOrigin, EpochEntry, Log, LogOptions, ReadError, RemoteState, Tiering, parse_offset_index,
     parse_snapshot, parse_time_index, parse_txn_index,
 };
 
@@ -243,4 +243,32 @@ fn a_crash_at_any_step_of_starting_from_remote_storage_leaves_a_consistent_log()
         }
     }
     panic!("the start never completed");
+}
+
+#[test]
+fn a_lost_epoch_checkpoint_does_not_raise_the_log_start_at_any_later_start() {
+    let home = Home::simulated(&SimDisk::new(1), tiered());
+    let mut log = filled(&home);
+    expire(&mut log, Some(19));
+    log.close_cleanly(at(0)).unwrap();
+    let checkpoint = home.dir().join("leader-epoch-checkpoint");
+    home.disk.remove_file(&checkpoint).unwrap();
+    for _ in 0..2 {
+        let log = home.open_new();
+        assert_eq!(offsets(&log), [0, 20, 30]);
+        assert!(log.reader().lacks_remote_epochs());
+        assert_eq!(log.reader().remote_state().unwrap(), None);
+        log.close_cleanly(at(0)).unwrap();
+    }
+    let mut log = home.open_new();
+    for epoch in [1, 0] {
+        log.restore_epoch(EpochEntry {
+            epoch: Epoch(epoch),
+            start_offset: Offset(10 * i64::from(epoch)),
+        });
+    }
+    log.close_cleanly(at(0)).unwrap();
+    let reader = home.open_new().reader();
+    assert!(!reader.lacks_remote_epochs());
+    assert_eq!(reader.epoch_for(Offset(15)), Some(Epoch(1)));
 }

@@ -101,6 +101,16 @@ impl Entry {
         runs.filter(|(_, first, last)| first <= last)
     }
 
+    /// The epoch of the record at `offset`, with its first offset in this segment.
+    pub fn epoch_at(&self, offset: Offset) -> Option<EpochEntry> {
+        let mut runs = self.runs();
+        let (epoch, start_offset, _) = runs.find(|run| (run.1..=run.2).contains(&offset))?;
+        Some(EpochEntry {
+            epoch,
+            start_offset,
+        })
+    }
+
     /// Whether all records of this segment, from the first of `epochs` on, are records of that log.
     pub fn is_in_lineage(&self, epochs: &LeaderEpochs, log_end: Offset) -> bool {
         let Some(earliest) = epochs.earliest().map(|entry| entry.start_offset) else {

@@ -107,7 +107,9 @@ fn is_unneeded(entry: &Entry, remote: &RemoteLog, local: &LocalLog, log_start: O
     let precedes_history = local.epochs.earliest().is_some_and(|earliest| {
         earliest.start_offset <= log_start && entry.last_epoch() < earliest.epoch
     });
-    if entry.end < log_start || precedes_history {
+    // A replica that is elected with an empty disk starts again at offset 0. The earlier segments may be the only copy
+    // of their records, so they stay until retention first applies to the new log.
+    if entry.end < log_start || (precedes_history && log_start > Offset::ZERO) {
         return true;
     }
     match entry.state {

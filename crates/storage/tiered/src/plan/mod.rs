@@ -4,6 +4,7 @@
 //! record from the log start on is in a local segment or in a finished remote segment.
 
 mod copy;
+mod epochs;
 mod expire;
 #[cfg(test)]
 mod tests;
@@ -13,6 +14,7 @@ use milena_log::LeaderEpochs;
 
 use crate::{RemoteLog, SegmentState};
 pub use copy::{Backlog, CopyLag, backlog, next_upload, segment_epochs};
+pub use epochs::{LostEpochs, lost_epochs};
 pub use expire::{Expiry, Retention, expire};
 
 /// The state of a replica's log.

@@ -123,6 +123,39 @@ fn a_replaced_leader_keeps_the_segments_of_its_successor() {
     assert_eq!(unneeded(&remote, &local(200, 200, 300, &[(3, 0)])), [0; 0]);
 }
 
+#[test]
+fn a_leader_with_an_empty_disk_does_not_delete_the_remote_log() {
+    let remote = log_of(&hundreds(3));
+    assert_eq!(unneeded(&remote, &local(0, 0, 0, &[(1, 0)])), [0; 0]);
+}
+
+fn lost(segments: &[SegmentMetadata], log: &LocalLog) -> (Vec<(i32, i64)>, Option<i64>) {
+    let lost = lost_epochs(&log_of(segments), log);
+    let found = lost.found.iter().map(|e| (e.epoch.0, e.start_offset.0));
+    (found.collect(), lost.unknown_below.map(|offset| offset.0))
+}
+
+#[test]
+fn lost_epochs_follow_the_history_of_the_local_records() {
+    let mut segments = hundreds(3);
+    segments.push(segment(9, 100, 199, &[(0, 100), (2, 150)]));
+    let elected = local(20, 200, 250, &[(2, 200)]);
+    assert_eq!(lost(&segments, &elected), (vec![(2, 150), (0, 20)], None));
+    let other = local(0, 200, 250, &[(1, 200)]);
+    assert_eq!(lost(&segments, &other), (vec![(0, 0)], None));
+    assert_eq!(lost(&segments[1..], &other), (vec![(0, 100)], None));
+}
+
+#[test]
+fn lost_epochs_are_not_guessed_across_a_gap_or_between_two_histories() {
+    let mut segments = hundreds(3);
+    let log = local(0, 300, 350, &[(3, 300)]);
+    let with_gap = [segments[0].clone(), segments[2].clone()];
+    assert_eq!(lost(&with_gap, &log), (vec![(0, 200)], Some(200)));
+    segments.push(segment(9, 200, 299, &[(0, 200), (2, 250)]));
+    assert_eq!(lost(&segments, &log), (vec![], Some(300)));
+}
+
 /// The log has epochs 0, 2 and 4. The other history diverges from it at offset 60.
 const OWN: [(i32, i64); 3] = [(0, 0), (2, 60), (4, 130)];
 const OTHER: [(i32, i64); 3] = [(0, 0), (1, 80), (3, 120)];
