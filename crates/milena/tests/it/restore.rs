@@ -339,6 +339,57 @@ fn records_offsets_and_metadata_return_after_the_disk_is_lost() {
 }
 
 #[test]
+fn a_separate_controller_and_a_broker_with_two_directories_are_restored() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_home, node) = filled(bucket.path());
+    wait_for_backup(bucket.path());
+    node.kill();
+    let heartbeat = files(bucket.path())
+        .into_keys()
+        .find(|path| path.ends_with("heartbeats/1"));
+    fs::write(heartbeat.unwrap(), "0 1000").unwrap();
+
+    let ports = free_ports::<1>();
+    let [controller, broker] = [(1, "controller"), (2, "broker")].map(|(id, roles)| {
+        with_backups(home(id, roles, &ports), bucket.path()).with(
+            "controller.quorum.bootstrap.servers",
+            &format!("127.0.0.1:{}", ports[0]),
+        )
+    });
+    let dirs = ["first", "second"].map(|name| broker.path().join(name).display().to_string());
+    let homes = [controller, broker.with("log.dirs", &dirs.join(","))];
+    refused(&homes[0], &[], "with separate controllers");
+    for home in &homes {
+        let printed = restored(home, &["--brokers", "2"]);
+        assert!(
+            printed.contains("after its heartbeats stopped"),
+            "{printed}"
+        );
+    }
+    let nodes = start_all(&homes);
+    let address = &nodes[1].address;
+    let mut wire = Wire::connect(address);
+    for (topic, end) in [("tiered", 28), ("table", 30)] {
+        until("a leader", || {
+            (wire.list_offset(topic, 0, -1).2 == end).then_some(())
+        });
+        assert_eq!(
+            read(&mut wire, topic).0,
+            Vec::from_iter((0..end).map(value))
+        );
+        write(&mut wire, topic, end..40);
+    }
+    let printed = until("the doctor checks the uploads", || {
+        let (_, printed) = milena(&["doctor", "--bootstrap-server", address]);
+        (!printed.contains("did not report its uploads")).then_some(printed)
+    });
+    assert!(
+        printed.contains("remote.storage.deletion.enable is false on broker 2"),
+        "{printed}"
+    );
+}
+
+#[test]
 fn a_transaction_whose_marker_was_not_uploaded_is_aborted() {
     let bucket = tempfile::tempdir().unwrap();
     let home = with_backups(Home::new(), bucket.path());

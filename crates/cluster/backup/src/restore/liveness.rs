@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use milena_base::Timestamp;
 use milena_tiered::RemoteStorage;
 
 use super::{Plan, refuse};
@@ -11,16 +12,22 @@ use crate::layout::{Layout, list};
 
 /// An older heartbeat needs no second look. This allows for clocks that differ.
 const RECENT_MS: i64 = 3_600_000;
+/// An upload may follow the last heartbeat by this much, because of its period and of clocks that differ.
+const UNOBSERVED_MS: i64 = 120_000;
 /// Added to two periods, for a slow store.
 const MARGIN: Duration = Duration::from_secs(2);
 
+/// A damaged heartbeat is `None`. It must not prevent a restore, and a running broker replaces it.
 pub(super) async fn heartbeats(
     storage: &RemoteStorage,
     layout: &Layout,
-) -> Result<Vec<Heartbeat>, Error> {
+) -> Result<Vec<Option<Heartbeat>>, Error> {
     let mut heartbeats = Vec::new();
     for object in list(storage, &layout.heartbeats_dir()).await? {
-        heartbeats.push(Heartbeat::read(storage, &object.key).await?);
+        heartbeats.push(match Heartbeat::read(storage, &object.key).await {
+            Err(error) if error.is_damage() => None,
+            read => Some(read?),
+        });
     }
     Ok(heartbeats)
 }
@@ -28,13 +35,7 @@ pub(super) async fn heartbeats(
 /// Waits for two periods after a recent heartbeat, and fails if there is another.
 pub(super) async fn require_stopped(storage: &RemoteStorage, plan: &Plan) -> Result<(), Error> {
     let now = storage.runtime().now().wall;
-    let recent = plan
-        .heartbeats
-        .iter()
-        .filter(|heartbeat| now.0.saturating_sub(heartbeat.time.0) < RECENT_MS);
-    if let Some(period) = recent.map(|heartbeat| heartbeat.period).max() {
-        storage.runtime().sleep(2 * period + MARGIN).await;
-    }
+    storage.runtime().sleep(wait(&plan.heartbeats, now)).await;
     if heartbeats(storage, &plan.layout).await? == plan.heartbeats {
         return Ok(());
     }
@@ -42,4 +43,51 @@ pub(super) async fn require_stopped(storage: &RemoteStorage, plan: &Plan) -> Res
         "cluster {} is still writing to this bucket: stop it, or restore a copy with --read-only",
         plan.cluster_id
     ))
+}
+
+fn wait(heartbeats: &[Option<Heartbeat>], now: Timestamp) -> Duration {
+    let period = |heartbeat: &Option<Heartbeat>| match heartbeat {
+        Some(heartbeat) => {
+            (now.0.saturating_sub(heartbeat.time.0) < RECENT_MS).then_some(heartbeat.period)
+        }
+        None => Some(Heartbeat::PERIOD_MAX),
+    };
+    let longest = heartbeats.iter().filter_map(period).max();
+    longest.map_or(Duration::ZERO, |period| 2 * period + MARGIN)
+}
+
+/// Heartbeats stop when backups are disabled. A later upload shows that the cluster continued without them.
+pub(super) fn ran_unobserved(
+    last_heartbeat: Option<Timestamp>,
+    last_upload: Option<Timestamp>,
+) -> bool {
+    last_upload.is_some_and(|upload| {
+        last_heartbeat.is_none_or(|time| upload.0.saturating_sub(time.0) > UNOBSERVED_MS)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_recent_or_damaged_heartbeat_needs_a_second_look() {
+        let heartbeat = Some(Heartbeat {
+            time: Timestamp(0),
+            period: Duration::from_secs(1),
+        });
+        assert_eq!(wait(&[heartbeat], Timestamp(5)), Duration::from_secs(4));
+        assert_eq!(wait(&[heartbeat], Timestamp(RECENT_MS)), Duration::ZERO);
+        assert_eq!(
+            wait(&[heartbeat, None], Timestamp(RECENT_MS)),
+            Duration::from_secs(22)
+        );
+    }
+
+    #[test]
+    fn an_upload_long_after_the_last_heartbeat_is_noticed() {
+        let at = |ms| Some(Timestamp(ms));
+        assert!(ran_unobserved(at(0), at(UNOBSERVED_MS + 1)) && ran_unobserved(None, at(0)));
+        assert!(!ran_unobserved(at(0), at(10_000)) && !ran_unobserved(at(0), None));
+    }
 }

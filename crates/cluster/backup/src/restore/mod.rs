@@ -17,14 +17,16 @@ use milena_config::NodeConfig;
 use milena_disk::Disk;
 use milena_log::LogDir;
 use milena_log::meta_properties::MetaProperties;
-use milena_metadata::ConfigResource;
-use milena_node_dirs::recovery::RestoredQuorum;
+use milena_metadata::{ConfigResource, Image};
+use milena_node_dirs::recovery::{REMOTE_DELETION, RestoredQuorum};
 use milena_protocol::{ConfigRecord, MetadataRecord};
 use milena_tiered::RemoteStorage;
 
 pub use plan::{PartitionPlan, Plan, Source};
 
 use crate::Error;
+
+const READ_ONLY: &str = "remote.storage.read.only";
 
 /// What the operator has chosen.
 #[derive(Clone, Debug)]
@@ -129,19 +131,7 @@ pub async fn restore(
     let now = storage.runtime().now().wall;
     if let Some(quorum) = quorum {
         let mut image = assignment::assign(plan, &target.brokers)?;
-        let settings = [
-            ("remote.storage.deletion.enable", false),
-            ("remote.storage.read.only", target.is_read_only),
-        ];
-        for (key, value) in settings {
-            let record = MetadataRecord::Config(ConfigRecord {
-                resource_type: ConfigResource::BROKER,
-                resource_name: "".into(),
-                name: key.into(),
-                value: Some(value.to_string().into()),
-            });
-            image.replay(&record).map_err(Error::local)?;
-        }
+        protect_bucket(&mut image, target.is_read_only)?;
         quorum
             .write(disk, image, target.brokers[0], now)
             .map_err(Error::local)?;
@@ -154,6 +144,34 @@ pub async fn restore(
             directory_id: Some(id),
         };
         dir.write_meta(meta, now).map_err(Error::local)?;
+    }
+    Ok(())
+}
+
+/// Disables deletions, and for a copy all writes. The values of single brokers would override these, so they are
+/// removed. Writes are never enabled here, because that would override a properties file that disables them.
+fn protect_bucket(image: &mut Image, is_read_only: bool) -> Result<(), Error> {
+    let record = |broker: &str, key: &'static str, value: Option<&'static str>| {
+        MetadataRecord::Config(ConfigRecord {
+            resource_type: ConfigResource::BROKER,
+            resource_name: broker.to_owned().into(),
+            name: key.into(),
+            value: value.map(Into::into),
+        })
+    };
+    let mut records = Vec::new();
+    for (resource, _) in image.configs.iter() {
+        if resource.kind == ConfigResource::BROKER {
+            records
+                .extend([REMOTE_DELETION, READ_ONLY].map(|key| record(&resource.name, key, None)));
+        }
+    }
+    records.push(record("", REMOTE_DELETION, Some("false")));
+    if is_read_only {
+        records.push(record("", READ_ONLY, Some("true")));
+    }
+    for record in &records {
+        image.replay(record).map_err(Error::local)?;
     }
     Ok(())
 }
@@ -186,4 +204,46 @@ fn lock_empty_dirs(disk: &Arc<dyn Disk>, config: &NodeConfig) -> Result<Vec<LogD
         }
     };
     paths.iter().map(lock).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The dynamic configs that are restored if broker 1 had values of its own.
+    fn restored(is_read_only: bool) -> Vec<(String, &'static str, String)> {
+        let mut image = Image::default();
+        for (key, value) in [(READ_ONLY, "false"), (REMOTE_DELETION, "true")] {
+            let record = MetadataRecord::Config(ConfigRecord {
+                resource_type: ConfigResource::BROKER,
+                resource_name: "1".into(),
+                name: key.into(),
+                value: Some(value.into()),
+            });
+            image.replay(&record).unwrap();
+        }
+        protect_bucket(&mut image, is_read_only).unwrap();
+        let mut found = Vec::new();
+        for (resource, _) in image.configs.iter() {
+            for key in [REMOTE_DELETION, READ_ONLY] {
+                let value = image.configs.value(resource, key);
+                found
+                    .extend(value.map(|value| (resource.name.to_string(), key, value.to_string())));
+            }
+        }
+        found
+    }
+
+    #[test]
+    fn no_restored_config_allows_a_write_or_a_deletion() {
+        let default = |key, value: &str| (String::new(), key, value.to_owned());
+        assert_eq!(
+            restored(true),
+            [
+                default(REMOTE_DELETION, "false"),
+                default(READ_ONLY, "true")
+            ]
+        );
+        assert_eq!(restored(false), [default(REMOTE_DELETION, "false")]);
+    }
 }

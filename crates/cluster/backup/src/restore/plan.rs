@@ -23,7 +23,7 @@ pub struct Plan {
     /// Sentences about damaged or missing objects.
     pub warnings: Vec<String>,
     pub(super) layout: Layout,
-    pub(super) heartbeats: Vec<Heartbeat>,
+    pub(super) heartbeats: Vec<Option<Heartbeat>>,
 }
 
 /// Where a partition's records come from.
@@ -68,12 +68,28 @@ impl Plan {
         };
         plan.image = plan.newest_metadata(storage).await?;
         plan.add_partitions(storage).await?;
+        let segments = plan
+            .partitions
+            .values()
+            .flat_map(|partition| &partition.segments);
+        let last_upload = segments.map(|segment| segment.event_timestamp).max();
+        if liveness::ran_unobserved(plan.last_heartbeat(), last_upload) {
+            plan.warnings.push(
+                "The cluster uploaded segments after its heartbeats stopped, so it may still be running with backups \
+                 disabled. Make sure that it is stopped before you start the restored one."
+                    .into(),
+            );
+        }
         Ok(plan)
     }
 
     /// When the cluster was last known to be running.
     pub fn last_heartbeat(&self) -> Option<Timestamp> {
-        self.heartbeats.iter().map(|heartbeat| heartbeat.time).max()
+        self.heartbeats
+            .iter()
+            .flatten()
+            .map(|heartbeat| heartbeat.time)
+            .max()
     }
 
     async fn newest_metadata(&mut self, storage: &RemoteStorage) -> Result<Image, Error> {
@@ -149,6 +165,17 @@ impl Plan {
                 }
                 self.partitions.insert(id, plan);
             }
+        }
+        let unknown = self
+            .partitions
+            .keys()
+            .filter(|id| !positions.contains_key(*id))
+            .count();
+        if unknown > 0 {
+            self.warnings.push(format!(
+                "The backup lacks the offsets of {unknown} of the partitions: their deleted records may return, and \
+                 their lost offsets are not counted."
+            ));
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 
 mod logs;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,6 +65,28 @@ struct Writer<H> {
 /// For each log, when its backup was last known to be complete, and up to which offset.
 type Progress = BTreeMap<TopicIdPartition, (Timestamp, Offset)>;
 
+/// The partitions that this broker led at a metadata offset.
+#[derive(Default)]
+struct Leadership {
+    offset: Option<Offset>,
+    led: BTreeSet<TopicIdPartition>,
+}
+
+impl Leadership {
+    /// Whether the broker leads a partition that it did not lead at the previous call.
+    fn has_grown(
+        &mut self,
+        offset: Offset,
+        led: impl FnOnce() -> BTreeSet<TopicIdPartition>,
+    ) -> bool {
+        if self.offset.replace(offset) == Some(offset) {
+            return false;
+        }
+        let before = std::mem::replace(&mut self.led, led());
+        !self.led.is_subset(&before)
+    }
+}
+
 /// Starts the tasks that write backups and heartbeats. They run until the runtime of `storage` stops.
 pub fn run(host: impl Host + 'static, storage: Arc<RemoteStorage>, cluster_id: &str, node: i32) {
     let runtime = storage.runtime().clone();
@@ -121,12 +143,17 @@ impl<H: Host> Writer<H> {
         let runtime = self.storage.runtime();
         let mut progress = Progress::new();
         let (mut last_start, mut wait_max) = (runtime.now().mono, Duration::ZERO);
+        let mut leadership = Leadership::default();
         loop {
             runtime.sleep(TICK).await;
             let (Some(settings), image) = (self.host.settings(), self.host.image()) else {
                 continue;
             };
             let now = runtime.now().mono;
+            // The former leader's next backup drops the partition's offsets, so they must not wait for the interval.
+            if leadership.has_grown(image.provenance.offset, || self.led_ids(&image)) {
+                wait_max = wait_max.min(RETRY_INTERVAL);
+            }
             if now.since(last_start) < settings.interval.min(wait_max)
                 || self.rank(&image).is_none()
             {
@@ -181,6 +208,13 @@ impl<H: Host> Writer<H> {
         progress.retain(|id, _| positions.contains_key(id));
         let key = format!("{}{}", self.layout.positions_dir(), self.node);
         result.and(blobs::write_positions(&self.storage, &key, time, &positions).await)
+    }
+
+    fn led_ids(&self, image: &Image) -> BTreeSet<TopicIdPartition> {
+        self.led_partitions(image)
+            .into_iter()
+            .map(|(id, _)| id)
+            .collect()
     }
 
     fn led_partitions<'a>(&self, image: &'a Image) -> Vec<(TopicIdPartition, &'a str)> {
@@ -244,4 +278,26 @@ fn has_tiered_topic(image: &Image) -> bool {
         .topics
         .iter()
         .any(|topic| crate::is_tiered(image, &topic.name))
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_base::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn only_a_newly_led_partition_causes_an_early_backup() {
+        let mut leadership = Leadership::default();
+        let mut has_grown = |offset, indexes: &[i32]| {
+            let id = |index: &i32| TopicIdPartition {
+                topic_id: Uuid::ONE,
+                partition: *index,
+            };
+            leadership.has_grown(Offset(offset), || indexes.iter().map(id).collect())
+        };
+        assert!(has_grown(1, &[0, 1]));
+        assert!(!has_grown(1, &[0, 1]) && !has_grown(2, &[0, 1]) && !has_grown(3, &[0]));
+        assert!(has_grown(4, &[1]));
+    }
 }
