@@ -33,6 +33,10 @@ impl Configs {
         self.value(key)?.trim().parse().ok()
     }
 
+    pub fn boolean(&self, key: &str) -> Option<bool> {
+        self.value(key)?.trim().to_ascii_lowercase().parse().ok()
+    }
+
     /// The value that is set at a level, spelled as it was set.
     pub fn set_at(&self, level: Level, key: &str) -> Option<&str> {
         let entry = self.0.get(key)?;

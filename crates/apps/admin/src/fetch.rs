@@ -12,8 +12,8 @@ use milena_protocol::describe_quorum_request::{PartitionData, TopicData};
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_protocol::{
     ApiKey, DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest,
-    DescribeLogDirsRequest, DescribeQuorumRequest, ListPartitionReassignmentsRequest,
-    MetadataResponse, Request, Str,
+    DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeQuorumRequest,
+    ListPartitionReassignmentsRequest, MetadataResponse, Request, Str,
 };
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant};
@@ -21,7 +21,8 @@ use tokio::time::{Duration, Instant};
 use crate::configs::{BROKER, Configs, TOPIC};
 use crate::reassignments::{self, Reassignments};
 use crate::snapshot::{
-    Broker, Fetched, LogDir, Partition, Quorum, Snapshot, StoredReplica, TOPIC_KEYS, Topic,
+    Broker, Fetched, LogDir, Partition, Quorum, RemoteFailure, Snapshot, StoredReplica, TOPIC_KEYS,
+    Topic,
 };
 
 /// The first version of DescribeCluster that lists fenced brokers.
@@ -151,11 +152,20 @@ async fn broker(
         is_fenced: member.is_fenced,
         reached: connection.map(drop),
         configs,
-        log_dirs,
+        remote_failure: log_dirs.as_ref().ok().and_then(remote_failure),
+        log_dirs: log_dirs.map(|response| response.results.into_iter().map(log_dir).collect()),
     }
 }
 
-async fn log_dirs(connection: &Connection, deadline: Instant) -> Fetched<Vec<LogDir>> {
+fn remote_failure(response: &DescribeLogDirsResponse) -> Option<RemoteFailure> {
+    let error = response.remote_storage_error.as_deref();
+    Some(RemoteFailure {
+        duration_ms: response.remote_storage_outage_ms.try_into().ok()?,
+        last_error: error.unwrap_or("Unknown error").to_owned(),
+    })
+}
+
+async fn log_dirs(connection: &Connection, deadline: Instant) -> Fetched<DescribeLogDirsResponse> {
     let response = call(
         connection,
         &DescribeLogDirsRequest { topics: None },
@@ -163,7 +173,7 @@ async fn log_dirs(connection: &Connection, deadline: Instant) -> Fetched<Vec<Log
     )
     .await?;
     Error::check(response.error_code, None)?;
-    Ok(response.results.into_iter().map(log_dir).collect())
+    Ok(response)
 }
 
 fn log_dir(dir: DescribeLogDirsResult) -> LogDir {
@@ -171,6 +181,7 @@ fn log_dir(dir: DescribeLogDirsResult) -> LogDir {
         topic.partitions.iter().map(|partition| StoredReplica {
             partition: (topic.name.to_string(), partition.partition_index),
             bytes: partition.partition_size.max(0) as u64,
+            pending_upload_bytes: partition.pending_upload_size.try_into().ok(),
             is_future: partition.is_future_key,
         })
     });
@@ -319,4 +330,46 @@ async fn quorum(connection: &Connection, deadline: Instant) -> Fetched<Quorum> {
         observers: partition.observers,
         nodes: response.nodes,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::describe_log_dirs_response::{
+        DescribeLogDirsPartition, DescribeLogDirsTopic,
+    };
+
+    use super::*;
+
+    #[test]
+    fn the_size_that_the_balancer_uses_excludes_remote_segments() {
+        let tiered = DescribeLogDirsPartition {
+            partition_size: 10,
+            remote_size: 9_000,
+            pending_upload_size: 4,
+            ..Default::default()
+        };
+        let dir = log_dir(DescribeLogDirsResult {
+            topics: vec![DescribeLogDirsTopic {
+                name: "t".into(),
+                partitions: vec![tiered, DescribeLogDirsPartition::default()],
+            }],
+            ..Default::default()
+        });
+        let sizes = dir
+            .replicas
+            .iter()
+            .map(|replica| (replica.bytes, replica.pending_upload_bytes));
+        assert_eq!(Vec::from_iter(sizes), [(10, Some(4)), (0, None)]);
+    }
+
+    #[test]
+    fn an_error_is_a_failure_only_until_the_outage_ends() {
+        let mut response = DescribeLogDirsResponse {
+            remote_storage_error: Some("refused".into()),
+            ..Default::default()
+        };
+        assert_eq!(remote_failure(&response), None);
+        response.remote_storage_outage_ms = 0;
+        assert_eq!(remote_failure(&response).unwrap().last_error, "refused");
+    }
 }

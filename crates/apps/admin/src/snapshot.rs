@@ -16,12 +16,16 @@ use crate::reassignments::Reassignments;
 pub type Fetched<T> = Result<T, Error>;
 
 /// The topic configs that a snapshot contains. All of them would be too large for a cluster with many topics.
-pub const TOPIC_KEYS: [&str; 7] = [
+pub const TOPIC_KEYS: [&str; 11] = [
     "min.insync.replicas",
     "cleanup.policy",
     "retention.bytes",
     "retention.ms",
     "unclean.leader.election.enable",
+    "segment.bytes",
+    "remote.storage.enable",
+    "remote.log.copy.disable",
+    "remote.copy.lag.ms",
     crate::throttles::LEADER_REPLICAS,
     crate::throttles::FOLLOWER_REPLICAS,
 ];
@@ -56,6 +60,14 @@ pub struct Broker {
     pub reached: Fetched<()>,
     pub configs: Fetched<Configs>,
     pub log_dirs: Fetched<Vec<LogDir>>,
+    /// A failure of tiered storage or of backups that has not ended. Apache Kafka never reports one.
+    pub remote_failure: Option<RemoteFailure>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RemoteFailure {
+    pub duration_ms: u64,
+    pub last_error: String,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -75,7 +87,10 @@ pub struct LogDir {
 #[derive(Clone, Debug, Default)]
 pub struct StoredReplica {
     pub partition: TopicPartition,
+    /// The size on the local disk, without remote segments.
     pub bytes: u64,
+    /// The bytes of closed segments that are not uploaded yet. Only a Milena leader of a tiered partition reports them.
+    pub pending_upload_bytes: Option<u64>,
     /// Whether this is the copy that a move between log directories is writing.
     pub is_future: bool,
 }

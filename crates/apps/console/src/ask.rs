@@ -69,6 +69,32 @@ pub async fn directories(
     described.collect()
 }
 
+/// A partition's bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Size {
+    /// On the disk of its largest replica.
+    pub local: i64,
+    /// In remote storage, if the partition is tiered and its leader reports it.
+    pub remote: Option<i64>,
+}
+
+/// The size of each partition that a broker reported, by topic and index.
+pub fn sizes(directories: &Directories) -> BTreeMap<(&str, i32), Size> {
+    let mut sizes: BTreeMap<_, Size> = BTreeMap::new();
+    let dirs = directories.values().flatten().flatten();
+    for topic in dirs.flat_map(|dir| &dir.topics) {
+        for partition in &topic.partitions {
+            let key = (topic.name.as_str(), partition.partition_index);
+            let size = sizes.entry(key).or_default();
+            size.local = size.local.max(partition.partition_size);
+            size.remote = size
+                .remote
+                .max(Some(partition.remote_size).filter(|bytes| *bytes >= 0));
+        }
+    }
+    sizes
+}
+
 /// A topic's name and a partition's index.
 pub type Partition = (Str, i32);
 

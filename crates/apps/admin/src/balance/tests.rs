@@ -33,7 +33,7 @@ fn cluster(brokers: i32, assignment: &[&[i32]]) -> Snapshot {
         let stored = stored.map(|(_, index)| StoredReplica {
             partition: ("t".into(), index),
             bytes: GIB,
-            is_future: false,
+            ..StoredReplica::default()
         });
         let dir = LogDir {
             path: "/a".into(),
@@ -49,6 +49,7 @@ fn cluster(brokers: i32, assignment: &[&[i32]]) -> Snapshot {
             reached: Ok(()),
             configs: Ok(Configs::default()),
             log_dirs: Ok(vec![dir]),
+            remote_failure: None,
         }
     };
     let partition = |replicas: &[i32]| Partition {

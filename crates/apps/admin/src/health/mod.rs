@@ -7,6 +7,7 @@ mod brokers;
 mod disks;
 mod quorum;
 mod reassignments;
+mod remote_storage;
 mod replication;
 mod report;
 mod safe_to_stop;
@@ -48,4 +49,5 @@ pub fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report)
     replication::check(snapshot, command, report);
     reassignments::check(snapshot, command, report);
     disks::check(snapshot, command, report);
+    remote_storage::check(snapshot, command, report);
 }

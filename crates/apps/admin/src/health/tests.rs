@@ -7,7 +7,9 @@ use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
 use super::*;
 use crate::configs::Configs;
 use crate::reassignments::Reassignment;
-use crate::snapshot::{Broker, LogDir, Partition, Quorum, ReplicaState, StoredReplica, Topic};
+use crate::snapshot::{
+    Broker, LogDir, Partition, Quorum, RemoteFailure, ReplicaState, StoredReplica, Topic,
+};
 
 const NOW_MS: i64 = 1_700_000_000_000;
 const ALL: &[i32] = &[1, 2, 3];
@@ -36,6 +38,7 @@ fn cluster(nodes: i32) -> Snapshot {
         reached: Ok(()),
         configs: Ok(Configs::default()),
         log_dirs: Ok(vec![dir.clone()]),
+        remote_failure: None,
     };
     let voter = |replica_id| ReplicaState {
         replica_id,
@@ -264,4 +267,70 @@ fn the_partitions_of_a_broker_without_the_clients_listener_are_checked() {
 fn long_lists_are_abbreviated() {
     assert_eq!(abbreviated([1, 2, 3, 4]), "1, 2, 3, 4");
     assert_eq!(abbreviated(1..=9), "1, 2, 3 and 6 more");
+}
+
+#[test]
+fn a_failing_store_and_disabled_deletion_are_reported() {
+    let mut snapshot = cluster(3);
+    for id in [1, 3] {
+        broker(&mut snapshot, id).remote_failure = Some(RemoteFailure {
+            duration_ms: id as u64 * 1000,
+            last_error: format!("Error {id}"),
+        });
+    }
+    broker(&mut snapshot, 1).configs = Ok(config("remote.storage.read.only", "true"));
+    broker(&mut snapshot, 2).configs = Ok(config("remote.storage.deletion.enable", "FALSE"));
+    let expected = [
+        "Remote storage has been failing on broker 1, 3 for 3 s. Error 3.",
+        "remote.storage.read.only is true on broker 1:",
+        "remote.storage.deletion.enable is false on broker 2:",
+    ];
+    let report = checked(&snapshot);
+    assert_findings(&report, &expected);
+    assert_eq!(report.count(Level::Problem), 1);
+    assert!(
+        report.findings[2]
+            .remedy
+            .contains("--entity-default --add-config remote.storage.deletion.enable=true")
+    );
+}
+
+#[test]
+fn uploads_are_healthy_only_if_the_leader_reports_a_small_or_intended_lag() {
+    let with = |pending_upload_bytes, key, value| {
+        let mut snapshot = cluster(3);
+        add_topic(&mut snapshot, "t", ALL, ALL, "2");
+        let configs = snapshot
+            .topics
+            .get_mut("t")
+            .unwrap()
+            .configs
+            .as_mut()
+            .unwrap();
+        configs.0.extend(config("remote.storage.enable", "true").0);
+        configs.0.extend(config(key, value).0);
+        dir(&mut snapshot, 1).replicas.push(StoredReplica {
+            partition: ("t".into(), 0),
+            pending_upload_bytes,
+            ..StoredReplica::default()
+        });
+        checked(&snapshot)
+    };
+    let apache_kafka = with(None, "segment.bytes", "1073741824");
+    assert!(!apache_kafka.is_healthy());
+    assert_eq!(apache_kafka.unchecked[0].about, "remote storage");
+    let lagging = with(Some(4 << 30), "segment.bytes", "1073741824");
+    assert_findings(
+        &lagging,
+        &["1 partition (t-0) has more than 3 segments that wait"],
+    );
+    for (key, value) in [
+        ("segment.bytes", "2000000000"),
+        ("remote.log.copy.disable", "true"),
+        ("remote.copy.lag.ms", "-1"),
+    ] {
+        let report = with(Some(4 << 30), key, value);
+        assert_findings(&report, &[]);
+        assert!(report.is_healthy());
+    }
 }

@@ -12,7 +12,7 @@ use milena_protocol::{CreatePartitionsRequest, DescribeLogDirsRequest, Str};
 use milena_web::path;
 
 use super::topics::shown_rate;
-use crate::ask::{self, Partition, Time};
+use crate::ask::{self, Partition, Size, Time};
 use crate::load::{Load, STEP_SECONDS};
 use crate::parts::{self, Button, bytes, count, field, form, hidden, left, right, table};
 use crate::trouble::Trouble;
@@ -41,7 +41,7 @@ pub fn tabs(topic: &str, here: &str) -> Markup {
 /// Details of the partitions beyond their metadata.
 #[derive(Default)]
 struct Details {
-    sizes: BTreeMap<i32, i64>,
+    sizes: BTreeMap<i32, Size>,
     begins: BTreeMap<Partition, i64>,
     ends: BTreeMap<Partition, i64>,
     rates: BTreeMap<Partition, f64>,
@@ -99,16 +99,8 @@ async fn look_up(client: &mut Client, topic: &MetadataResponseTopic) -> Details 
     let brokers: Vec<i32> = client.nodes().keys().copied().collect();
     let directories = ask::directories(client, brokers, &request).await;
     let mut details = Details::default();
-    for own in directories
-        .values()
-        .flatten()
-        .flatten()
-        .flat_map(|dir| &dir.topics)
-    {
-        for partition in &own.partitions {
-            let size = details.sizes.entry(partition.partition_index).or_default();
-            *size = partition.partition_size.max(*size);
-        }
+    for ((_, index), size) in ask::sizes(&directories) {
+        details.sizes.insert(index, size);
     }
     let all: Vec<Partition> = partitions.into_iter().map(|p| (name.clone(), p)).collect();
     // Values that the user may not read are left blank.
@@ -123,21 +115,32 @@ async fn look_up(client: &mut Client, topic: &MetadataResponseTopic) -> Details 
 }
 
 fn partitions(topic: &MetadataResponseTopic, details: &Details) -> Markup {
+    const SIZE_COLUMN: usize = 3;
     let name = topic.name.clone().unwrap_or_default();
     let number = |number: Option<&i64>| html! { (number.map_or("–".into(), |n| count(*n))) };
+    let is_tiered = details.sizes.values().any(|size| size.remote.is_some());
     let row = |partition: &MetadataResponsePartition| {
         let own = (name.clone(), partition.partition_index);
-        vec![
+        let size = details.sizes.get(&own.1);
+        let mut cells = vec![
             html! { (partition.partition_index) },
             html! { @if partition.leader_id < 0 { span.bad { "none" } } @else { (partition.leader_id) } },
             html! { @for replica in &partition.replica_nodes { (replica_state(*replica, partition)) " " } },
-            html! { (details.sizes.get(&own.1).map_or("–".into(), |size| bytes(*size))) },
+            html! { (size.map_or("–".into(), |size| bytes(size.local))) },
             number(details.begins.get(&own)),
             number(details.ends.get(&own)),
             html! { (shown_rate(details.rates.get(&own).copied())) },
-        ]
+        ];
+        if is_tiered {
+            let remote = size.and_then(|size| size.remote);
+            cells.insert(
+                SIZE_COLUMN + 1,
+                html! { (remote.map_or("–".into(), bytes)) },
+            );
+        }
+        cells
     };
-    let columns = [
+    let mut columns = vec![
         left("Partition"),
         left("Leader"),
         left("Replicas"),
@@ -146,6 +149,10 @@ fn partitions(topic: &MetadataResponseTopic, details: &Details) -> Markup {
         right("End offset"),
         right("Records/s"),
     ];
+    if is_tiered {
+        columns[SIZE_COLUMN] = right("Local size");
+        columns.insert(SIZE_COLUMN + 1, right("Remote size"));
+    }
     table(&columns, topic.partitions.iter().map(row))
 }
 

@@ -8,7 +8,7 @@ use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_protocol::{DescribeLogDirsRequest, Str};
 use milena_web::path;
 
-use crate::ask::{self, Directories, Partition};
+use crate::ask::{self, Partition, Size};
 use crate::parts::{
     ROWS_MAX, bytes, choice, count, field, left, many, other_pages, right, search, switch, table,
 };
@@ -33,6 +33,8 @@ struct Topic {
     replicas: usize,
     /// The size of one replica of each partition.
     bytes: i64,
+    /// `None` if no leader reports remote segments.
+    remote_bytes: Option<i64>,
     leaderless: usize,
     behind: usize,
 }
@@ -48,7 +50,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let brokers: Vec<i32> = visit.client.nodes().keys().copied().collect();
     let request = DescribeLogDirsRequest::default();
     let directories = ask::directories(&mut visit.client, brokers, &request).await;
-    let sizes = sizes(&directories);
+    let sizes = ask::sizes(&directories);
     let is_wanted = |topic: &&MetadataResponseTopic| {
         let name = topic.name.as_deref().unwrap_or_default();
         (internal || !topic.is_internal) && name.to_lowercase().contains(&wanted)
@@ -85,26 +87,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     )
 }
 
-/// Bytes of each partition's largest replica.
-fn sizes(directories: &Directories) -> BTreeMap<(&str, i32), i64> {
-    let mut sizes = BTreeMap::new();
-    for topic in directories
-        .values()
-        .flatten()
-        .flatten()
-        .flat_map(|dir| &dir.topics)
-    {
-        for partition in &topic.partitions {
-            let size: &mut i64 = sizes
-                .entry((topic.name.as_str(), partition.partition_index))
-                .or_default();
-            *size = partition.partition_size.max(*size);
-        }
-    }
-    sizes
-}
-
-fn row(topic: &MetadataResponseTopic, sizes: &BTreeMap<(&str, i32), i64>) -> Topic {
+fn row(topic: &MetadataResponseTopic, sizes: &BTreeMap<(&str, i32), Size>) -> Topic {
     let name = topic.name.clone().unwrap_or_default();
     let partitions = &topic.partitions;
     let size = |index| {
@@ -120,7 +103,14 @@ fn row(topic: &MetadataResponseTopic, sizes: &BTreeMap<(&str, i32), i64>) -> Top
             .map(|p| p.replica_nodes.len())
             .max()
             .unwrap_or_default(),
-        bytes: partitions.iter().map(|p| size(p.partition_index)).sum(),
+        bytes: partitions
+            .iter()
+            .map(|p| size(p.partition_index).local)
+            .sum(),
+        remote_bytes: partitions
+            .iter()
+            .filter_map(|p| size(p.partition_index).remote)
+            .reduce(i64::saturating_add),
         leaderless: partitions.iter().filter(|p| p.leader_id < 0).count(),
         behind: partitions
             .iter()
@@ -131,13 +121,15 @@ fn row(topic: &MetadataResponseTopic, sizes: &BTreeMap<(&str, i32), i64>) -> Top
 }
 
 fn topics_table(topics: &[Topic], rates: &BTreeMap<Partition, f64>) -> Markup {
+    const SIZE_COLUMN: usize = 3;
+    let is_tiered = topics.iter().any(|topic| topic.remote_bytes.is_some());
     let row = |topic: &Topic| {
         let first = (topic.name.clone(), 0);
         let own = rates
             .range(first..)
             .take_while(|((name, _), _)| *name == topic.name);
         let rate: Option<f64> = own.map(|(_, rate)| *rate).reduce(|a, b| a + b);
-        vec![
+        let mut cells = vec![
             html! { a href=(path(&["topics", &topic.name])) { (topic.name) } },
             html! { (count(topic.partitions as i64)) },
             html! { (topic.replicas) },
@@ -148,9 +140,16 @@ fn topics_table(topics: &[Topic], rates: &BTreeMap<Partition, f64>) -> Markup {
                 @else if topic.behind > 0 { (many(topic.behind, "partition")) " with replicas not in sync" }
                 @else { "in sync" }
             },
-        ]
+        ];
+        if is_tiered {
+            cells.insert(
+                SIZE_COLUMN + 1,
+                html! { (topic.remote_bytes.map_or("–".into(), bytes)) },
+            );
+        }
+        cells
     };
-    let columns = [
+    let mut columns = vec![
         left("Topic"),
         right("Partitions"),
         right("Replicas"),
@@ -158,6 +157,10 @@ fn topics_table(topics: &[Topic], rates: &BTreeMap<Partition, f64>) -> Markup {
         right("Records/s"),
         left("State"),
     ];
+    if is_tiered {
+        columns[SIZE_COLUMN] = right("Local size");
+        columns.insert(SIZE_COLUMN + 1, right("Remote size"));
+    }
     table(&columns, topics.iter().map(row))
 }
 
@@ -168,5 +171,49 @@ pub fn shown_rate(rate: Option<f64>) -> String {
         Some(rate) if rate > 0.0 && rate < 1.0 => format!("{rate:.2}"),
         Some(rate) if rate > 0.0 && rate < 10.0 => format!("{rate:.1}"),
         Some(rate) => count(rate as i64),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::describe_log_dirs_response::{
+        DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+    };
+    use milena_protocol::metadata_response::MetadataResponsePartition;
+
+    use super::*;
+
+    /// The table for one partition whose replicas report these local and remote sizes.
+    fn shown(replicas: [(i64, i64); 2]) -> String {
+        let dirs = replicas.map(|(partition_size, remote_size)| {
+            let partitions = vec![DescribeLogDirsPartition {
+                partition_size,
+                remote_size,
+                ..Default::default()
+            }];
+            let topics = vec![DescribeLogDirsTopic {
+                name: "t".into(),
+                partitions,
+            }];
+            Ok(vec![DescribeLogDirsResult {
+                topics,
+                ..Default::default()
+            }])
+        });
+        let directories: ask::Directories = [1, 2].into_iter().zip(dirs).collect();
+        let topic = MetadataResponseTopic {
+            name: Some("t".into()),
+            partitions: vec![MetadataResponsePartition::default()],
+            ..Default::default()
+        };
+        topics_table(&[row(&topic, &ask::sizes(&directories))], &BTreeMap::new()).into_string()
+    }
+
+    #[test]
+    fn the_remote_size_is_shown_if_a_leader_reports_it() {
+        let tiered = shown([(100, 777), (321, -1)]);
+        let at = |text: &str| tiered.find(text).unwrap();
+        assert!(at("Local size") < at("Remote size") && at(&bytes(321)) < at(&bytes(777)));
+        assert!(!shown([(100, -1), (321, -1)]).contains("Remote size"));
     }
 }

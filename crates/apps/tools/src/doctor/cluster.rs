@@ -186,6 +186,7 @@ impl Cluster {
             reached: Ok(()),
             configs: Ok(Default::default()),
             log_dirs: Ok(Vec::new()),
+            remote_failure: None,
         };
         let probe = || Probe {
             connection: None,

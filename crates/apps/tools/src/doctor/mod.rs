@@ -195,6 +195,7 @@ fn check_file(
     };
     let server = Server::of(&config);
     checks::properties::check(&config, &warnings, report);
+    checks::remote_storage::check(&config, &milena_object_store::environment(), report);
     checks::ports::check(&config, server, report);
     machine::check(path, &config, server, report);
     checks::certificates::of_file(&config, report);

@@ -9,6 +9,7 @@ mod files;
 mod groups;
 pub mod ports;
 pub mod properties;
+pub mod remote_storage;
 mod timestamps;
 pub mod transactions;
 

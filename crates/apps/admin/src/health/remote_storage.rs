@@ -1,0 +1,166 @@
+//! Remote storage or backups that fail, uploads that lag, and settings that stop uploads or deletions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::report::partitions_have;
+use super::{CommandLine, Report, abbreviated};
+use crate::Snapshot;
+use crate::configs::{Configs, Level};
+use crate::snapshot::Broker;
+
+const ABOUT: &str = "remote storage";
+const DELETION: &str = "remote.storage.deletion.enable";
+const READ_ONLY: &str = "remote.storage.read.only";
+/// Uploads lag if more than this many segments, and more than [`LAG_BYTES_MIN`], are waiting.
+const LAG_SEGMENTS: u64 = 3;
+const LAG_BYTES_MIN: u64 = 64 << 20;
+
+pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
+    failures(snapshot, report);
+    uploads(snapshot, report);
+    disabled_deletion(snapshot, command, report);
+}
+
+fn setting(broker: &Broker, key: &str) -> Option<bool> {
+    broker.configs.as_ref().ok()?.boolean(key)
+}
+
+fn has_remote_storage(broker: &Broker) -> bool {
+    let has_url = |configs: &Configs| configs.value("remote.storage.url").is_some();
+    broker.configs.as_ref().is_ok_and(has_url)
+        || setting(broker, "remote.log.storage.system.enable") == Some(true)
+}
+
+/// Brokers usually fail for one reason, so only the longest failure is quoted.
+fn failures(snapshot: &Snapshot, report: &mut Report) {
+    let failing: BTreeMap<_, _> = snapshot
+        .live_brokers()
+        .filter_map(|broker| Some((broker.id, broker.remote_failure.as_ref()?)))
+        .collect();
+    let Some(longest) = failing.values().max_by_key(|failure| failure.duration_ms) else {
+        return;
+    };
+    report.problem(
+        ABOUT,
+        format!(
+            "Remote storage has been failing on broker {} for {} s. {}.",
+            abbreviated(failing.keys()),
+            longest.duration_ms / 1000,
+            longest.last_error.trim_end_matches('.')
+        ),
+        "Check the bucket, the credentials and the network, and that __remote_log_metadata is available. Brokers retry \
+         automatically. Until they succeed, tiered topics can fill the local disks and backups are not current.",
+    );
+}
+
+fn uploads(snapshot: &Snapshot, report: &mut Report) {
+    let pending: BTreeMap<_, _> = snapshot
+        .stored_replicas()
+        .filter_map(|(broker, _, replica)| {
+            let (topic, index) = &replica.partition;
+            Some((
+                (broker, topic.as_str(), *index),
+                replica.pending_upload_bytes?,
+            ))
+        })
+        .collect();
+    let is_used = snapshot.live_brokers().any(has_remote_storage);
+    let (mut lagging, mut unreported) = (Vec::new(), BTreeSet::new());
+    for (topic, index, partition) in snapshot.partitions() {
+        let configs = match &snapshot.topics[topic].configs {
+            Ok(configs) if configs.boolean("remote.storage.enable") == Some(true) => configs,
+            Err(error) if is_used => {
+                report.not_checked(ABOUT, error);
+                continue;
+            }
+            _ => continue,
+        };
+        // The check of replication reports a partition without a leader.
+        let Some(leader) = partition.leader else {
+            continue;
+        };
+        let is_read_only = snapshot
+            .brokers
+            .get(&leader)
+            .and_then(|broker| setting(broker, READ_ONLY))
+            == Some(true);
+        match pending.get(&(leader, topic, index)) {
+            _ if is_read_only => {}
+            Some(bytes) if is_lagging(configs, *bytes) => lagging.push(format!("{topic}-{index}")),
+            Some(_) => {}
+            None => {
+                unreported.insert(leader);
+            }
+        }
+    }
+    if !unreported.is_empty() {
+        let brokers = abbreviated(unreported);
+        report.not_checked(
+            ABOUT,
+            format!("broker {brokers} did not report its uploads, which only Milena does after it has loaded their metadata"),
+        );
+    }
+    if !lagging.is_empty() {
+        report.advice(
+            ABOUT,
+            format!(
+                "{} more than {LAG_SEGMENTS} segments that wait to be uploaded, and that stay on the local disks until then.",
+                partitions_have(&lagging)
+            ),
+            "This is normal just after tiering is enabled. Otherwise, raise remote.log.manager.copy.max.bytes.per.second \
+             if it is set, check the bandwidth to the store, and look for a hanging transaction.",
+        );
+    }
+}
+
+/// A topic may disable or delay its uploads on purpose.
+fn is_lagging(configs: &Configs, pending_bytes: u64) -> bool {
+    let segment_bytes = configs.number("segment.bytes").unwrap_or(0).max(0) as u64;
+    configs.boolean("remote.log.copy.disable") != Some(true)
+        && configs.number("remote.copy.lag.ms").unwrap_or(0) == 0
+        && pending_bytes
+            > segment_bytes
+                .saturating_mul(LAG_SEGMENTS)
+                .max(LAG_BYTES_MIN)
+}
+
+fn disabled_deletion(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
+    let with = |key: &str, value: bool| -> Vec<&Broker> {
+        let brokers = snapshot.live_brokers();
+        brokers
+            .filter(|broker| setting(broker, key) == Some(value))
+            .collect()
+    };
+    let ids = |brokers: &[&Broker]| abbreviated(brokers.iter().map(|broker| broker.id));
+    let read_only = with(READ_ONLY, true);
+    if !read_only.is_empty() {
+        report.advice(
+            ABOUT,
+            format!("{READ_ONLY} is true on broker {}: nothing is uploaded, deleted or backed up.", ids(&read_only)),
+            "Keep this setting if the cluster is a copy of another one. Two clusters must never write to one location.",
+        );
+    }
+    let mut disabled = with(DELETION, false);
+    disabled.retain(|broker| setting(broker, READ_ONLY) != Some(true));
+    let Some(first) = disabled.first() else {
+        return;
+    };
+    let configs = first.configs.as_ref();
+    let entity = if configs.is_ok_and(|configs| configs.set_at(Level::Broker, DELETION).is_some()) {
+        format!("--entity-name {}", first.id)
+    } else {
+        "--entity-default".to_owned()
+    };
+    let arguments = format!("--alter --entity-type brokers {entity} --add-config {DELETION}=true");
+    report.advice(
+        ABOUT,
+        format!(
+            "{DELETION} is false on broker {}: expired segments, deleted topics and outdated backups stay in the bucket.",
+            ids(&disabled)
+        ),
+        format!(
+            "A restore or a quorum recovery sets this. After you have checked the topics and their retention, run `{}`.",
+            command("kafka-configs", &arguments)
+        ),
+    );
+}
