@@ -65,6 +65,34 @@ groups:
           severity: warning
         annotations:
           summary: A disk will be full within a week.
+      - alert: RemoteStorageFailing
+        expr: milena_remote_storage_failing > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Requests to the object store fail.
+      - alert: TieringFailing
+        expr: milena_remote_storage_outage_seconds{activity!="backup"} > 900
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: Segments cannot be uploaded, recorded or deleted.
+      - alert: BackupFailing
+        expr: milena_remote_storage_outage_seconds{activity="backup"} > 900
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: Backups to remote storage fail.
+      - alert: UploadsLag
+        expr: kafka_server_brokertopicmetrics_remotecopylagsegments{topic!=""} > 10
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: Segments wait to be uploaded.
       - alert: ConsumerGroupLate
         expr: max by (consumergroup) (kafka_consumergroup_group_lag_seconds) > 300
         for: 10m

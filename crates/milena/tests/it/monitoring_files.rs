@@ -18,7 +18,10 @@ const METRICS_PAGE: &str = include_str!("../../../../docs/metrics.md");
 
 fn metric_names(text: &str) -> BTreeSet<&str> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    let is_metric = |word: &&str| word.starts_with("kafka_") || word.starts_with("process_");
+    let is_metric = |word: &&str| {
+        let prefixes = ["kafka_", "milena_", "process_"];
+        prefixes.iter().any(|prefix| word.starts_with(prefix))
+    };
     words.filter(is_metric).collect()
 }
 
@@ -30,7 +33,11 @@ fn rules_and_dashboard_use_exported_metrics() {
     for name in CONDITIONAL {
         assert!(used.remove(name) && METRICS_PAGE.contains(name), "{name}");
     }
-    let home = Home::new().with("metrics.listener", "127.0.0.1:0");
+    let bucket = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", bucket.path().display());
+    let home = Home::new()
+        .with("metrics.listener", "127.0.0.1:0")
+        .with("remote.storage.url", &url);
     let node = home.start();
     produce(&node, "2");
     let read = "--topic orders --group g --from-beginning --max-messages 1";

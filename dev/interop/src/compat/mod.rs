@@ -18,7 +18,7 @@ Unsupported features are rejected or not advertised. They never report a false s
 
 const MISSING: &str = "## Unsupported features
 
-- **Tiered storage.**
+- **Remote storage plugins** other than Aiven's, whose format and keys are built in ([tiered storage](docs/tiered-storage.md)).
 - **JMX**: `kafka-jmx.sh` and Prometheus read the same metrics from `metrics.listener` ([metrics](docs/metrics.md)).
 ";
 
