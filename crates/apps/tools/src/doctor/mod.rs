@@ -194,6 +194,7 @@ fn check_file(
         }
     };
     checks::properties::check(&config, &warnings, report);
+    checks::remote_storage::check(&config, &milena_object_store::environment(), report);
     let server = match Server::of(&config) {
         Ok(server) => server,
         Err(why) => {
