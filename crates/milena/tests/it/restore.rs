@@ -236,6 +236,46 @@ fn filled(bucket: &Path) -> (Home, Node) {
     (home, node)
 }
 
+fn add_user_and_share_group(node: &Node) {
+    for (kind, name, config) in [
+        ("users", "ann", "SCRAM-SHA-256=[password=x]"),
+        ("users", "ann", "producer_byte_rate=77"),
+        ("groups", "jobs", "share.auto.offset.reset=earliest"),
+    ] {
+        let args =
+            format!("--alter --entity-type {kind} --entity-name {name} --add-config {config}");
+        run(node, "kafka-configs", &args);
+    }
+    let args = "--topic tiered --group jobs --max-messages 30 --timeout-ms 30000";
+    run(node, "kafka-console-share-consumer", args);
+}
+
+fn check_restored_settings_and_share_group(node: &Node) {
+    let args = "--topic tiered --group jobs --max-messages 1 --timeout-ms 30000";
+    assert_eq!(
+        run(node, "kafka-console-share-consumer", args).trim(),
+        value(28)
+    );
+    let user = run(
+        node,
+        "kafka-configs",
+        "--describe --entity-type users --entity-name ann",
+    );
+    assert!(
+        user.contains("SCRAM-SHA-256") && user.contains("producer_byte_rate=77"),
+        "{user}"
+    );
+    let defaults = run(
+        node,
+        "kafka-configs",
+        "--describe --entity-type brokers --entity-default",
+    );
+    assert!(
+        defaults.contains("remote.storage.deletion.enable=false"),
+        "{defaults}"
+    );
+}
+
 #[test]
 fn records_offsets_and_metadata_return_after_the_disk_is_lost() {
     let bucket = tempfile::tempdir().unwrap();
@@ -250,26 +290,7 @@ fn records_offsets_and_metadata_return_after_the_disk_is_lost() {
     for (group, topic, offset) in commits {
         commit(&mut wire, group, topic, offset);
     }
-    run(
-        &node,
-        "kafka-configs",
-        "--alter --entity-type users --entity-name ann --add-config SCRAM-SHA-256=[password=x]",
-    );
-    run(
-        &node,
-        "kafka-configs",
-        "--alter --entity-type users --entity-name ann --add-config producer_byte_rate=77",
-    );
-    run(
-        &node,
-        "kafka-configs",
-        "--alter --entity-type groups --entity-name jobs --add-config share.auto.offset.reset=earliest",
-    );
-    run(
-        &node,
-        "kafka-console-share-consumer",
-        "--topic tiered --group jobs --max-messages 30 --timeout-ms 30000",
-    );
+    add_user_and_share_group(&node);
     let topic_id = wire.topic_id("tiered");
     wait_for_backup(bucket.path());
     node.kill();
@@ -297,29 +318,7 @@ fn records_offsets_and_metadata_return_after_the_disk_is_lost() {
     assert_eq!(wire.topic_id("tiered"), topic_id);
     let offsets = commits.map(|(group, topic, _)| committed_offset(&mut wire, group, topic));
     assert_eq!(offsets, [7, 28, 30, 30]);
-    let args = "--topic tiered --group jobs --max-messages 1 --timeout-ms 30000";
-    assert_eq!(
-        run(&node, "kafka-console-share-consumer", args).trim(),
-        value(28)
-    );
-    let user = run(
-        &node,
-        "kafka-configs",
-        "--describe --entity-type users --entity-name ann",
-    );
-    assert!(
-        user.contains("SCRAM-SHA-256") && user.contains("producer_byte_rate=77"),
-        "{user}"
-    );
-    let defaults = run(
-        &node,
-        "kafka-configs",
-        "--describe --entity-type brokers --entity-default",
-    );
-    assert!(
-        defaults.contains("remote.storage.deletion.enable=false"),
-        "{defaults}"
-    );
+    check_restored_settings_and_share_group(&node);
 
     // The restored cluster continues the same bucket, and can be restored in turn.
     until("uploads", || {
