@@ -10,6 +10,7 @@ use milena_protocol::{
     TopicRecord,
 };
 
+use super::advance::{REMOTE_ENABLE, REMOTE_METADATA_TOPIC};
 use super::logs::LogList;
 use super::read::corrupt;
 use super::{RecoveryError, refuse};
@@ -43,6 +44,14 @@ pub(super) fn adopt(image: &mut Image, lists: &[LogList]) -> Result<Vec<String>,
     for (name, ids) in &topics {
         adoption.topic(name, ids)?;
     }
+    let logs = lists.iter().flat_map(|list| &list.logs);
+    let mut tiered: BTreeSet<&str> = BTreeSet::new();
+    for log in logs.filter(|log| log.is_tiered) {
+        tiered.insert(&log.partition.topic);
+    }
+    for name in tiered {
+        adoption.keep_tiered(name)?;
+    }
     Ok(adoption.notes)
 }
 
@@ -56,6 +65,35 @@ struct Adoption<'a> {
 impl Adoption<'_> {
     fn replay(&mut self, record: MetadataRecord) -> Result<(), RecoveryError> {
         Ok(self.image.replay(&record).map_err(corrupt)?)
+    }
+
+    fn configure(
+        &mut self,
+        topic: &str,
+        key: &'static str,
+        value: &'static str,
+    ) -> Result<(), RecoveryError> {
+        self.replay(MetadataRecord::Config(ConfigRecord {
+            resource_type: ConfigResource::TOPIC,
+            resource_name: Str::copy(topic),
+            name: key.into(),
+            value: Some(value.into()),
+        }))
+    }
+
+    /// A log that is not tiered starts at its first local segment, and its remote records would be lost for good.
+    fn keep_tiered(&mut self, name: &str) -> Result<(), RecoveryError> {
+        let resource = ConfigResource::topic(name);
+        let enabled = self.image.configs.value(&resource, REMOTE_ENABLE);
+        let is_enabled = enabled.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+        // Without remote storage, the broker's checkpoint is merely older than its last deletion of segments.
+        if is_enabled || self.image.topics.id(REMOTE_METADATA_TOPIC).is_none() {
+            return Ok(());
+        }
+        self.notes.push(format!(
+            "Topic {name} has records in remote storage, so it gets {REMOTE_ENABLE}=true."
+        ));
+        self.configure(name, REMOTE_ENABLE, "true")
     }
 
     /// An election waits only for registered brokers, and one that joined later may have the longest log.
@@ -147,12 +185,7 @@ impl Adoption<'_> {
             ("retention.ms", "-1"),
             ("retention.bytes", "-1"),
         ] {
-            self.replay(MetadataRecord::Config(ConfigRecord {
-                resource_type: ConfigResource::TOPIC,
-                resource_name: Str::copy(name),
-                name: key.into(),
-                value: Some(value.into()),
-            }))?;
+            self.configure(name, key, value)?;
         }
         let change = if outdated.is_some() {
             "was recreated, and is replaced"

@@ -1,11 +1,12 @@
 //! The partition logs of a stopped broker. They show topics and replicas that the recovered metadata lacks.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use milena_base::{TopicPartition, Uuid};
+use milena_base::{Offset, TopicPartition, Uuid};
 use milena_config::NodeConfig;
 use milena_disk::{DirLock, Disk, read_all};
 use milena_log::names::{
@@ -20,12 +21,13 @@ use crate::metadata_log::at;
 
 /// The first words of a list: the name of the format and its version.
 const HEADER: &str = "milena-logs 1";
+const TIERED: &str = " tiered";
 const FILE_BYTES_MAX: u64 = 64 << 20;
 /// Limits the empty partitions that a recovery creates below a listed one.
 const PARTITIONS_MAX: i32 = 1_000_000;
 
 /// The logs of one broker. As text, it is a line `milena-logs 1 CLUSTER_ID NODE_ID`, a line
-/// `TOPIC PARTITION TOPIC_ID LEADER_EPOCH` for each log, and a line `end`.
+/// `TOPIC PARTITION TOPIC_ID LEADER_EPOCH` for each log, and a line `end`. The line of a tiered log ends with `tiered`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogList {
     pub cluster_id: String,
@@ -39,6 +41,8 @@ pub struct ListedLog {
     pub topic_id: Uuid,
     /// The latest leader epoch in the log's checkpoint, or 0.
     pub leader_epoch: i32,
+    /// Whether the log starts before its first local segment, so that some records are only in remote storage.
+    pub is_tiered: bool,
 }
 
 impl fmt::Display for LogList {
@@ -46,7 +50,9 @@ impl fmt::Display for LogList {
         writeln!(f, "{HEADER} {} {}", self.cluster_id, self.broker)?;
         for log in &self.logs {
             let (topic, index) = (&log.partition.topic, log.partition.partition);
-            writeln!(f, "{topic} {index} {} {}", log.topic_id, log.leader_epoch)?;
+            let (id, epoch) = (log.topic_id, log.leader_epoch);
+            let suffix = if log.is_tiered { TIERED } else { "" };
+            writeln!(f, "{topic} {index} {id} {epoch}{suffix}")?;
         }
         writeln!(f, "end")
     }
@@ -82,6 +88,8 @@ impl FromStr for LogList {
 }
 
 fn parse_log(line: &str) -> Option<ListedLog> {
+    let stripped = line.trim_end().strip_suffix(TIERED);
+    let line = stripped.unwrap_or(line);
     let [topic, index, topic_id, epoch] = line.split_whitespace().collect::<Vec<_>>()[..] else {
         return None;
     };
@@ -94,6 +102,7 @@ fn parse_log(line: &str) -> Option<ListedLog> {
         partition: TopicPartition::new(topic, index),
         topic_id: topic_id.parse().ok().filter(|id: &Uuid| !id.is_zero())?,
         leader_epoch: epoch.parse().ok().filter(|epoch| *epoch >= 0)?,
+        is_tiered: stripped.is_some(),
     };
     (topic.bytes().all(is_legal) && topic != METADATA_TOPIC).then_some(log)
 }
@@ -134,6 +143,7 @@ impl<'a> StoppedBroker<'a> {
     /// Lists the logs that are neither stray nor deleted.
     pub fn list(&self) -> Result<LogList, RecoveryError> {
         let mut logs = Vec::new();
+        let log_starts = self.log_starts()?;
         for dir in self
             .ensemble
             .partitions(self.disk, DirectoryKind::Current)?
@@ -155,10 +165,15 @@ impl<'a> StoppedBroker<'a> {
             let epochs = self.read(&dir.path.join(LEADER_EPOCH_CHECKPOINT))?;
             let epochs = checkpoint::parse_epochs(&String::from_utf8_lossy(&epochs)).ok();
             let latest = epochs.and_then(|epochs| epochs.latest());
+            let is_tiered = match log_starts.get(&dir.partition) {
+                Some(start) => self.local_start(&dir.path)? > Some(*start),
+                None => false,
+            };
             logs.push(ListedLog {
                 partition: dir.partition,
                 topic_id,
                 leader_epoch: latest.map_or(0, |entry| entry.epoch.0.max(0)),
+                is_tiered,
             });
         }
         Ok(LogList {
@@ -227,6 +242,29 @@ impl<'a> StoppedBroker<'a> {
     fn read(&self, path: &Path) -> Result<Vec<u8>, RecoveryError> {
         let bytes = read_all(self.disk, path, FILE_BYTES_MAX).map_err(|error| at(path, error))?;
         Ok(bytes.unwrap_or_default())
+    }
+
+    /// The checkpointed log start offsets of all log directories.
+    fn log_starts(&self) -> Result<BTreeMap<TopicPartition, Offset>, RecoveryError> {
+        let mut starts = BTreeMap::new();
+        for (log_dir, _) in &self.ensemble.formatted {
+            let bytes = self.read(&log_dir.join(checkpoint::LOG_START_CHECKPOINT))?;
+            let parsed = checkpoint::parse_offsets(&String::from_utf8_lossy(&bytes));
+            starts.extend(parsed.unwrap_or_default());
+        }
+        Ok(starts)
+    }
+
+    /// The base offset of a log's first segment.
+    fn local_start(&self, dir: &Path) -> Result<Option<Offset>, RecoveryError> {
+        let entries = self.disk.list(dir).map_err(|error| at(dir, error))?;
+        let bases = entries
+            .iter()
+            .filter_map(|entry| match FileKind::parse(&entry.name) {
+                Some((FileKind::Log, base)) => Some(base),
+                _ => None,
+            });
+        Ok(bases.min())
     }
 
     /// Whether records were ever written to a log.

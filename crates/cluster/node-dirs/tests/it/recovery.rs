@@ -238,6 +238,54 @@ fn listed_logs_add_topics_partitions_replicas_and_brokers() {
 }
 
 #[test]
+fn a_listed_tiered_log_keeps_its_remote_records() {
+    let enabled = |image: &Image| {
+        let topic = ConfigResource::topic("t");
+        let value = image.configs.value(&topic, "remote.storage.enable");
+        value.is_some_and(|value| value.as_str() == "true")
+    };
+    let is_protected = |image: &Image| {
+        let cluster = ConfigResource::default_broker();
+        image.configs.value(&cluster, REMOTE_DELETION).is_some()
+    };
+    for (logs, expected) in [
+        (
+            "t 0 T 0 tiered\n__remote_log_metadata 0 U 0\n",
+            (true, true),
+        ),
+        ("t 0 T 0\n__remote_log_metadata 0 U 0\n", (false, true)),
+        ("t 0 T 0 tiered\n", (false, false)),
+    ] {
+        let image = adopt(&[(1, logs)]).unwrap();
+        assert_eq!((enabled(&image), is_protected(&image)), expected, "{logs}");
+    }
+}
+
+#[test]
+fn a_log_that_starts_before_its_first_segment_is_listed_as_tiered() {
+    let sim = stopped_controller();
+    let config = config(
+        "process.roles=broker,controller\nlisteners=PLAINTEXT://restored:9092,CONTROLLER://restored:9093",
+    );
+    let write = |name: &str, text: &str| {
+        let path = Path::new("/data/one").join(name);
+        sim.create_dir_all(path.parent().unwrap()).unwrap();
+        milena_disk::replace(&sim, &path, text.as_bytes()).unwrap();
+    };
+    for index in 0..3 {
+        let id = format!("version: 0\ntopic_id: {TOPIC}");
+        write(&format!("t-{index}/partition.metadata"), &id);
+        write(&format!("t-{index}/00000000000000000100.log"), "");
+    }
+    write("log-start-offset-checkpoint", "0\n2\nt 0 5\nt 1 100\n");
+    let list = StoppedBroker::open(&sim, &config).unwrap().list().unwrap();
+    let tiered = list.logs.iter().filter(|log| log.is_tiered);
+    let tiered: Vec<i32> = tiered.map(|log| log.partition.partition).collect();
+    assert_eq!((list.logs.len(), tiered), (3, vec![0]));
+    assert_eq!(list.to_string().parse::<LogList>().unwrap(), list);
+}
+
+#[test]
 fn a_recreated_topic_is_replaced_only_if_the_lists_prove_it() {
     let refusal = |lists| adopt(lists).unwrap_err().to_string();
     assert!(refusal(&[(1, "t 0 U 0\n"), (2, "t 0 T 0\n")]).contains("different topic ids"));
