@@ -59,6 +59,7 @@ metadata:
   {{- if $isBroker }}
   # The hook of the next upgrade compares its values with these.
   annotations:
+    milena/format-version: "1"
     milena/brokers: {{ int .Values.replicas | quote }}
     milena/voters: {{ include "milena.voters" . | quote }}
     milena/layout: {{ include "milena.layout" . | quote }}

@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 
 use milena_tools::settings;
 
+use super::{FORMAT_VERSION, check_format};
+
 /// What a pod can find out about its cluster.
 pub trait Cluster {
     /// The id in the record, if there is one.
@@ -51,16 +53,24 @@ impl Volume<'_> {
         self.data_dir.with_file_name("founder")
     }
 
+    /// The file has one line, `VERSION CLUSTER_ID`. An incomplete line was never proposed, so it is ignored.
     fn claim(&self) -> Result<Option<String>, String> {
-        match fs::read_to_string(self.claim_path()) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            read => read.map(Some).map_err(|error| self.claim_error(&error)),
-        }
+        let path = self.claim_path();
+        let text = match fs::read_to_string(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            read => read.map_err(|error| self.claim_error(&error))?,
+        };
+        let line = text.strip_suffix('\n');
+        let Some((version, id)) = line.and_then(|line| line.split_once(' ')) else {
+            return Ok(None);
+        };
+        check_format(&path.display().to_string(), Some(version))?;
+        Ok(Some(id.to_owned()))
     }
 
     fn write_claim(&self, id: &str) -> Result<(), String> {
         let written = File::create(self.claim_path()).and_then(|mut file| {
-            file.write_all(id.as_bytes())?;
+            writeln!(file, "{FORMAT_VERSION} {id}")?;
             file.sync_all()
         });
         self.sync_claim(written)
@@ -123,7 +133,7 @@ fn create_record(
     }
     let new_id = new_id.ok_or("the first controller has not founded the cluster yet")?;
     // An earlier proposal that timed out can still arrive, so its claim is kept.
-    let claim = volume.claim()?.filter(|claim| claim.len() == new_id.len());
+    let claim = volume.claim()?;
     if claim.is_none() {
         volume.write_claim(new_id)?;
     }
@@ -195,13 +205,22 @@ mod tests {
     #[test]
     fn an_interrupted_founder_continues() {
         let (mut cluster, home) = (Fake::default(), empty());
-        // The first crash leaves an empty claim.
-        fs::write(home.path().join("founder"), "").unwrap();
+        // The first crash leaves an incomplete claim.
+        fs::write(home.path().join("founder"), "1 x").unwrap();
         cluster.loses_responses = true;
         assert!(start(&cluster, home.path(), Some("a")).is_err());
         cluster.loses_responses = false;
         let found = Ok(Start::Found("a".into()));
         assert_eq!(start(&cluster, home.path(), Some("b")), found);
+    }
+
+    #[test]
+    fn a_claim_of_another_version_is_refused() {
+        let (cluster, home) = (Fake::default(), empty());
+        fs::write(home.path().join("founder"), "2 a\n").unwrap();
+        let error = start(&cluster, home.path(), Some("b")).unwrap_err();
+        assert!(error.contains("format version 2"), "{error}");
+        assert_eq!(cluster.recorded_id(), Ok(None));
     }
 
     #[test]

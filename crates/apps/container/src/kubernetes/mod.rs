@@ -34,6 +34,9 @@ const CONTROLLER_PORT: u16 = 9093;
 const INTERNAL_PORT: u16 = 9094;
 /// The node id of the first separate controller. A broker's id is the ordinal of its pod.
 const FIRST_CONTROLLER_ID: i32 = 1000;
+/// The version of the state that the chart stores: the cluster's ConfigMap, the annotations of the StatefulSet, and the
+/// founder's claim.
+const FORMAT_VERSION: &str = "1";
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// After this long a task fails, and Kubernetes shows the error. It restarts an init container.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(600);
@@ -134,6 +137,16 @@ fn node_id(name: &str, pod: &str) -> Result<i32, String> {
     let controller = ordinal("-controller-").map(|ordinal| FIRST_CONTROLLER_ID + ordinal);
     let id = controller.or_else(|| ordinal("-"));
     id.ok_or_else(|| format!("{pod} is not the name of a pod of {name}"))
+}
+
+/// State without a version has the first one. `what` names the place of the state.
+fn check_format(what: &str, version: Option<&str>) -> Result<(), String> {
+    match version {
+        Some(version) if version != FORMAT_VERSION => Err(format!(
+            "{what} has format version {version}, but this release of Milena reads only version {FORMAT_VERSION}"
+        )),
+        _ => Ok(()),
+    }
 }
 
 fn parse_number(text: &str) -> Result<i32, String> {

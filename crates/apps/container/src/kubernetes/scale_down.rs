@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use super::api::Api;
 use super::record::Record;
-use super::{Release, log, parse_ids, parse_number, quorum, text};
+use super::{Release, check_format, log, parse_ids, parse_number, quorum, text};
 use crate::variables::get;
 use crate::warn;
 
@@ -70,6 +70,7 @@ fn leaving(
         let value = current["metadata"]["annotations"][key].as_str();
         value.ok_or_else(|| format!("the StatefulSet has no annotation {key}"))
     };
+    check_format("the StatefulSet", annotation("milena/format-version").ok())?;
     let installed = annotation("milena/layout")?;
     if installed != layout {
         return Err(format!(
@@ -225,6 +226,10 @@ mod tests {
         assert_eq!(plan(3, 3, "0,1,2", "a").unwrap(), "{3} {}");
         assert_eq!(plan(5, 4, "0,1,2", "a").unwrap(), "{4} {}");
         assert!(plan(4, 4, "0,1,2", "b").is_err());
+
+        let newer = json!({"metadata": {"annotations": {"milena/format-version": "2"}}});
+        let error = leaving(&newer, 1, &BTreeSet::new(), "a").unwrap_err();
+        assert!(error.contains("format version 2"), "{error}");
     }
 
     #[test]
