@@ -27,9 +27,12 @@ kafka-server-start config/server.properties &
 bash -c "$commands"
 "#;
 
-/// Stacks the layers of this machine's architecture, and runs the image's own command with its own variables.
+/// Stacks the layers of this machine's architecture, and runs the image's own command with its own variables. The
+/// chart refers to the image by its version, so that tag must exist.
 const IMAGE: &str = r#"mkdir saved root
 tar -xf "$artifact" -C saved
+version=$(basename "$artifact" -image.tar)
+jq -e --arg tag "${version/-/:}" 'any(.[].RepoTags[]; . == $tag)' saved/manifest.json
 image=$(jq --arg tag "milena:$arch" '.[] | select(.RepoTags | index($tag))' saved/manifest.json)
 for layer in $(jq -r '.Layers[]' <<< "$image"); do tar -xf "saved/$layer" -C root --numeric-owner; done
 config=saved/$(jq -r .Config <<< "$image")
