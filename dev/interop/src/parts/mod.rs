@@ -394,7 +394,7 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
     ),
 ];
 
-/// System programs that a part requires. If one is missing, the default run skips the part and prints a note.
+/// System programs that a part requires. If one is missing, the default run skips the part, except in CI.
 const NEEDED: &[(&str, &str)] = &[
     ("kerberos", "krb5kdc"),
     ("zookeeper-login", "krb5kdc"),
@@ -439,6 +439,9 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
 pub fn run_part(name: &str) -> Result<(), String> {
     let (name, description, part) = find(name)?;
     println!("interop {name}: {description}");
+    if let Some(program) = missing_program(name) {
+        return Err(format!("{program} is not installed"));
+    }
     part()
 }
 
@@ -451,7 +454,8 @@ fn find(name: &str) -> Result<&'static (&'static str, &'static str, Part), Strin
 }
 
 fn can_run(part: &str) -> bool {
-    let missing = missing_program(part);
+    // In CI the part runs and fails, because a skipped part would count as passed.
+    let missing = missing_program(part).filter(|_| std::env::var_os("CI").is_none());
     if let Some(program) = missing {
         println!("interop {part}: skipped, because {program} is not installed");
     }
