@@ -6,7 +6,8 @@ use std::process::Command;
 use super::server::milena;
 use super::{java, python};
 
-const PACKAGES: [&str; 3] = ["kubernetes-helm", "kubernetes-server", "etcd"];
+/// Helm is pinned, because 4.2.1 waits for its whole timeout whenever it deletes a hook.
+const PACKAGES: [&str; 3] = ["kubernetes-helm=4.2.0", "kubernetes-server=1.34", "etcd"];
 const PROGRAMS: [&str; 3] = ["helm", "kube-apiserver", "etcd"];
 
 pub fn run() -> Result<(), String> {
@@ -14,7 +15,9 @@ pub fn run() -> Result<(), String> {
 }
 
 pub fn run_all() -> Result<(), String> {
-    scenarios(&["combined", "scaling", "lost", "separate", "growing"])
+    scenarios(&[
+        "combined", "scaling", "lost", "separate", "growing", "restored",
+    ])
 }
 
 /// The namespaces keep all traffic inside the test, and end all of its processes with it.
