@@ -20,7 +20,8 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# Keys of server.properties, for all nodes. They replace the chart's defaults.
+# Keys of server.properties, for all nodes. They replace the chart's defaults. Write a secret as ${env:VARIABLE}, and
+# set the variable in extraEnv.
 config: {}
 
 storage:

@@ -18,7 +18,7 @@ EVERYTHING = {
     "schemaRegistry": {"enabled": True},
     "tieredStorage": {
         "url": "s3://bucket/prefix",
-        "options": {"endpoint": "http://store.test:9000", "region": "north"},
+        "options": {"endpoint": "http://store.test:9000", "region": "north", "secret_access_key": "${env:KEY}"},
         "credentialsSecretName": "store",
         "backupIntervalMs": 3_600_000,
     },
@@ -42,6 +42,7 @@ RENDERED = [
     "kind: ServiceMonitor",
     "kind: PodDisruptionBudget",
 ]
+USER = "tls.enabled=true,auth.users[0].name=a,auth.users[0].secretName=a"
 # Each mistake, with a word that its error must contain.
 MISTAKES = {
     "replica=3": "replica",
@@ -56,6 +57,13 @@ MISTAKES = {
     r"config.broker\.rack=a": "rack.label",
     "auth.users[0].name=a": "secretName",
     "auth.users[0].name=a,auth.users[0].secretName=a": "tls.enabled",
+    r"config.listener\.security\.protocol\.map=CLIENT:PLAINTEXT": "listener.security.protocol.map",
+    r"config.ssl\.key\.password=a": "ConfigMap",
+    "tieredStorage.url=s3://b,tieredStorage.options.secret_access_key=a": "ConfigMap",
+    "tieredStorage.url=file:///var/lib/milena/bucket": "extraVolumeMounts",
+    "tls.enabled=true,tls.principal=CN=a": "auth.acls",
+    f"{USER},console.enabled=true,console.tokenSecretName=a": "tokenSecretName",
+    rf"{USER},auth.acls=true,config.super\.users=User:a": "superUser",
     "auth.acls=true": "auth.users",
     "tls.secretName=a": "tls.enabled",
     "tieredStorage.url=bucket": "url",
@@ -73,6 +81,7 @@ def check(helm: Path, home: Path) -> None:
     rendered = run(*template, "--values", everything)
     lines = {line.strip() for line in rendered.splitlines()}
     assert lines.issuperset(RENDERED), set(RENDERED) - lines
+    assert rendered.count("remote.storage.url=") == 2, "a controller without the URL refuses tiered topics"
     assert "min.insync.replicas=2" not in lines
     assert run(*template, "--values", everything) == rendered, "GitOps needs the same output each time"
     for replicas, voters in [(1, "0"), (2, "0"), (4, "0,1,2"), (9, "0,1,2")]:

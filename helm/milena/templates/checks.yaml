@@ -15,6 +15,15 @@
 {{- fail "superUser requires auth.acls; without ACLs, every user has all permissions" }}
 {{- end }}
 {{- end }}
+{{- if and $values.auth.acls (hasKey $values.config "super.users") }}
+{{- fail "super.users in config would lock the nodes out; set superUser in auth.users instead" }}
+{{- end }}
+{{- if and $values.tls.principal (not $values.auth.acls) }}
+{{- fail "tls.principal requires auth.acls" }}
+{{- end }}
+{{- if and $values.console.tokenSecretName $values.auth.users }}
+{{- fail "console.tokenSecretName cannot be combined with auth.users, who log in with their passwords" }}
+{{- end }}
 {{- with $values.tls }}
 {{- if and (not .enabled) (or .secretName .issuerRef .principal) }}
 {{- fail "the values below tls require tls.enabled" }}
@@ -42,6 +51,27 @@
 {{- with $values.tieredStorage }}
 {{- if and (not .url) (or .options .credentialsSecretName .backupIntervalMs) }}
 {{- fail "the values below tieredStorage require tieredStorage.url" }}
+{{- end }}
+{{- /* On a volume of one pod, a broker would delete local segments that no other broker can read. */}}
+{{- if hasPrefix "file://" .url }}
+{{- $path := printf "%s/" (trimPrefix "file://" .url | clean) }}
+{{- $isMounted := false }}
+{{- range $values.extraVolumeMounts }}
+{{- if hasPrefix (printf "%s/" (clean .mountPath)) $path }}{{ $isMounted = true }}{{ end }}
+{{- end }}
+{{- if not $isMounted }}
+{{- fail "a file:// URL in tieredStorage.url must be on a shared volume in extraVolumeMounts" }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- /* The rendered keys are stored in a ConfigMap, which more accounts can read than a Secret. */}}
+{{- $secret := `(?i)(password|secret|token|(access|account|private|keystore|sas).key|connection.string)$` }}
+{{- range $keys := list $values.config $values.tieredStorage.options }}
+{{- range $key, $value := $keys }}
+{{- $isSecret := or (regexMatch $secret $key) (and (hasSuffix "sasl.jaas.config" $key) (regexMatch `(?i)(password|secret|user_\w+)\s*=` (toString $value))) }}
+{{- if and $isSecret (not (kindIs "bool" $value)) (not (contains "${" (toString $value))) }}
+{{- fail (printf "%s would be stored in a ConfigMap; pass it from a Secret with extraEnv, and write ${env:VARIABLE}" $key) }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- if and $values.rack.label (hasKey $values.config "broker.rack") }}

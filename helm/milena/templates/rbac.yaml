@@ -18,7 +18,13 @@ rules:
   - {apiGroups: [""], resources: [configmaps], verbs: [create]}
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-cluster], verbs: [get]}
   {{- if .Values.external.type }}
-  - {apiGroups: [""], resources: [services], verbs: [get]}
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [get]
+    resourceNames:
+      {{- range until (int .Values.replicas) }}
+      - {{ $name }}-{{ . }}-external
+      {{- end }}
   {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
