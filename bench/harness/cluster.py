@@ -8,6 +8,8 @@ import socket
 import struct
 import subprocess
 import time
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -42,7 +44,7 @@ PRODUCTION_HEAP_GIB = 6
 
 @dataclass(frozen=True)
 class Broker:
-    """`name` is `milena`, `kafka` with a version as `build`, or `before` with another Milena binary as `build`."""
+    """`name` is `milena`, `kafka`, or `before` with another Milena binary as `build`."""
 
     name: str
     build: str = ""
@@ -62,6 +64,12 @@ class Setup:
     production_jvm: bool = True
     # Further lines of the properties file. `{root}` stands for the cluster's directory.
     properties: str = ""
+    # The release of Apache Kafka, unless the command line names one.
+    kafka: str = "4.4.0"
+    # If true, Apache Kafka cannot run with this setup, and only Milena is measured.
+    milena_only: bool = False
+    # Provides what a cluster depends on while it runs, in the given empty directory, and yields further properties.
+    service: Callable[[Path], AbstractContextManager[str]] | None = None
 
 
 def heap_gib(nodes: int) -> int:
@@ -144,7 +152,7 @@ class Cluster:
         path = self.root / f"{node}.properties"
         path.write_text(self._properties(node))
         if self.broker.is_kafka:
-            tools.run([tools.APACHE_KAFKA, self.broker.build, "format", path, CLUSTER_ID])
+            tools.run([tools.APACHE_KAFKA, self.setup.kafka, "format", path, CLUSTER_ID])
         else:
             command = [f"{PROJECT}/bin/kafka-storage.sh", "format", "-t", CLUSTER_ID, "-c", str(path)]
             subprocess.run(command, check=True, stdout=subprocess.DEVNULL, env=self._environment)
@@ -153,7 +161,7 @@ class Cluster:
     def _server_command(self) -> list[str]:
         if not self.broker.is_kafka:
             return [f"{PROJECT}/bin/kafka-server-start.sh"]
-        classpath = tools.run([tools.APACHE_KAFKA, self.broker.build, "classpath"], 900).strip()
+        classpath = tools.run([tools.APACHE_KAFKA, self.setup.kafka, "classpath"], 900).strip()
         logging = f"-Dlog4j2.configurationFile={Path(classpath).parents[1]}/log4j2.properties"
         is_tuned = self.setup.production_jvm
         heap = heap_gib(self.setup.nodes) if is_tuned else 1

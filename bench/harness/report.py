@@ -64,14 +64,18 @@ def _line(label: str, brokers: dict[str, Any], metric: Metric, with_range: bool)
     rounds = min(len(measured["rounds"]) for measured in brokers.values())
     if 0 < rounds < STANDARD_ROUNDS:
         label += f" ({rounds} round{'s' if rounds > 1 else ''})"
-    cells = [_cell(brokers[name], metric, with_range) for name in ("kafka", "milena")]
+    cells = [_cell(brokers[name], metric, with_range) if name in brokers else "–" for name in ("kafka", "milena")]
     return f"| {label} | {cells[0]} | {cells[1]} | {_compare(brokers, metric) or '–'} |"
 
 
 def _circumstances(rows: Sequence[Row], results: Results) -> list[str]:
-    contexts = [results.rows[row.name]["context"] for row in rows]
-    sentence = "Measured on {date} on {cores} cores ({cpu}): Milena {commit}, Apache Kafka {kafka}, Java {java}."
-    return sorted({sentence.format(**context) for context in contexts})
+    releases: dict[str, set[str]] = {}
+    for context in (results.rows[row.name]["context"] for row in rows):
+        opening = "Measured on {date} on {cores} cores ({cpu}): Milena {commit}".format(**context)
+        others = releases.setdefault(opening, set())
+        if "kafka" in context:
+            others.update(("Apache Kafka {kafka}".format(**context), "Java {java}".format(**context)))
+    return [", ".join([opening, *sorted(others)]) + "." for opening, others in sorted(releases.items())]
 
 
 def _with_note(lines: list[str]) -> list[str]:
@@ -86,7 +90,7 @@ def summary(rows: Sequence[Row], results: Results) -> str:
     lines = list(HEADER)
     for row, metric in _headlines(rows):
         lines.append(_line(f"{row.title}: {metric.title}", results.rows[row.name]["brokers"], metric, False))
-    return "\n".join([*_with_note(lines), "", *_circumstances(rows, results)])
+    return "\n".join([*_with_note(lines), "", *_circumstances([row for row in rows if row.headline], results)])
 
 
 def details(rows: Sequence[Row], results: Results) -> str:
@@ -114,7 +118,7 @@ def write(catalog: Sequence[Row], results: Results) -> list[Path]:
     """Rewrites the tables and the chart, and returns their files."""
     rows = [row for row in catalog if row.name in results.rows]
     for row in rows:
-        if set(results.rows[row.name]["brokers"]) != {"kafka", "milena"}:
+        if set(results.rows[row.name]["brokers"]) != ({"milena"} if row.setup.milena_only else {"kafka", "milena"}):
             raise BenchError(f"{row.name} in {results.path} does not compare Milena with Apache Kafka")
     documents = {PROJECT / "README.md": summary, BENCH / "README.md": details}
     for path, generate in documents.items():

@@ -1,5 +1,6 @@
 """Runs rows in order, on one cluster of each broker, and stores each row's result as soon as it is complete."""
 
+import contextlib
 import dataclasses
 import datetime
 import itertools
@@ -57,6 +58,7 @@ class Runner:
         self.root = Path(tempfile.mkdtemp(prefix="compare-"))
         self.pem = secure.certificate(str(self.root), options.key)
         self.clusters: list[Cluster] = []
+        self.services = contextlib.ExitStack()
         self.setup: Setup | None = None
         self.context = _context(options)
         self.deadline = None if options.seconds_max is None else time.monotonic() + options.seconds_max
@@ -99,7 +101,8 @@ class Runner:
             seconds = (self.deadline - time.monotonic()) * row.seconds / expected_seconds(remaining)
         brokers = _RowRun(row, self.options, self.clusters).measure(seconds)
         today = datetime.datetime.now(datetime.UTC).date().isoformat()
-        self.results.rows[row.name] = {"context": {**self.context, "date": today}, "brokers": brokers}
+        context = {**self.context, "date": today, **({"kafka": row.setup.kafka} if "kafka" in brokers else {})}
+        self.results.rows[row.name] = {"context": context, "brokers": brokers}
         self.results.save()
         print(report.terminal(row, brokers, time.monotonic() - begun), flush=True)
         has_failed = any("error" in measured for measured in brokers.values())
@@ -113,8 +116,14 @@ class Runner:
         self._stop_clusters()
         directory = Path(tempfile.mkdtemp(prefix="cluster-", dir=self.root))
         for broker in self.options.brokers:
+            if broker.is_kafka and setup.milena_only:
+                continue
             acls = 0 if broker.name == "before" else self.options.acls
-            own = dataclasses.replace(setup, properties=setup.properties + (secure.authorizer() if acls else ""))
+            properties = setup.properties + (secure.authorizer() if acls else "")
+            if setup.service:
+                home = self.services.enter_context(tempfile.TemporaryDirectory(prefix="service-", dir=directory))
+                properties += self.services.enter_context(setup.service(Path(home)))
+            own = dataclasses.replace(setup, properties=properties)
             port = free_base_port(setup.nodes, {cluster.base_port for cluster in self.clusters})
             self.clusters.append(Cluster(broker, own, port, directory / broker.name, self.pem))
             self.clusters[-1].start()
@@ -127,6 +136,7 @@ class Runner:
             cluster.stop(signal.SIGKILL)
             for directory in filter(Path.is_dir, cluster.root.iterdir()):
                 shutil.rmtree(directory, ignore_errors=True)
+        self.services.close()
         self.clusters, self.setup = [], None
 
 
@@ -220,7 +230,6 @@ def _context(options: Options) -> dict[str, Any]:
         "commit": commit or "unknown",
         "scale": options.scale,
     }
-    for broker in options.brokers:
-        if broker.is_kafka:
-            context.update(kafka=broker.build, java=tools.run(["java", "--version"]).split()[1])
+    if any(broker.is_kafka for broker in options.brokers):
+        context["java"] = tools.run(["java", "--version"]).split()[1]
     return context

@@ -158,7 +158,7 @@ func replay() map[string]any {
 // drain fetches from offset 0 at -rate MB a second, for -secs seconds or until the end of the log.
 func drain() map[string]any {
 	c, start := dial(), time.Now()
-	offset, fetched := int64(0), 0
+	offset, end, fetched := int64(0), int64(0), 0
 	for time.Since(start) < time.Duration(*secs)*time.Second {
 		partition := kmsg.NewFetchRequestTopicPartition()
 		partition.FetchOffset, partition.PartitionMaxBytes = offset, 1<<20
@@ -177,11 +177,12 @@ func drain() map[string]any {
 			offset = int64(binary.BigEndian.Uint64(rest)) + int64(binary.BigEndian.Uint32(rest[23:])) + 1
 			rest, fetched = rest[length:], fetched+length
 		}
-		if offset >= data.HighWatermark {
+		if end = data.HighWatermark; offset >= end {
 			break
 		}
 		time.Sleep(time.Until(start.Add(time.Duration(fetched / *rate) * time.Microsecond)))
 	}
 	took := time.Since(start).Seconds()
-	return map[string]any{"gb": float64(fetched) / 1e9, "secs": took, "MBps": float64(fetched) / 1e6 / took}
+	return map[string]any{"gb": float64(fetched) / 1e9, "secs": took, "MBps": float64(fetched) / 1e6 / took,
+		"offset": offset, "high_watermark": end}
 }

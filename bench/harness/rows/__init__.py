@@ -44,6 +44,10 @@ SUITES = {
         ),
     ),
     "coordinators": Suite(minutes=5, rows=("transactions-10x1000", "commits-5k", "shares-10", "handshakes-tls")),
+    # The rows with a warm-up of Apache Kafka are last, so that they get all the remaining time.
+    "tiered": Suite(
+        minutes=2.9, rows=("tiered-s3", "tiered-s3-50ms", "tiered-memory", "tiered-catch-up", "tiered-latency")
+    ),
 }
 # The order of the tables. Other sections follow.
 SECTIONS = ("Small JSON records", "Records of 1 KiB", "Java clients", "Latency", "Three nodes")

@@ -86,6 +86,14 @@ class ReportTest(unittest.TestCase):
         self.assertIn("(3 rounds) | 6.00 s (5.00–9.00) † | 2.00 s (2.00–3.00) | 3.0× |", text)
         self.assertIn(report.UNSTABLE_NOTE, text)
 
+    def test_a_row_can_be_without_apache_kafka(self):
+        results = Results(None)
+        context = {"date": "D", "cores": 2, "cpu": "C", "commit": "M"}
+        results.rows["tiered-s3"] = {"context": context, "brokers": {"milena": measured(2, 2, 2, 2, 2)}}
+        text = report.details([row for row in catalog() if row.name == "tiered-s3"], results)
+        self.assertIn("throughput | – | 50.0 MB/s (50.0–50.0) | – |", text)
+        self.assertIn("Milena M.", text)
+
     def test_the_chart_has_a_bar_for_each_ratio(self):
         drawn = chart.svg([("a < b", Comparison(0.2, "worse")), ("c", Comparison(200, "better"))])
         _, loss, gain = ElementTree.fromstring(drawn).findall("{*}rect")

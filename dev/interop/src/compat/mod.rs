@@ -18,7 +18,7 @@ Unsupported features are rejected or not advertised. They never report a false s
 
 const MISSING: &str = "## Unsupported features
 
-- **Tiered storage.**
+- **Tiered storage plugins** other than Aiven's, and its Iceberg format. Milena implements that plugin's format itself.
 - **JMX**: `kafka-jmx.sh` and Prometheus read the same metrics from `metrics.listener` ([metrics](docs/metrics.md)).
 ";
 

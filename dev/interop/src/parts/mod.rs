@@ -46,6 +46,7 @@ mod streams;
 mod takeover;
 mod telemetry;
 mod testcontainers;
+mod tiered;
 mod tls;
 mod tokens;
 mod tool_host;
@@ -124,6 +125,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         "moves",
         "replica moves between log directories under load, on Milena and Apache Kafka brokers",
         moves::run,
+    ),
+    (
+        "tiered",
+        "a node with the properties of Aiven's tiered storage plugin, swapped from Apache Kafka to Milena and back",
+        tiered::run,
     ),
     (
         "operations",
@@ -369,6 +375,16 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "scaling",
         "three nodes become five and three again under load, and three Milena nodes replace three of Apache Kafka",
         scaling::run,
+    ),
+    (
+        "tiered-long",
+        "tiered storage in a mixed cluster: new replicas, transactions, retention, deletion; then `tiered-stores`",
+        tiered::run_long,
+    ),
+    (
+        "tiered-stores",
+        "the object store tests on MinIO and Azurite, and a node on MinIO during an outage",
+        tiered::stores::run,
     ),
     (
         "older-dirs",
