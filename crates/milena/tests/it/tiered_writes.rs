@@ -251,6 +251,96 @@ fn an_idle_segment_is_uploaded_once_its_age_is_limited() {
     assert_eq!(offset(&node.address, EARLIEST_LOCAL), 0);
 }
 
+/// A node whose topic keeps its local segments.
+fn without_local_retention(customize: impl FnOnce(Home) -> Home) -> (Bucket, Home, Node) {
+    let bucket = Bucket::new();
+    let home = customize(bucket.configure(Home::new()));
+    let node = home.start();
+    Wire::connect(&node.address).create_topic(TOPIC, 1, &CONFIGS[..2]);
+    (bucket, home, node)
+}
+
+/// Gives the node several task intervals in which it could upload more.
+fn assert_uploads_end_at(bucket: &Bucket, home: &Home, end: i64) {
+    bucket.wait_for(home, 0..end);
+    std::thread::sleep(std::time::Duration::from_millis(500));
+    assert_eq!(bucket.segments(), Some(Vec::from_iter(0..end)));
+}
+
+#[test]
+fn local_retention_of_the_broker_or_the_topic_deletes_only_local_copies() {
+    for (kind, key) in [
+        (BROKER_CONFIG, "log.local.retention.bytes"),
+        (BROKER_CONFIG, "log.local.retention.ms"),
+        (TOPIC_CONFIG, "local.retention.ms"),
+    ] {
+        let (bucket, home, node) = without_local_retention(|home| home);
+        produce(&node.address, 3);
+        bucket.wait_for(&home, 0..2);
+        assert_eq!(offset(&node.address, EARLIEST_LOCAL), 0);
+        alter(&node.address, kind, key, "1");
+        home.within(TIMEOUT, key, || offset(&node.address, EARLIEST_LOCAL) >= 2);
+        assert_eq!(offset(&node.address, EARLIEST), 0);
+    }
+}
+
+#[test]
+fn the_copy_lag_of_the_broker_or_the_topic_delays_uploads() {
+    let (bucket, home, node) = without_local_retention(|home| {
+        home.with("log.remote.copy.lag.ms", "3600000")
+            .with("log.remote.copy.lag.bytes", "3000")
+    });
+    produce(&node.address, 5);
+    assert_uploads_end_at(&bucket, &home, 2);
+    alter(&node.address, TOPIC_CONFIG, "remote.copy.lag.bytes", "2000");
+    assert_uploads_end_at(&bucket, &home, 3);
+    alter(&node.address, TOPIC_CONFIG, "remote.copy.lag.ms", "1");
+    bucket.wait_for(&home, 0..4);
+}
+
+#[test]
+fn a_topic_uploads_nothing_while_copying_is_disabled() {
+    let (bucket, home, node) = without_local_retention(|home| home);
+    alter(
+        &node.address,
+        TOPIC_CONFIG,
+        "remote.log.copy.disable",
+        "true",
+    );
+    produce(&node.address, 3);
+    assert_uploads_end_at(&bucket, &home, 0);
+    alter(
+        &node.address,
+        TOPIC_CONFIG,
+        "remote.log.copy.disable",
+        "false",
+    );
+    bucket.wait_for(&home, 0..2);
+}
+
+#[test]
+fn a_segment_with_too_much_custom_metadata_is_not_recorded() {
+    let (_bucket, home, node) = without_local_retention(|home| {
+        home.with("rsm.config.custom.metadata.fields.include", "REMOTE_SIZE")
+            .with("remote.log.metadata.custom.metadata.max.bytes", "1")
+    });
+    produce(&node.address, 2);
+    home.wait_for_log("the custom metadata has");
+    assert_eq!(offset(&node.address, LATEST_TIERED), -1);
+}
+
+#[test]
+fn the_metadata_topic_is_configured_under_the_managers_prefix() {
+    let (bucket, home, node) = without_local_retention(|home| {
+        home.with("remote.log.metadata.manager.impl.prefix", "own.")
+            .with("own.remote.log.metadata.topic.num.partitions", "1")
+    });
+    produce(&node.address, 2);
+    bucket.wait_for(&home, 0..1);
+    let exists = |index: i32| home.data().join(format!("{METADATA}-{index}")).exists();
+    assert!(exists(0) && !exists(1));
+}
+
 #[test]
 fn dump_log_prints_the_metadata_records_as_kafka_does() {
     let (_bucket, home, node) = uploaded(|home| home.with(METADATA_PARTITIONS, "1"));

@@ -99,6 +99,55 @@ const UNTESTED: &[(&str, &str)] = &[
         "group.share.initialize.retry.interval.ms",
         "the simulator sets it, but no test checks when the coordinator times out",
     ),
+    (
+        "remote.fetch.max.wait.ms",
+        "only the default is tested, with a fetch that expires",
+    ),
+    (
+        "remote.list.offsets.request.timeout.ms",
+        "no test lets a lookup in remote storage time out",
+    ),
+    (
+        "remote.log.index.file.cache.total.size.bytes",
+        "indexes also take at most a quarter of `remote.storage.cache.bytes`; no test sets this key on a node",
+    ),
+    (
+        "remote.log.index.file.cache.ttl.ms",
+        "no test sets it on a node",
+    ),
+    (
+        "remote.log.manager.copier.thread.pool.size",
+        "it limits concurrent uploads, which no test counts",
+    ),
+    (
+        "remote.log.manager.expiration.thread.pool.size",
+        "it limits concurrent deletions, which no test counts",
+    ),
+    (
+        "remote.log.manager.copy.quota.window.size.seconds",
+        "the quota is tested only with the default length of a window",
+    ),
+    (
+        "remote.log.manager.fetch.quota.window.num",
+        "the quota is tested only with the default number of windows",
+    ),
+    (
+        "remote.log.manager.task.retry.jitter",
+        "retries are tested only with the default",
+    ),
+    (
+        "remote.log.metadata.manager.class.name",
+        "only the default is supported, and any other name prevents startup",
+    ),
+    (
+        "remote.log.reader.max.pending.tasks",
+        "each task stands for four queued downloads; no test sets it on a node",
+    ),
+    (
+        "remote.log.reader.threads",
+        "each thread stands for four concurrent downloads; no test sets it on a node",
+    ),
+    ("remote.storage.cache.bytes", "no test sets it on a node"),
 ];
 
 fn with_reason(mark: &str, reasons: &[(&str, &str)], key: &str) -> String {

@@ -11,7 +11,8 @@ use crate::{SECRET, config, open_with, s3_lines};
 fn the_plugins_keys_take_effect_or_are_named() {
     let keys = concat!(env!("CARGO_MANIFEST_DIR"), "/../../storage/tiered/testdata");
     let config = config(&format!(
-        "remote.log.storage.system.enable=true\nremote.log.storage.manager.impl.prefix=p.\n\
+        "remote.log.storage.system.enable=true\n\
+         remote.log.storage.manager.impl.prefix=p.\n\
          remote.log.storage.manager.class.name=io.aiven.kafka.tieredstorage.RemoteStorageManager\n\
          p.storage.backend.class=io.aiven.kafka.tieredstorage.storage.filesystem.FileSystemStorage\n\
          p.storage.root=/bucket\np.key.prefix=pre/\np.chunk.size=4194304\np.compression.enabled=true\n\
