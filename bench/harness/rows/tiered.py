@@ -34,10 +34,10 @@ def offset(session: Session, topic: str, time: int) -> int:
     return int(listed.rpartition(":")[2] or -1)
 
 
-def write_backlog(session: Session, segment_mib: int = 64) -> None:
+def write_backlog(session: Session, segment_mib: int = 64, size_gb: float = BACKLOG_GB) -> None:
     """Fills a topic, and waits until none of its records is on the broker's disk."""
     topic = session.prepared = session.topic(1, "remote.storage.enable=true", f"segment.bytes={segment_mib * MIB}")
-    session.generate("replay", topic=topic, count=session.scaled(BACKLOG_GB * GB / JSON_RECORD_BYTES))
+    session.generate("replay", topic=topic, count=session.scaled(size_gb * GB / JSON_RECORD_BYTES))
     session.cluster.tool("kafka-configs", "--alter", "--topic", topic, "--add-config", "local.retention.ms=1")
     end = offset(session, topic, LATEST)
     tools.wait_until(f"{topic} is only remote", lambda: offset(session, topic, EARLIEST_LOCAL) == end, pause_s=0.2)
@@ -66,7 +66,7 @@ def memory(session: Session) -> Figures:
 
 def create_latency_topics(session: Session) -> None:
     """The session's topics become the backlog, the second producer's two topics, and the probe's topic."""
-    write_backlog(session)
+    write_backlog(session, size_gb=(PROBE_S + 1) * COLD_MB_PER_S / 1000)
     for is_tiered in ("false", "true"):
         session.topic(1, f"remote.storage.enable={is_tiered}", f"segment.bytes={WRITER_SEGMENT_MIB * MIB}")
     session.prepared = session.topic()
@@ -96,8 +96,8 @@ def latency(session: Session) -> Figures:
 
 def s3_row(name: str, title: str, delay_s: float) -> Row:
     setup = Setup(properties=PROPERTIES, milena_only=True, service=partial(stores.minio, delay_s=delay_s))
-    metrics = (THROUGHPUT, CPU_PER_GB)
-    return Row(name, SECTION, title, metrics, catch_up, setup, write_backlog, warm_up=False, rounds_max=3, seconds=10)
+    metrics, prepare = (THROUGHPUT, CPU_PER_GB), partial(write_backlog, size_gb=0.3)
+    return Row(name, SECTION, title, metrics, catch_up, setup, prepare, warm_up=False, rounds_max=3, seconds=10)
 
 
 ROWS = [
