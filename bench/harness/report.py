@@ -87,6 +87,8 @@ def _headlines(rows: Sequence[Row]) -> list[tuple[Row, Metric]]:
 
 
 def summary(rows: Sequence[Row], results: Results) -> str:
+    if not _headlines(rows):
+        return NO_RESULTS
     lines = list(HEADER)
     for row, metric in _headlines(rows):
         lines.append(_line(f"{row.title}: {metric.title}", results.rows[row.name]["brokers"], metric, False))
