@@ -158,11 +158,15 @@ impl Producer {
             transactional_id: Some(self.name.into()),
             ..produce(topic, records, -1)
         };
-        let retriable = ErrorCode::NotEnoughReplicas.code();
+        let retriable = [
+            ErrorCode::NotEnoughReplicas,
+            ErrorCode::ConcurrentTransactions,
+        ];
+        let retriable = retriable.map(|error| error.code());
         eventually("a produce", || {
             let answer = self.wire.call(&request, self.versions.0);
             let answer = answer.responses[0].partition_responses[0].clone();
-            (answer.error_code != retriable).then_some(answer)
+            (!retriable.contains(&answer.error_code)).then_some(answer)
         })
     }
 

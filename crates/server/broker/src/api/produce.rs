@@ -80,8 +80,10 @@ fn authorize_transaction(caller: &Caller, id: Option<&str>) -> Result<(), ErrorC
 }
 
 /// Older producers do not retry some coordinator errors, so those are mapped to a retriable one.
-fn unverified(error: ErrorCode) -> Refusal {
+fn unverified(error: ErrorCode, version: i16) -> Refusal {
+    let adds_implicitly = Support::of_produce(version) == Support::AddsImplicitly;
     match error {
+        ErrorCode::ConcurrentTransactions if adds_implicitly => error.into(),
         ErrorCode::InvalidTxnState => {
             let why = "Partition was not added to the transaction";
             Refusal::new(error, Some(why.into()))
@@ -172,9 +174,9 @@ impl Deferred for HeldProduce {
                 Some(ErrorCode::None) => produce.append_verified(held, out),
                 Some(error) => {
                     reached("a transaction's coordinator refused a batch");
-                    Err(unverified(*error))
+                    Err(unverified(*error, caller.version()))
                 }
-                None => Err(unverified(ErrorCode::UnknownServerError)),
+                None => Err(ErrorCode::UnknownServerError.into()),
             };
             response.responses[topic].partition_responses[partition] =
                 produce.answer(index, result);
@@ -557,5 +559,21 @@ impl From<Rejected> for Refusal {
             message: Some(rejected.message),
             record_errors: record_errors.collect(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_new_producers_get_concurrent_transactions() {
+        let codes = |error| [11, 12].map(|version| unverified(error, version).code);
+        let (concurrent, retriable) = (
+            ErrorCode::ConcurrentTransactions,
+            ErrorCode::NotEnoughReplicas,
+        );
+        assert_eq!(codes(concurrent), [retriable, concurrent]);
+        assert_eq!(codes(ErrorCode::NotCoordinator), [retriable; 2]);
     }
 }
