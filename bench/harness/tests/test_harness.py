@@ -92,6 +92,14 @@ class ReportTest(unittest.TestCase):
             label = report.bar_label(row, CPU_PER_GB, {"kafka": measured(5, stable=stable), "milena": measured(2)})
             self.assertEqual(label.endswith(report.UNSTABLE), not stable)
 
+    def test_a_row_can_be_without_apache_kafka(self):
+        results = Results(None)
+        context = {"date": "D", "cores": 2, "cpu": "C", "commit": "M"}
+        results.rows["tiered-s3"] = {"context": context, "brokers": {"milena": measured(2, 2, 2, 2, 2)}}
+        text = report.details([row for row in catalog() if row.name == "tiered-s3"], results)
+        self.assertIn("throughput | – | 50.0 MB/s (50.0–50.0) | – |", text)
+        self.assertIn("Milena M.", text)
+
     def test_the_chart_has_a_bar_for_each_ratio(self):
         drawn = chart.svg([("a < b", Comparison(0.2, "worse")), ("c", Comparison(200, "better"))])
         _, loss, gain = ElementTree.fromstring(drawn).findall("{*}rect")
