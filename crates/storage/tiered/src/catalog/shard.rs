@@ -52,8 +52,8 @@ impl State {
 
     fn add(&mut self, segment: &SegmentMetadata) {
         // A repeated record must not return a finished segment to its first state.
-        if !self.starts().contains_key(&segment.id.id) {
-            self.starts().insert(segment.id.id, segment.start_offset);
+        if let btree_map::Entry::Vacant(start) = self.starts().entry(segment.id.id) {
+            start.insert(segment.start_offset);
             self.log.put(Entry::new(segment));
         }
     }
