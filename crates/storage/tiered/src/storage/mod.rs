@@ -13,6 +13,7 @@ mod streams;
 #[cfg(test)]
 mod tests;
 mod upload;
+mod verify;
 mod waiting;
 
 use std::fmt;
@@ -45,7 +46,7 @@ pub enum RemoteError {
     Store(#[from] StoreError),
     #[error("the object {key} is corrupt: {reason}")]
     Corrupt { key: String, reason: String },
-    /// The local segment could not be read, or it was truncated during the upload.
+    /// The local segment could not be read, is corrupt, or was truncated during the upload.
     #[error("cannot read the local segment: {0}")]
     Local(String),
     /// Too many reads are pending.

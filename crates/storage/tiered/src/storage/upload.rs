@@ -10,6 +10,7 @@ use milena_log::ClosedSegment;
 use milena_records::{BatchHeader, Compression, HEADER_BYTES, crc32c};
 
 use super::cache::segment_key;
+use super::verify::Verifier;
 use super::{CompressionMode, RemoteError, Shared, StorageSettings};
 use crate::objects::{
     ChunkIndex, DataKey, IndexPlace, Manifest, ObjectKeys, SEAL_BYTES, WrappedKey, compress,
@@ -131,7 +132,7 @@ impl Encoder<'_> {
         let chunk_bytes = self.shared.settings.chunk_bytes;
         let is_plain = !self.is_compressed && self.key.is_none();
         let step = if is_plain { PIECE_BYTES } else { chunk_bytes };
-        let mut sizes = Vec::new();
+        let (mut sizes, mut verifier) = (Vec::new(), Verifier::default());
         for position in (0..records.length).step_by(step as usize) {
             let mut piece = records.head(step.min(records.length - position));
             piece.position += u64::from(position);
@@ -142,6 +143,7 @@ impl Encoder<'_> {
                     "the log was truncated during the upload".into(),
                 ));
             }
+            verifier.add(&bytes)?;
             if self.is_compressed {
                 bytes = compress(&bytes).map_err(local)?;
             }
@@ -150,6 +152,7 @@ impl Encoder<'_> {
             self.shared.pace(bytes.len()).await;
             upload.write(bytes.into()).await?;
         }
+        verifier.finish()?;
         if self.is_compressed {
             return Ok(ChunkIndex::variable(chunk_bytes, records.length, &sizes));
         }
