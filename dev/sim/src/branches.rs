@@ -30,13 +30,11 @@ const NEVER: &[(&str, &str)] = &[
     ("a rebalance ends without any of its static members", STATIC),
     ("a request asks for more than a metadata batch holds", FEW),
     ("a static member's new id can't be recorded", STATIC),
-    ("a topic allows leaders that are not in sync", UNCLEAN),
     (
         "a transaction ends with the last epoch of its producer id",
         "it takes 32,767 transactions",
     ),
     ("a transactional id expires", "it takes a week"),
-    ("a truncation lowers the high watermark", UNCLEAN),
     ("an empty log directory where partitions lay", REFUSED),
     (
         "an empty log directory, and no metadata that tells of this node",
@@ -78,7 +76,6 @@ const FEW: &str = "there are only a few partitions";
 const OLDER: &str =
     "the quorum's own log never comes back older: what it committed would not be for good";
 const REFUSED: &str = "a node that refuses to start waits for a person";
-const UNCLEAN: &str = "it would be allowed to lose what was acked";
 
 /// The branch names that were neither reached nor listed as unreachable.
 pub fn unreached(reached: &BTreeSet<&str>) -> io::Result<Vec<String>> {

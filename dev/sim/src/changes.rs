@@ -47,7 +47,11 @@ impl World {
 
     pub fn configure(&mut self, topic: &'static str, key: &'static str, value: &'static str) {
         if let Some(id) = self.topic_id(topic) {
-            if key.starts_with("retention") {
+            if key == "retention.bytes" && self.bucket.is_some() {
+                let bytes = value.parse().expect("a number");
+                self.partition_checks.tiers.retained_bytes.insert(id, bytes);
+                self.partition_checks.trim(id, 0);
+            } else if key.starts_with("retention") {
                 self.partition_checks.trim(id, i64::MAX);
             }
             self.wish(Wish::Configure(topic, key, value));

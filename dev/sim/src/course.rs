@@ -22,7 +22,7 @@ impl World {
         self.move_replicas();
         let checked = self.nodes.iter().try_for_each(transaction_checks::are_kept);
         self.check(checked);
-        let checked = self.elections_end();
+        let checked = self.elections_end().and_then(|()| self.objects_exist());
         self.check(checked);
         match self.phase {
             Phase::Starting => self.starting(),
@@ -66,10 +66,12 @@ impl World {
     }
 
     fn creating(&mut self) {
-        let topics = topics(&self.plan.shape).into_iter();
-        let wanted: i32 = topics.map(|topic| topic.partitions).sum();
-        let all = self.partitions();
-        let whole = all.iter().filter(|(_, _, p)| p.isr.len() == 3).count();
+        let topics = topics(&self.plan.shape);
+        let wanted: i32 = topics.iter().map(|topic| topic.partitions).sum();
+        let mut all = self.partitions();
+        all.retain(|(_, name, _)| topics.iter().any(|topic| topic.name == *name));
+        all.retain(|(.., partition)| partition.isr.len() == partition.replicas.len());
+        let whole = all.len();
         if whole == wanted as usize {
             self.note("---", "the topics are there: faults and work begin");
             self.phase = Phase::Working(self.now);
@@ -127,6 +129,7 @@ impl World {
         self.unmoved()
             .or_else(|| self.misplaced())
             .or_else(|| self.lagging())
+            .or_else(|| self.unsettled_in_bucket())
     }
 
     /// Replicas that are still moving, or are not in the directory that the metadata names.

@@ -78,11 +78,18 @@ impl World {
             let index = number.checked_rem(all.len() as u64)?;
             Some(all[index as usize].2.clone())
         };
+        let first_of = |topic: &str| {
+            let mut all = self.partitions().into_iter();
+            all.position(|(_, name, _)| name == topic)
+                .map(|at| at as u64)
+        };
         match pick {
             // A shrunk plan may have fewer nodes.
             Pick::Node(node) => (node < self.nodes.len()).then_some(node),
             Pick::Controller => self.controller(),
             Pick::Seen => None,
+            Pick::LeaderOf(topic) => self.picked(Pick::Leader(first_of(topic)?)),
+            Pick::FollowerOf(topic) => self.picked(Pick::Follower(first_of(topic)?)),
             Pick::Leader(number) => usize::try_from(chosen(number)?.leader - 1).ok(),
             Pick::Follower(number) => {
                 let partition = chosen(number)?;
@@ -125,6 +132,8 @@ impl World {
                 | Kind::Slow { .. }
                 | Kind::Isolate { .. }
                 | Kind::Part { .. }
+                | Kind::Store { .. }
+                | Kind::Damage { .. }
                 | Kind::Voter
                 | Kind::Scale(_)
                 | Kind::Copy
@@ -246,10 +255,16 @@ impl World {
         }
     }
 
-    /// Injects disk data losses and admin changes to topics.
+    /// Injects losses of data, faults of the object store and admin changes to topics.
     fn take_or_change(&mut self, node: usize, kind: Kind) {
         match kind {
             Kind::Scale(scale) => self.scale(node, scale),
+            Kind::Store {
+                fault,
+                is_everywhere,
+                time,
+            } => self.break_store((!is_everywhere).then_some(node), fault, time),
+            Kind::Damage { which, time } => self.damage_objects(which, time),
             Kind::Copy => self.copy_disk(node),
             Kind::LyingDisk { time } => self.lie_about_sync(node, time),
             Kind::Blackout {
@@ -424,8 +439,13 @@ impl World {
         let all = (0..hosts).flat_map(|a| (0..hosts).map(move |b| (a, b)));
         let all: Vec<(Host, Host)> = all.collect();
         self.unblock(&all);
+        self.repair_objects();
+        for client in &mut self.clients {
+            client.actor.heal();
+        }
         for node in 0..self.nodes.len() {
             self.net.set_slow(node, 1);
+            self.set_store_fault(node, None);
             let at = &mut self.nodes[node];
             at.disk.set_quota(None);
             at.disk.heal();

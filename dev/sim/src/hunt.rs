@@ -9,6 +9,16 @@ use crate::{Transcript, run};
 /// A planted bug must be detected within this many seeds.
 pub const SEEDS_MAX: u64 = 1000;
 
+/// The bugs that only plans with tiered storage can detect.
+pub const TIERED: [Plant; 6] = [
+    Plant::DeleteBeforeRecorded,
+    Plant::ForeignLineage,
+    Plant::UploadUnstable,
+    Plant::SweepUnknownTopic,
+    Plant::UncheckedRemoteRead,
+    Plant::RemoteStartWithoutState,
+];
+
 /// The result of a search.
 #[derive(Debug)]
 pub enum Hunted {
@@ -27,6 +37,9 @@ pub fn hunt(plant: Plant, is_over: impl Fn() -> bool) -> Hunted {
             return Hunted::GivenUp(seed - 1);
         }
         let sound = Plan::of_seed(seed);
+        if TIERED.contains(&plant) && sound.shape.tiered.is_none() {
+            continue;
+        }
         let planted = Plan {
             plant: Some(plant),
             ..sound.clone()

@@ -29,7 +29,7 @@ impl World {
 fn told(hosted: &Hosted) -> String {
     let (role, reader) = (hosted.partition.role(), hosted.partition.reader());
     let mut batches = Vec::new();
-    let readable = walk(hosted, reader.log_start(), reader.log_end(), |batch| {
+    let readable = walk(hosted, reader.local_start(), reader.log_end(), |batch| {
         let header = batch.header();
         let (base, last) = (header.base_offset(), header.last_offset());
         let (id, epoch) = (header.producer_id(), header.producer_epoch());

@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 pub mod branches;
+mod bucket;
 mod calls;
 mod changes;
 mod clients;
@@ -38,6 +39,8 @@ pub mod shrink;
 pub mod signs;
 mod steps;
 mod table;
+mod tier_checks;
+mod tiered_log;
 mod transaction_checks;
 mod transcript;
 pub mod world;
@@ -54,10 +57,12 @@ use clients::guest::Guest;
 use clients::ledger::Ledger;
 use clients::member::Member;
 use clients::producer::{Producer, Writes};
+use clients::rereader::Rereader;
 use clients::scanner::Scanner;
 use clients::share_member::ShareMember;
 use clients::stories::Stories;
 use clients::transactor::Transactor;
+use clients::unclean_writer::UncleanWriter;
 use clients::{Actor, Client};
 use logins::GUEST;
 use partition_checks::broken;
@@ -199,7 +204,7 @@ fn share_members(
     (0..plan.shape.share_members).map(member).collect()
 }
 
-/// The clients of the keyed topic and of the topic that is deleted and recreated, if the plan has those.
+/// The clients of the keyed topic, of the topic that is deleted and recreated, and of the bucket, if the plan has those.
 fn of_special_topics(
     plan: &Plan,
     brokers: &[usize],
@@ -225,6 +230,15 @@ fn of_special_topics(
         let writer = writer(Writes::Values, PASSING_TOPIC, first_value);
         clients.push(("passer", Box::new(writer)));
         clients.push(("watcher", Box::new(reader)));
+    }
+    if let Some(tiered) = plan.shape.tiered {
+        for (name, committed) in [("rereader", false), ("committed-rereader", true)] {
+            clients.push((name, Box::new(Rereader::new(brokers.to_vec(), committed))));
+        }
+        if tiered.has_unclean_topic {
+            let writer = UncleanWriter::new(brokers.to_vec());
+            clients.push(("unclean-writer", Box::new(writer)));
+        }
     }
     clients
 }

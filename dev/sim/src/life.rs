@@ -12,11 +12,12 @@ use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, Op, SimDisk};
 use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
 
+use crate::bucket::BucketClient;
 use crate::logins;
 use crate::net::{ConnId, Opener, Parcel};
 use crate::node::{Ended, Live, Node, RATE_ONE, Rot};
 use crate::partition_checks::broken;
-use crate::plan::{MICRO, MILLI, Plan, Roles, SECOND, Shape, Time};
+use crate::plan::{MICRO, MILLI, Plan, Roles, SECOND, Shape, Tiered, Time};
 use crate::quorum_checks::FETCH_TIMEOUT;
 use crate::serve::{BROKER_PORT, CONTROLLER_PORT};
 use crate::steps::quiet;
@@ -125,6 +126,9 @@ fn config(id: i32, roles: Roles, shape: &Shape) -> Result<NodeConfig, String> {
     for (key, value) in storage(id as usize, shape) {
         set(key, value);
     }
+    for (key, value) in shape.tiered.iter().flat_map(tiered_storage) {
+        set(key, value.into());
+    }
     let logins = if shape.logs_in { logins::KEYS } else { &[] };
     for (key, value) in TIMES.iter().chain(logins) {
         set(key, (*value).into());
@@ -188,6 +192,31 @@ fn storage(id: usize, shape: &Shape) -> Vec<(&'static str, String)> {
     if among_last(shape.slow_copiers) {
         settings.push(("replica.fetch.max.bytes", "1".into()));
         settings.push(("replica.fetch.response.max.bytes", "1".into()));
+    }
+    settings
+}
+
+/// The settings for plans with tiered storage. The URL only enables it, since the simulator supplies the store.
+fn tiered_storage(tiered: &Tiered) -> Vec<(&'static str, &'static str)> {
+    let mut settings = vec![
+        ("remote.storage.url", "file:///bucket"),
+        ("rlmm.config.remote.log.metadata.topic.num.partitions", "2"),
+        (
+            "rlmm.config.remote.log.metadata.topic.replication.factor",
+            "3",
+        ),
+        ("rlmm.config.remote.log.metadata.consume.wait.ms", "6000"),
+        ("remote.log.manager.task.interval.ms", "500"),
+        ("remote.log.manager.task.retry.backoff.ms", "200"),
+        ("remote.log.manager.task.retry.backoff.max.ms", "1500"),
+        ("log.initial.task.delay.ms", "0"),
+        ("log.retention.check.interval.ms", "400"),
+    ];
+    if tiered.rolls_early {
+        settings.push(("remote.storage.upload.max.age.ms", "2000"));
+    }
+    if tiered.starts_after_uploads {
+        settings.push(("follower.fetch.last.tiered.offset.enable", "true"));
     }
     settings
 }
@@ -295,7 +324,7 @@ impl Node {
         }
     }
 
-    fn bound(&self) -> Bound {
+    fn bound(&self, bucket: Option<&BucketClient>) -> Bound {
         let listeners = self.config.listeners().iter();
         Bound {
             ports: listeners.map(|l| l.endpoint.port).collect(),
@@ -303,7 +332,7 @@ impl Node {
             cores: 1,
             random: [self.id() as u8; 32],
             kerberos: Arc::new(NoKerberos),
-            remote_storage: None,
+            remote_storage: bucket.map(|client| client.storage.clone()),
         }
     }
 }
@@ -348,10 +377,12 @@ impl World {
         } else {
             at.bad_dir_until = 0;
         }
-        let (config, bound) = (at.config.clone(), at.bound());
         let seed = at.seed.wrapping_add(u64::from(at.life));
         let port: Arc<dyn Disk> = Arc::new(at.disk.clone());
         let now = at.clock(self.now);
+        let bucket = self.bucket.as_ref().filter(|_| at.config.is_broker());
+        let bucket = bucket.map(|bucket| bucket.connect(node, seed, now));
+        let (config, bound) = (at.config.clone(), at.bound(bucket.as_ref()));
         self.note_node(node, "starts");
         let mut out = Outbox::default();
         let started = quiet(|| start(config, &bound, port, seed, now, &mut out));
@@ -363,7 +394,7 @@ impl World {
             return self.crashed_at_call(node, &call);
         }
         match started {
-            Ok(Ok(parts)) => self.begin(node, Live::new(parts, self.now), out),
+            Ok(Ok(parts)) => self.begin(node, Live::new(parts, bucket, self.now), out),
             Ok(Err(_)) if self.nodes[node].has_lied => self.kill(node, SECOND),
             Ok(Err(why)) => {
                 let how = format!("n{}: {why}", node + 1);

@@ -20,6 +20,7 @@ const HELP: &str = "\
 milena-sim --seed N            one seed, with its transcript
 milena-sim --seeds A..B        many, a line for each that fails; at the end the rare branches that none took
 milena-sim --minutes M         as many as fit into that time from the first on, and 100 in any case
+  --tiered                     only those with tiered storage
   --twice K                    the first K of them twice: same digests
   --jobs N                     at a time (2)
   --shrink                     a failing seed is made smaller, and the smaller one's transcript printed
@@ -42,6 +43,7 @@ struct Options {
     twice: u64,
     jobs: usize,
     shrink: bool,
+    is_tiered_only: bool,
     plant: Option<Plant>,
     plants: Vec<Plant>,
     minutes: Option<u64>,
@@ -109,6 +111,7 @@ fn options(mut arguments: impl Iterator<Item = String>) -> Result<Options, Strin
             "--seed" => options.seed = Some(number()?.0.map_err(|e| e.to_string())?),
             "--twice" => options.twice = number()?.0.map_err(|e| e.to_string())?,
             "--jobs" => options.jobs = number()?.0.map_err(|e| e.to_string())? as usize,
+            "--tiered" => options.is_tiered_only = true,
             "--shrink" => options.shrink = true,
             "--plants" => options.plants = plants_of(&number()?.1)?,
             "--plant" => options.plant = Some(plant_of(&number()?.1)?),
@@ -200,6 +203,9 @@ fn many(seeds: Range<u64>, options: &Options) -> bool {
                         return;
                     }
                     let plan = options.plan(seed);
+                    if options.is_tiered_only && plan.shape.tiered.is_none() {
+                        continue;
+                    }
                     let outcome = run(&plan, Transcript::default());
                     let again = twice
                         .contains(&seed)

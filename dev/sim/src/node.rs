@@ -6,11 +6,12 @@ use milena_base::{Instant, Now, Timestamp, Uuid};
 use milena_broker::start::Parts;
 use milena_broker::{
     Broker, CleanerEvent, HasShards, ListenerKind, Mailbox, MovesEvent, Outbox, Post, Quorum,
-    Router, Sharded, Transactions,
+    Router, Sharded, TieringEvent, Transactions,
 };
 use milena_config::NodeConfig;
 use milena_disk::SimDisk;
 
+use crate::bucket::BucketClient;
 use crate::link::Links;
 use crate::losses::{Copied, Forgotten};
 use crate::plan::{MILLI, SHARDS_MAX, Time};
@@ -30,6 +31,7 @@ pub const HOUSEKEEPING: usize = Index::Chore as usize;
 pub const FOLLOWERS: usize = Index::Followers as usize;
 pub const CLEANER: usize = Index::Cleaner as usize;
 pub const CATCH_UP: usize = Index::CatchUp as usize;
+pub const TIERING: usize = Index::Tiering as usize;
 
 /// The slot of a mailbox's shard. The first shard has the slot of the mailbox.
 fn slot_of(mailbox: usize, shard: usize) -> usize {
@@ -192,6 +194,7 @@ pub struct Live {
     pub slots: [Slot; SLOTS],
     pub waiters_at: Time,
     pub links: Links,
+    pub bucket: Option<BucketClient>,
     /// Clients are served, as far as the controller knows.
     pub unfenced: bool,
     /// It has left the cluster: only the quorum runs on.
@@ -199,7 +202,7 @@ pub struct Live {
 }
 
 impl Live {
-    pub fn new(parts: Parts, now: Time) -> Live {
+    pub fn new(parts: Parts, bucket: Option<BucketClient>, now: Time) -> Live {
         let slot = Slot {
             next: Time::MAX,
             free_at: now,
@@ -213,6 +216,7 @@ impl Live {
             slots: [slot; SLOTS],
             waiters_at: Time::MAX,
             links: Links::default(),
+            bucket,
             unfenced: false,
             left: false,
         }
@@ -274,6 +278,10 @@ impl Live {
             .moves
             .mailbox
             .step(MovesEvent::Stop, now, out);
+        if self.bucket.take().is_some() {
+            let tiering = &mut self.mailboxes.tiering.mailbox;
+            tiering.step(TieringEvent::Stop, now, out);
+        }
     }
 
     /// When a mailbox should run: now, at its deadline, or never.

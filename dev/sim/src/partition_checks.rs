@@ -11,11 +11,13 @@ use milena_broker::{Broker, Hosted};
 use milena_records::{Batch, Limits, batches};
 use milena_replica::Offsets;
 
+use crate::bucket::Bucket;
 use crate::clients::jobs::DeadLetter;
 use crate::node::{Node, Rot};
-use crate::plan::KEYED_TOPIC;
+use crate::plan::{KEYED_TOPIC, UNCLEAN_TOPIC};
 use crate::producers;
 use crate::table::{Kept, Table, kept};
+use crate::tier_checks::TierChecks;
 
 /// An invariant violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,6 +100,7 @@ pub struct PartitionChecks {
     /// Where each value was committed.
     places: BTreeMap<u64, (TopicIdPartition, i64)>,
     pub epochs_led: u64,
+    pub(crate) tiers: TierChecks,
     /// Whether log compaction is enabled.
     compacts: bool,
     /// Topics that an administrator deletes, to which no guarantees apply.
@@ -151,7 +154,8 @@ impl PartitionChecks {
         if prunes_itself(hosted) {
             i64::MAX
         } else {
-            self.trimmed.get(&id.topic_id).copied().unwrap_or(0)
+            let trimmed = self.trimmed.get(&id.topic_id).copied().unwrap_or(0);
+            trimmed.max(self.tiers.retained_from(id).map_or(0, |offset| offset.0))
         }
     }
 
@@ -174,6 +178,9 @@ impl PartitionChecks {
             return Ok(());
         };
         for (id, hosted) in live.broker.partitions.all_open() {
+            if hosted.partition.name.topic == UNCLEAN_TOPIC {
+                continue; // it may lose committed records, so only `tiers` checks it
+            }
             self.forget_if_recreated((node.index, id), &hosted);
             let role = hosted.partition.role();
             let leads = if role.offline {
@@ -195,6 +202,11 @@ impl PartitionChecks {
             self.look_at(node, nodes, &live.broker, id, &hosted, leads)?;
         }
         Ok(())
+    }
+
+    /// Checks the tiered partitions of a node.
+    pub(crate) fn look_at_tiers(&mut self, node: &Node, bucket: &Bucket) -> Check {
+        self.tiers.look(node, bucket, &self.deleted)
     }
 
     fn look_at(
@@ -361,7 +373,11 @@ impl PartitionChecks {
                 if self.trimmed.contains_key(&id.topic_id) || prunes_itself(&hosted) {
                     continue; // each starts at its last recorded start offset
                 }
-                producers::check(&hosted, &who)?;
+                let tiered = self.tiers.logs.get(id);
+                producers::check(&hosted, tiered, &who)?;
+                if tiered.is_some() {
+                    continue; // each has another local part, which `compare` has checked
+                }
                 let reader = hosted.partition.reader();
                 let mut digest = Digest::default();
                 walk(&hosted, reader.log_start(), reader.log_end(), |batch| {
@@ -384,7 +400,7 @@ impl PartitionChecks {
     }
 }
 
-/// [4] and [14]: no topic here allows unclean elections.
+/// [4] and [14]: no topic that is checked here allows unclean elections.
 fn goes_on(before: &Replica, at: &Offsets, who: impl Fn() -> String) -> Check {
     if at.high_watermark < before.high_watermark || at.log_start < before.log_start {
         broken(
@@ -510,6 +526,7 @@ fn compare(
     who: &str,
 ) -> Check {
     let mut epoch = i32::MIN;
+    let from = from.max(hosted.partition.reader().local_start());
     let compared = walk(hosted, from, upto, |batch| {
         let header = batch.header();
         let (base, last) = (header.base_offset().0, header.last_offset().0);

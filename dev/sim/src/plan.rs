@@ -7,12 +7,15 @@ mod losses;
 mod scaling;
 mod scenes;
 mod standalone;
+mod tiered;
 
 use std::fmt;
 
 use milena_base::{Plant, Prng};
+use milena_tiered::SegmentState;
 
 pub use scaling::Scale;
+pub use tiered::{DELETION_REQUESTS, StoreFault, Tiered, UPLOAD_REQUESTS};
 
 /// Virtual time in nanoseconds since the run began.
 pub type Time = u64;
@@ -25,6 +28,8 @@ pub const SECOND: Time = 1_000_000_000;
 pub const KEYED_TOPIC: &str = "keyed";
 /// A topic of one partition whose records may be deleted at any time.
 pub const PASSING_TOPIC: &str = "passing";
+/// A tiered topic of one partition with two replicas, which allows unclean elections.
+pub const UNCLEAN_TOPIC: &str = "unclean";
 
 /// The maximum number of shards of a mailbox.
 pub const SHARDS_MAX: usize = 3;
@@ -96,6 +101,8 @@ pub struct Shape {
     pub logs_in: bool,
     /// The keys that shard the followers, the cleaner and the group coordinator, with their values.
     pub threads: Vec<(&'static str, usize)>,
+    /// Set if the workload's topics are tiered.
+    pub tiered: Option<Tiered>,
 }
 
 impl Shape {
@@ -128,6 +135,10 @@ pub enum Pick {
     Leader(u64),
     /// A follower of some partition.
     Follower(u64),
+    /// The leader of this topic's first partition.
+    LeaderOf(&'static str),
+    /// A follower of this topic's first partition.
+    FollowerOf(&'static str),
     /// The node where the trigger occurred.
     Seen,
 }
@@ -169,6 +180,14 @@ pub enum Sign {
     Cleans,
     /// A follower truncates its log.
     Cuts,
+    /// A node's record that moves a remote segment to this state is committed.
+    Records(SegmentState),
+    /// A node sends a request of an upload. The number is that of all such requests, modulo [`UPLOAD_REQUESTS`].
+    Puts(u64),
+    /// The same for a deletion, modulo [`DELETION_REQUESTS`].
+    Deletes(u64),
+    /// A replica deletes local copies of uploaded segments, or starts from the bucket.
+    Offloads,
 }
 
 /// The kind of fault. Times are durations.
@@ -212,6 +231,14 @@ pub enum Kind {
     LyingDisk { time: Time },
     /// A bit flips in a closed segment. The disk is replaced after a while.
     Rot { which: u64, time: Time },
+    /// The object store misbehaves, for this node or for all.
+    Store {
+        fault: StoreFault,
+        is_everywhere: bool,
+        time: Time,
+    },
+    /// Objects in the bucket have a flipped bit or are truncated. They are restored after a while.
+    Damage { which: u64, time: Time },
     /// The node's replica with this index moves to its other log directory.
     Move { partition: u64 },
     /// The node is removed from the quorum's voters, or added back (KIP-853).
@@ -297,6 +324,9 @@ impl Plan {
         if let Some(plan) = scaling::plan(seed, &shape) {
             return plan;
         }
+        if let Some(plan) = tiered::plan(seed, &shape) {
+            return plan;
+        }
         let mut faults = if prng.chance(1, 2) {
             scenes::draw(&mut shape, &mut prng)
         } else {
@@ -348,6 +378,8 @@ impl Kind {
             | Kind::Full { time }
             | Kind::BadDir { time }
             | Kind::LyingDisk { time }
+            | Kind::Store { time, .. }
+            | Kind::Damage { time, .. }
             | Kind::Rot { time, .. } => *time,
             Kind::Reset
             | Kind::Jump { .. }
@@ -413,6 +445,7 @@ fn shape(prng: &mut Prng) -> Shape {
         expires_early: false,
         logs_in: false,
         threads: Vec::new(),
+        tiered: None,
     }
 }
 

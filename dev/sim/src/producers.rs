@@ -8,6 +8,7 @@ use milena_broker::Hosted;
 use milena_records::BatchHeader;
 
 use crate::partition_checks::{Check, broken, walk};
+use crate::tiered_log::TieredLog;
 
 /// One producer in one partition.
 #[derive(Debug, PartialEq, Eq)]
@@ -38,16 +39,23 @@ impl Producer {
     }
 }
 
-/// Checks that a replica's producer state matches its log.
-pub fn check(hosted: &Hosted, who: &str) -> Check {
+/// Checks that a replica's producer state matches its log, including the part that is only in the bucket.
+pub fn check(hosted: &Hosted, tiered: Option<&TieredLog>, who: &str) -> Check {
     let reader = hosted.partition.reader();
     let mut told: BTreeMap<i64, Producer> = BTreeMap::new();
-    walk(hosted, reader.log_start(), reader.log_end(), |batch| {
-        let header = batch.header();
+    let mut add = |header: &BatchHeader| {
         if header.has_producer_id() {
             let before = told.remove(&header.producer_id());
             told.insert(header.producer_id(), Producer::after(before, header));
         }
+    };
+    let local_start = reader.local_start();
+    let remote = tiered
+        .into_iter()
+        .flat_map(|log| log.headers_below(local_start));
+    remote.for_each(&mut add);
+    walk(hosted, local_start, reader.log_end(), |batch| {
+        add(batch.header());
         Ok(())
     })?;
     let known = hosted.partition.with_log(|log| {

@@ -117,7 +117,12 @@ impl World {
 
     /// Injects every fault that waits for a process start.
     pub fn it_starts(&mut self, node: usize) {
-        for fault in self.signs.take(Sign::Starts, None) {
+        self.seen_on(Sign::Starts, node);
+    }
+
+    /// Injects the faults that wait for a trigger that has occurred on a node.
+    pub fn seen_on(&mut self, sign: Sign, node: usize) {
+        for fault in self.signs.take(sign, None) {
             self.strikes_at(fault, node);
         }
     }

@@ -76,6 +76,7 @@ impl World {
         };
         self.deliver(node, out);
         self.watch(node);
+        self.schedule_remote(node);
         Some(done)
     }
 
@@ -94,6 +95,10 @@ impl World {
             at.disk.heal(); // so that the checks can read it
         }
         let checked = self.partition_checks.look(at, nodes);
+        let checked = match &self.bucket {
+            Some(bucket) => checked.and_then(|()| self.partition_checks.look_at_tiers(at, bucket)),
+            None => checked,
+        };
         let checked = checked.and_then(|()| self.quorum_checks.look(at, nodes, idle, self.now));
         if bad_dir {
             at.fail_second_dir();
@@ -105,6 +110,9 @@ impl World {
             self.rights.published(node, at.life, &image);
         }
         self.check(checked);
+        for (step, node) in self.partition_checks.tiers.take_steps() {
+            self.seen_on(step, node);
+        }
     }
 
     /// One event or tick of a mailbox.
@@ -244,7 +252,13 @@ impl World {
             Post::Large(answer) => {
                 self.on_node(node, |_, _, out| answer.send(out));
             }
-            Post::Remote(_) => todo!(),
+            Post::Remote(task) => {
+                // A node that has left drops its tasks.
+                if let Some(client) = &live.bucket {
+                    client.spawn(task);
+                }
+                self.schedule_remote(node);
+            }
             Post::BrokerEpoch(epoch) => live.broker.view.set_broker_epoch(epoch),
             Post::Unfenced => {
                 live.unfenced = true;

@@ -7,6 +7,7 @@ use std::fmt::{self, Write};
 use milena_base::{Digest, Prng};
 use milena_broker::{Post, Reply, ReplyTo};
 
+use crate::bucket::Bucket;
 use crate::clients::Client;
 use crate::clients::guest::Rights;
 use crate::election_checks::PendingElections;
@@ -29,6 +30,11 @@ pub enum Event {
     },
     /// Parked requests may be due.
     Waiters {
+        node: usize,
+        life: u32,
+    },
+    /// The tasks that work in the object store run.
+    Remote {
         node: usize,
         life: u32,
     },
@@ -79,6 +85,8 @@ pub enum Event {
     Come(Vec<ConnId>),
     Unslow(usize),
     Unfill(usize),
+    StoreRecovers(usize),
+    RepairObjects,
     /// The node's broken disks become usable from its next restart.
     Repair(usize),
     /// A machine whose disk failed loses its power, unless its node has halted.
@@ -156,6 +164,7 @@ pub struct World {
     next: u64,
     pub nodes: Vec<Node>,
     pub net: Net,
+    pub bucket: Option<Bucket>,
     pub clients: Vec<Client>,
     /// Generates thread delays.
     pub prng: Prng,
@@ -189,6 +198,10 @@ impl World {
         let mut prng = Prng::new(plan.seed ^ 0x776f_726c);
         World {
             net: Net::new(&plan.shape, prng.fork()),
+            bucket: plan
+                .shape
+                .tiered
+                .map(|tiered| Bucket::new(tiered, plan.seed)),
             partition_checks: PartitionChecks::new(plan.shape.compacts),
             plan,
             now: 0,
@@ -315,6 +328,7 @@ impl World {
         match event {
             Event::Mail { node, .. }
             | Event::Waiters { node, .. }
+            | Event::Remote { node, .. }
             | Event::Answer { node, .. }
             | Event::Line(Opener::Link { node, .. }) => Some(*node),
             Event::Arrive {
@@ -344,6 +358,8 @@ impl World {
         match event {
             Event::Mail { node, life, slot } if self.lives(node, life) => self.mail(node, slot),
             Event::Waiters { node, life } if self.lives(node, life) => self.waiters(node),
+            Event::Remote { node, life } if self.lives(node, life) => self.run_remote(node),
+            Event::Remote { .. } => {}
             Event::Line(opener) => self.line_due(opener),
             Event::Answer {
                 to,
@@ -377,6 +393,8 @@ impl World {
             }
             Event::Unslow(node) => self.net.set_slow(node, 1),
             Event::Unfill(node) => self.unfill(node),
+            Event::StoreRecovers(node) => self.set_store_fault(node, None),
+            Event::RepairObjects => self.repair_objects(),
             Event::Repair(node) => self.repair(node),
             Event::Fail { node, life } if self.lives(node, life) => self.lose_power(node, SECOND),
             Event::Fail { .. } => {}

@@ -12,7 +12,7 @@ use milena_protocol::{
 use super::share_member::SHARE_GROUP;
 use super::{AGAIN, Actor, Cx, jobs, orders};
 use crate::partition_checks::{Check, PartitionChecks};
-use crate::plan::{KEYED_TOPIC, PASSING_TOPIC, SECOND, Shape, Time};
+use crate::plan::{KEYED_TOPIC, PASSING_TOPIC, SECOND, Shape, Time, UNCLEAN_TOPIC};
 
 /// A topic and its configs.
 #[derive(Clone, Debug)]
@@ -25,7 +25,13 @@ pub struct NewTopic {
 /// The topics of a run.
 pub fn topics(shape: &Shape) -> Vec<NewTopic> {
     let mut configs = vec![("min.insync.replicas", "2")];
-    if shape.small_segments {
+    if let Some(tiered) = shape.tiered {
+        configs.extend([
+            ("remote.storage.enable", "true"),
+            ("internal.segment.bytes", tiered.segment_bytes),
+            ("local.retention.bytes", tiered.local_retention_bytes),
+        ]);
+    } else if shape.small_segments {
         configs.push(("internal.segment.bytes", "1024"));
     }
     let plain = |name: String, partitions| NewTopic {
@@ -38,6 +44,14 @@ pub fn topics(shape: &Shape) -> Vec<NewTopic> {
     let mut topics: Vec<NewTopic> = numbered.collect();
     if shape.has_passing_topic {
         topics.push(plain(PASSING_TOPIC.to_owned(), 1));
+    }
+    if shape.tiered.is_some_and(|tiered| tiered.has_unclean_topic) {
+        let mut topic = plain(UNCLEAN_TOPIC.to_owned(), 1);
+        topic.configs[0] = ("min.insync.replicas", "1");
+        topic
+            .configs
+            .push(("unclean.leader.election.enable", "true"));
+        topics.push(topic);
     }
     if shape.delays_jobs {
         topics.extend(jobs::topics());

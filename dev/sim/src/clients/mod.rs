@@ -13,10 +13,12 @@ mod orders;
 pub mod producer;
 mod reader;
 mod requests;
+pub mod rereader;
 pub mod scanner;
 pub mod share_member;
 pub mod stories;
 pub mod transactor;
+pub mod unclean_writer;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -90,6 +92,9 @@ pub trait Actor {
 
     /// Queues an admin operation for a fault.
     fn wish(&mut self, _: admin::Wish) {}
+
+    /// Called when the faults end.
+    fn heal(&mut self) {}
 
     /// Operations that were acknowledged.
     fn done(&self) -> u64;

@@ -18,7 +18,7 @@ use crate::table::keyed;
 const INIT_TAG: u64 = u64::MAX - 1;
 const INIT_VERSION: i16 = 4;
 /// The first version that names topics by their ids.
-const PRODUCE_VERSION: i16 = 13;
+pub(super) const PRODUCE_VERSION: i16 = 13;
 const RECORDS_MAX: u64 = 4;
 /// In milliseconds. Brokers expire a producer that was idle for a day.
 const DAYS_2: i64 = 2 * 24 * 3_600_000;
@@ -344,7 +344,7 @@ pub fn batch_bytes(
     builder.build().to_bytes()
 }
 
-fn request(target: TopicIdPartition, bytes: Bytes) -> ProduceRequest {
+pub(super) fn request(target: TopicIdPartition, bytes: Bytes) -> ProduceRequest {
     let data = PartitionProduceData {
         index: target.partition,
         records: Some(Records::Bytes(bytes)),

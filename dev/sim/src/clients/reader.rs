@@ -123,14 +123,14 @@ impl Reader {
 }
 
 /// Identifies the batches of aborted transactions in a response, as Kafka's consumer does.
-struct Aborted {
+pub(super) struct Aborted {
     /// The aborted transactions that start later.
     ahead: VecDeque<AbortedTransaction>,
     open: BTreeSet<i64>,
 }
 
 impl Aborted {
-    fn new(told: Option<Vec<AbortedTransaction>>) -> Aborted {
+    pub fn new(told: Option<Vec<AbortedTransaction>>) -> Aborted {
         let mut told = told.unwrap_or_default();
         told.sort_by_key(|txn| txn.first_offset);
         Aborted {
@@ -140,7 +140,7 @@ impl Aborted {
     }
 
     /// Whether the next batch is aborted.
-    fn takes(&mut self, batch: &Batch) -> bool {
+    pub fn takes(&mut self, batch: &Batch) -> bool {
         let header = batch.header();
         let (id, last) = (header.producer_id(), header.last_offset().0);
         while let Some(txn) = self.ahead.pop_front_if(|txn| txn.first_offset <= last) {

@@ -42,7 +42,7 @@ pub(super) fn draw(shape: &mut Shape, faults: &mut Vec<Fault>, seed: u64) {
 
 /// In one of three plans, mailboxes are sharded. That is more often than the other extras, so that it combines with
 /// each of them.
-fn shards(shape: &mut Shape, prng: &mut Prng) {
+pub(super) fn shards(shape: &mut Shape, prng: &mut Prng) {
     if prng.chance(1, 3) {
         let keys = [
             "num.replica.fetchers",

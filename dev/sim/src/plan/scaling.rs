@@ -28,6 +28,19 @@ pub(super) fn plan(seed: u64, shape: &Shape) -> Option<Plan> {
     }
     let mut prng = Prng::new(seed ^ 0x7363_616c);
     let mut shape = shape.clone();
+    let mut faults = faults(&mut shape, &mut prng);
+    faults.sort_by_key(|fault| fault.at);
+    Some(Plan {
+        seed,
+        shape,
+        faults,
+        batches: 60 + prng.below(60),
+        plant: None,
+    })
+}
+
+/// Adds two brokers to the cluster, and returns the changes with their crashes.
+pub(super) fn faults(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     let first_new = shape.brokers()[2] + 1;
     shape.nodes.truncate(first_new);
     let broker = Roles {
@@ -37,7 +50,7 @@ pub(super) fn plan(seed: u64, shape: &Shape) -> Option<Plan> {
     shape.nodes.extend([broker; 2]);
     shape.topics = vec![2 + prng.below(2) as i32, 2];
     shape.compacts = prng.chance(1, 4);
-    let mut faults = changes(&shape, first_new, &mut prng);
+    let mut faults = changes(shape, first_new, prng);
     // Each crash follows a change closely, so that it hits moves in progress.
     let times: Vec<Time> = faults.iter().map(|fault| fault.at).collect();
     for at in times {
@@ -46,19 +59,12 @@ pub(super) fn plan(seed: u64, shape: &Shape) -> Option<Plan> {
             faults.push(Fault {
                 at: at + prng.below(2 * SECOND),
                 on: None,
-                pick: pick(&shape, &mut prng),
-                kind: draw(prng.below(kinds), &shape, &mut prng),
+                pick: pick(shape, prng),
+                kind: draw(prng.below(kinds), shape, prng),
             });
         }
     }
-    faults.sort_by_key(|fault| fault.at);
-    Some(Plan {
-        seed,
-        shape,
-        faults,
-        batches: 60 + prng.below(60),
-        plant: None,
-    })
+    faults
 }
 
 /// Three brokers become five. Then any two are drained, and one of them may be filled again.

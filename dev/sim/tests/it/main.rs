@@ -2,6 +2,7 @@
 
 mod invariants;
 mod scaling;
+mod tiered;
 
 use std::ops::Range;
 

@@ -1,0 +1,170 @@
+//! A consumer that keeps returning to earlier offsets of the tiered partitions, so that it reads from the bucket. After
+//! the faults have healed, it reads each partition once from its start to its end.
+
+use std::collections::BTreeMap;
+
+use milena_base::{Epoch, ErrorCode, Offset, TopicIdPartition};
+use milena_broker::Answered;
+use milena_protocol::fetch_response::PartitionData;
+use milena_protocol::{FetchRequest, Records};
+use milena_records::{Batch, batches};
+
+use super::reader::{Aborted, FETCH_VERSION, Reader};
+use super::{AGAIN, Actor, Cx, METADATA_TAG, View};
+use crate::partition_checks::{Check, PartitionChecks, broken};
+use crate::plan::{MILLI, Time};
+use crate::tiered_log::TieredLog;
+
+/// A consumer that has one fetch of one partition in flight.
+pub struct Rereader {
+    brokers: Vec<usize>,
+    view: View,
+    reader: Reader,
+    /// The partition and the leader epoch of the fetch in flight.
+    asked: Option<(TopicIdPartition, Epoch)>,
+    is_healed: bool,
+    wake: Time,
+}
+
+impl Rereader {
+    /// If `committed` is set, it reads with read_committed.
+    pub fn new(brokers: Vec<usize>, committed: bool) -> Rereader {
+        Rereader {
+            brokers,
+            view: View::default(),
+            reader: Reader {
+                committed,
+                ..Reader::default()
+            },
+            asked: None,
+            is_healed: false,
+            wake: 0,
+        }
+    }
+
+    /// The partitions that it has not read to their end in its last pass.
+    fn unread<'a>(&self, checks: &'a PartitionChecks) -> BTreeMap<TopicIdPartition, &'a TieredLog> {
+        let logs = checks.tiers.logs.iter().map(|(id, log)| (*id, log));
+        let position = |id: &TopicIdPartition| self.reader.positions.get(id).copied().unwrap_or(0);
+        logs.filter(|(id, _)| !checks.is_deleted(id.topic_id))
+            .filter(|(id, log)| !self.is_healed || position(id).max(log.start.0) < log.end().0)
+            .collect()
+    }
+
+    fn fetch(&mut self, cx: &mut Cx<'_>) -> Option<()> {
+        let unread = self.unread(cx.partition_checks);
+        let index = cx.prng.next_u64().checked_rem(unread.len() as u64)?;
+        let (id, log) = unread.into_iter().nth(index as usize)?;
+        let (leader, epoch) = *self.view.leaders.get(&id)?;
+        let position = self.reader.positions.entry(id).or_default();
+        if !self.is_healed && (*position >= log.end().0 || cx.prng.chance(1, 4)) {
+            *position = cx.prng.below(log.end().0 as u64 + 1) as i64;
+        }
+        *position = log.start.0.max(*position);
+        self.asked = Some((id, Epoch(epoch)));
+        let request = self.reader.request(&[(id, epoch)]);
+        cx.ask(leader, request, FETCH_VERSION, 0);
+        Some(())
+    }
+
+    /// [59]: a fetch returns an error, or the committed batches from its offset on with their aborted transactions.
+    fn take(
+        &mut self,
+        id: TopicIdPartition,
+        leader: Epoch,
+        data: PartitionData,
+        cx: &Cx<'_>,
+    ) -> Check {
+        let log = &cx.partition_checks.tiers.logs[&id];
+        let Some(position) = self.reader.positions.get_mut(&id) else {
+            return Ok(());
+        };
+        match ErrorCode::from_code(data.error_code) {
+            Some(ErrorCode::None) => {}
+            Some(ErrorCode::OffsetOutOfRange) if *position >= log.start.0 && !log.is_unclean => {
+                return broken("reads-go-on", format!("{position} of {}", log.name));
+            }
+            _ => {
+                self.view.doubt();
+                return Ok(());
+            }
+        }
+        let Some(Records::Bytes(bytes)) = data.records else {
+            return Ok(());
+        };
+        let mut aborted = Aborted::new(data.aborted_transactions);
+        for batch in batches(bytes).map_while(Result::ok) {
+            if cx.has_rotted && batch.check_crc().is_err() {
+                break;
+            }
+            let header = batch.header();
+            let wrong = |why| broken("remote-reads-agree", format!("{}: {why}", log.name));
+            if !(header.base_offset()..=header.last_offset()).contains(&Offset(*position)) {
+                return wrong(format!("{} was read at {position}", header.base_offset()));
+            }
+            if !is_committed(log, &batch, leader) {
+                return wrong(format!("the batch at {position} was not committed"));
+            }
+            let is_aborted = aborted.takes(&batch);
+            if self.reader.committed && log.is_aborted(header) != Some(is_aborted) {
+                return wrong(format!("the batch at {position} has aborted={is_aborted}"));
+            }
+            *position = header.next_offset().0;
+            self.reader.read += 1;
+        }
+        Ok(())
+    }
+}
+
+/// No checksum covers a batch's leader epoch, so the epoch is taken from the log.
+fn is_committed(log: &TieredLog, batch: &Batch, leader: Epoch) -> bool {
+    let epoch = log.epoch_at(batch.header().base_offset(), leader);
+    batch.check_crc().is_ok() && epoch.is_some_and(|epoch| log.find(batch, epoch).is_some())
+}
+
+impl Actor for Rereader {
+    fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
+        self.view.refresh(&self.brokers, cx);
+        if self.asked.is_none() {
+            self.fetch(cx);
+        }
+        self.wake = cx.now + AGAIN;
+        Ok(())
+    }
+
+    fn answered(&mut self, tag: u64, answer: Option<Answered>, cx: &mut Cx<'_>) -> Check {
+        if tag == METADATA_TAG {
+            self.view.learn(answer, cx.now);
+            return Ok(());
+        }
+        let response = answer.and_then(|answer| answer.decode::<FetchRequest>().ok());
+        let data = response.and_then(|mut response| response.responses.pop()?.partitions.pop());
+        let Some(((id, leader), data)) = self.asked.take().zip(data) else {
+            self.view.doubt();
+            return Ok(());
+        };
+        if self.is_healed && data.error_code == 0 {
+            self.wake = cx.now + MILLI;
+        }
+        self.take(id, leader, data, cx)
+    }
+
+    fn wakes_at(&self) -> Time {
+        self.wake
+    }
+
+    fn heal(&mut self) {
+        self.is_healed = true;
+        self.reader.positions.clear();
+    }
+
+    fn unfinished(&self, checks: &PartitionChecks) -> Option<String> {
+        let (id, log) = self.unread(checks).pop_first()?;
+        let position = self.reader.positions.get(&id);
+        Some(format!("{} is read up to {position:?}", log.name))
+    }
+
+    fn done(&self) -> u64 {
+        self.reader.read
+    }
+}

@@ -1,0 +1,302 @@
+//! Checks the invariants of tiered storage. The checks replay `__remote_log_metadata` on their own, and compare it with
+//! the bucket and with every replica's log.
+//!
+//! Numbers in brackets refer to INVARIANTS.md.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_base::{Offset, TopicIdPartition, Uuid};
+use milena_broker::Hosted;
+use milena_records::{Limits, batches};
+use milena_tiered::SegmentMetadata;
+use milena_tiered::SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
+use milena_tiered::catalog::{MetadataRecord, SegmentUpdate, TOPIC};
+
+use crate::bucket::Bucket;
+use crate::node::{Node, Rot};
+use crate::partition_checks::{Check, broken, walk};
+use crate::plan::{Sign, UNCLEAN_TOPIC};
+use crate::tiered_log::{Run, Segment, TieredLog};
+use crate::world::World;
+
+/// The state of a replica when its remote part was last checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Checked {
+    life: u32,
+    local_start: Offset,
+    deletions: u64,
+}
+
+/// The state of the checks of tiered storage.
+#[derive(Debug, Default)]
+pub struct TierChecks {
+    pub logs: BTreeMap<TopicIdPartition, TieredLog>,
+    /// The topics that have `retention.bytes`, with its value.
+    pub retained_bytes: BTreeMap<Uuid, usize>,
+    /// The next offset in each partition of the metadata topic.
+    replayed: BTreeMap<i32, Offset>,
+    checked: BTreeMap<(usize, TopicIdPartition), Checked>,
+    /// The steps since the last call of `take_steps`, each with its node.
+    steps: Vec<(Sign, usize)>,
+}
+
+impl TierChecks {
+    /// Checks a node's tiered replicas, and the metadata records that it has newly committed.
+    pub fn look(&mut self, node: &Node, bucket: &Bucket, deleted: &BTreeSet<Uuid>) -> Check {
+        let Some(live) = &node.live else {
+            return Ok(());
+        };
+        let all = live.broker.partitions.all_open();
+        let is_tiered = |hosted: &Hosted| hosted.partition.reader().is_tiered();
+        for (id, hosted) in all.iter().filter(|(_, hosted)| is_tiered(hosted)) {
+            let name = &hosted.partition.name;
+            let new = || TieredLog::new(name.to_string(), name.topic == UNCLEAN_TOPIC);
+            let noted = self.logs.entry(*id).or_insert_with(new).note(hosted);
+            if node.rot != Rot::Rotten && !hosted.partition.role().offline {
+                noted?;
+            }
+        }
+        for (id, hosted) in &all {
+            if hosted.partition.name.topic == TOPIC {
+                for record in self.newly_committed(*id, hosted) {
+                    self.apply(record, bucket, deleted)?;
+                }
+            }
+        }
+        for (id, hosted) in all.iter().filter(|(_, hosted)| is_tiered(hosted)) {
+            self.remote_part_exists(node, *id, hosted)?;
+        }
+        Ok(())
+    }
+
+    pub fn take_steps(&mut self) -> Vec<(Sign, usize)> {
+        std::mem::take(&mut self.steps)
+    }
+
+    fn newly_committed(&mut self, id: TopicIdPartition, hosted: &Hosted) -> Vec<MetadataRecord> {
+        let (next, mut records) = (self.replayed.entry(id.partition).or_default(), Vec::new());
+        // The partition checks report a log that cannot be read.
+        let _ = walk(hosted, *next, hosted.partition.high_watermark(), |batch| {
+            *next = batch.header().next_offset();
+            let values = batch.records(Limits::default()).flatten();
+            let values = values.filter_map(|record| record.value);
+            records.extend(values.filter_map(|value| MetadataRecord::decode(&value).ok()));
+            Ok(())
+        });
+        records
+    }
+
+    fn apply(
+        &mut self,
+        record: MetadataRecord,
+        bucket: &Bucket,
+        deleted: &BTreeSet<Uuid>,
+    ) -> Check {
+        let id = record.partition();
+        let Some(log) = self.logs.get_mut(&id) else {
+            return broken("uploads-are-stable", format!("no replica has {record:?}"));
+        };
+        let (state, broker) = match &record {
+            MetadataRecord::Add(segment) => (segment.state, segment.broker),
+            MetadataRecord::Update(update) => (update.state, update.broker),
+            MetadataRecord::PartitionDeleted { .. } if deleted.contains(&id.topic_id) => {
+                log.is_deletion_recorded = true;
+                return Ok(());
+            }
+            MetadataRecord::PartitionDeleted { .. } => {
+                return broken("remote-deletion-has-a-reason", format!("{record:?}"));
+            }
+        };
+        self.steps
+            .push((Sign::Records(state), broker.0 as usize - 1));
+        match record {
+            MetadataRecord::Add(segment) => upload_is_stable(log, segment),
+            MetadataRecord::Update(update) => change_state(log, &update, bucket),
+            MetadataRecord::PartitionDeleted { .. } => Ok(()),
+        }
+    }
+
+    /// [56]: finished uploads hold all records of a replica's log that are not on its disk.
+    fn remote_part_exists(&mut self, node: &Node, id: TopicIdPartition, hosted: &Hosted) -> Check {
+        let (log, reader) = (&self.logs[&id], hosted.partition.reader());
+        let now = Checked {
+            life: node.life,
+            local_start: reader.local_start(),
+            deletions: log.deletions,
+        };
+        let before = self.checked.insert((node.index, id), now);
+        if before == Some(now) || log.is_deletion_recorded {
+            return Ok(());
+        }
+        if before.is_some_and(|before| before.local_start < now.local_start) {
+            self.steps.push((Sign::Offloads, node.index));
+        }
+        let (epochs, mut next) = (reader.epochs(), log.start.max(log.discarded_to));
+        while next < now.local_start {
+            let epoch = epochs.epoch_for(next);
+            let Some(last) = epoch.and_then(|epoch| log.uploaded_to(epoch, next)) else {
+                let who = format!("{} on n{}", log.name, node.id());
+                let how = format!("{who}: no upload has {next} of {epoch:?}, and {now:?}");
+                return broken("offloaded-is-uploaded", how);
+            };
+            next = last + 1;
+        }
+        Ok(())
+    }
+
+    /// The highest log start offset that `retention.bytes` allows. Brokers estimate the size of overlapping segments and
+    /// count uncommitted batches, so half of the limit is required.
+    pub fn retained_from(&self, id: TopicIdPartition) -> Option<Offset> {
+        let bytes = self.retained_bytes.get(&id.topic_id)?;
+        self.logs.get(&id)?.start_of_last(bytes / 2)
+    }
+
+    /// The keys of all objects of the finished segments.
+    pub fn finished_keys(&self) -> Vec<String> {
+        let finished = self.logs.values().flat_map(TieredLog::finished);
+        finished.flat_map(Segment::keys).collect()
+    }
+}
+
+/// [57]: a segment is uploaded only after the last stable offset has passed it.
+fn upload_is_stable(log: &mut TieredLog, metadata: SegmentMetadata) -> Check {
+    if metadata.end_offset >= log.stable {
+        let how = format!("{} is stable below {}: {metadata:?}", log.name, log.stable);
+        return broken("uploads-are-stable", how);
+    }
+    let runs = Vec::new();
+    let id = metadata.id.id;
+    log.segments.entry(id).or_insert(Segment { metadata, runs });
+    Ok(())
+}
+
+/// Applies an update. As in Kafka, other transitions have no effect.
+fn change_state(log: &mut TieredLog, update: &SegmentUpdate, bucket: &Bucket) -> Check {
+    let Some(mut segment) = log.segments.remove(&update.id.id) else {
+        return Ok(());
+    };
+    match (segment.metadata.state, update.state) {
+        (CopyStarted, CopyFinished) => upload_is_complete(log, &mut segment, bucket)?,
+        (CopyStarted, DeleteStarted) => {}
+        (CopyFinished, DeleteStarted) => deletion_has_a_reason(log, &segment)?,
+        (DeleteStarted, DeleteFinished) => return Ok(()),
+        _ => {
+            log.segments.insert(update.id.id, segment);
+            return Ok(());
+        }
+    }
+    segment.metadata.state = update.state;
+    log.segments.insert(update.id.id, segment);
+    Ok(())
+}
+
+/// [57]: the objects of a finished upload hold exactly the committed batches of its range.
+fn upload_is_complete(log: &TieredLog, segment: &mut Segment, bucket: &Bucket) -> Check {
+    let metadata = &segment.metadata;
+    let wrong = |why: String| broken("uploads-are-complete", format!("{metadata:?}: {why}"));
+    let bytes = match bucket.read(metadata) {
+        Ok(bytes) => bytes,
+        Err(error) => return wrong(error.to_string()),
+    };
+    let mut next = metadata.start_offset;
+    for batch in batches(bytes).flatten() {
+        let header = batch.header();
+        let (epoch, first, last) = (header.leader_epoch(), next, header.last_offset());
+        // A log that starts within a batch may have lost that batch before it was checked.
+        let is_committed = log.find(&batch, epoch).is_some() || first < log.start;
+        if header.base_offset() != first && first >= log.start || !is_committed {
+            return wrong(format!("the batch at {next} was not committed"));
+        }
+        segment.runs.push(Run { epoch, first, last });
+        next = last + 1;
+    }
+    if next <= metadata.end_offset {
+        return wrong(format!("it ends at {next}"));
+    }
+    Ok(())
+}
+
+/// [58]: a finished segment is deleted only if it is below the log start, if other segments have its records, if an
+/// unclean election has discarded all of them, or if the deletion of its topic is recorded.
+fn deletion_has_a_reason(log: &mut TieredLog, segment: &Segment) -> Check {
+    log.deletions += 1;
+    let is_spare =
+        |run: &Run| run.last < log.start || log.uploaded_to(run.epoch, run.first).is_some();
+    if log.is_deletion_recorded || segment.runs.iter().all(is_spare) {
+        return Ok(());
+    }
+    if log.is_unclean && segment.runs.iter().all(|run| log.is_discarded(run)) {
+        log.discarded_to = log.discarded_to.max(segment.metadata.end_offset + 1);
+        return Ok(());
+    }
+    let (name, start) = (&log.name, log.start);
+    let how = format!("{name} starts at {start}: {:?}", segment.metadata);
+    broken("remote-deletion-has-a-reason", how)
+}
+
+impl World {
+    /// [56]: the objects of every finished segment exist.
+    pub fn objects_exist(&self) -> Check {
+        let Some(bucket) = &self.bucket else {
+            return Ok(());
+        };
+        let objects = bucket.store.objects();
+        let mut keys = self.partition_checks.tiers.finished_keys().into_iter();
+        match keys.find(|key| !objects.contains_key(key)) {
+            Some(key) => broken("finished-objects-exist", key),
+            None => Ok(()),
+        }
+    }
+
+    /// [60]: describes an upload or a deletion that is outstanding, or an object or a part without a segment.
+    pub fn unsettled_in_bucket(&self) -> Option<String> {
+        let (store, logs) = (
+            &self.bucket.as_ref()?.store,
+            &self.partition_checks.tiers.logs,
+        );
+        for (id, log) in logs {
+            let outstanding = if self.partition_checks.is_deleted(id.topic_id) {
+                let left = log.segments.values().next();
+                left.map(|left| format!("its topic is deleted, but {:?} remains", left.metadata))
+            } else {
+                self.outstanding(*id, log)
+            };
+            if let Some(what) = outstanding {
+                return Some(format!("{}: {what}", log.name));
+            }
+        }
+        let segments = logs.values().flat_map(|log| log.segments.values());
+        let recorded: BTreeSet<String> = segments.flat_map(Segment::keys).collect();
+        let finished = self.partition_checks.tiers.finished_keys();
+        let parts = store.incomplete_uploads();
+        let stored = store.objects().into_keys().chain(parts.iter().cloned());
+        let mut orphans = stored
+            .filter(|key| !recorded.contains(key) || parts.contains(key) && finished.contains(key));
+        orphans.next().map(|key| format!("{key} is an orphan"))
+    }
+
+    fn outstanding(&self, id: TopicIdPartition, log: &TieredLog) -> Option<String> {
+        let live = self.nodes.iter().filter_map(|node| node.live.as_ref());
+        let mut replicas = live.filter_map(|live| live.broker.partitions.hosted(id));
+        let Some(leader) = replicas.find(|hosted| hosted.partition.role().is_leader) else {
+            return Some("it has no leader".into());
+        };
+        let reader = leader.partition.reader();
+        let active = reader.segment_summaries().ok()?.last()?.base;
+        let uploaded = reader
+            .highest_remote()
+            .map_or(Offset::ZERO, |last| last + 1);
+        if uploaded.max(reader.log_start()) < active {
+            return Some(format!("it is uploaded below {uploaded}, not {active}"));
+        }
+        let is_due = |segment: &&SegmentMetadata| match segment.state {
+            // An interrupted upload is kept until other uploads have all of its offsets.
+            CopyStarted => segment.end_offset < active,
+            CopyFinished => segment.end_offset < reader.log_start(),
+            DeleteStarted | DeleteFinished => true,
+        };
+        let mut segments = log.segments.values().map(|segment| &segment.metadata);
+        let due = segments.find(is_due);
+        due.map(|segment| format!("{segment:?} is not deleted"))
+    }
+}
