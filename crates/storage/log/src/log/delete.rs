@@ -14,6 +14,10 @@ use crate::names::FileKind;
 use crate::options::Cleanup;
 use crate::segment::{Segment, rename_to_deleted};
 
+/// A timestamp is reported only if it is further ahead than this. Records arrive while a check of many logs is running,
+/// and the clocks of producers differ a little.
+const FUTURE_TOLERANCE_MS: i64 = 60_000;
+
 /// The result of a retention check.
 #[derive(Debug, Default)]
 pub struct Retained {
@@ -156,6 +160,7 @@ impl Log {
                 Ok(now.wall.0 - time.0 > ms_max)
             })?;
             done.from_future = from_future
+                .filter(|(_, time)| time.0.saturating_sub(now.wall.0) > FUTURE_TOLERANCE_MS)
                 .filter(|(base, _)| self.reported_future.replace(*base) != Some(*base))
                 .map(|(_, time)| time);
         }

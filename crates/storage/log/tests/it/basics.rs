@@ -333,6 +333,18 @@ fn timestamps_in_the_future_do_not_stop_retention() {
 }
 
 #[test]
+fn a_record_that_arrives_during_a_retention_check_is_not_reported() {
+    let home = Home::new(LogOptions {
+        retention_ms: Some(100),
+        ..small()
+    });
+    let mut log = home.open_new();
+    append(&mut log, batch(1, 10, 1_000_300));
+    let kept = log.retention(at(1_000_000), Offset(1));
+    assert_eq!(kept.expect("retention runs").from_future, None);
+}
+
+#[test]
 fn truncation_makes_slices_invalid_and_forgets_removed_batches() {
     let home = Home::new(small());
     let mut log = home.open_new();
