@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::try_join_all;
 use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition};
 use milena_log::checkpoint::parse_epochs;
 use milena_log::{LeaderEpochs, RemoteState};
@@ -12,6 +13,9 @@ use super::{liveness, refuse};
 use crate::blobs::{self, Heartbeat, Position};
 use crate::layout::{Layout, Piece, current_chain, list};
 use crate::{Error, is_tiered};
+
+/// The number of tiered partitions that are read at a time. Each takes several requests, one after the other.
+const CONCURRENT_PARTITIONS: usize = 16;
 
 /// What a restore brings back.
 #[derive(Debug)]
@@ -123,6 +127,7 @@ impl Plan {
         let positions = self.positions(storage).await?;
         let mut pieces = self.layout.pieces(storage, &self.layout.logs_dir()).await?;
         let image = self.image.clone();
+        let mut tiered = tiered_partitions(storage, &image, &mut self.warnings).await?;
         for topic in image.topics.iter() {
             for (index, partition) in &topic.partitions {
                 let id = TopicIdPartition {
@@ -130,13 +135,8 @@ impl Plan {
                     partition: *index,
                 };
                 let mut plan = PartitionPlan::empty(Epoch(partition.leader_epoch));
-                if is_tiered(&image, &topic.name) {
-                    let listing = storage.list_segments(&topic.name, id).await?;
-                    let damaged = listing.damaged.iter();
-                    self.warnings
-                        .extend(damaged.map(|error| format!("Skipped a segment: {error}.")));
-                    plan.use_segments(storage, listing.segments, &mut self.warnings)
-                        .await?;
+                if let Some(read) = tiered.remove(&id) {
+                    plan = read;
                 } else if let Some(pieces) = pieces.remove(&id) {
                     plan.use_pieces(
                         &pieces,
@@ -167,6 +167,52 @@ async fn choose_cluster(storage: &RemoteStorage, chosen: Option<&str>) -> Result
             ids.join(", ")
         )),
     }
+}
+
+async fn tiered_partitions(
+    storage: &RemoteStorage,
+    image: &Image,
+    warnings: &mut Vec<String>,
+) -> Result<BTreeMap<TopicIdPartition, PartitionPlan>, Error> {
+    let mut partitions: Vec<(&str, TopicIdPartition, Epoch)> = Vec::new();
+    for topic in image.topics.iter() {
+        if is_tiered(image, &topic.name) {
+            for (index, partition) in &topic.partitions {
+                let id = TopicIdPartition::new(topic.id, *index);
+                partitions.push((&*topic.name, id, Epoch(partition.leader_epoch)));
+            }
+        }
+    }
+    let mut plans = BTreeMap::new();
+    for chunk in partitions.chunks(CONCURRENT_PARTITIONS) {
+        let mut reads = Vec::new();
+        for &(topic, id, epoch) in chunk {
+            reads.push(tiered_partition(storage, topic, id, epoch));
+        }
+        for (id, plan, skipped) in try_join_all(reads).await? {
+            plans.insert(id, plan);
+            warnings.extend(skipped);
+        }
+    }
+    Ok(plans)
+}
+
+/// The plan of one tiered partition, with the warnings about its segments.
+async fn tiered_partition(
+    storage: &RemoteStorage,
+    topic: &str,
+    id: TopicIdPartition,
+    epoch: Epoch,
+) -> Result<(TopicIdPartition, PartitionPlan, Vec<String>), Error> {
+    let listing = storage.list_segments(topic, id).await?;
+    let mut warnings = Vec::new();
+    for error in &listing.damaged {
+        warnings.push(format!("Skipped a segment: {error}."));
+    }
+    let mut plan = PartitionPlan::empty(epoch);
+    plan.use_segments(storage, listing.segments, &mut warnings)
+        .await?;
+    Ok((id, plan, warnings))
 }
 
 impl PartitionPlan {
