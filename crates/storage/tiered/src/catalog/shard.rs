@@ -1,6 +1,6 @@
 //! Replays one partition of the metadata topic. Kafka class: `RemoteLogMetadataCache`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 
 use milena_base::{Offset, TopicIdPartition, Uuid};
 use milena_records::{Batch, BatchError, Limits};
