@@ -73,10 +73,13 @@ class Release:
         lists = re.findall(r"Isr: ([\d,]+)", self.tool("kafka-topics", "--describe", "--topic", TOPIC))
         return {int(broker) for brokers in lists for broker in brokers.split(",")}
 
-    def start_load(self, partitions: int) -> None:
-        self.tool("kafka-topics", "--create", "--topic", TOPIC, "--partitions", str(partitions))
-        flags = ["--bootstrap-server", self.bootstrap, "--command-config", str(self.client_file), "--topic", TOPIC, "--throughput", "30"]
-        with open(self.acknowledgements, "w") as out:
+    def start_load(self, partitions: int, *flags: str) -> None:
+        self.tool("kafka-topics", "--create", "--topic", TOPIC, "--partitions", str(partitions), *flags)
+        self.produce()
+
+    def produce(self) -> None:
+        flags = ["--bootstrap-server", self.bootstrap, "--command-config", str(self.client_file), "--topic", TOPIC, "--throughput", "100"]
+        with open(self.acknowledgements, "a") as out:
             self.producer = subprocess.Popen([str(self.machine.milena), "kafka-verifiable-producer", *flags], stdout=out, stderr=subprocess.DEVNULL)
 
     def acknowledged(self) -> dict[str, str]:
@@ -109,8 +112,11 @@ class Release:
         assert not self.kubelet.errors, "\n".join(self.kubelet.errors)
         print(f"  {time.monotonic() - self.began:4.0f} s  {step}: all {len(expected)} acknowledged records are there", flush=True)
 
-    def close(self) -> None:
+    def stop_load(self) -> None:
         if self.producer:
             self.producer.kill()
             self.producer.wait()
+
+    def close(self) -> None:
+        self.stop_load()
         self.kubelet.close()

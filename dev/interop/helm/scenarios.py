@@ -7,10 +7,12 @@ PID namespaces, as `cargo xtask interop helm kubernetes` starts it.
 import base64
 import json
 import os
+import re
 import ssl
 import subprocess
 import sys
 import tempfile
+import textwrap
 import time
 import urllib.request
 from pathlib import Path
@@ -18,7 +20,7 @@ from pathlib import Path
 import values
 from control_plane import ControlPlane, Namespace, certificate, run, until
 from pods import Machine
-from release import CLIENT_KEYS, Release
+from release import CHART, CLIENT_KEYS, Release
 
 QUICK = {"balancer.settle.ms": 2000, "offsets.topic.num.partitions": 3, "group.initial.rebalance.delay.ms": 0}
 
@@ -56,6 +58,14 @@ def scale(release: Release, brokers: int) -> None:
     everyone = set(range(brokers))
     until(f"the brokers are {everyone}", lambda: release.brokers().keys() == everyone)
     until("all brokers have replicas", lambda: release.hosts() == everyone)
+
+
+def uninstall(release: Release, volumes: int = 0) -> None:
+    release.helm("uninstall", "milena")
+    until("all pods have stopped", lambda: not release.kubelet.pods)
+    with release.kubelet.lock:
+        for ordinal in range(volumes):
+            release.kubelet.delete_volume(f"milena-{ordinal}")
 
 
 def single(release: Release) -> None:
@@ -196,7 +206,6 @@ def separate(release: Release) -> None:
 
 
 def growing(release: Release) -> None:
-    kubelet = release.kubelet
     release.apply("install", replicas=1, config=QUICK)
     cluster, _ = release.quorum()
     release.start_load(partitions=6)
@@ -207,19 +216,12 @@ def growing(release: Release) -> None:
         assert release.quorum()[1].keys() == set(range(brokers))
         release.passed(f"replicas={brokers}, all of them voters")
 
-    def uninstall() -> None:
-        release.helm("uninstall", "milena")
-        until("all pods have stopped", lambda: not kubelet.pods)
-
-    uninstall()
+    uninstall(release)
     release.apply("install")
     assert release.quorum()[0] == cluster
     release.passed("uninstall and install")
 
-    uninstall()
-    with kubelet.lock:
-        for ordinal in range(3):
-            kubelet.delete_volume(f"milena-{ordinal}")
+    uninstall(release, volumes=3)
     try:
         release.apply("install")
     except RuntimeError as error:
@@ -231,7 +233,44 @@ def growing(release: Release) -> None:
     assert release.quorum()[0] != cluster
 
 
-SCENARIOS = {it.__name__: it for it in [single, combined, scaling, lost, separate, growing]}
+def restored(release: Release) -> None:
+    """Restores with the properties of docs/kubernetes.md."""
+    kubelet, milena = release.kubelet, release.machine.milena
+    volumes = [{"name": "bucket", "persistentVolumeClaim": {"claimName": "bucket"}}]
+    mounts = [{"name": "bucket", "mountPath": "/bucket"}]
+    bucket = kubelet.claim("bucket")
+    storage = {"url": "file:///bucket", "backupIntervalMs": 1000}
+    config = QUICK | {"remote.storage.upload.max.age.ms": 1000, "remote.log.manager.task.interval.ms": 500, "remote.log.metadata.topic.num.partitions": 3}
+    release.apply("install", config=config, tieredStorage=storage, extraVolumes=volumes, extraVolumeMounts=mounts)
+    cluster, _ = release.quorum()
+    release.start_load(3, "--config", "remote.storage.enable=true")
+    release.passed("install with tiered storage")
+    release.stop_load()
+
+    (block,) = re.findall(r"```properties\n(.*?)```", (CHART.parents[1] / "docs/kubernetes.md").read_text(), re.DOTALL)
+    volume, file = release.machine.home / f"{release.namespace.name}-restored", release.machine.home / "restore.properties"
+    block = textwrap.dedent(block).replace("NAMESPACE", release.namespace.name).replace("/var/lib/milena", str(volume))
+    file.write_text(block.replace("s3://bucket/prefix", f"file://{bucket}"))
+    ends = sum(int(line.rpartition(":")[2]) for line in release.tool("kafka-get-offsets", "--topic", "load").splitlines())
+
+    def is_uploaded() -> bool:
+        plan = subprocess.run([milena, "restore", "-c", file, "--dry-run"], capture_output=True, text=True, timeout=60, check=False)
+        return re.search(rf"^load +3 +remote segments +{ends} ", plan.stdout, re.MULTILINE) is not None
+
+    until("all records are in the bucket", is_uploaded, 90)
+    uninstall(release, volumes=3)
+    release.namespace.send("DELETE", "configmaps/milena-cluster")
+    run(milena, "restore", "-c", file, "--brokers", "0,1,2")
+    run("chown", "-R", "1000:1000", volume)
+    volume.rename(kubelet.claim("data-milena-0"))
+    release.apply("install")
+    new_cluster, voters = release.quorum()
+    assert (new_cluster, voters.keys()) == (cluster, {0, 1, 2})
+    release.produce()
+    release.passed("install with a restored volume")
+
+
+SCENARIOS = {it.__name__: it for it in [single, combined, scaling, lost, separate, growing, restored]}
 
 
 def print_logs(home: Path, scenario: str) -> None:
