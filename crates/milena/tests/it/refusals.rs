@@ -120,7 +120,7 @@ fn bad_values_and_keys_that_are_not_built_are_named() {
             "com.example.Login",
         ),
         // A known but unsupported key with a non-default value.
-        ("remote.log.storage.system.enable", "true"),
+        ("client.quota.callback.class", "com.example.Quotas"),
     ];
     for (key, value) in cases {
         let said = Home::new().with(key, value).refusal();

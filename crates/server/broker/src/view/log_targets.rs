@@ -48,7 +48,7 @@ const MOVED: &[(&str, &str)] = &[
     ("milena_node::metrics", "milena_node::observe::metrics"),
     ("milena_node::network_threads", "milena_node::threads::network_threads"),
     ("milena_node::otlp", "milena_node::observe::otlp"),
-    ("milena_node::process", "milena_node::observe::process"),
+    ("milena_node::process", "milena_node::os::platform"),
     ("milena_node::request_times", "milena_node::clients::request_times"),
     ("milena_node::respawn", "milena_node::threads::respawn"),
     ("milena_node::shared_mailbox", "milena_node::edge::shared_mailbox"),
