@@ -264,6 +264,7 @@ impl World {
                 is_everywhere,
                 time,
             } => self.break_store((!is_everywhere).then_some(node), fault, time),
+            Kind::RotSnapshots => self.rot_snapshots(node),
             Kind::Damage { which, time } => self.damage_objects(which, time),
             Kind::Copy => self.copy_disk(node),
             Kind::LyingDisk { time } => self.lie_about_sync(node, time),

@@ -231,6 +231,8 @@ pub enum Kind {
     LyingDisk { time: Time },
     /// A bit flips in a closed segment. The disk is replaced after a while.
     Rot { which: u64, time: Time },
+    /// A bit flips in each producer snapshot that a tiered log can rebuild from its local segments.
+    RotSnapshots,
     /// The object store misbehaves, for this node or for all.
     Store {
         fault: StoreFault,
@@ -389,6 +391,7 @@ impl Kind {
             | Kind::Voter
             | Kind::Scale(_)
             | Kind::Copy
+            | Kind::RotSnapshots
             | Kind::Remake { .. }
             | Kind::Trim { .. }
             | Kind::Configure { .. }

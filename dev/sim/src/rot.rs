@@ -32,6 +32,25 @@ impl World {
         self.at(self.now + time, Event::Repair(node));
     }
 
+    /// Flips a bit in the producer snapshots above the local start offset of each tiered log.
+    pub fn rot_snapshots(&mut self, node: usize) {
+        let at = &self.nodes[node];
+        let all = at
+            .live
+            .iter()
+            .flat_map(|live| live.broker.partitions.all_open());
+        for (_, hosted) in all.filter(|(_, hosted)| hosted.partition.reader().is_tiered()) {
+            let dir = at.config.log_dirs()[hosted.dir()].join(hosted.partition.name.to_string());
+            let first = format!("{:020}.snapshot", hosted.partition.reader().local_start().0);
+            for (name, bytes) in at.disk.files(&dir) {
+                if name.ends_with(".snapshot") && name > first && !bytes.is_empty() {
+                    let flipped = at.disk.flip_bit(&dir.join(name), bytes.len() as u64 - 1, 0);
+                    flipped.expect("the snapshot was just read");
+                }
+            }
+        }
+    }
+
     /// The end of what was ever readable.
     fn exposed(&self, id: TopicIdPartition) -> i64 {
         let known = self.partition_checks.partitions.get(&id);

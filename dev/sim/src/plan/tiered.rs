@@ -5,7 +5,7 @@ use milena_base::Prng;
 use milena_tiered::SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
 
 use super::{
-    Cut, FAULTY, Fault, Kind, MILLI, PASSING_TOPIC, Pick, Plan, SECOND, Shape, Sign, Time,
+    Cut, FAULTY, Fault, Kind, Loss, MILLI, PASSING_TOPIC, Pick, Plan, SECOND, Shape, Sign, Time,
     UNCLEAN_TOPIC, Whom, at_call, extras, lasting, pick, scaling, some_faults,
 };
 use crate::node::{METADATA, TIERING};
@@ -78,6 +78,10 @@ pub(super) fn plan(seed: u64, shape: &Shape) -> Option<Plan> {
         starts_after_uploads: prng.chance(1, 2),
         has_unclean_topic: false,
     });
+    if shape.slow_copiers > 0 {
+        // Otherwise local retention would outrun such a follower for as long as the workload lasts.
+        shape.delay = shape.delay.min(2 * MILLI);
+    }
     shape.is_hasty = prng.chance(1, 4);
     shape.share_members = one_of([0, 0, 0, 2], &mut prng);
     extras::shards(&mut shape, &mut prng);
@@ -213,6 +217,22 @@ fn deletions(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         faults.push(timed(at, Pick::Controller, kind));
         faults.push(interruption(at, deletion_step(prng), shape, prng));
     }
+    if prng.chance(2, 3) {
+        // All brokers crash before they have checkpointed the new log start offset.
+        let (at, order, spread) = (15 * SECOND, prng.next_u64(), 500 * MILLI);
+        let loss = Loss::Unsynced;
+        faults.push(timed(at, Pick::Controller, Kind::Trim { quarters: 3 }));
+        faults.push(Fault {
+            at,
+            on: Some((Sign::Records(DeleteStarted), 0)),
+            pick: Pick::Seen,
+            kind: Kind::Blackout {
+                loss,
+                order,
+                spread,
+            },
+        });
+    }
     faults
 }
 
@@ -269,8 +289,8 @@ fn new_replicas(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     faults
 }
 
-/// Downloads and objects are corrupt while consumers and a new follower read them. A segment may also rot on the leader's
-/// disk while it waits for its upload.
+/// Downloads and objects are corrupt while consumers and a new follower read them. Producer snapshots, and sometimes
+/// a segment, rot on the leader's disk while they wait for their upload.
 fn corruption(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     shape.transactors = shape.transactors.max(1);
     let store = |fault, time| Kind::Store {
@@ -298,10 +318,11 @@ fn corruption(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         };
         faults.push(timed(at, Pick::LeaderOf("t0"), kind));
     }
+    let leader = Pick::LeaderOf("t0");
+    faults.push(timed(0, anywhere, store(StoreFault::Down, 5 * SECOND)));
+    faults.push(timed(4 * SECOND, leader, Kind::RotSnapshots));
     if prng.chance(1, 2) {
         let (which, time) = (prng.next_u64(), 6 * SECOND);
-        faults.push(timed(0, anywhere, store(StoreFault::Down, 5 * SECOND)));
-        let leader = Pick::LeaderOf("t0");
         faults.push(timed(4 * SECOND, leader, Kind::Rot { which, time }));
     }
     faults
