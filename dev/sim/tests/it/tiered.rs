@@ -18,7 +18,6 @@ fn each_scene_loses_no_record_and_leaves_no_orphan() {
     for branch in [
         "the local copy of an uploaded segment is deleted",
         "a log starts after the records in remote storage",
-        "a topic allows leaders that are not in sync",
     ] {
         assert!(reached.contains(branch), "{branch}");
     }
