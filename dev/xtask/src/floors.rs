@@ -31,6 +31,7 @@ const FLOORS: &[(&str, &[&str])] = &[
     ),
     ("client", &["producer share", "consumer"]),
     ("console", &["pages", "parts"]),
+    ("disk", &["platform sim"]),
     (
         "group",
         &[
@@ -78,6 +79,7 @@ const FLOORS: &[(&str, &[&str])] = &[
             "reset_offsets",
         ],
     ),
+    ("xtask", &["dist tidy"]),
     (
         "zk-migration",
         &["membership old_cluster", "convert give_back properties"],

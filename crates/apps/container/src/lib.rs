@@ -5,6 +5,8 @@
 //! apache/kafka, and the start sequences of Testcontainers. A start has two stages: [`prepare`] runs as the container's
 //! user, usually root, and then restarts this program as the owner of the data directory, which does everything else.
 //! Only variables that are defined as commands are passed to a shell.
+//!
+//! The Helm chart does not use these stages. Its commands are in [`kubernetes`].
 #![forbid(unsafe_code)]
 
 mod binary;
@@ -22,11 +24,13 @@ mod health;
 mod ignored;
 pub mod install;
 mod jaas;
+mod kubernetes;
 mod launch;
 mod listeners;
 mod log_levels;
 mod prepare;
 mod published;
+pub mod ready;
 mod replication;
 mod secrets;
 mod topics;
@@ -43,6 +47,12 @@ use variables::Environment;
 
 /// Runs `milena container ARGS`.
 pub fn start(binary: Binary, args: Vec<OsString>) -> ExitCode {
+    if cfg!(not(target_os = "linux")) {
+        milena_tools::err(
+            "milena container: this is the entry point of the Linux image; run `milena` instead\n",
+        );
+        return ExitCode::from(2);
+    }
     let mut environment: Environment = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
@@ -58,6 +68,9 @@ pub fn start(binary: Binary, args: Vec<OsString>) -> ExitCode {
     let result = match task[..] {
         ["create-topics", address] => Ok(exit_code(topics::create(binary, &environment, address))),
         ["health"] => health::check(binary).map(|()| ExitCode::SUCCESS),
+        ["kubernetes", ref task @ ..] => {
+            kubernetes::run(binary, &environment, task).map(|()| ExitCode::SUCCESS)
+        }
         ["zookeeper", .., file] => zookeeper::stand_in(Path::new(file)),
         _ if !environment.contains_key(prepare::PREPARED) => prepare::restart(environment, &task),
         _ => run(binary, &environment, &task),
@@ -103,19 +116,6 @@ fn run(binary: Binary, environment: &Environment, task: &[&str]) -> Result<ExitC
             launch::serve(binary, image, environment, &file)
         }
     }
-}
-
-/// Returns the lines of Apache Kafka's log that Testcontainers and scripts wait for. The server prints them when it is
-/// ready. There are none unless the entry point started the server.
-pub fn ready_lines(node: i32) -> Vec<String> {
-    if std::env::var_os(prepare::PREPARED).is_none() {
-        return Vec::new();
-    }
-    vec![
-        format!("[BrokerLifecycleManager id={node}] Transitioning from RECOVERY to RUNNING."),
-        format!("[KafkaServer id={node}] started (kafka.server.KafkaServer)"),
-        format!("[KafkaRaftServer nodeId={node}] Kafka Server started"),
-    ]
 }
 
 /// Replaces this process with a script. Returns only the error.

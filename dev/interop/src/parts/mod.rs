@@ -1,6 +1,7 @@
 //! `cargo xtask interop`: tests Milena against Apache Kafka's published jars. Requires JDK 17 and Maven.
 
 mod answers;
+mod archive;
 mod avro;
 mod batches;
 mod bytes;
@@ -14,6 +15,7 @@ mod examples;
 mod formats;
 mod goldens;
 mod groups;
+mod helm;
 mod image;
 mod java;
 mod kafka_python;
@@ -46,6 +48,7 @@ mod streams;
 mod takeover;
 mod telemetry;
 mod testcontainers;
+mod tiered;
 mod tls;
 mod tokens;
 mod tool_host;
@@ -126,6 +129,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         moves::run,
     ),
     (
+        "tiered",
+        "a node with the properties of Aiven's tiered storage plugin, swapped from Apache Kafka to Milena and back",
+        tiered::run,
+    ),
+    (
         "operations",
         "the commands of docs/operations against three nodes under load",
         operations::run,
@@ -141,9 +149,19 @@ const PARTS: &[(&str, &str, Part)] = &[
         image::run,
     ),
     (
+        "helm",
+        "the Helm chart: lint, rejected values, and one node that is installed through a real API server",
+        helm::run,
+    ),
+    (
         "package",
         "the Debian package under a private systemd: installation, use, kill, upgrade, removal and purge",
         package::run,
+    ),
+    (
+        "archive",
+        "the release archive, unpacked outside the checkout: the README's commands and the sample configuration",
+        archive::run,
     ),
     (
         "zookeeper",
@@ -296,6 +314,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         testcontainers::run,
     ),
     (
+        "kubernetes",
+        "the Helm chart's pods under load: upgrades, lost volumes, new addresses, scaling, TLS and users",
+        helm::run_all,
+    ),
+    (
         "chains-long",
         "the part `chains` with 6,000 certificate chains",
         chains::run_long,
@@ -371,17 +394,28 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         scaling::run,
     ),
     (
+        "tiered-long",
+        "tiered storage in a mixed cluster: new replicas, transactions, retention, deletion; then `tiered-stores`",
+        tiered::run_long,
+    ),
+    (
+        "tiered-stores",
+        "the object store tests on MinIO and Azurite, and a node on MinIO during an outage",
+        tiered::stores::run,
+    ),
+    (
         "older-dirs",
         "directories of Apache Kafka 3.6, 3.7 and 3.9, moved to Milena and back",
         dirs::run_older,
     ),
 ];
 
-/// System programs that a part requires. If one is missing, the default run skips the part and prints a note.
+/// System programs that a part requires. If one is missing, the default run skips the part, except in CI.
 const NEEDED: &[(&str, &str)] = &[
     ("kerberos", "krb5kdc"),
     ("zookeeper-login", "krb5kdc"),
     ("console-short", "chromedriver"),
+    ("helm", "micromamba"),
 ];
 
 fn missing_program(part: &str) -> Option<&'static str> {
@@ -421,6 +455,9 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
 pub fn run_part(name: &str) -> Result<(), String> {
     let (name, description, part) = find(name)?;
     println!("interop {name}: {description}");
+    if let Some(program) = missing_program(name) {
+        return Err(format!("{program} is not installed"));
+    }
     part()
 }
 
@@ -433,7 +470,8 @@ fn find(name: &str) -> Result<&'static (&'static str, &'static str, Part), Strin
 }
 
 fn can_run(part: &str) -> bool {
-    let missing = missing_program(part);
+    // In CI the part runs and fails, because a skipped part would count as passed.
+    let missing = missing_program(part).filter(|_| std::env::var_os("CI").is_none());
     if let Some(program) = missing {
         println!("interop {part}: skipped, because {program} is not installed");
     }

@@ -1,6 +1,6 @@
 //! Replays one partition of the metadata topic. Kafka class: `RemoteLogMetadataCache`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 
 use milena_base::{Offset, TopicIdPartition, Uuid};
 use milena_records::{Batch, BatchError, Limits};
@@ -52,8 +52,8 @@ impl State {
 
     fn add(&mut self, segment: &SegmentMetadata) {
         // A repeated record must not return a finished segment to its first state.
-        if !self.starts().contains_key(&segment.id.id) {
-            self.starts().insert(segment.id.id, segment.start_offset);
+        if let btree_map::Entry::Vacant(start) = self.starts().entry(segment.id.id) {
+            start.insert(segment.start_offset);
             self.log.put(Entry::new(segment));
         }
     }
