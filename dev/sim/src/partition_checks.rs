@@ -86,6 +86,14 @@ struct Replica {
     log_start: Offset,
     /// The log has been verified up to this offset.
     verified: Offset,
+    /// Whether it is a follower whose next record another replica has already removed from its disk.
+    is_outrun: bool,
+}
+
+impl Replica {
+    fn has_offsets(&self, at: &Offsets) -> bool {
+        self.high_watermark == at.high_watermark && self.log_start == at.log_start
+    }
 }
 
 /// The state of the partition invariant checks.
@@ -97,6 +105,8 @@ pub struct PartitionChecks {
     cleaned: BTreeMap<(usize, TopicIdPartition), (u32, Kept)>,
     /// Replicas that a reassignment removes. If the node gets the partition again, its log starts empty.
     moved_away: BTreeSet<(usize, TopicIdPartition)>,
+    /// The highest local start offset of each partition's replicas.
+    local_starts: BTreeMap<TopicIdPartition, Offset>,
     /// Where each value was committed.
     places: BTreeMap<u64, (TopicIdPartition, i64)>,
     pub epochs_led: u64,
@@ -209,6 +219,13 @@ impl PartitionChecks {
         self.tiers.look(node, bucket, &self.deleted)
     }
 
+    /// Returns the highest local start offset that any replica of the partition has had.
+    fn note_local_start(&mut self, id: TopicIdPartition, hosted: &Hosted) -> Offset {
+        let highest = self.local_starts.entry(id).or_default();
+        *highest = hosted.partition.reader().local_start().max(*highest);
+        *highest
+    }
+
     fn look_at(
         &mut self,
         node: &Node,
@@ -224,13 +241,12 @@ impl PartitionChecks {
         in_order(&at, who)?;
         let last = self.replicas.get(&(node.index, id)).copied();
         let before = last.filter(|replica| replica.life == node.life);
+        let is_outrun = self.note_local_start(id, hosted) > at.log_end && !leads_here;
         if let Some(before) = before {
             goes_on(&before, &at, who)?;
-            let same = before.high_watermark == at.high_watermark
-                && before.log_start == at.log_start
-                && before.epoch == role.leader_epoch
-                && before.leads == leads_here;
-            if same {
+            let same = before.has_offsets(&at)
+                && (before.epoch, before.leads) == (role.leader_epoch, leads_here);
+            if same && before.is_outrun == is_outrun {
                 return Ok(());
             }
         } else if let Some(last) = last.filter(|last| last.life >= node.whole_since) {
@@ -246,6 +262,7 @@ impl PartitionChecks {
             high_watermark: at.high_watermark,
             log_start: at.log_start,
             verified: before.map_or(at.log_start, |before| before.verified.max(at.log_start)),
+            is_outrun,
         };
         let begins = leads_here && before.is_none_or(|b| !b.leads || b.epoch != role.leader_epoch);
         let cleaned = self.compacts && may_have_gaps(hosted);
@@ -413,8 +430,12 @@ fn goes_on(before: &Replica, at: &Offsets, who: impl Fn() -> String) -> Check {
 }
 
 /// [44]: records that a replica knew to be committed survive any exit of its process.
+///
+/// An outrun follower deletes its log in order to continue at the leader's local start offset, so a crash may leave any
+/// prefix. Its records are all in remote storage or below the log start offset. It already lacked committed records, so
+/// it is neither in sync nor eligible, and `leads` fails if it is elected.
 fn outlives_the_process(last: &Replica, at: &Offsets, who: impl Fn() -> String) -> Check {
-    if at.log_end < last.high_watermark {
+    if at.log_end < last.high_watermark && !last.is_outrun {
         broken(
             "a-log-outlives-its-process",
             format!("{}: {at:?} after {last:?}", who()),
