@@ -17,6 +17,17 @@ const UNOPTIMIZED: [&str; 3] = [
     "profile.dev.debug=false",
     "profile.dev.strip=false",
 ];
+/// Declares what `iana-time-zone`, a dependency of `object_store`, imports from a framework that Zig does not describe.
+const CORE_FOUNDATION: &str = "--- !tapi-tbd
+tbd-version: 4
+targets: [ arm64-macos ]
+install-name: '/System/Library/Frameworks/CoreFoundation.framework/Versions/A/CoreFoundation'
+exports:
+  - targets: [ arm64-macos ]
+    symbols: [ _CFRelease, _CFStringGetBytes, _CFStringGetCStringPtr, _CFStringGetLength, _CFTimeZoneCopySystem,
+               _CFTimeZoneGetName, _CFTimeZoneResetSystem ]
+...
+";
 
 pub fn run(arguments: &[String]) -> Result<(), String> {
     let binary = match arguments {
@@ -54,15 +65,28 @@ pub fn check_compilers() -> Result<(), String> {
 fn build(profile: &str, settings: &[&str]) -> Result<PathBuf, String> {
     check_compilers()?;
     let mut cargo = command("cargo-zigbuild");
-    cargo.args(["zigbuild", "--package", "milena", "--target", TARGET]);
+    cargo.args(["rustc", "--package", "milena", "--bin", "milena"]);
+    cargo.args(["--target", TARGET]);
     cargo.args((profile == "release").then_some("--release"));
     cargo.args(settings.iter().flat_map(|setting| ["--config", setting]));
     // Another compiler would replace the build scripts in the usual directory.
     let dir = target_dir().join("macos");
+    let frameworks = format!("framework={}", write_frameworks(&dir)?.display());
+    cargo.args(["--", "-L", &frameworks]);
     succeed(cargo.env("CARGO_TARGET_DIR", &dir))?;
     let binary = dir.join(TARGET).join(profile).join("milena");
     executable::check(&binary, PLATFORM)?;
     Ok(binary)
+}
+
+/// Returns the directory in which the linker finds the frameworks.
+fn write_frameworks(dir: &Path) -> Result<PathBuf, String> {
+    let frameworks = dir.join("frameworks");
+    let framework = frameworks.join("CoreFoundation.framework");
+    std::fs::create_dir_all(&framework)
+        .and_then(|()| std::fs::write(framework.join("CoreFoundation.tbd"), CORE_FOUNDATION))
+        .map_err(|error| format!("{}: {error}", framework.display()))?;
+    Ok(frameworks)
 }
 
 /// A command that uses the Rust of [`RUST`], if that is set.
