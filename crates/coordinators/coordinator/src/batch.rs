@@ -4,15 +4,13 @@ use bytes::Bytes;
 use milena_base::Timestamp;
 use milena_records::{
     Batch, BatchBuilder, BuildError, Codec, ControlType, Limits, NewRecord, ValidBatch, batches,
-    control_record_key,
+    marker_batch,
 };
 
 use crate::{KeyValue, LoadedRecord, Marker, Payload, Producer};
 
 /// The sequence number of batches that are not idempotent.
 const NO_SEQUENCE: i32 = -1;
-/// Version of `EndTxnMarker`, the value of a marker.
-const MARKER_VERSION: i16 = 0;
 
 /// Builds one batch with this timestamp. The log assigns offsets and the leader epoch. Fails if the batch would exceed
 /// 2 GiB.
@@ -37,30 +35,16 @@ pub fn build_transactional_batch(
     fill(builder, records, now)
 }
 
-/// The control batch with a transaction marker (Kafka's `MemoryRecords.withEndTransactionMarker`).
+/// The control batch with a transaction marker.
 pub fn build_marker(marker: &Marker, now: Timestamp) -> ValidBatch {
     let kind = if marker.committed {
         ControlType::Commit
     } else {
         ControlType::Abort
     };
-    let mut value = MARKER_VERSION.to_be_bytes().to_vec();
-    value.extend_from_slice(&marker.coordinator_epoch.to_be_bytes());
-    let record = NewRecord {
-        timestamp: now,
-        key: Some(&control_record_key(kind)),
-        value: Some(&value),
-        headers: &[],
-    };
-    let producer = marker.producer;
-    let mut builder = BatchBuilder::new(Codec::NONE)
-        .producer(producer.id, producer.epoch, NO_SEQUENCE)
-        .transactional(true)
-        .control(true);
-    builder
-        .append(record)
-        .expect("a marker is small and of this century");
-    builder.build()
+    let Producer { id, epoch } = marker.producer;
+    marker_batch(kind, id, epoch, marker.coordinator_epoch, now)
+        .expect("a marker is small and of this century")
 }
 
 fn fill(

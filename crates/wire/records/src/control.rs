@@ -1,6 +1,9 @@
-//! The keys of control records. Their values are messages of the crate `protocol`.
+//! The keys of control records, and transaction markers. The other values are messages of the crate `protocol`.
 
 use bytes::Bytes;
+use milena_base::Timestamp;
+
+use crate::{BatchBuilder, BuildError, Codec, NO_SEQUENCE, NewRecord, ValidBatch};
 
 /// The type of a control record (Kafka's `ControlRecordType`): the second int16 of its key, after the version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,6 +19,8 @@ pub enum ControlType {
 }
 
 const KEY_VERSION: i16 = 0;
+/// Version of `EndTxnMarker`, the value of a marker.
+const MARKER_VERSION: i16 = 0;
 
 impl ControlType {
     const ALL: [ControlType; 7] = [
@@ -45,6 +50,31 @@ pub fn control_record_key(control: ControlType) -> Bytes {
     key.extend_from_slice(&KEY_VERSION.to_be_bytes());
     key.extend_from_slice(&(control as i16).to_be_bytes());
     key.into()
+}
+
+/// The control batch with a transaction marker (Kafka's `MemoryRecords.withEndTransactionMarker`). `kind` is `Commit`
+/// or `Abort`. Fails if the timestamp is invalid.
+pub fn marker_batch(
+    kind: ControlType,
+    producer_id: i64,
+    producer_epoch: i16,
+    coordinator_epoch: i32,
+    timestamp: Timestamp,
+) -> Result<ValidBatch, BuildError> {
+    let key = control_record_key(kind);
+    let mut value = MARKER_VERSION.to_be_bytes().to_vec();
+    value.extend_from_slice(&coordinator_epoch.to_be_bytes());
+    let mut builder = BatchBuilder::new(Codec::NONE)
+        .producer(producer_id, producer_epoch, NO_SEQUENCE)
+        .transactional(true)
+        .control(true);
+    builder.append(NewRecord {
+        timestamp,
+        key: Some(&key),
+        value: Some(&value),
+        headers: &[],
+    })?;
+    Ok(builder.build())
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ pub use batch::{Batch, BatchError, Batches, batches, split_first};
 pub use builder::{BatchBuilder, BuildError, NewRecord};
 pub use check::{CheckOptions, Rejected, check};
 pub use codec::{Codec, Compression, DecodeLimitError, Decoder, compress, decompress};
-pub use control::{ControlType, control_record_key};
+pub use control::{ControlType, control_record_key, marker_batch};
 pub use crc::{crc32c, crc32c_append};
 pub use header::{
     BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, NO_SEQUENCE, TimestampType, decrement_sequence,

@@ -8,7 +8,7 @@ use milena_base::{Epoch, Now, Offset, TopicIdPartition, TopicPartition};
 use milena_disk::Disk;
 use milena_log::{Cleanup, Closed, Log, LogDir, LogOptions, OpenHints, Tiering};
 use milena_node_dirs::recovery::EPOCH_STEP;
-use milena_records::{BatchBuilder, Compression, ControlType, NewRecord, control_record_key};
+use milena_records::{BatchBuilder, Compression, ControlType, NewRecord, ValidBatch, marker_batch};
 use milena_tiered::catalog::{self, MetadataRecord, partition_for};
 use milena_tiered::{RemoteStorage, SegmentMetadata, SegmentState};
 
@@ -176,19 +176,15 @@ impl NewLog {
             .filter(|entry| entry.txn_first_offset.is_some())
             .cloned()
             .collect();
-        let key = control_record_key(ControlType::Abort);
         for entry in open {
-            let builder = BatchBuilder::new(Compression::None).producer(
+            let marker = marker_batch(
+                ControlType::Abort,
                 entry.producer_id,
                 entry.producer_epoch,
-                -1,
+                entry.coordinator_epoch.max(0),
+                self.now.wall,
             );
-            let mut builder = builder.transactional(true).control(true);
-            let value = [&[0, 0][..], &entry.coordinator_epoch.max(0).to_be_bytes()].concat();
-            builder
-                .append(self.record(Some(&key), &value))
-                .map_err(Error::local)?;
-            self.append_batch(builder)?;
+            self.append_batch(marker.map_err(Error::local)?)?;
         }
         Ok(())
     }
@@ -196,34 +192,26 @@ impl NewLog {
     fn append(&mut self, records: Vec<(Option<Bytes>, Bytes)>) -> Result<(), Error> {
         let mut builder = BatchBuilder::new(Compression::None);
         for (key, value) in &records {
-            builder
-                .append(self.record(key.as_deref(), value))
-                .map_err(Error::local)?;
+            let record = NewRecord {
+                timestamp: self.now.wall,
+                key: key.as_deref(),
+                value: Some(value),
+                headers: &[],
+            };
+            builder.append(record).map_err(Error::local)?;
             if builder.written_bytes() >= BATCH_BYTES {
-                self.append_batch(std::mem::replace(
-                    &mut builder,
-                    BatchBuilder::new(Compression::None),
-                ))?;
+                self.append_batch(builder.build())?;
+                builder = BatchBuilder::new(Compression::None);
             }
         }
         if builder.is_empty() {
             Ok(())
         } else {
-            self.append_batch(builder)
+            self.append_batch(builder.build())
         }
     }
 
-    fn record<'a>(&self, key: Option<&'a [u8]>, value: &'a [u8]) -> NewRecord<'a> {
-        NewRecord {
-            timestamp: self.now.wall,
-            key,
-            value: Some(value),
-            headers: &[],
-        }
-    }
-
-    fn append_batch(&mut self, builder: BatchBuilder) -> Result<(), Error> {
-        let mut batch = builder.build();
+    fn append_batch(&mut self, mut batch: ValidBatch) -> Result<(), Error> {
         batch.stamp(self.log.log_end(), self.epoch, None);
         self.log
             .append_as_follower(&[batch], self.now)
