@@ -8,17 +8,17 @@ use milena_protocol::describe_cluster_response::DescribeClusterBroker;
 use milena_protocol::describe_configs_request::DescribeConfigsResource;
 use milena_protocol::describe_configs_response::DescribeConfigsResult;
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsResult;
-use milena_protocol::describe_quorum_request::{PartitionData, TopicData};
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_protocol::{
     ApiKey, DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest,
-    DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeQuorumRequest,
-    ListPartitionReassignmentsRequest, MetadataResponse, Request, Str,
+    DescribeLogDirsRequest, DescribeLogDirsResponse, ListPartitionReassignmentsRequest,
+    MetadataResponse, Request, Str,
 };
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant};
 
 use crate::configs::{BROKER, Configs, TOPIC};
+use crate::quorum::describe_request;
 use crate::reassignments::{self, Reassignments};
 use crate::snapshot::{
     Broker, Fetched, LogDir, Partition, Quorum, RemoteFailure, Snapshot, StoredReplica, TOPIC_KEYS,
@@ -306,12 +306,7 @@ async fn ongoing(connection: &Connection, deadline: Instant) -> Fetched<Reassign
 }
 
 async fn quorum(connection: &Connection, deadline: Instant) -> Fetched<Quorum> {
-    let request = DescribeQuorumRequest {
-        topics: vec![TopicData {
-            topic_name: "__cluster_metadata".into(),
-            partitions: vec![PartitionData::default()],
-        }],
-    };
+    let request = describe_request();
     let response = call(connection, &request, deadline).await?;
     Error::check(response.error_code, response.error_message.as_deref())?;
     let mut partitions = response

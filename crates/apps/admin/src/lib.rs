@@ -9,6 +9,7 @@ pub mod configs;
 mod controller;
 mod fetch;
 pub mod health;
+pub mod quorum;
 pub mod reassignments;
 pub mod snapshot;
 pub mod throttles;

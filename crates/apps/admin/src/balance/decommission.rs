@@ -7,9 +7,7 @@ use std::time::Duration;
 use milena_balancer::Impossible;
 use milena_base::{BrokerId, ErrorCode};
 use milena_client::{Client, Error};
-use milena_protocol::{
-    RemoveRaftVoterRequest, Str, UnregisterBrokerRequest, UnregisterControllerRequest,
-};
+use milena_protocol::{UnregisterBrokerRequest, UnregisterControllerRequest};
 use tokio::time::Instant;
 
 use super::cancel::{Cancelled, cancel_moves};
@@ -407,14 +405,9 @@ async fn remove_voter(
     state: &State,
     voter: &ReplicaState,
 ) -> Result<(), Error> {
-    let request = RemoveRaftVoterRequest {
-        cluster_id: Some(Str::copy(&state.snapshot.cluster_id)),
-        voter_id: voter.replica_id,
-        voter_directory_id: voter.replica_directory_id,
-    };
-    let result = controller::call(client, "removeRaftVoter", &request, |response| {
-        Error::check(response.error_code, response.error_message.as_deref())
-    });
+    let (id, directory) = (voter.replica_id, voter.replica_directory_id);
+    let cluster_id: &str = &state.snapshot.cluster_id;
+    let result = crate::quorum::remove_voter(client, Some(cluster_id), id, directory);
     ignoring(ErrorCode::VoterNotFound, result.await)
 }
 

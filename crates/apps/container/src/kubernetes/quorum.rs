@@ -3,36 +3,19 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use milena_admin::quorum;
 use milena_admin::snapshot::ReplicaState;
 use milena_base::ErrorCode;
 use milena_client::{Client, Error, Target};
-use milena_protocol::describe_quorum_request::{PartitionData, TopicData};
-use milena_protocol::{DescribeQuorumRequest, RemoveRaftVoterRequest, UnregisterControllerRequest};
+use milena_protocol::UnregisterControllerRequest;
 
 /// A voter that has not caught up with the leader for this long does not count as running.
 const LAG_MS_MAX: i64 = 10_000;
 
 pub async fn voters(client: &mut Client, timeout: Duration) -> Result<Vec<ReplicaState>, Error> {
-    let request = DescribeQuorumRequest {
-        topics: vec![TopicData {
-            topic_name: "__cluster_metadata".into(),
-            partitions: vec![PartitionData::default()],
-        }],
-    };
-    let attempt = async |client: &mut Client| {
-        let leader = client.connection(Target::Controller).await?;
-        let response = leader.call(&request).await?;
-        Error::check(response.error_code, response.error_message.as_deref())?;
-        let mut voters = Vec::new();
-        for partition in response.topics.into_iter().flat_map(|it| it.partitions) {
-            Error::check(partition.error_code, partition.error_message.as_deref())?;
-            voters.extend(partition.current_voters);
-        }
-        Ok(voters)
-    };
-    client
-        .retry_within("describeQuorum", timeout, attempt)
-        .await
+    let response = quorum::describe(client, "describeQuorum", timeout).await?;
+    let partitions = response.topics.into_iter().flat_map(|it| it.partitions);
+    Ok(partitions.flat_map(|it| it.current_voters).collect())
 }
 
 /// The ids of the voters that follow the leader.
@@ -47,19 +30,7 @@ pub fn caught_up(voters: &[ReplicaState]) -> BTreeSet<i32> {
 }
 
 pub async fn remove_voter(client: &mut Client, voter: &ReplicaState) -> Result<(), Error> {
-    let request = RemoveRaftVoterRequest {
-        cluster_id: None,
-        voter_id: voter.replica_id,
-        voter_directory_id: voter.replica_directory_id,
-    };
-    let attempt = async |client: &mut Client| {
-        let leader = client.connection(Target::Controller).await?;
-        let response = leader.call(&request).await?;
-        Error::check(response.error_code, response.error_message.as_deref())
-    };
-    client
-        .change("removeRaftVoter", ErrorCode::VoterNotFound, attempt)
-        .await
+    quorum::remove_voter(client, None, voter.replica_id, voter.replica_directory_id).await
 }
 
 pub async fn unregister(client: &mut Client, controller_id: i32) -> Result<(), Error> {

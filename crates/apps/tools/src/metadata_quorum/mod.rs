@@ -3,12 +3,10 @@
 mod controller;
 pub(crate) mod report;
 
+use milena_admin::quorum;
 use milena_base::{ErrorCode, Uuid};
 use milena_client::{Client, Error, Target};
-use milena_protocol::describe_quorum_request::{PartitionData, TopicData};
-use milena_protocol::{
-    AddRaftVoterRequest, DescribeQuorumRequest, DescribeQuorumResponse, RemoveRaftVoterRequest,
-};
+use milena_protocol::{AddRaftVoterRequest, DescribeQuorumResponse};
 
 use self::controller::NewController;
 use crate::say::{self, out};
@@ -139,23 +137,8 @@ async fn describe(mut client: Client, parsed: &Parsed) -> Result<(), Error> {
 }
 
 async fn describe_quorum(client: &mut Client) -> Result<DescribeQuorumResponse, Error> {
-    let request = DescribeQuorumRequest {
-        topics: vec![TopicData {
-            topic_name: "__cluster_metadata".into(),
-            partitions: vec![PartitionData::default()],
-        }],
-    };
-    let describe = async |client: &mut Client| {
-        let connection = client.connection(Target::Controller).await?;
-        let answer = connection.call(&request).await?;
-        Error::check(answer.error_code, answer.error_message.as_deref())?;
-        let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-        for partition in partitions {
-            Error::check(partition.error_code, partition.error_message.as_deref())?;
-        }
-        Ok(answer)
-    };
-    client.retry("describeMetadataQuorum", describe).await
+    let timeout = client.config().api_timeout;
+    quorum::describe(client, "describeMetadataQuorum", timeout).await
 }
 
 async fn add(mut client: Client, new: &NewController, dry_run: bool) -> Result<(), Error> {
@@ -215,7 +198,7 @@ impl Leaving {
     async fn remove(self, mut client: Client) -> Result<(), String> {
         let (id, directory) = (self.id, self.directory);
         if !self.dry_run {
-            let removed = self.remove_voter(&mut client).await;
+            let removed = quorum::remove_voter(&mut client, None, self.id, self.directory).await;
             removed.map_err(|error| {
                 if self.unregister {
                     self.still_registered("remove KRaft voter", &error)
@@ -238,21 +221,6 @@ impl Leaving {
         let done = self.done("unregistering", "Unregistered");
         out(format_args!("{done} KRaft controller {id}\n"));
         Ok(())
-    }
-
-    async fn remove_voter(&self, client: &mut Client) -> Result<(), Error> {
-        let request = RemoveRaftVoterRequest {
-            cluster_id: None,
-            voter_id: self.id,
-            voter_directory_id: self.directory,
-        };
-        let call = async |client: &mut Client| {
-            let connection = client.connection(Target::Controller).await?;
-            let answer = connection.call(&request).await?;
-            Error::check(answer.error_code, answer.error_message.as_deref())
-        };
-        let made = ErrorCode::VoterNotFound;
-        client.change("removeRaftVoter", made, call).await
     }
 
     fn done(&self, doing: &str, done: &str) -> String {
