@@ -11,7 +11,6 @@ mod layout;
 pub mod restore;
 pub mod writer;
 
-use milena_metadata::{ConfigResource, Image};
 use milena_tiered::{RemoteError, StoreError};
 
 /// Why a backup or a restore failed.
@@ -58,10 +57,3 @@ impl Error {
 
 const GROUP_OFFSETS_TOPIC: &str = "__consumer_offsets";
 const SHARE_STATE_TOPIC: &str = "__share_group_state";
-
-fn is_tiered(image: &Image, topic: &str) -> bool {
-    let value = image
-        .configs
-        .value(&ConfigResource::topic(topic), "remote.storage.enable");
-    value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
-}

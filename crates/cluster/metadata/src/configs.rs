@@ -7,6 +7,8 @@ use crate::image::VersionedRecord;
 
 /// A cluster-wide dynamic broker config that marks a ZooKeeper migration that can still be rolled back.
 pub const MIGRATION_UNFINISHED: &str = "zookeeper.metadata.migration.enable";
+/// The topic config that enables tiered storage.
+pub const REMOTE_ENABLE: &str = "remote.storage.enable";
 
 /// A config resource: Kafka's type code and a name. An empty broker name denotes the cluster-wide default.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -77,6 +79,12 @@ impl Configs {
     pub fn is_migration_unfinished(&self) -> bool {
         let value = self.value(&ConfigResource::default_broker(), MIGRATION_UNFINISHED);
         value.is_some_and(|value| *value == *"true")
+    }
+
+    /// Whether the topic sets [`REMOTE_ENABLE`] to true.
+    pub fn is_tiered(&self, topic: &str) -> bool {
+        let value = self.value(&ConfigResource::topic(topic), REMOTE_ENABLE);
+        value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     }
 
     /// All resources with values, by type and name.

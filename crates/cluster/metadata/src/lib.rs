@@ -29,7 +29,7 @@ mod topics;
 
 pub use changes::Changes;
 pub use cluster::{Broker, Cluster, ControllerNode, Endpoint, VersionRange};
-pub use configs::{ConfigResource, Configs, MIGRATION_UNFINISHED};
+pub use configs::{ConfigResource, Configs, MIGRATION_UNFINISHED, REMOTE_ENABLE};
 pub use delta::{Delta, PartitionDelta};
 pub use error::{Loss, ReplayError};
 pub use features::{

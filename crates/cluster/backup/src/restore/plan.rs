@@ -10,9 +10,9 @@ use milena_metadata::Image;
 use milena_tiered::{IndexKind, RemoteStorage, SegmentMetadata};
 
 use super::{liveness, refuse};
+use crate::Error;
 use crate::blobs::{self, Heartbeat, Position};
 use crate::layout::{Layout, Piece, current_chain, list};
-use crate::{Error, is_tiered};
 
 /// The number of tiered partitions that are read at a time. Each takes several requests, one after the other.
 const CONCURRENT_PARTITIONS: usize = 16;
@@ -203,7 +203,7 @@ async fn tiered_partitions(
 ) -> Result<BTreeMap<TopicIdPartition, PartitionPlan>, Error> {
     let mut partitions: Vec<(&str, TopicIdPartition, Epoch)> = Vec::new();
     for topic in image.topics.iter() {
-        if is_tiered(image, &topic.name) {
+        if image.configs.is_tiered(&topic.name) {
             for (index, partition) in &topic.partitions {
                 let id = TopicIdPartition::new(topic.id, *index);
                 partitions.push((&*topic.name, id, Epoch(partition.leader_epoch)));

@@ -277,7 +277,7 @@ fn has_tiered_topic(image: &Image) -> bool {
     image
         .topics
         .iter()
-        .any(|topic| crate::is_tiered(image, &topic.name))
+        .any(|topic| image.configs.is_tiered(&topic.name))
 }
 
 #[cfg(test)]

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::Uuid;
-use milena_metadata::{ConfigResource, Image, Partition};
+use milena_metadata::{ConfigResource, Image, Partition, REMOTE_ENABLE};
 use milena_protocol::{
     ConfigRecord, MetadataRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, Str,
     TopicRecord,
 };
 
-use super::advance::{REMOTE_ENABLE, REMOTE_METADATA_TOPIC};
+use super::advance::REMOTE_METADATA_TOPIC;
 use super::logs::LogList;
 use super::read::corrupt;
 use super::{RecoveryError, refuse};
@@ -83,9 +83,7 @@ impl Adoption<'_> {
 
     /// A log that is not tiered starts at its first local segment, and its remote records would be lost for good.
     fn keep_tiered(&mut self, name: &str) -> Result<(), RecoveryError> {
-        let resource = ConfigResource::topic(name);
-        let enabled = self.image.configs.value(&resource, REMOTE_ENABLE);
-        let is_enabled = enabled.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+        let is_enabled = self.image.configs.is_tiered(name);
         // Without remote storage, the broker's checkpoint is merely older than its last deletion of segments.
         if is_enabled || self.image.topics.id(REMOTE_METADATA_TOPIC).is_none() {
             return Ok(());

@@ -29,8 +29,6 @@ const TIME_EPOCHS_MAX: i64 = 400_000_000;
 const EPOCH_MAX: i32 = i32::MAX / 2 - EPOCH_STEP;
 /// The cluster-wide key that allows brokers to delete objects in remote storage.
 pub const REMOTE_DELETION: &str = "remote.storage.deletion.enable";
-/// The topic key that enables tiered storage.
-pub(super) const REMOTE_ENABLE: &str = "remote.storage.enable";
 /// This topic is created together with the first tiered topic.
 pub(super) const REMOTE_METADATA_TOPIC: &str = "__remote_log_metadata";
 
@@ -74,10 +72,9 @@ pub(super) fn snapshot_id(
 /// Disables the deletion of remote objects if the cluster uses remote storage, because the older metadata may not
 /// reference objects that are still needed. Returns whether it did.
 pub(super) fn protect_remote_storage(image: &mut Image) -> Result<bool, Fault> {
-    let has_tiered_topic = image.configs.iter().any(|(resource, values)| {
-        let enabled = values.get(REMOTE_ENABLE);
-        resource.kind == ConfigResource::TOPIC
-            && enabled.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    let configs = &image.configs;
+    let has_tiered_topic = configs.iter().any(|(resource, _)| {
+        resource.kind == ConfigResource::TOPIC && configs.is_tiered(&resource.name)
     });
     let is_used = has_tiered_topic || image.topics.id(REMOTE_METADATA_TOPIC).is_some();
     if is_used {
