@@ -87,6 +87,9 @@ pub const COMMAND_CONFIG: Flag = value(
     "Read the client's properties from this file.",
 );
 
+/// The short form of `--config`. `say::config_path` reads both.
+pub const CONFIG_SHORT: Flag = value("c", "file", "The same as --config.");
+
 impl Spec {
     /// Parses a command line. The message of an error is Kafka's.
     pub fn parse(&self, args: &[String]) -> Result<Options, String> {

@@ -9,7 +9,7 @@ use milena_config::NodeConfig;
 use milena_disk::OsDisk;
 use milena_node_dirs::recovery::{LogList, REMOTE_DELETION, Recovered, Recovery, StoppedBroker};
 
-use crate::options::{HELP, Options, Spec, switch, value};
+use crate::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
 use crate::say::{self, Stop, out};
 use crate::settings;
 
@@ -20,7 +20,7 @@ pub const SPEC: Spec = Spec {
     flags: &[
         HELP,
         value("config", "file", "The node's server.properties."),
-        value("c", "file", "The same as --config."),
+        CONFIG_SHORT,
         switch("dry-run", "Only show how far the metadata log reaches."),
         switch(
             "list-logs",
@@ -73,10 +73,7 @@ pub fn main(args: &[String]) -> i32 {
 
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
-    let path = options.value("config")?.or(options.value("c")?);
-    let Some(path) = path.filter(|_| !options.has("help")) else {
-        return Err(Stop::Usage(SPEC.about.into()));
-    };
+    let path = say::config_path(&options)?;
     let properties = settings::load(Path::new(path))?;
     let (config, _) = NodeConfig::from_properties(&properties).map_err(|e| e.to_string())?;
     let modes = ["list-logs", "restore-strays"];

@@ -11,7 +11,7 @@ use milena_disk::OsDisk;
 use milena_metadata::Topic;
 use milena_object_store::Opened;
 
-use crate::options::{HELP, Options, Spec, switch, value};
+use crate::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
 use crate::say::{self, Stop, out};
 use crate::settings;
 
@@ -25,7 +25,7 @@ pub const SPEC: Spec = Spec {
     flags: &[
         HELP,
         value("config", "file", "The new node's server.properties."),
-        value("c", "file", "The same as --config."),
+        CONFIG_SHORT,
         value(
             "from",
             "url",
@@ -59,10 +59,7 @@ pub fn main(args: &[String]) -> i32 {
 
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
-    let path = options.value("config")?.or(options.value("c")?);
-    let Some(path) = path.filter(|_| !options.has("help")) else {
-        return Err(Stop::Usage(SPEC.about.into()));
-    };
+    let path = say::config_path(&options)?;
     let config = load(path, &options)?;
     let brokers = options.value("brokers")?.map(parse_ids).transpose()?;
     let remote = Opened::offline(&config).map_err(|error| format!("{error}."))?;

@@ -11,7 +11,7 @@ use tokio::io::Interest;
 use tokio::net::unix::pipe::Sender;
 
 use crate::exceptions::exception;
-use crate::options::{Options, Spec};
+use crate::options::{CONFIG_SHORT, Options, Spec};
 use crate::progress;
 
 /// Why a tool exits early.
@@ -29,6 +29,15 @@ impl From<String> for Stop {
     fn from(message: String) -> Stop {
         Stop::Message(message)
     }
+}
+
+/// The value of `--config` or `-c`. If both are missing or `--help` is given, the tool stops with its help.
+pub fn config_path(options: &Options) -> Result<&str, Stop> {
+    let path = options
+        .value("config")?
+        .or(options.value(CONFIG_SHORT.name)?);
+    path.filter(|_| !options.has("help"))
+        .ok_or_else(|| Stop::Usage(options.spec().about.into()))
 }
 
 /// Prints why a tool has stopped, and returns the exit status.
