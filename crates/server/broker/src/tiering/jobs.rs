@@ -150,12 +150,7 @@ impl Manager {
         let wait = self.copy_rate.wait(quota, self.options.copy_windows, now);
         if !wait.is_zero() && now >= self.throttled_until {
             self.throttled_until = now + wait;
-            self.broker
-                .view
-                .counts
-                .tiering
-                .lock()
-                .record_throttle(wait, now);
+            self.counts().record_throttle(wait, now);
         }
         wait.is_zero()
     }
@@ -416,7 +411,7 @@ impl Manager {
     }
 
     fn upload_task(&self, job: u64, segment: SegmentMetadata, files: ClosedSegment) -> Post {
-        let mut counts = self.broker.view.counts.tiering.lock();
+        let mut counts = self.counts();
         counts.count(&segment.id.topic, |traffic| traffic.copy_requests += 1);
         let storage = self.storage.clone();
         Post::Remote(RemoteTask(Box::pin(async move {
@@ -518,15 +513,10 @@ impl Manager {
             return;
         };
         let (topic, errors) = (job.segments[0].id.topic.clone(), u64::from(error.is_some()));
-        self.broker
-            .view
-            .counts
-            .tiering
-            .lock()
-            .count(&topic, |traffic| {
-                traffic.delete_requests += count as u64 + errors;
-                traffic.delete_errors += errors;
-            });
+        self.counts().count(&topic, |traffic| {
+            traffic.delete_requests += count as u64 + errors;
+            traffic.delete_errors += errors;
+        });
         if let Some(error) = error {
             if self.deletions.is_first_failure(now.mono) {
                 self.deletions

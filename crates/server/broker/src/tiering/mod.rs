@@ -14,7 +14,7 @@ mod tracking;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use milena_base::{Instant, Now, Prng, TopicIdPartition};
@@ -22,7 +22,7 @@ use milena_quota::Rate;
 use milena_tiered::{RemoteStorage, SegmentMetadata};
 
 use crate::broker::Broker;
-use crate::counts::tiering::Activity;
+use crate::counts::tiering::{Activity, State};
 use crate::events::mailbox::Mailbox;
 use crate::events::reply::Outbox;
 use crate::events::tiering::TieringEvent;
@@ -225,13 +225,17 @@ impl Manager {
         self.advance_jobs(now, out);
     }
 
+    fn counts(&self) -> MutexGuard<'_, State> {
+        self.broker.view.counts.tiering.lock()
+    }
+
     fn report(&mut self, now: Instant) {
         match self.topic.problem(now) {
             Some(problem) => self.health.failed(Activity::ReadMetadata, &problem, now),
             None => self.health.succeeded(Activity::ReadMetadata, now),
         }
         let slots = self.options.uploads_max + self.options.deletions_max;
-        let mut counts = self.broker.view.counts.tiering.lock();
+        let mut counts = self.counts();
         counts.idle_ratio = slots.saturating_sub(self.jobs.len()) as f64 / slots as f64;
         let loading = self.loading.values().filter(|_| self.topic.is_in_use());
         counts.loading = loading.map(BTreeMap::len).sum();

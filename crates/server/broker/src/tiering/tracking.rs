@@ -180,13 +180,7 @@ impl Manager {
         if let Some((loading, ticket)) = loading.zip(tracked.ticket) {
             loading.remove(&ticket);
         }
-        self.broker
-            .view
-            .counts
-            .tiering
-            .lock()
-            .partitions
-            .remove(&id);
+        self.counts().partitions.remove(&id);
         Some(tracked)
     }
 
@@ -198,13 +192,7 @@ impl Manager {
         let siblings =
             TopicIdPartition::new(id.topic_id, 0)..=TopicIdPartition::new(id.topic_id, i32::MAX);
         if self.tracked.range(siblings).next().is_none() {
-            self.broker
-                .view
-                .counts
-                .tiering
-                .lock()
-                .topics
-                .remove(&tracked.topic);
+            self.counts().topics.remove(&tracked.topic);
         }
     }
 
@@ -401,7 +389,7 @@ impl Manager {
             delete_lag: size(tracked.expired.len(), tracked.expired_bytes),
             size_time: tracked.size_time,
         };
-        let mut counts = self.broker.view.counts.tiering.lock();
+        let mut counts = self.counts();
         counts
             .partitions
             .insert(id, (remote.topic().clone(), tiers));
@@ -500,13 +488,7 @@ impl Manager {
         }
         self.set_expired(id, entries.into_iter(), now);
         if remote.is_empty() {
-            self.broker
-                .view
-                .counts
-                .tiering
-                .lock()
-                .partitions
-                .remove(&id);
+            self.counts().partitions.remove(&id);
         } else {
             self.publish_tiers(id, Backlog::default());
         }
