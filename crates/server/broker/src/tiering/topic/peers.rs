@@ -150,9 +150,8 @@ impl MetadataTopic {
                     .unwrap_or_default()
                     .topics;
                 for query in queries {
-                    let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
-                    let found = partitions.find(|p| p.partition_index == query.index as i32);
-                    let result = checked(found, |partition| partition.error_code);
+                    let parts = topics.iter().flat_map(|topic| &topic.partitions);
+                    let result = part_for(&query, parts, |p| (p.partition_index, p.error_code));
                     let offset = result.and_then(|partition| match partition.offset {
                         ..0 => Err(ErrorCode::OffsetNotAvailable),
                         offset => Ok(Offset(offset)),
@@ -167,9 +166,9 @@ impl MetadataTopic {
                     .unwrap_or_default()
                     .responses;
                 for query in queries {
-                    let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
-                    let found = partitions.find(|p| p.partition_index == query.index as i32);
-                    let records = checked(found, |partition| partition.error_code).map(|found| {
+                    let parts = topics.iter().flat_map(|topic| &topic.partitions);
+                    let result = part_for(&query, parts, |p| (p.partition_index, p.error_code));
+                    let records = result.map(|found| {
                         let bytes = found.records.as_ref().and_then(Records::as_bytes);
                         bytes.cloned().unwrap_or_default()
                     });
@@ -179,6 +178,16 @@ impl MetadataTopic {
             None => {} // the request was for an earlier topic
         }
     }
+}
+
+/// The part of a response for the query's partition, or its error.
+fn part_for<'a, T>(
+    query: &Query,
+    mut parts: impl Iterator<Item = &'a T>,
+    index_and_code: impl Fn(&T) -> (i32, i16),
+) -> Result<&'a T, ErrorCode> {
+    let found = parts.find(|&part| index_and_code(part).0 == query.index as i32);
+    checked(found, |part| index_and_code(part).1)
 }
 
 /// A partition's part of a response, or its error. The part is missing if the request failed.
