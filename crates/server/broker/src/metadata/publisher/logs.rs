@@ -68,8 +68,12 @@ impl Publisher {
             tell_of_new_log(id, out);
         }
         let (end, committed) = (opened.log.log_end(), opened.high_watermark);
+        // A crash after a follower has deleted its segments leaves the same files as a loss.
         if committed > end {
-            warn!(partition = %name, "it ends at {end}, and had committed records up to {committed}: its disk has lost some of them");
+            warn!(partition = %name,
+                "The log ends at offset {end}, but had committed records up to {committed}. Either the disk has lost \
+                 records, or the broker crashed while this follower was replacing its log, for example to start from \
+                 remote storage.");
             self.lacks_records = true;
         }
         let hosted = Arc::new(
