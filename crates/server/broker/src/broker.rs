@@ -14,6 +14,7 @@ use crate::partitions::dirs::Dirs;
 use crate::remote::Remote;
 use crate::remote::reads::RemoteReads;
 use crate::shares::Shares;
+use crate::stripes::{StripedArc, Stripes};
 use crate::survey::Surveyed;
 use crate::telemetry::Telemetry;
 use crate::view::View;
@@ -29,6 +30,8 @@ pub struct Broker {
     pub waiting: Arc<Waiting>,
     pub remote: Arc<Remote>,
     pub(crate) remote_reads: Arc<RemoteReads>,
+    /// The same, striped by connection, because every fetch holds a reference to it.
+    pub(crate) striped_remote_reads: Arc<Stripes<StripedArc<RemoteReads>>>,
     pub shares: Arc<Shares>,
     pub surveyed: Arc<Surveyed>,
     pub telemetry: Arc<Telemetry>,
@@ -47,6 +50,7 @@ impl Broker {
             partitions,
             remote,
             shares: Arc::new(Shares::new(waiting.clone(), remote_reads.clone())),
+            striped_remote_reads: Arc::new(StripedArc::stripes(remote_reads.clone())),
             remote_reads,
             waiting,
             surveyed: Arc::default(),
@@ -63,7 +67,7 @@ impl Broker {
     /// The client that sent a request over a connection.
     pub fn caller(&self, from: &ClientEnd, incoming: &Incoming, now: Now) -> Caller {
         let mut caller = Caller::new(from, incoming, now);
-        caller.authorizer = self.view.authorizer();
+        caller.authorizer = self.view.authorizer(from.connection);
         caller
     }
 }

@@ -72,7 +72,7 @@ pub use remote::Remote;
 pub use replication::followers::{CatchUp, Followers};
 pub use replication::insync::InSync;
 pub use shares::Shares;
-pub use stripes::Stripes;
+pub use stripes::{StripedArc, Stripes};
 pub use telemetry::Telemetry;
 pub use tiering::Tiering;
 pub use tiering::health::BackupReporter;

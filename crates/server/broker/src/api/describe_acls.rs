@@ -30,7 +30,7 @@ pub(super) fn handle(
             ..DescribeAclsResponse::default()
         })
     };
-    if broker.view.authorizer().is_none() {
+    if broker.view.authorizer(caller.to.connection).is_none() {
         let why = "No Authorizer is configured on the broker";
         return refuse(ErrorCode::SecurityDisabled, why);
     }

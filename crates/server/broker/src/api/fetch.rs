@@ -27,6 +27,7 @@ use crate::events::reply::ReplyTo;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::permit::ReadPermit;
 use crate::remote::reads::{ConsumerRead, ReadKey, RemoteRead, RemoteReads};
+use crate::stripes::StripedArc;
 use crate::view::View;
 use crate::view::quotas::{Kind, Share};
 use crate::view::settings::{ListenerKind, Settings};
@@ -84,6 +85,7 @@ pub(super) fn handle(
         .map(|s| broker.view.quotas.fetch_bytes_max(s));
     let max_bytes = bounded(request.max_bytes, broker.view.settings.fetch_bytes_max);
     let max_bytes = max_bytes.min(all_windows.unwrap_or(usize::MAX));
+    let remote = broker.striped_remote_reads.of(caller.to.connection.0);
     let fetch = Fetch {
         caller: caller.for_parking(),
         min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
@@ -91,7 +93,7 @@ pub(super) fn handle(
         reader,
         share,
         context,
-        remote: broker.remote_reads.clone(),
+        remote: remote.clone(),
     };
     if caller.to.throttle_time_ms > 0 {
         return fetch.empty_answer(&broker.waiting, caller.to);
@@ -188,7 +190,7 @@ struct Fetch {
     /// The consumer's quota, if it has one.
     share: Option<Share>,
     context: FetchContext,
-    remote: Arc<RemoteReads>,
+    remote: StripedArc<RemoteReads>,
 }
 
 impl Parked for Fetch {

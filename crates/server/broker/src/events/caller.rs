@@ -13,6 +13,7 @@ use milena_coordinator::TopicAuthorizer;
 use milena_protocol::{ApiKey, Message, Refuse, Str};
 
 use super::reply::{ConnectionId, Outbox, Reply, ReplyTo};
+use crate::stripes::StripedArc;
 
 /// The client side of a connection, as seen by the I/O layer.
 #[derive(Clone, Debug)]
@@ -46,7 +47,7 @@ pub struct Caller {
     /// The client's authentication state and software, for the requests that need them.
     pub session: Option<Arc<Session>>,
     /// Without an authorizer every client may do everything.
-    pub authorizer: Option<Arc<dyn Authorizer>>,
+    pub authorizer: Option<StripedArc<dyn Authorizer>>,
     /// When the request arrived.
     pub now: Now,
 }

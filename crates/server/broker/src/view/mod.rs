@@ -37,7 +37,9 @@ use quotas::Quotas;
 use settings::{ListenerKind, Settings};
 
 use crate::counts::Counts;
+use crate::events::reply::ConnectionId;
 use crate::events::verification::Support;
+use crate::stripes::{StripedArc, Stripes};
 
 /// Validates the certificates of a configuration.
 pub type CheckCertificates = Box<dyn Fn(&NodeConfig) -> Result<(), String> + Send + Sync>;
@@ -58,6 +60,8 @@ pub struct View {
     loggers: OnceLock<Loggers>,
     /// Authorizes requests against the ACLs of the published metadata.
     authorizer: Option<Arc<StandardAuthorizer>>,
+    /// The same authorizer, striped by connection, because every request holds a reference to it.
+    striped_authorizer: Option<Stripes<StripedArc<dyn Authorizer>>>,
     /// Set if the I/O layer uses certificates.
     certificates: OnceLock<CheckCertificates>,
     early_users: OnceLock<Security>,
@@ -70,9 +74,15 @@ pub struct View {
 
 impl View {
     pub(crate) fn new(settings: Settings, config: NodeConfig) -> View {
+        let authorizer = rights::authorizer(&config);
+        let striped_authorizer = authorizer.clone().map(|authorizer| {
+            let authorizer: Arc<dyn Authorizer> = authorizer;
+            StripedArc::stripes(authorizer)
+        });
         View {
             quotas: Quotas::new(&settings),
-            authorizer: rights::authorizer(&config),
+            authorizer,
+            striped_authorizer,
             logins: CurrentLogins::of(&settings),
             settings,
             image: ArcSwap::default(),
@@ -152,10 +162,10 @@ impl View {
         })
     }
 
-    /// The authorizer. Without one, clients may do everything.
-    pub(crate) fn authorizer(&self) -> Option<Arc<dyn Authorizer>> {
-        let authorizer = self.authorizer.clone()?;
-        Some(authorizer)
+    /// The authorizer for a connection's requests. Without one, clients may do everything.
+    pub(crate) fn authorizer(&self, of: ConnectionId) -> Option<StripedArc<dyn Authorizer>> {
+        let stripes = self.striped_authorizer.as_ref()?;
+        Some(stripes.of(of.0).clone())
     }
 
     /// The published metadata. Hold it only for the duration of one request.

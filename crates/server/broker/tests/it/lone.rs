@@ -12,7 +12,7 @@ use milena_base::{Instant, Now, Prng, Timestamp};
 use milena_broker::start::{Bound, Parts, start};
 use milena_broker::{
     Answered, Authorizer, Caller, ClientEnd, ConnectionId, Mailbox, Outbox, PeerCall, Post, Reply,
-    Unanswered, each_mailbox,
+    StripedArc, Unanswered, each_mailbox,
 };
 use milena_config::{NodeConfig, Properties};
 use milena_connection::{Frame, Incoming, Part, call};
@@ -290,7 +290,7 @@ impl Lone {
         };
         let mut caller = self.parts.broker.caller(&client, &incoming, self.now);
         if self.authorizer.is_some() {
-            caller.authorizer = self.authorizer.clone();
+            caller.authorizer = self.authorizer.clone().map(StripedArc::new);
         }
         (caller, incoming)
     }
