@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use milena_base::{ErrorCode, Now, Offset, TopicIdPartition, Uuid, reached};
+use milena_metadata::Image;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::produce_response::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
@@ -295,8 +296,9 @@ impl<'a> Produce<'a> {
         topic: TopicProduceData,
         out: &mut Outbox,
     ) -> TopicProduceResponse {
-        let name = self.name_of(&topic);
-        let found = self.find(topic.topic_id, name.as_deref());
+        // The name is borrowed, because all producers of the topic would share the reference count of a clone.
+        let image = self.broker.view.borrow_image();
+        let found = self.find(&image, topic.topic_id, topic.name.as_str());
         let partitions = topic.partition_data.into_iter().enumerate();
         let partition_responses = partitions
             .map(|(partition, data)| {
@@ -326,32 +328,30 @@ impl<'a> Produce<'a> {
         }
     }
 
-    /// `None` if the request has an unknown topic id.
-    fn name_of(&self, topic: &TopicProduceData) -> Option<Str> {
-        if self.caller.version() >= TOPIC_IDS_FROM {
-            self.broker.view.topic_name(topic.topic_id)
-        } else {
-            Some(topic.name.clone())
-        }
-    }
-
-    /// The topic's id, and the permit to write to it.
+    /// The topic's id, and the permit to write to it. The request has either `id` or `name`, depending on its version.
     fn find<'t>(
         &self,
+        image: &'t Image,
         id: Uuid,
-        name: Option<&'t str>,
+        name: &'t str,
     ) -> Result<(Uuid, WritePermit<'t>), ErrorCode>
     where
         'a: 't,
     {
         let caller = self.caller;
         self.right?;
-        let name = name.ok_or(ErrorCode::UnknownTopicId)?;
+        let by_id = caller.version() >= TOPIC_IDS_FROM;
+        let name = if by_id {
+            let topic = image.topics.get(id).ok_or(ErrorCode::UnknownTopicId)?;
+            topic.name.as_str()
+        } else {
+            name
+        };
         let permit = WritePermit::for_producer(caller, name)?;
-        let id = if caller.version() >= TOPIC_IDS_FROM {
+        let id = if by_id {
             id
         } else {
-            let id = self.broker.view.topic_id(name);
+            let id = image.topics.id(name);
             id.ok_or(ErrorCode::UnknownTopicOrPartition)?
         };
         let is_admin = caller.client_id.as_deref() == Some(ADMIN_CLIENT_ID);

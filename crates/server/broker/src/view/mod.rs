@@ -173,7 +173,7 @@ impl View {
         self.image.load_full()
     }
 
-    /// Like [`View::image`], for the fetch path: it does not update a reference count that all threads share.
+    /// Like [`View::image`], for produce and fetch: it does not update a reference count that all threads share.
     pub(crate) fn borrow_image(&self) -> Guard<Arc<Image>> {
         self.image.load()
     }
