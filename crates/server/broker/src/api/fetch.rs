@@ -21,7 +21,6 @@ use milena_replica::{
 };
 
 use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, to_quorum};
-use crate::counts::topics::TopicCounts;
 use crate::events::replication::InSyncEvent;
 use crate::events::reply::ReplyTo;
 use crate::partitions::hosted::Hosted;
@@ -343,7 +342,7 @@ impl Fetch {
     }
 
     /// Updates the metrics for outgoing bytes.
-    fn count(&self, counts: &TopicCounts, attempt: &Attempt) {
+    fn count(&self, attempt: &Attempt) {
         for (hosted, key, bytes) in &attempt.remote {
             hosted.traffic.bytes_out.add(*bytes as u64);
             self.remote.sent(hosted, *key, *bytes, self.caller.now);
@@ -351,13 +350,13 @@ impl Fetch {
         for (slice, hosted) in attempt.slices.iter().zip(&attempt.read) {
             match self.reader {
                 Reader::Consumer { .. } => hosted.traffic.bytes_out.add(slice.length.into()),
-                Reader::Follower(..) => counts.replicated_out.add(slice.length.into()),
+                Reader::Follower(..) => hosted.traffic.replicated_out.add(slice.length.into()),
             }
         }
     }
 
     fn whole_answer(&self, waiting: &Waiting, to: ReplyTo, attempt: Attempt) -> Reply {
-        self.count(&waiting.partitions.view.counts.topics, &attempt);
+        self.count(&attempt);
         let mut results = attempt.results;
         self.context.tell(&mut results);
         let mut responses: Vec<FetchableTopicResponse> = Vec::new();

@@ -41,6 +41,8 @@ pub struct Traffic {
     /// Partition fetches, including those of followers.
     pub fetches: Counter,
     pub failed_fetches: Counter,
+    /// Bytes sent to followers. Only the total of all topics is exported.
+    pub replicated_out: Counter,
     /// Reads from remote storage, including failed ones.
     pub remote_fetches: Counter,
     pub failed_remote_fetches: Counter,
@@ -53,7 +55,7 @@ pub struct Traffic {
 /// One of the counters of [`Traffic`].
 pub(crate) type Field = fn(&Traffic) -> &Counter;
 
-const FIELDS: [Field; 13] = [
+const FIELDS: [Field; 14] = [
     |t| &t.bytes_in,
     |t| &t.messages_in,
     |t| &t.bytes_rejected,
@@ -62,6 +64,7 @@ const FIELDS: [Field; 13] = [
     |t| &t.bytes_out,
     |t| &t.fetches,
     |t| &t.failed_fetches,
+    |t| &t.replicated_out,
     |t| &t.remote_fetches,
     |t| &t.failed_remote_fetches,
     |t| &t.remote_bytes,
@@ -164,8 +167,6 @@ pub struct TopicCounts {
     shown: Traffic,
     /// Bytes that this broker copied from others.
     pub(crate) replicated_in: Counter,
-    /// Bytes that others copied from this broker.
-    pub(crate) replicated_out: Counter,
 }
 
 impl TopicCounts {
@@ -211,6 +212,7 @@ mod tests {
         let (first, second) = (counts.of("a", 0), counts.of("a", 5));
         first.appended(3, 100);
         second.appended(1, 50);
+        second.replicated_out.add(50);
         counts.of("b", 0).not_appended(ErrorCode::InvalidRecord, 0);
         let total = |field| counts.total(field, &counts.all());
         let here = counts.all();
@@ -219,6 +221,7 @@ mod tests {
         drop((first, second, here));
         assert_eq!(counts.all().len(), 0);
         assert_eq!(total(|t| &t.messages_in), 4);
+        assert_eq!(total(|t| &t.replicated_out), 50);
         assert_eq!(total(|t| &t.produces), 3);
         assert_eq!(total(|t| &t.failed_produces), 1);
     }

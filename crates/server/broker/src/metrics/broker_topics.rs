@@ -150,5 +150,6 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
         }
     }
     sink.one(&REPLICATED_IN, counts.replicated_in.get() as f64);
-    sink.one(&REPLICATED_OUT, counts.replicated_out.get() as f64);
+    let replicated_out = counts.total(|traffic| &traffic.replicated_out, &topics);
+    sink.one(&REPLICATED_OUT, replicated_out as f64);
 }
