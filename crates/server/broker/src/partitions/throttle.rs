@@ -35,6 +35,9 @@ impl Throttle {
     }
 
     pub fn record(&self, bytes: usize, now: Now) {
+        if self.quota.load(Ordering::Acquire) == i64::MAX {
+            return;
+        }
         let mut rate = self.rate.lock().expect("no panic while held");
         rate.record(bytes as f64, self.windows, now.mono);
     }
@@ -121,6 +124,8 @@ mod tests {
         throttle.record(1 << 40, at(0));
         assert!(!throttle.is_spent(at(1)), "no rate is set");
         throttle.set_rate(1000);
+        assert!(!throttle.is_spent(at(1)), "nothing was measured");
+        throttle.record(1 << 40, at(0));
         assert!(throttle.is_spent(at(1)));
         assert!(!throttle.is_spent(at(11_000)), "it is long ago");
         throttle.record(10_000, at(12_000));
