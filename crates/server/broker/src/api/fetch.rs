@@ -21,12 +21,12 @@ use milena_replica::{
 };
 
 use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, to_quorum};
-use crate::counts::topics::TopicCounts;
 use crate::events::replication::InSyncEvent;
 use crate::events::reply::ReplyTo;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::permit::ReadPermit;
 use crate::remote::reads::{ConsumerRead, ReadKey, RemoteRead, RemoteReads};
+use crate::stripes::StripedArc;
 use crate::view::View;
 use crate::view::quotas::{Kind, Share};
 use crate::view::settings::{ListenerKind, Settings};
@@ -84,6 +84,7 @@ pub(super) fn handle(
         .map(|s| broker.view.quotas.fetch_bytes_max(s));
     let max_bytes = bounded(request.max_bytes, broker.view.settings.fetch_bytes_max);
     let max_bytes = max_bytes.min(all_windows.unwrap_or(usize::MAX));
+    let remote = broker.striped_remote_reads.of(caller.to.connection.0);
     let fetch = Fetch {
         caller: caller.for_parking(),
         min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
@@ -91,7 +92,7 @@ pub(super) fn handle(
         reader,
         share,
         context,
-        remote: broker.remote_reads.clone(),
+        remote: remote.clone(),
     };
     if caller.to.throttle_time_ms > 0 {
         return fetch.empty_answer(&broker.waiting, caller.to);
@@ -188,7 +189,7 @@ struct Fetch {
     /// The consumer's quota, if it has one.
     share: Option<Share>,
     context: FetchContext,
-    remote: Arc<RemoteReads>,
+    remote: StripedArc<RemoteReads>,
 }
 
 impl Parked for Fetch {
@@ -341,7 +342,7 @@ impl Fetch {
     }
 
     /// Updates the metrics for outgoing bytes.
-    fn count(&self, counts: &TopicCounts, attempt: &Attempt) {
+    fn count(&self, attempt: &Attempt) {
         for (hosted, key, bytes) in &attempt.remote {
             hosted.traffic.bytes_out.add(*bytes as u64);
             self.remote.sent(hosted, *key, *bytes, self.caller.now);
@@ -349,13 +350,13 @@ impl Fetch {
         for (slice, hosted) in attempt.slices.iter().zip(&attempt.read) {
             match self.reader {
                 Reader::Consumer { .. } => hosted.traffic.bytes_out.add(slice.length.into()),
-                Reader::Follower(..) => counts.replicated_out.add(slice.length.into()),
+                Reader::Follower(..) => hosted.traffic.replicated_out.add(slice.length.into()),
             }
         }
     }
 
     fn whole_answer(&self, waiting: &Waiting, to: ReplyTo, attempt: Attempt) -> Reply {
-        self.count(&waiting.partitions.view.counts.topics, &attempt);
+        self.count(&attempt);
         let mut results = attempt.results;
         self.context.tell(&mut results);
         let mut responses: Vec<FetchableTopicResponse> = Vec::new();
