@@ -41,7 +41,8 @@ pub struct Traffic {
     /// Partition fetches, including those of followers.
     pub fetches: Counter,
     pub failed_fetches: Counter,
-    /// Bytes sent to followers. Only the total of all topics is exported.
+    /// Bytes received from leaders and sent to followers. Only the totals of all topics are exported.
+    pub replicated_in: Counter,
     pub replicated_out: Counter,
     /// Reads from remote storage, including failed ones.
     pub remote_fetches: Counter,
@@ -55,7 +56,7 @@ pub struct Traffic {
 /// One of the counters of [`Traffic`].
 pub(crate) type Field = fn(&Traffic) -> &Counter;
 
-const FIELDS: [Field; 14] = [
+const FIELDS: [Field; 15] = [
     |t| &t.bytes_in,
     |t| &t.messages_in,
     |t| &t.bytes_rejected,
@@ -64,6 +65,7 @@ const FIELDS: [Field; 14] = [
     |t| &t.bytes_out,
     |t| &t.fetches,
     |t| &t.failed_fetches,
+    |t| &t.replicated_in,
     |t| &t.replicated_out,
     |t| &t.remote_fetches,
     |t| &t.failed_remote_fetches,
@@ -165,8 +167,6 @@ impl fmt::Debug for OfPartition {
 pub struct TopicCounts {
     shared: Arc<Shared>,
     shown: Traffic,
-    /// Bytes that this broker copied from others.
-    pub(crate) replicated_in: Counter,
 }
 
 impl TopicCounts {

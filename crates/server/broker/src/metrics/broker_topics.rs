@@ -149,7 +149,8 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
             sink.series(&[("topic", Label::Text(topic.name()))], count as f64);
         }
     }
-    sink.one(&REPLICATED_IN, counts.replicated_in.get() as f64);
+    let replicated_in = counts.total(|traffic| &traffic.replicated_in, &topics);
+    sink.one(&REPLICATED_IN, replicated_in as f64);
     let replicated_out = counts.total(|traffic| &traffic.replicated_out, &topics);
     sink.one(&REPLICATED_OUT, replicated_out as f64);
 }

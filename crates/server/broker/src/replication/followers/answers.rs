@@ -174,8 +174,7 @@ impl Copied<'_> {
                 return ActionOutcome::Again;
             }
         };
-        let counts = &self.broker.view.counts.topics;
-        counts.replicated_in.add(copied_bytes);
+        self.hosted.traffic.replicated_in.add(copied_bytes);
         let high_watermark = Offset(data.high_watermark);
         let partitions = &self.broker.partitions;
         let appended = partitions.making_room(self.id, self.hosted, now, || {
