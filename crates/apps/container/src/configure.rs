@@ -8,7 +8,7 @@ use milena_config::{NodeConfig, Properties};
 use milena_zk_migration::ZooKeeperStart;
 
 use crate::bitnami::Bitnami;
-use crate::variables::{Environment, Image, Keys};
+use crate::variables::{Environment, Image, Keys, get};
 use crate::{
     bitnami_volume, commands, data_dir, defaults, file, ignored, secrets, warn, zookeeper,
 };
@@ -32,9 +32,7 @@ pub fn write(image: Image, environment: &Environment) -> Result<PathBuf, String>
     }
     let scripts = commands::files_in(Path::new(commands::INIT_SCRIPTS_DIR));
     let dirs = data_dir::log_dirs(&keys, image, environment)?;
-    let is_first_start = !dirs
-        .split(',')
-        .any(|dir| data_dir::is_formatted(Path::new(dir.trim())));
+    let is_first_start = !data_dir::any_formatted(&dirs);
     if is_first_start && !scripts.is_empty() {
         path = run_init_scripts(&scripts, &path)?;
     }
@@ -96,24 +94,38 @@ fn build(image: Image, environment: &Environment) -> Result<(Keys, Vec<String>),
     }
     warnings.extend(secrets::resolve(&mut keys, Path::new(secrets::DIR))?);
     open_web_listeners(&mut keys);
-    if !keys.contains_key("log.dirs") && !keys.contains_key("log.dir") {
-        let dir = data_dir::log_dirs(&keys, image, environment)?;
-        if dir != image.data_dir(&data_dir::host_name(environment)) {
-            milena_tools::err(format_args!(
-                "using the data of an earlier container: {dir}\n"
-            ));
-        }
-        keys.insert("log.dirs".into(), dir);
-    }
-    let root = Path::new(bitnami_volume::ROOT);
-    warnings.extend(bitnami_volume::redirect(
-        &mut keys,
-        root,
-        &data_dir::mounts(),
-    ));
+    warnings.extend(set_log_dirs(&mut keys, image, environment)?);
     warnings.extend(ignored::variables(image, environment, &consumed));
     warnings.extend(ignored::files(image, environment, &keys));
     Ok((keys, warnings))
+}
+
+/// Sets the data directories, and returns the warnings.
+fn set_log_dirs(
+    keys: &mut Keys,
+    image: Image,
+    environment: &Environment,
+) -> Result<Vec<String>, String> {
+    let mut warnings = Vec::new();
+    let dirs = data_dir::log_dirs(keys, image, environment)?;
+    if get(keys, "log.dirs").is_none() {
+        if keys.remove("log.dir").is_some_and(|dir| dir != dirs) {
+            warnings.push(format!(
+                "log.dir is ignored, because the data or its volume is at {dirs}"
+            ));
+        }
+        let default = image.data_dir(&data_dir::host_name(environment));
+        if dirs != default && data_dir::any_formatted(&dirs) {
+            milena_tools::err(format_args!(
+                "using the data of an earlier container: {dirs}\n"
+            ));
+        }
+        keys.insert("log.dirs".into(), dirs);
+    }
+    let root = Path::new(bitnami_volume::ROOT);
+    warnings.extend(bitnami_volume::redirect(keys, root, &data_dir::mounts()));
+    warnings.extend(data_dir::unused(&keys["log.dirs"], environment));
+    Ok(warnings)
 }
 
 /// Opens the console and the metrics listener, unless the user has configured them.

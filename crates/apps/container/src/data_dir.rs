@@ -5,11 +5,14 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
-use crate::variables::{Environment, Image, Keys};
+use crate::bitnami_volume;
+use crate::variables::{Environment, Image, Keys, get};
 
 /// The owner of a new directory. Containers on OpenShift run as an arbitrary user with group 0.
 const USER: u32 = 1000;
 const GROUP: u32 = 0;
+/// Without `log.dirs`, Apache's image stores data in one of these, depending on whether it uses its default file.
+const KAFKA_DIRS: [&str; 2] = ["/tmp/kafka-logs", "/tmp/kraft-combined-logs"];
 
 /// A user and a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,15 +39,83 @@ pub fn host_name(environment: &Environment) -> String {
     })
 }
 
-/// Returns the directories that the keys name, or else that of an earlier container, or else the image's.
+/// Returns `log.dirs`, or else the place at which the old image or an earlier container would have stored the data.
 pub fn log_dirs(keys: &Keys, image: Image, environment: &Environment) -> Result<String, String> {
-    let set = keys.get("log.dirs").or_else(|| keys.get("log.dir"));
-    if let Some(dirs) = set.filter(|dirs| !dirs.is_empty()) {
-        return Ok(dirs.clone());
+    let log_dir = get(keys, "log.dir");
+    if let Some(dirs) = get(keys, "log.dirs").or(log_dir.filter(|dirs| any_formatted(dirs))) {
+        return Ok(dirs.to_owned());
     }
     let data = image.data_dir(&host_name(environment));
     let earlier = of_earlier_container(Path::new(&data))?;
-    Ok(earlier.map_or(data, |dir| dir.display().to_string()))
+    let data = earlier.map_or(data, |dir| dir.display().to_string());
+    let mut candidates = Vec::from_iter(log_dir);
+    // Most images set log.dirs themselves, which overrides the user's log.dir.
+    candidates.push(data.as_str());
+    if log_dir.is_none() && image == Image::Apache {
+        candidates.extend(KAFKA_DIRS);
+    }
+    Ok(choose(&candidates, &mounts()).to_owned())
+}
+
+/// Returns the first candidate with data, or else the first with a volume, or else the first.
+fn choose<'a>(candidates: &[&'a str], mounts: &str) -> &'a str {
+    let with_data = candidates.iter().find(|dirs| any_formatted(dirs));
+    let with_volume = candidates.iter().find(|dir| has_data_volume(dir, mounts));
+    with_data.or(with_volume).copied().unwrap_or(candidates[0])
+}
+
+/// Like [`has_volume`], except that a volume at `/tmp` is for temporary files.
+fn has_data_volume(dir: &str, mounts: &str) -> bool {
+    mounts_around(Path::new(dir), mounts)
+        .any(|mount| !mount.is_anonymous && mount.at != Path::new("/tmp"))
+}
+
+/// Whether one of these comma-separated directories is formatted.
+pub fn any_formatted(dirs: &str) -> bool {
+    dirs.split(',')
+        .any(|dir| is_formatted(Path::new(dir.trim())))
+}
+
+/// Returns the warnings for data and volumes that a node with these directories does not use.
+pub fn unused(dirs: &str, environment: &Environment) -> Vec<String> {
+    let known = Image::ALL.map(|image| image.data_dir(&host_name(environment)));
+    let known: Vec<&str> = known.iter().map(String::as_str).chain(KAFKA_DIRS).collect();
+    unused_among(&known, dirs, &mounts())
+}
+
+fn unused_among(known: &[&str], dirs: &str, mounts: &str) -> Vec<String> {
+    let used: Vec<&str> = dirs.split(',').map(str::trim).collect();
+    let has_volume = used.iter().any(|dir| has_data_volume(dir, mounts));
+    let mut warnings = Vec::new();
+    for dir in known {
+        if used.iter().any(|own| Path::new(own).starts_with(dir)) {
+            continue;
+        }
+        if is_formatted(Path::new(dir)) {
+            warnings.push(format!(
+                "the data in {dir} is ignored, because log.dirs is {dirs}"
+            ));
+        } else if !has_volume && has_data_volume(dir, mounts) {
+            warnings.push(format!(
+                "the volume for {dir} is not used, because log.dirs is {dirs}"
+            ));
+        }
+    }
+    for dir in used {
+        let path = Path::new(dir);
+        let innermost = mounts_around(path, mounts).max_by_key(|mount| mount.at.as_os_str().len());
+        // A volume at /bitnami has its own warnings.
+        if innermost.is_some_and(|mount| mount.is_anonymous)
+            && has_data_volume(dir, mounts)
+            && !path.starts_with(bitnami_volume::ROOT)
+        {
+            warnings.push(format!(
+                "{dir} is on an anonymous volume that hides a part of your volume, so `compose down` loses its \
+                 data; mount your volume at {dir}"
+            ));
+        }
+    }
+    warnings
 }
 
 /// Creates the directory if it is missing, and returns its owner. An empty directory of root was created by the
@@ -193,5 +264,35 @@ mod tests {
             fs::create_dir_all(parent.join("data")).unwrap();
             assert_eq!(claim(&parent, None).unwrap().user, USER);
         }
+    }
+
+    #[test]
+    fn data_and_then_a_volume_choose_the_directory() {
+        let home = tempfile::tempdir().unwrap();
+        let [first, second] = ["a", "b"].map(|name| home.path().join(name).display().to_string());
+        let candidates = [first.as_str(), second.as_str()];
+        let volume_at = |at: &str| format!("2 1 8:1 /volumes/shop/_data {at} rw");
+        assert_eq!(choose(&candidates, ""), first);
+        assert_eq!(choose(&candidates, &volume_at(&second)), second);
+        assert!(!has_data_volume(KAFKA_DIRS[0], &volume_at("/tmp")));
+        fs::create_dir(&second).unwrap();
+        fs::write(Path::new(&second).join("meta.properties"), "").unwrap();
+        assert_eq!(choose(&candidates, &volume_at(&first)), second);
+
+        assert_eq!(unused_among(&candidates, &second, ""), [""; 0]);
+        let warnings = unused_among(&candidates, &first, "");
+        assert!(warnings[0].starts_with(&format!("the data in {second} is ignored")));
+    }
+
+    #[test]
+    fn an_unused_or_hidden_volume_is_reported() {
+        let known = ["/missing/kafka/data"];
+        let own = "2 1 8:1 /volumes/shop/_data /missing/kafka rw";
+        assert_eq!(unused_among(&known, known[0], own), [""; 0]);
+        assert_eq!(unused_among(&known, "/missing/kafka/logs", own), [""; 0]);
+        assert!(unused_among(&known, "/other", own)[0].contains("is not used"));
+        let random = "0f".repeat(32);
+        let both = format!("{own}\n3 2 8:1 /volumes/{random}/_data /missing/kafka/data rw");
+        assert!(unused_among(&known, known[0], &both)[0].contains("anonymous volume"));
     }
 }
