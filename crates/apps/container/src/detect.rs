@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::variables::{Environment, Image};
+use crate::variables::{Environment, Image, kafka_variables};
 use crate::{bitnami_volume, configure, data_dir, file, published};
 
 /// The variable that overrides the decision.
@@ -16,54 +16,109 @@ pub fn image(environment: &Environment) -> Result<Image, String> {
         return image
             .ok_or_else(|| format!("{IMAGE}={name} is invalid: it must be one of {known}"));
     }
-    let guess = Image::guess(environment);
     let mounts = data_dir::mounts();
     let has_bitnami_file = !file::user_files(Image::Bitnami).is_empty();
     let uses_bitnami =
         has_bitnami_file || bitnami_volume::is_in_use(Path::new(bitnami_volume::ROOT), &mounts);
-    let evidence = |image: &Image| {
+    let evidence = |image: Image| {
         let data = PathBuf::from(image.data_dir(&data_dir::host_name(environment)));
-        let has_file = !file::user_files(*image).is_empty();
+        let has_file = !file::user_files(image).is_empty();
         (
             data_dir::has_data(&data),
             data_dir::has_volume(&data, &mounts),
             has_file,
         )
     };
+    let is_in_use = |image: Image| uses_log_dirs(image, environment, &mounts, has_bitnami_file);
+    let image = decide(environment, uses_bitnami, evidence, is_in_use);
+    if !has_bitnami_file {
+        check_access_variables(image, environment)?;
+    }
+    Ok(image)
+}
+
+/// `evidence` returns whether an image's paths have data, a volume and a file.
+fn decide(
+    environment: &Environment,
+    uses_bitnami: bool,
+    evidence: impl Fn(Image) -> (bool, bool, bool),
+    is_in_use: impl Fn(Image) -> bool,
+) -> Image {
+    let guess = Image::guess(environment);
+    let best_other = |preferred: Image| {
+        let rank = |image: &Image| (evidence(*image), *image == preferred);
+        std::cmp::max_by_key(Image::Wurstmeister, Image::Apache, rank)
+    };
     if guess == Image::Bitnami {
-        // ALLOW_PLAINTEXT_LISTENER is often copied into files for other images, whose volumes must not be left unused.
-        let is_certain = uses_bitnami
-            || environment
-                .keys()
-                .any(|name| name.starts_with("KAFKA_CFG_"));
-        let others = [Image::Wurstmeister, Image::Apache].into_iter();
-        let mut others =
-            others.filter(|image| !is_certain && evidence(image) > (false, false, true));
-        return Ok(others.next().unwrap_or(guess));
+        if uses_bitnami || has_bitnami_setup(environment) {
+            return guess;
+        }
+        // bitnami's variables are often copied into files for other images, whose data must not be left unused.
+        let other = best_other(Image::Wurstmeister);
+        let (has_data, has_volume, _) = evidence(other);
+        let is_other = if environment
+            .keys()
+            .any(|name| name.starts_with("KAFKA_CFG_"))
+        {
+            let keys = guess.keys(environment);
+            has_data && !keys.contains_key("log.dirs") && !keys.contains_key("log.dir")
+        } else {
+            has_data || has_volume
+        };
+        return if is_other { other } else { guess };
     }
     // bitnami's image can be configured by a mounted file alone, and shares its short variables with the other images.
-    let is_in_use = |image| uses_log_dirs(image, environment, &mounts, has_bitnami_file);
     if uses_bitnami && !is_in_use(Image::Wurstmeister) && !is_in_use(Image::Apache) {
-        return Ok(Image::Bitnami);
+        return Image::Bitnami;
     }
     let has = |name: &str| environment.contains_key(name);
-    if !has("KAFKA_ZOOKEEPER_CONNECT") || has("KAFKA_PROCESS_ROLES") {
-        return Ok(guess);
+    if guess == Image::Apache && (!has("KAFKA_ZOOKEEPER_CONNECT") || has("KAFKA_PROCESS_ROLES")) {
+        return guess;
     }
     // Files with a ZooKeeper look alike for wurstmeister's and Confluent's images. Only the former uses Docker's
     // socket.
-    let has_socket = has("KAFKA_LISTENERS") && Path::new(published::SOCKET).exists();
-    let guess = if has_socket {
-        Image::Wurstmeister
+    if has("KAFKA_LISTENERS") && Path::new(published::SOCKET).exists() {
+        best_other(Image::Wurstmeister)
     } else {
-        guess
-    };
-    let rank = |image: &Image| (evidence(image), *image == guess);
-    Ok(std::cmp::max_by_key(
-        Image::Wurstmeister,
-        Image::Apache,
-        rank,
-    ))
+        best_other(guess)
+    }
+}
+
+/// Whether the listeners or the mode are set in a spelling that only bitnami's image reads.
+fn has_bitnami_setup(environment: &Environment) -> bool {
+    let names = [
+        "ADVERTISED_LISTENERS",
+        "LISTENERS",
+        "PROCESS_ROLES",
+        "ZOOKEEPER_CONNECT",
+    ];
+    names
+        .iter()
+        .any(|name| environment.contains_key(&format!("KAFKA_CFG_{name}")))
+}
+
+/// Fails if the rules that were guessed would drop an authorizer or client authentication, because a wrong guess must
+/// not open the node.
+fn check_access_variables(image: Image, environment: &Environment) -> Result<(), String> {
+    if has_bitnami_setup(environment) {
+        return Ok(());
+    }
+    for (variable, name, value) in kafka_variables(environment) {
+        let restricts = (name.ends_with("AUTHORIZER_CLASS_NAME") && !value.is_empty())
+            || (name.ends_with("SSL_CLIENT_AUTH") && value.eq_ignore_ascii_case("required"));
+        let (is_read, other_spelling) = match name.strip_prefix("CFG_") {
+            Some(short) => (image == Image::Bitnami, format!("KAFKA_{short}")),
+            None => (image != Image::Bitnami, format!("KAFKA_CFG_{name}")),
+        };
+        if restricts && !is_read && !environment.contains_key(&other_spelling) {
+            return Err(format!(
+                "{variable} would be ignored, because the file appears to be written for {}. Rename it to \
+                 {other_spelling}, or set {IMAGE} to the image whose rules apply",
+                image.name()
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Whether there is data or a volume where the node would store its logs under the rules of `image`.
@@ -84,4 +139,59 @@ fn uses_log_dirs(
             data_dir::has_data(dir) || data_dir::has_volume(dir, mounts)
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::variables::pairs;
+
+    const DATA: (bool, bool, bool) = (true, true, false);
+    const VOLUME: (bool, bool, bool) = (false, true, false);
+    const FILE: (bool, bool, bool) = (false, false, true);
+    const NOTHING: (bool, bool, bool) = (false, false, false);
+
+    #[test]
+    fn a_stray_variable_does_not_hide_the_data_of_another_image() {
+        for (variables, at_apache, expected) in [
+            ("KAFKA_CFG_NUM_PARTITIONS=3", DATA, Image::Apache),
+            ("KAFKA_CFG_NUM_PARTITIONS=3", VOLUME, Image::Bitnami),
+            (
+                "KAFKA_CFG_NUM_PARTITIONS=3 KAFKA_LOG_DIRS=/var/lib/kafka/data",
+                DATA,
+                Image::Bitnami,
+            ),
+            ("KAFKA_CFG_PROCESS_ROLES=broker", DATA, Image::Bitnami),
+            ("ALLOW_PLAINTEXT_LISTENER=yes", VOLUME, Image::Apache),
+            ("ALLOW_PLAINTEXT_LISTENER=yes", FILE, Image::Bitnami),
+            ("KAFKA_CREATE_TOPICS=a:1:1", DATA, Image::Apache),
+            ("KAFKA_CREATE_TOPICS=a:1:1", FILE, Image::Apache),
+            ("KAFKA_CREATE_TOPICS=a:1:1", NOTHING, Image::Wurstmeister),
+        ] {
+            let evidence = |image: Image| match image {
+                Image::Apache => at_apache,
+                _ => NOTHING,
+            };
+            let image = decide(&pairs(variables), false, evidence, |_| false);
+            assert_eq!(image, expected, "{variables} {at_apache:?}");
+        }
+    }
+
+    #[test]
+    fn a_guess_does_not_drop_an_authorizer_or_client_authentication() {
+        let starts = |image: Image, text: &str| check_access_variables(image, &pairs(text)).is_ok();
+        let (short, long) = (
+            "KAFKA_AUTHORIZER_CLASS_NAME=A",
+            "KAFKA_CFG_AUTHORIZER_CLASS_NAME=A",
+        );
+        assert!(starts(Image::Apache, short) && starts(Image::Bitnami, long));
+        assert!(!starts(Image::Bitnami, short) && !starts(Image::Apache, long));
+        assert!(starts(Image::Bitnami, &format!("{short} {long}")));
+        assert!(starts(
+            Image::Bitnami,
+            &format!("{short} KAFKA_CFG_LISTENERS=A://:1")
+        ));
+        assert!(!starts(Image::Bitnami, "KAFKA_SSL_CLIENT_AUTH=required"));
+        assert!(starts(Image::Bitnami, "KAFKA_SSL_CLIENT_AUTH=none"));
+    }
 }
