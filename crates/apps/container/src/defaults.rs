@@ -170,10 +170,18 @@ fn on_all_addresses(advertised: &str) -> String {
 fn add_inter_container_listener(keys: &mut Keys) {
     let is_single = match &list(keys, "listeners")[..] {
         [] => true,
-        [listener] => listener.starts_with("PLAINTEXT://"),
+        [listener] => listener.starts_with("PLAINTEXT://") && !is_loopback(listener),
         _ => false,
     };
-    if !is_single || keys.contains_key("inter.broker.listener.name") {
+    // The new listener accepts every client, so it is added only if the user's listener does too.
+    let is_secured = |protocol: &str| protocol.trim() != "PLAINTEXT";
+    let requires_login = list(keys, PROTOCOL_MAP)
+        .iter()
+        .any(|pair| pair.strip_prefix("PLAINTEXT:").is_some_and(is_secured))
+        || list(keys, "security.inter.broker.protocol")
+            .iter()
+            .any(|protocol| is_secured(protocol));
+    if !is_single || requires_login || keys.contains_key("inter.broker.listener.name") {
         return;
     }
     set_default_listener(keys);
@@ -184,6 +192,13 @@ fn add_inter_container_listener(keys: &mut Keys) {
     keys.insert("inter.broker.listener.name".into(), CONTAINERS.into());
     set(keys, PROTOCOL_MAP, "PLAINTEXT:PLAINTEXT");
     append(keys, PROTOCOL_MAP, &format!("{CONTAINERS}:PLAINTEXT"));
+}
+
+/// `listener` is in upper case.
+fn is_loopback(listener: &str) -> bool {
+    ["://LOCALHOST:", "://127.", "://[::1]:"]
+        .iter()
+        .any(|host| listener.contains(*host))
 }
 
 #[cfg(test)]
@@ -271,5 +286,18 @@ mod tests {
         let keys = completed(text, Image::Apache);
         assert_eq!(keys["listeners"], "IN://:1,OUT://:2");
         assert!(!keys.contains_key("process.roles"));
+    }
+
+    #[test]
+    fn a_restricted_node_gets_no_open_listener() {
+        for text in [
+            "listeners=PLAINTEXT://:9092 listener.security.protocol.map=PLAINTEXT:SASL_SSL",
+            "listeners=PLAINTEXT://:9092 security.inter.broker.protocol=SSL",
+            "listeners=PLAINTEXT://127.0.0.1:9092",
+            "listeners=PLAINTEXT://localhost:9092",
+        ] {
+            let keys = completed(&format!("zookeeper.connect=z {text}"), Image::Wurstmeister);
+            assert!(!keys["listeners"].contains(CONTAINERS), "{text}");
+        }
     }
 }
