@@ -37,7 +37,7 @@ pub fn complete(keys: &mut Keys, image: Image, warnings: &mut Vec<String>) {
     if roles.is_empty() && get(keys, "zookeeper.connect").is_some() {
         add_inter_container_listener(keys);
     } else if roles.is_empty() {
-        is_standalone = list(keys, VOTERS).len() < 2;
+        is_standalone = list(keys, VOTERS).len() < 2 && list(keys, BOOTSTRAP_SERVERS).len() < 2;
         make_combined(keys, image, warnings);
     } else if image == Image::Bitnami && roles.len() == 2 {
         set_default_listener(keys);
@@ -299,5 +299,11 @@ mod tests {
             let keys = completed(&format!("zookeeper.connect=z {text}"), Image::Wurstmeister);
             assert!(!keys["listeners"].contains(CONTAINERS), "{text}");
         }
+    }
+
+    #[test]
+    fn a_node_with_several_bootstrap_servers_keeps_three_replicas() {
+        let keys = completed(&format!("{BOOTSTRAP_SERVERS}=a:1,b:1,c:1"), Image::Bitnami);
+        assert!(!keys.contains_key("offsets.topic.replication.factor"));
     }
 }
