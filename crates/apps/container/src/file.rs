@@ -62,10 +62,20 @@ pub fn restore_confluent_link() {
     }
 }
 
+/// A file in a directory that this user cannot search counts as present. Reading it then fails, which is safer than a
+/// start without the user's listeners and ACLs.
+fn may_exist(path: &Path) -> bool {
+    is_present(path.try_exists())
+}
+
+fn is_present(exists: io::Result<bool>) -> bool {
+    exists.unwrap_or_else(|error| error.kind() == io::ErrorKind::PermissionDenied)
+}
+
 /// Returns the user's file at the server's path.
 pub fn user_file() -> Option<PathBuf> {
     let [path, ..] = paths();
-    (path.exists() && !is_generated(&path)).then_some(path)
+    (may_exist(&path) && !is_generated(&path)).then_some(path)
 }
 
 /// Returns the user's files at the paths of this image. The first one is used.
@@ -75,7 +85,7 @@ pub fn user_files(image: Image) -> Vec<PathBuf> {
     }
     let paths = image.mounted_files().iter().map(PathBuf::from);
     paths
-        .filter(|path| path.exists() && !is_generated(path))
+        .filter(|path| may_exist(path) && !is_generated(path))
         .collect()
 }
 
@@ -157,5 +167,12 @@ mod tests {
         assert!(write_to_first(&paths[..2], &Keys::new()).is_err());
         assert_eq!(fs::read_to_string(&paths[0]).unwrap(), users);
         assert!(paths[1].is_symlink());
+    }
+
+    #[test]
+    fn a_file_in_an_inaccessible_directory_is_not_missing() {
+        assert!(is_present(Err(io::ErrorKind::PermissionDenied.into())));
+        assert!(!is_present(Err(io::ErrorKind::NotADirectory.into())));
+        assert!(!is_present(Ok(false)));
     }
 }
