@@ -100,14 +100,16 @@ impl<'a> Bitnami<'a> {
             .tls_value("TLS_TYPE")?
             .is_some_and(|kind| kind.eq_ignore_ascii_case("PEM"));
         let extension = if is_pem { "pem" } else { "jks" };
-        let Some(own) = self.certificate_file(&format!("kafka.keystore.{extension}")) else {
-            return Ok(());
-        };
-        if is_pem && !keys.contains_key("ssl.keystore.location") {
-            set_from_file(keys, "ssl.keystore.certificate.chain", &own);
-            set_from_file(keys, "ssl.keystore.key", &own.with_extension("key"));
-        } else {
-            set(keys, "ssl.keystore.location", &own.to_string_lossy());
+        let auth = self.tls_value("TLS_CLIENT_AUTH")?;
+        match self.certificate_file(&format!("kafka.keystore.{extension}")) {
+            Some(own) if is_pem && !keys.contains_key("ssl.keystore.location") => {
+                set_from_file(keys, "ssl.keystore.certificate.chain", &own);
+                set_from_file(keys, "ssl.keystore.key", &own.with_extension("key"));
+            }
+            Some(own) => set(keys, "ssl.keystore.location", &own.to_string_lossy()),
+            // Client authentication that the user has set also applies to a key store at another path.
+            None if auth.is_some() => {}
+            None => return Ok(()),
         }
         let named = self.variable("TLS_TRUSTSTORE_FILE").map(PathBuf::from);
         let trusted =
@@ -120,7 +122,6 @@ impl<'a> Bitnami<'a> {
                 set(keys, format!("ssl.{store}.password"), &password);
             }
         }
-        let auth = self.tls_value("TLS_CLIENT_AUTH")?;
         set(
             keys,
             "ssl.client.auth",
@@ -385,5 +386,19 @@ mod tests {
             (users.len(), &*users[3]),
             (4, "SCRAM-SHA-512=[name=b,password=2]")
         );
+    }
+
+    #[test]
+    fn client_authentication_applies_to_a_key_store_at_another_path() {
+        let environment =
+            pairs("KAFKA_TLS_CLIENT_AUTH=required KAFKA_TLS_TRUSTSTORE_FILE=/own/ca.jks");
+        let bitnami = Bitnami {
+            dirs: &[],
+            ..Bitnami::new(&environment)
+        };
+        let mut keys = pairs("listeners=SSL://:1 ssl.keystore.location=/own/node.jks");
+        bitnami.complete(&mut keys).unwrap();
+        assert_eq!(keys["ssl.client.auth"], "required");
+        assert_eq!(keys["ssl.truststore.location"], "/own/ca.jks");
     }
 }
