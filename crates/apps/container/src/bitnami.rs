@@ -4,12 +4,14 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use milena_config::SystemProperties;
 use milena_zk_migration::ADD_SCRAM;
 
-use crate::jaas::option;
+use crate::jaas::{BITNAMI_NAME, option};
 use crate::listeners::{self, Listener, list};
 use crate::secrets::{read, set, set_from_file};
 use crate::variables::{Environment, Keys, get};
+use crate::warn;
 
 /// The directories in which users mount configuration files.
 pub const DIRS: [&str; 4] = [
@@ -241,6 +243,14 @@ impl<'a> Bitnami<'a> {
             mechanisms = list(keys, "sasl.mechanism.controller.protocol");
             set(keys, listener.key(MECHANISMS), &mechanisms.join(","));
         }
+        if let Some(file) = self.jaas_file_of(listener) {
+            warn(&format!(
+                "the listener {} takes its logins from {}; the variables only create SCRAM users",
+                listener.name,
+                file.display()
+            ));
+            return Ok(());
+        }
         for mechanism in mechanisms {
             if let Some(line) = jaas_line(&mechanism, own.as_ref(), &others) {
                 set(
@@ -251,6 +261,23 @@ impl<'a> Bitnami<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the mounted `kafka_jaas.conf` if the server reads it and it has a section for this listener. A key would
+    /// override that section.
+    fn jaas_file_of(&self, listener: &Listener) -> Option<PathBuf> {
+        let path =
+            SystemProperties::of_options(get(self.environment, "KAFKA_OPTS")?).login_config?;
+        let is_mounted = self
+            .dirs
+            .iter()
+            .any(|dir| Path::new(dir).join(BITNAMI_NAME) == path);
+        let own = format!("{}.KafkaServer", listener.name.to_lowercase());
+        let has_section = read(&path)
+            .ok()?
+            .split(|c: char| c.is_whitespace() || matches!(c, '{' | ';'))
+            .any(|word| word == "KafkaServer" || word == own);
+        (is_mounted && has_section).then_some(path)
     }
 
     /// Adds the SCRAM users as keys if the node starts through a ZooKeeper, because such a node formats itself.
@@ -400,5 +427,35 @@ mod tests {
         bitnami.complete(&mut keys).unwrap();
         assert_eq!(keys["ssl.client.auth"], "required");
         assert_eq!(keys["ssl.truststore.location"], "/own/ca.jks");
+    }
+
+    #[test]
+    fn the_variables_do_not_override_a_mounted_jaas_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join(BITNAMI_NAME);
+        let environment = pairs(&format!(
+            "KAFKA_CLIENT_PASSWORDS=1 KAFKA_OPTS=-Djava.security.auth.login.config={}",
+            file.display()
+        ));
+        let bitnami = Bitnami {
+            dirs: &[dir.path().to_str().unwrap()],
+            ..Bitnami::new(&environment)
+        };
+        for (section, uses_variables) in [
+            ("KafkaServer", false),
+            ("sasl_plaintext.KafkaServer", false),
+            ("other.KafkaServer", true),
+            ("Client", true),
+        ] {
+            fs::write(
+                &file,
+                format!("{section} {{ PlainLoginModule required; }};"),
+            )
+            .unwrap();
+            let mut keys = pairs("listeners=SASL_PLAINTEXT://:1");
+            bitnami.complete(&mut keys).unwrap();
+            let has_line = keys.contains_key("listener.name.sasl_plaintext.plain.sasl.jaas.config");
+            assert_eq!(has_line, uses_variables, "{section}");
+        }
     }
 }

@@ -15,7 +15,7 @@ use crate::{file, warn};
 
 const OPTIONS: &str = "KAFKA_OPTS";
 const LOGIN_CONFIG: &str = "-Djava.security.auth.login.config";
-const BITNAMI_NAME: &str = "kafka_jaas.conf";
+pub const BITNAMI_NAME: &str = "kafka_jaas.conf";
 
 /// Formats an option of a login module, with a leading space.
 pub fn option(name: &str, value: &str) -> String {
