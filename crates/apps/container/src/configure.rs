@@ -8,7 +8,7 @@ use milena_config::{NodeConfig, Properties};
 use milena_zk_migration::ZooKeeperStart;
 
 use crate::bitnami::Bitnami;
-use crate::variables::{Environment, Image, Keys, get};
+use crate::variables::{Environment, Image, Keys, get, overrides};
 use crate::{
     bitnami_volume, commands, data_dir, defaults, file, ignored, secrets, warn, zookeeper,
 };
@@ -60,12 +60,13 @@ fn run_init_scripts(scripts: &[PathBuf], path: &Path) -> Result<PathBuf, String>
     file::write(&edited)
 }
 
-/// Returns the keys of the user's file and variables.
+/// Returns the keys of the user's file, variables and arguments.
 pub fn user_keys(image: Image, environment: &Environment) -> Result<Keys, String> {
     let mut keys = file::user_keys(image)?;
     if uses_variables(image)? {
         keys.extend(image.keys(environment));
     }
+    keys.extend(overrides(environment));
     Ok(keys)
 }
 

@@ -57,14 +57,8 @@ pub fn start(binary: Binary, args: Vec<OsString>) -> ExitCode {
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
     let args: Vec<_> = args.iter().map(|arg| arg.to_string_lossy()).collect();
-    let mut task: Vec<&str> = Vec::new();
-    for arg in &args {
-        // As in Confluent's image, an argument of the form NAME=value sets a variable.
-        match arg.split_once('=') {
-            Some((name, value)) => _ = environment.insert(name.to_owned(), value.to_owned()),
-            None => task.push(arg),
-        }
-    }
+    let args: Vec<&str> = args.iter().map(|arg| &**arg).collect();
+    let task = variables::apply_arguments(&args, &mut environment);
     let result = match task[..] {
         ["create-topics", address] => Ok(exit_code(topics::create(binary, &environment, address))),
         ["health"] => health::check(binary).map(|()| ExitCode::SUCCESS),

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 use crate::data_dir::{self, Owner};
-use crate::variables::{Environment, Image};
+use crate::variables::{Environment, Image, overrides};
 use crate::{binary, bitnami_volume, commands, configure, detect, file, jaas, published};
 
 /// This variable is set from the second stage on. Confluent's scripts in the image test it too.
@@ -51,6 +51,7 @@ fn claim_directories(image: Image, environment: &Environment) -> Result<Option<O
         Image::Apache => configure::user_keys(image, environment)?,
         _ => image.keys(environment),
     };
+    keys.extend(overrides(environment));
     keys.insert(
         "log.dirs".into(),
         data_dir::log_dirs(&keys, image, environment)?,

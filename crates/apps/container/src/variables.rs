@@ -17,6 +17,9 @@ pub enum Image {
     Apache,
 }
 
+/// Variables with this prefix carry the keys of `--override` arguments through the stages and scripts of a start.
+const OVERRIDE: &str = "MILENA_CONTAINER_OVERRIDE_";
+
 /// Variables, without `KAFKA_`, that are not keys.
 const NON_KEYS: &[&str] = &[
     "ADVERTISED_PROTOCOL_NAME",
@@ -167,6 +170,37 @@ impl Image {
         let is_key = !NON_KEYS.contains(&name) && !name.ends_with("_COMMAND");
         is_key.then(|| dotted(name))
     }
+}
+
+/// Moves the arguments that are settings into the environment, and returns the others. As in Confluent's image,
+/// `NAME=value` sets a variable. As in bitnami's, `--override key=value` sets a key.
+pub fn apply_arguments<'a>(args: &[&'a str], environment: &mut Environment) -> Vec<&'a str> {
+    let mut others: Vec<&'a str> = Vec::new();
+    for &arg in args {
+        let (prefix, setting) = match arg.strip_prefix("--override=") {
+            Some(setting) => (OVERRIDE, setting),
+            None if arg.contains('=') && others.last() == Some(&"--override") => {
+                others.pop();
+                (OVERRIDE, arg)
+            }
+            None => ("", arg),
+        };
+        match setting.split_once('=') {
+            Some((name, value)) => {
+                _ = environment.insert(format!("{prefix}{name}"), value.to_owned())
+            }
+            None => others.push(arg),
+        }
+    }
+    others
+}
+
+/// Returns the keys of the `--override` arguments.
+pub fn overrides(environment: &Environment) -> Keys {
+    let variables = environment.iter();
+    variables
+        .filter_map(|(name, value)| Some((name.strip_prefix(OVERRIDE)?.to_owned(), literal(value))))
+        .collect()
 }
 
 /// Returns a variable or a key, unless it is missing or empty.
@@ -358,5 +392,20 @@ mod tests {
             read.get("b"),
             Some("Login required username=\"a\" password=\"b\"c\";")
         );
+    }
+
+    #[test]
+    fn arguments_set_variables_and_override_keys() {
+        let args = [
+            "launch",
+            "--override",
+            "a.b=1=2",
+            "--override=c=3",
+            "KAFKA_D=4",
+        ];
+        let mut environment = Environment::new();
+        assert_eq!(apply_arguments(&args, &mut environment), ["launch"]);
+        assert_eq!(overrides(&environment), pairs("a.b=1=2 c=3"));
+        assert_eq!(Image::Apache.keys(&environment), pairs("d=4"));
     }
 }
