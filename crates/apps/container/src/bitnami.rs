@@ -237,13 +237,19 @@ impl<'a> Bitnami<'a> {
         if own.is_none() && others.is_empty() {
             return Ok(());
         }
-        set(keys, MECHANISMS, "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512");
+        let jaas_file = self.jaas_file_of(listener);
+        // The server does not start with PLAIN enabled and no users for it.
+        let default = match jaas_file.as_deref().map(read).transpose()? {
+            Some(text) if !text.contains("PlainLoginModule") => "SCRAM-SHA-256,SCRAM-SHA-512",
+            _ => "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
+        };
+        set(keys, MECHANISMS, default);
         let mut mechanisms = list(keys, MECHANISMS);
         if is_controller {
             mechanisms = list(keys, "sasl.mechanism.controller.protocol");
             set(keys, listener.key(MECHANISMS), &mechanisms.join(","));
         }
-        if let Some(file) = self.jaas_file_of(listener) {
+        if let Some(file) = jaas_file {
             warn(&format!(
                 "the listener {} takes its logins from {}; the variables only create SCRAM users",
                 listener.name,
@@ -449,13 +455,14 @@ mod tests {
         ] {
             fs::write(
                 &file,
-                format!("{section} {{ PlainLoginModule required; }};"),
+                format!("{section} {{ ScramLoginModule required; }};"),
             )
             .unwrap();
             let mut keys = pairs("listeners=SASL_PLAINTEXT://:1");
             bitnami.complete(&mut keys).unwrap();
             let has_line = keys.contains_key("listener.name.sasl_plaintext.plain.sasl.jaas.config");
             assert_eq!(has_line, uses_variables, "{section}");
+            assert_eq!(keys[MECHANISMS].contains("PLAIN"), uses_variables);
         }
     }
 }
