@@ -75,6 +75,11 @@ fn decide(
     if guess == Image::Apache && (!has("KAFKA_ZOOKEEPER_CONNECT") || has("KAFKA_PROCESS_ROLES")) {
         return guess;
     }
+    // Both sets of rules find the data in KAFKA_LOG_DIRS, but only wurstmeister's read this file.
+    let (_, _, has_file) = evidence(Image::Wurstmeister);
+    if guess == Image::Wurstmeister && has_file && has("KAFKA_LOG_DIRS") {
+        return guess;
+    }
     // Files with a ZooKeeper look alike for wurstmeister's and Confluent's images. Only the former uses Docker's
     // socket.
     if has("KAFKA_LISTENERS") && Path::new(published::SOCKET).exists() {
@@ -193,5 +198,20 @@ mod tests {
         ));
         assert!(!starts(Image::Bitnami, "KAFKA_SSL_CLIENT_AUTH=required"));
         assert!(starts(Image::Bitnami, "KAFKA_SSL_CLIENT_AUTH=none"));
+    }
+
+    #[test]
+    fn a_volume_at_the_named_directory_does_not_hide_wurstmeisters_file() {
+        let environment = pairs(
+            "KAFKA_ADVERTISED_HOST_NAME=a KAFKA_ZOOKEEPER_CONNECT=z KAFKA_LOG_DIRS=/var/lib/kafka/data",
+        );
+        let evidence = |image: Image| match image {
+            Image::Wurstmeister => FILE,
+            _ => DATA,
+        };
+        assert_eq!(
+            decide(&environment, false, evidence, |_| false),
+            Image::Wurstmeister
+        );
     }
 }
