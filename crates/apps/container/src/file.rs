@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use milena_tools::settings;
 
 use crate::bitnami_volume;
-use crate::variables::{Image, Keys, literal, properties_text};
+use crate::variables::{Environment, Image, Keys, get, literal, properties_text};
 
 pub const DIR: &str = "/opt/kafka/config";
 pub const NAME: &str = "server.properties";
@@ -95,6 +95,24 @@ pub fn replacing_variables(image: Image) -> Option<PathBuf> {
     used.filter(|path| path.starts_with(bitnami_volume::ROOT))
 }
 
+/// Fails if bitnami's `KAFKA_MOUNTED_CONF_DIR` names a directory whose file would be ignored, because the node would
+/// start without the user's listeners and ACLs.
+pub fn check_mounted_dir(environment: &Environment) -> Result<(), String> {
+    let Some(dir) = get(environment, "KAFKA_MOUNTED_CONF_DIR") else {
+        return Ok(());
+    };
+    let path = Path::new(dir).join(NAME);
+    let known = Image::Bitnami.mounted_files();
+    if may_exist(&path) && !known.iter().any(|known| path == Path::new(known)) {
+        return Err(format!(
+            "KAFKA_MOUNTED_CONF_DIR is not supported: mount {} at {}, and remove the variable",
+            path.display(),
+            known[0]
+        ));
+    }
+    Ok(())
+}
+
 /// Reads a properties file, without resolving config providers.
 pub fn read(path: &Path) -> Result<Keys, String> {
     let properties = settings::read(path)?;
@@ -174,5 +192,14 @@ mod tests {
         assert!(is_present(Err(io::ErrorKind::PermissionDenied.into())));
         assert!(!is_present(Err(io::ErrorKind::NotADirectory.into())));
         assert!(!is_present(Ok(false)));
+    }
+
+    #[test]
+    fn a_file_in_another_mounted_directory_is_not_ignored() {
+        let home = tempfile::tempdir().unwrap();
+        let environment = pairs(&format!("KAFKA_MOUNTED_CONF_DIR={}", home.path().display()));
+        assert_eq!(check_mounted_dir(&environment), Ok(()));
+        fs::write(home.path().join(NAME), "").unwrap();
+        assert!(check_mounted_dir(&environment).is_err());
     }
 }

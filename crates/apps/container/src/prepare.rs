@@ -14,6 +14,7 @@ pub const PREPARED: &str = "MILENA_CONTAINER_PREPARED";
 
 /// Returns only if the start fails.
 pub fn restart(mut environment: Environment, task: &[&str]) -> Result<ExitCode, String> {
+    file::check_mounted_dir(&environment)?;
     let image = detect::image(&environment)?;
     advertise_published_port(image, &mut environment);
     commands::resolve(&mut environment)?;
