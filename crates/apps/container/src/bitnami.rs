@@ -4,12 +4,14 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use milena_config::SystemProperties;
 use milena_zk_migration::ADD_SCRAM;
 
-use crate::jaas::option;
+use crate::jaas::{BITNAMI_NAME, option};
 use crate::listeners::{self, Listener, list};
 use crate::secrets::{read, set, set_from_file};
 use crate::variables::{Environment, Keys, get};
+use crate::warn;
 
 /// The directories in which users mount configuration files.
 pub const DIRS: [&str; 4] = [
@@ -100,14 +102,16 @@ impl<'a> Bitnami<'a> {
             .tls_value("TLS_TYPE")?
             .is_some_and(|kind| kind.eq_ignore_ascii_case("PEM"));
         let extension = if is_pem { "pem" } else { "jks" };
-        let Some(own) = self.certificate_file(&format!("kafka.keystore.{extension}")) else {
-            return Ok(());
-        };
-        if is_pem && !keys.contains_key("ssl.keystore.location") {
-            set_from_file(keys, "ssl.keystore.certificate.chain", &own);
-            set_from_file(keys, "ssl.keystore.key", &own.with_extension("key"));
-        } else {
-            set(keys, "ssl.keystore.location", &own.to_string_lossy());
+        let auth = self.tls_value("TLS_CLIENT_AUTH")?;
+        match self.certificate_file(&format!("kafka.keystore.{extension}")) {
+            Some(own) if is_pem && !keys.contains_key("ssl.keystore.location") => {
+                set_from_file(keys, "ssl.keystore.certificate.chain", &own);
+                set_from_file(keys, "ssl.keystore.key", &own.with_extension("key"));
+            }
+            Some(own) => set(keys, "ssl.keystore.location", &own.to_string_lossy()),
+            // Client authentication that the user has set also applies to a key store at another path.
+            None if auth.is_some() => {}
+            None => return Ok(()),
         }
         let named = self.variable("TLS_TRUSTSTORE_FILE").map(PathBuf::from);
         let trusted =
@@ -120,7 +124,6 @@ impl<'a> Bitnami<'a> {
                 set(keys, format!("ssl.{store}.password"), &password);
             }
         }
-        let auth = self.tls_value("TLS_CLIENT_AUTH")?;
         set(
             keys,
             "ssl.client.auth",
@@ -234,11 +237,25 @@ impl<'a> Bitnami<'a> {
         if own.is_none() && others.is_empty() {
             return Ok(());
         }
-        set(keys, MECHANISMS, "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512");
+        let jaas_file = self.jaas_file_of(listener);
+        // The server does not start with PLAIN enabled and no users for it.
+        let default = match jaas_file.as_deref().map(read).transpose()? {
+            Some(text) if !text.contains("PlainLoginModule") => "SCRAM-SHA-256,SCRAM-SHA-512",
+            _ => "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
+        };
+        set(keys, MECHANISMS, default);
         let mut mechanisms = list(keys, MECHANISMS);
         if is_controller {
             mechanisms = list(keys, "sasl.mechanism.controller.protocol");
             set(keys, listener.key(MECHANISMS), &mechanisms.join(","));
+        }
+        if let Some(file) = jaas_file {
+            warn(&format!(
+                "the listener {} takes its logins from {}; the variables only create SCRAM users",
+                listener.name,
+                file.display()
+            ));
+            return Ok(());
         }
         for mechanism in mechanisms {
             if let Some(line) = jaas_line(&mechanism, own.as_ref(), &others) {
@@ -250,6 +267,23 @@ impl<'a> Bitnami<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the mounted `kafka_jaas.conf` if the server reads it and it has a section for this listener. A key would
+    /// override that section.
+    fn jaas_file_of(&self, listener: &Listener) -> Option<PathBuf> {
+        let path =
+            SystemProperties::of_options(get(self.environment, "KAFKA_OPTS")?).login_config?;
+        let is_mounted = self
+            .dirs
+            .iter()
+            .any(|dir| Path::new(dir).join(BITNAMI_NAME) == path);
+        let own = format!("{}.KafkaServer", listener.name.to_lowercase());
+        let has_section = read(&path)
+            .ok()?
+            .split(|c: char| c.is_whitespace() || matches!(c, '{' | ';'))
+            .any(|word| word == "KafkaServer" || word == own);
+        (is_mounted && has_section).then_some(path)
     }
 
     /// Adds the SCRAM users as keys if the node starts through a ZooKeeper, because such a node formats itself.
@@ -385,5 +419,50 @@ mod tests {
             (users.len(), &*users[3]),
             (4, "SCRAM-SHA-512=[name=b,password=2]")
         );
+    }
+
+    #[test]
+    fn client_authentication_applies_to_a_key_store_at_another_path() {
+        let environment =
+            pairs("KAFKA_TLS_CLIENT_AUTH=required KAFKA_TLS_TRUSTSTORE_FILE=/own/ca.jks");
+        let bitnami = Bitnami {
+            dirs: &[],
+            ..Bitnami::new(&environment)
+        };
+        let mut keys = pairs("listeners=SSL://:1 ssl.keystore.location=/own/node.jks");
+        bitnami.complete(&mut keys).unwrap();
+        assert_eq!(keys["ssl.client.auth"], "required");
+        assert_eq!(keys["ssl.truststore.location"], "/own/ca.jks");
+    }
+
+    #[test]
+    fn the_variables_do_not_override_a_mounted_jaas_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join(BITNAMI_NAME);
+        let environment = pairs(&format!(
+            "KAFKA_CLIENT_PASSWORDS=1 KAFKA_OPTS=-Djava.security.auth.login.config={}",
+            file.display()
+        ));
+        let bitnami = Bitnami {
+            dirs: &[dir.path().to_str().unwrap()],
+            ..Bitnami::new(&environment)
+        };
+        for (section, uses_variables) in [
+            ("KafkaServer", false),
+            ("sasl_plaintext.KafkaServer", false),
+            ("other.KafkaServer", true),
+            ("Client", true),
+        ] {
+            fs::write(
+                &file,
+                format!("{section} {{ ScramLoginModule required; }};"),
+            )
+            .unwrap();
+            let mut keys = pairs("listeners=SASL_PLAINTEXT://:1");
+            bitnami.complete(&mut keys).unwrap();
+            let has_line = keys.contains_key("listener.name.sasl_plaintext.plain.sasl.jaas.config");
+            assert_eq!(has_line, uses_variables, "{section}");
+            assert_eq!(keys[MECHANISMS].contains("PLAIN"), uses_variables);
+        }
     }
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use milena_tools::settings;
 
 use crate::bitnami_volume;
-use crate::variables::{Image, Keys, literal, properties_text};
+use crate::variables::{Environment, Image, Keys, get, literal, properties_text};
 
 pub const DIR: &str = "/opt/kafka/config";
 pub const NAME: &str = "server.properties";
@@ -62,10 +62,20 @@ pub fn restore_confluent_link() {
     }
 }
 
+/// A file in a directory that this user cannot search counts as present. Reading it then fails, which is safer than a
+/// start without the user's listeners and ACLs.
+fn may_exist(path: &Path) -> bool {
+    is_present(path.try_exists())
+}
+
+fn is_present(exists: io::Result<bool>) -> bool {
+    exists.unwrap_or_else(|error| error.kind() == io::ErrorKind::PermissionDenied)
+}
+
 /// Returns the user's file at the server's path.
 pub fn user_file() -> Option<PathBuf> {
     let [path, ..] = paths();
-    (path.exists() && !is_generated(&path)).then_some(path)
+    (may_exist(&path) && !is_generated(&path)).then_some(path)
 }
 
 /// Returns the user's files at the paths of this image. The first one is used.
@@ -75,7 +85,7 @@ pub fn user_files(image: Image) -> Vec<PathBuf> {
     }
     let paths = image.mounted_files().iter().map(PathBuf::from);
     paths
-        .filter(|path| path.exists() && !is_generated(path))
+        .filter(|path| may_exist(path) && !is_generated(path))
         .collect()
 }
 
@@ -83,6 +93,24 @@ pub fn user_files(image: Image) -> Vec<PathBuf> {
 pub fn replacing_variables(image: Image) -> Option<PathBuf> {
     let used = user_files(image).into_iter().next();
     used.filter(|path| path.starts_with(bitnami_volume::ROOT))
+}
+
+/// Fails if bitnami's `KAFKA_MOUNTED_CONF_DIR` names a directory whose file would be ignored, because the node would
+/// start without the user's listeners and ACLs.
+pub fn check_mounted_dir(environment: &Environment) -> Result<(), String> {
+    let Some(dir) = get(environment, "KAFKA_MOUNTED_CONF_DIR") else {
+        return Ok(());
+    };
+    let path = Path::new(dir).join(NAME);
+    let known = Image::Bitnami.mounted_files();
+    if may_exist(&path) && !known.iter().any(|known| path == Path::new(known)) {
+        return Err(format!(
+            "KAFKA_MOUNTED_CONF_DIR is not supported: mount {} at {}, and remove the variable",
+            path.display(),
+            known[0]
+        ));
+    }
+    Ok(())
 }
 
 /// Reads a properties file, without resolving config providers.
@@ -157,5 +185,21 @@ mod tests {
         assert!(write_to_first(&paths[..2], &Keys::new()).is_err());
         assert_eq!(fs::read_to_string(&paths[0]).unwrap(), users);
         assert!(paths[1].is_symlink());
+    }
+
+    #[test]
+    fn a_file_in_an_inaccessible_directory_is_not_missing() {
+        assert!(is_present(Err(io::ErrorKind::PermissionDenied.into())));
+        assert!(!is_present(Err(io::ErrorKind::NotADirectory.into())));
+        assert!(!is_present(Ok(false)));
+    }
+
+    #[test]
+    fn a_file_in_another_mounted_directory_is_not_ignored() {
+        let home = tempfile::tempdir().unwrap();
+        let environment = pairs(&format!("KAFKA_MOUNTED_CONF_DIR={}", home.path().display()));
+        assert_eq!(check_mounted_dir(&environment), Ok(()));
+        fs::write(home.path().join(NAME), "").unwrap();
+        assert!(check_mounted_dir(&environment).is_err());
     }
 }

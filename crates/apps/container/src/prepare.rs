@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 use crate::data_dir::{self, Owner};
-use crate::variables::{Environment, Image};
+use crate::variables::{Environment, Image, overrides};
 use crate::{binary, bitnami_volume, commands, configure, detect, file, jaas, published};
 
 /// This variable is set from the second stage on. Confluent's scripts in the image test it too.
@@ -14,6 +14,7 @@ pub const PREPARED: &str = "MILENA_CONTAINER_PREPARED";
 
 /// Returns only if the start fails.
 pub fn restart(mut environment: Environment, task: &[&str]) -> Result<ExitCode, String> {
+    file::check_mounted_dir(&environment)?;
     let image = detect::image(&environment)?;
     advertise_published_port(image, &mut environment);
     commands::resolve(&mut environment)?;
@@ -51,6 +52,7 @@ fn claim_directories(image: Image, environment: &Environment) -> Result<Option<O
         Image::Apache => configure::user_keys(image, environment)?,
         _ => image.keys(environment),
     };
+    keys.extend(overrides(environment));
     keys.insert(
         "log.dirs".into(),
         data_dir::log_dirs(&keys, image, environment)?,
