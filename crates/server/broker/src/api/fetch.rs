@@ -5,10 +5,11 @@
 //! On controller listeners, the quorum handles the request. Reads return file slices, which the I/O layer sends. A
 //! fetch that finds less than `min_bytes` is parked, and so is one that waits for remote storage.
 
+use std::iter::once;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{BrokerId, ErrorCode, Offset, TopicIdPartition};
+use milena_base::{BrokerId, ErrorCode, Instant, Offset, TopicIdPartition};
 use milena_disk::FileSlice;
 use milena_metadata::Image;
 use milena_protocol::fetch_response::{
@@ -31,6 +32,7 @@ use crate::view::View;
 use crate::view::quotas::{Kind, Share};
 use crate::view::settings::{ListenerKind, Settings};
 use crate::waiting::Waiting;
+use crate::waiting::expedite::wait_after;
 use crate::waiting::parked::{Cause, DelayedOperation, Parked, Place};
 use crate::waiting::sessions::{
     AskedPartition, FetchContext, FetchKey, FetchParameters, FetchRights, Looked,
@@ -88,6 +90,7 @@ pub(super) fn handle(
         caller: caller.for_parking(),
         min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
         max_bytes,
+        expedited_at: reader.expedited_at(&broker.waiting),
         reader,
         share,
         context,
@@ -141,6 +144,13 @@ impl Reader {
         }
     }
 
+    fn expedited_at(&self, waiting: &Waiting) -> Option<Instant> {
+        match self {
+            Reader::Follower(follower, _) => waiting.expedited_at(*follower),
+            Reader::Consumer { .. } => None,
+        }
+    }
+
     fn permit<'a>(&self, caller: &'a Caller, topic: &'a str) -> Result<ReadPermit<'a>, ErrorCode> {
         let permit = match self {
             Reader::Follower(..) => ReadPermit::for_follower(caller),
@@ -185,6 +195,8 @@ struct Fetch {
     min_bytes: usize,
     max_bytes: usize,
     reader: Reader,
+    /// When the follower was last expedited before this fetch arrived.
+    expedited_at: Option<Instant>,
     /// The consumer's quota, if it has one.
     share: Option<Share>,
     context: FetchContext,
@@ -194,7 +206,8 @@ struct Fetch {
 impl Parked for Fetch {
     fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
         let attempt = self.attempt(place.waiting, Look::Again, out);
-        if (place.expired || self.is_answered_by(&attempt)) && place.leave() {
+        let is_expedited = self.reader.expedited_at(place.waiting) != self.expedited_at;
+        if (place.expired || is_expedited || self.is_answered_by(&attempt)) && place.leave() {
             if place.expired {
                 let waits = &place.waiting.partitions.view.counts.waits;
                 match self.reader {
@@ -232,16 +245,20 @@ struct Attempt {
 }
 
 impl Fetch {
-    /// The events that can complete this fetch: a change in its session or in one of its partitions.
+    /// The events that can complete this fetch: a change of its session, its partitions or its follower.
     fn causes(&self, view: &View) -> Vec<Cause> {
+        let follower = match self.reader {
+            Reader::Follower(follower, _) => Some(Cause::Follower(follower)),
+            Reader::Consumer { .. } => None,
+        };
         match self.context.session_id() {
             0 => {
                 let image = view.borrow_image();
                 let asked = self.context.asked().into_iter();
                 let ids = asked.filter_map(|asked| asked.key.resolve(&image).ok());
-                ids.map(Cause::Partition).collect()
+                ids.map(Cause::Partition).chain(follower).collect()
             }
-            session => vec![Cause::Session(session)],
+            session => once(Cause::Session(session)).chain(follower).collect(),
         }
     }
 
@@ -253,9 +270,12 @@ impl Fetch {
 
     fn wait_max(&self, attempt: &Attempt, max_wait_ms: i32) -> Duration {
         if attempt.waits_for_remote {
-            self.remote.wait_max()
-        } else {
-            Duration::from_millis(max_wait_ms.max(0) as u64)
+            return self.remote.wait_max();
+        }
+        let requested = Duration::from_millis(max_wait_ms.max(0) as u64);
+        match self.expedited_at {
+            Some(at) => requested.min(wait_after(at, self.caller.now.mono)),
+            None => requested,
         }
     }
 

@@ -122,7 +122,7 @@ impl Publisher {
         }
         self.ahead.clear();
         self.broker.view.set_image(image.clone());
-        self.tell_of_roles(delta.partitions(), out);
+        self.tell_of_roles(delta.partitions(), now, out);
         self.tell_groups_of_topics(delta, out);
         self.notify_tiering(delta, out);
         let mut deleted = Vec::new();
@@ -336,6 +336,7 @@ impl Publisher {
     fn tell_of_roles<'a>(
         &self,
         changes: impl Iterator<Item = PartitionDelta<'a>>,
+        now: Now,
         out: &mut Outbox,
     ) {
         let changes: Vec<PartitionDelta<'a>> = changes.collect();
@@ -344,6 +345,30 @@ impl Publisher {
             self.tell_coordinator(change, out);
             let id = TopicIdPartition::new(change.topic_id, change.partition);
             self.broker.waiting.wake(id, out);
+        }
+        self.expedite_followers(&changes, now, out);
+    }
+
+    /// An in-sync follower has to add a partition to its fetch after a change of the leader epoch, and after it has
+    /// joined the ISR.
+    fn expedite_followers(&self, changes: &[PartitionDelta<'_>], now: Now, out: &mut Outbox) {
+        let me = self.me().0;
+        let mut followers = BTreeSet::new();
+        for change in changes {
+            let Some(new) = change.new.filter(|new| new.leader == me) else {
+                continue;
+            };
+            let old = change
+                .old
+                .filter(|old| old.leader_epoch == new.leader_epoch);
+            for &id in &new.isr {
+                if id != me && old.is_none_or(|old| !old.isr.contains(&id)) {
+                    followers.insert(BrokerId(id));
+                }
+            }
+        }
+        for follower in followers {
+            self.broker.waiting.expedite(follower, now, out);
         }
     }
 

@@ -10,6 +10,7 @@ mod catch_up;
 mod copier;
 mod remote_start;
 mod requests;
+mod retry;
 mod shards;
 
 use std::collections::BTreeMap;

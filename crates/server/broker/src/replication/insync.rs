@@ -87,15 +87,34 @@ impl InSync {
         let lag_max = self.broker.view.settings.replica_lag_time_max;
         let proposal = hosted.partition.propose_isr(lag_max, eligible, now);
         if let Some(proposal) = proposal {
+            if proposal.isr.len() > proposal.isr_size_before {
+                self.expedite_out_of_sync(id, now, out);
+            }
             self.waiting.insert(id, proposal);
             return;
         }
         let waits = hosted.partition.wait_for_followers(lag_max, eligible, now);
-        if let Some(until) = waits.until {
-            self.held_back.insert((until, id));
+        if let Some(until) = waits.until
+            && self.held_back.insert((until, id))
+        {
+            self.expedite_out_of_sync(id, now, out);
         }
         if waits.high_watermark_moved {
             self.broker.waiting.high_watermark_moved(id, &hosted, out);
+        }
+    }
+
+    /// The high watermark starts to wait for a follower that is about to move the partition from its catch-up fetch to
+    /// its in-sync fetch, which may be parked.
+    fn expedite_out_of_sync(&self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
+        let image = self.broker.view.image();
+        let Some(assigned) = image.topics.partition(id.topic_id, id.partition) else {
+            return;
+        };
+        for replica in &assigned.replicas {
+            if !assigned.isr.contains(replica) {
+                self.broker.waiting.expedite(BrokerId(*replica), now, out);
+            }
         }
     }
 

@@ -2,12 +2,14 @@
 //! particular API.
 
 pub(crate) mod aside;
+pub(crate) mod expedite;
 pub(crate) mod parked;
 pub(crate) mod producer_ids;
 pub(crate) mod sessions;
 mod waiters;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use milena_base::{ErrorCode, Prng, TopicIdPartition};
 use milena_replica::{AppendRefused, Appended};
@@ -17,6 +19,7 @@ use crate::events::reply::Outbox;
 use crate::events::upkeep::Chore;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
+use crate::stripes::Stripes;
 use crate::view::topics;
 use parked::{Cause, Parked};
 use producer_ids::ProducerIds;
@@ -27,6 +30,8 @@ use waiters::Waiters;
 pub struct Waiting {
     pub(crate) partitions: Arc<Partitions>,
     waiters: Waiters<Cause, dyn Parked>,
+    /// When each follower was last expedited. Followers that share a stripe only get some more empty responses.
+    expedited: Stripes<AtomicU64>,
     pub(crate) sessions: FetchSessions,
     pub(crate) producer_ids: Arc<ProducerIds>,
 }
@@ -40,6 +45,7 @@ impl Waiting {
             producer_ids: Arc::new(ProducerIds::new(partitions.view.clone())),
             partitions,
             waiters: Waiters::default(),
+            expedited: Stripes::default(),
         }
     }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::{Instant, Now, TopicIdPartition};
+use milena_base::{BrokerId, Instant, Now, TopicIdPartition};
 
 use super::Waiting;
 pub(crate) use super::waiters::WaiterId;
@@ -19,6 +19,8 @@ pub enum Cause {
     Partition(TopicIdPartition),
     /// A partition of this fetch session changed.
     Session(i32),
+    /// This follower has a partition to add to its fetch.
+    Follower(BrokerId),
     /// Topics were created, perhaps an internal one.
     InternalTopic,
 }
@@ -27,7 +29,7 @@ impl Watchable for Cause {
     fn stripe(self) -> u64 {
         match self {
             Cause::Partition(id) => key_of(id),
-            Cause::Session(id) => id.unsigned_abs().into(),
+            Cause::Session(id) | Cause::Follower(BrokerId(id)) => id.unsigned_abs().into(),
             Cause::InternalTopic => 0,
         }
     }

@@ -123,7 +123,7 @@ pub fn timed<R: Request>(lone: &mut Lone, version: i16, request: &R) -> (R::Resp
 }
 
 /// Decodes a request to another node.
-fn read<R: Request>(call: &PeerCall) -> R {
+pub fn read<R: Request>(call: &PeerCall) -> R {
     let version = R::API_KEY.max_version();
     let frame = call.request.frame(version, 0, None).unwrap();
     let (_, _, body) = call::request(frame.slice(4..)).unwrap().unwrap();
@@ -131,7 +131,7 @@ fn read<R: Request>(call: &PeerCall) -> R {
 }
 
 /// The requests of one API to other nodes, each with its send time and timeout in milliseconds.
-fn sent(lone: &Lone, api: ApiKey) -> Vec<(u64, u128, &PeerCall)> {
+pub fn sent(lone: &Lone, api: ApiKey) -> Vec<(u64, u128, &PeerCall)> {
     let calls = lone
         .calls
         .iter()
@@ -191,12 +191,17 @@ fn names_a_snapshot(call: &PeerCall) -> Result<Answered, Unanswered> {
         }],
         ..Default::default()
     };
+    Ok(fetched(&answer))
+}
+
+/// Encodes another node's response to a fetch.
+pub fn fetched(answer: &FetchResponse) -> Answered {
     let version = ApiKey::Fetch.max_version();
     let mut writer = Writer::new();
     let header = ResponseHeader { correlation_id: 0 };
     header.encode(&mut writer, 1).unwrap();
     answer.encode(&mut writer, version).unwrap();
-    Ok(Answered::new(version, writer.into_bytes().unwrap()))
+    Answered::new(version, writer.into_bytes().unwrap())
 }
 
 #[test]

@@ -5,6 +5,7 @@ mod disks;
 mod full_disk;
 mod keys;
 mod large_requests;
+mod leader_changes;
 mod lone;
 mod memory;
 mod metrics;

@@ -82,6 +82,6 @@ impl Publisher {
                 });
             }
         }
-        self.tell_of_roles(taken.into_iter(), out);
+        self.tell_of_roles(taken.into_iter(), now, out);
     }
 }

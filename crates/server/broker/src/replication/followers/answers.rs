@@ -15,6 +15,7 @@ use milena_replica::{AppendRefused, Divergence, Truncation};
 use tracing::{info, warn};
 
 use super::remote_start::skips_uploaded;
+use super::retry::EarlyRetry;
 use crate::broker::Broker;
 use crate::events::peers::Unanswered;
 use crate::events::reply::Outbox;
@@ -28,6 +29,7 @@ use crate::partitions::recovery_points::Lowered;
 pub(super) fn on_fetched(
     broker: &Broker,
     fetcher: &mut Fetcher,
+    retry: &mut EarlyRetry,
     answer: Result<FetchResponse, Unanswered>,
     now: Now,
     out: &mut Outbox,
@@ -37,9 +39,9 @@ pub(super) fn on_fetched(
         Ok(response) => response,
         Err(_) => return fetcher.fetched(RequestOutcome::Lost, now.mono),
     };
-    let code = code(response.error_code);
-    if !code.is_none() {
-        return fetcher.fetched(RequestOutcome::Refused(code), now.mono);
+    let error = code(response.error_code);
+    if !error.is_none() {
+        return fetcher.fetched(RequestOutcome::Refused(error), now.mono);
     }
     let session_id = response.session_id;
     fetcher.fetched(RequestOutcome::Answered { session_id }, now.mono);
@@ -47,6 +49,12 @@ pub(super) fn on_fetched(
     for topic in response.responses {
         for data in topic.partitions {
             let id = TopicIdPartition::new(topic.topic_id, data.partition_index);
+            let error = code(data.error_code);
+            if let Some(start) = retry.backoff_start(error, now.mono) {
+                let divergence = None;
+                fetcher.on_partition_answer(id, PartitionAnswer { error, divergence }, start);
+                continue;
+            }
             let settled = on_partition(broker, fetcher, id, data, now, out, &mut lowered);
             if let Some((leader_epoch, ActionOutcome::Done { lag: ..=0 })) = settled {
                 reached(id, leader_epoch);

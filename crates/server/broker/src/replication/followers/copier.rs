@@ -11,6 +11,7 @@ use milena_replica::fetcher::{Fetcher, LeaderOffset, LogState, NextRequest};
 use super::answers::{on_fetched, on_offsets};
 use super::remote_start::{RemoteStarts, StartRequest};
 use super::requests::{fetch_request, offsets_request};
+use super::retry::EarlyRetry;
 use super::shards::fetcher_of;
 use crate::broker::Broker;
 use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall};
@@ -46,6 +47,7 @@ struct Seat {
     /// The in-flight request and its tag.
     asked: Option<(u64, RequestInFlight)>,
     starts: RemoteStarts,
+    retry: EarlyRetry,
 }
 
 /// Replicates partitions from their leaders. Each partition belongs to one fetcher, chosen by leader and partition
@@ -86,7 +88,7 @@ impl Copier {
     ) {
         let mut touched = BTreeSet::new();
         for (id, leader) in all {
-            self.follow(id, leader);
+            self.follow(id, leader, now);
             touched.extend(leader.map(|leader| self.place(id, leader)));
         }
         for place in touched {
@@ -94,11 +96,12 @@ impl Copier {
         }
     }
 
-    fn follow(&mut self, id: TopicIdPartition, leader: Option<Leader>) {
+    fn follow(&mut self, id: TopicIdPartition, leader: Option<Leader>, now: Now) {
         let before = match leader {
             Some(leader) => self.followed.insert(id, leader),
             None => self.followed.remove(&id),
         };
+        let is_new = before != leader;
         let before = before.map(|leader| self.place(id, leader));
         let place = leader.map(|leader| self.place(id, leader));
         if let Some(old) = before.filter(|old| place != Some(*old))
@@ -112,8 +115,12 @@ impl Copier {
                 fetcher: Fetcher::new(backoff),
                 asked: None,
                 starts: RemoteStarts::default(),
+                retry: EarlyRetry::new(backoff),
             });
             seat.fetcher.follow(id, epoch);
+            if is_new {
+                seat.retry.changed_at = now.mono;
+            }
         }
     }
 
@@ -127,10 +134,10 @@ impl Copier {
         let fetchers = fetchers_of(&self.broker.view);
         if fetchers != self.fetchers {
             let followed = self.followed.clone();
-            followed.keys().for_each(|id| self.follow(*id, None));
+            followed.keys().for_each(|id| self.follow(*id, None, now));
             self.fetchers = fetchers;
             for (id, leader) in followed {
-                self.follow(id, Some(leader));
+                self.follow(id, Some(leader), now);
             }
         }
         self.pump(now, out);
@@ -183,10 +190,10 @@ impl Copier {
             self.seats.remove(&place);
             return;
         }
-        let broker = &self.broker;
+        let (broker, role) = (&self.broker, self.role);
         let Some(order) = seat
             .fetcher
-            .next(now.mono, |id| standing(&broker.partitions, id, now))
+            .next(now.mono, |id| standing(&broker.partitions, id, role, now))
         else {
             return;
         };
@@ -197,6 +204,7 @@ impl Copier {
             NextRequest::Fetch(order) => {
                 seat.asked = Some((tag, RequestInFlight::Fetch));
                 let mut request = fetch_request(&broker.view, &order);
+                request.max_wait_ms = request.max_wait_ms.min(seat.retry.wait_ms_max(now.mono));
                 if self.hurries {
                     request.max_wait_ms = request.max_wait_ms.min(WAIT_MS_MAX);
                 }
@@ -252,7 +260,8 @@ impl Copier {
                         caught_up.push((id, epoch));
                     }
                 };
-                on_fetched(&self.broker, &mut seat.fetcher, answer, now, out, reached);
+                let (fetcher, retry) = (&mut seat.fetcher, &mut seat.retry);
+                on_fetched(&self.broker, fetcher, retry, answer, now, out, reached);
             }
             RequestInFlight::Offsets(asked) => {
                 let answer = answer.decode::<ListOffsetsRequest>();
@@ -260,7 +269,7 @@ impl Copier {
             }
         }
         for (id, _) in &caught_up {
-            self.follow(*id, None);
+            self.follow(*id, None, now);
         }
         self.pump_one(place, now, out);
         caught_up
@@ -279,13 +288,20 @@ fn fetchers_of(view: &View) -> u16 {
     view.settings.threads.fetchers(view.layers().current()) as u16
 }
 
-fn standing(partitions: &Partitions, id: TopicIdPartition, now: Now) -> Option<LogState> {
+fn standing(
+    partitions: &Partitions,
+    id: TopicIdPartition,
+    role: Role,
+    now: Now,
+) -> Option<LogState> {
     let hosted = partitions.hosted(id)?;
     let reader = hosted.partition.reader();
+    // A fetcher assumes lag until a partition's first response, which must not hold back an in-sync replica.
+    let lags = role == Role::CatchUp || hosted.lag() > 0;
     Some(LogState {
         log_end: reader.log_end(),
         log_start: reader.log_start(),
         last_epoch: reader.latest_epoch(),
-        throttled: partitions.throttles.holds_follower_back(&hosted, now),
+        throttled: lags && partitions.throttles.holds_follower_back(&hosted, now),
     })
 }

@@ -1,0 +1,75 @@
+//! Shortens the backoff of a partition whose leader has not applied its election yet.
+//!
+//! Brokers apply the same metadata a few milliseconds apart, so a follower's first fetch often arrives too early. After
+//! that error, the full `replica.fetch.backoff.ms` would stall every produce with acks=all. The backoff therefore
+//! starts at 1 ms, and doubles until it reaches the configured value.
+
+use std::time::Duration;
+
+use milena_base::{ErrorCode, Instant};
+
+use crate::waiting::expedite::wait_after;
+
+/// The early retries of one fetcher.
+pub(super) struct EarlyRetry {
+    /// `replica.fetch.backoff.ms`.
+    backoff: Duration,
+    /// When the fetcher last got a partition or a new leader epoch.
+    pub changed_at: Instant,
+    /// The end of the latest shortened backoff.
+    due: Instant,
+}
+
+impl EarlyRetry {
+    pub fn new(backoff: Duration) -> EarlyRetry {
+        EarlyRetry {
+            backoff,
+            changed_at: Instant::ZERO,
+            due: Instant::ZERO,
+        }
+    }
+
+    /// If the error calls for a shorter backoff, returns the earlier time from which the fetcher counts the full one.
+    pub fn backoff_start(&mut self, error: ErrorCode, now: Instant) -> Option<Instant> {
+        let leader_is_late = matches!(
+            error,
+            ErrorCode::UnknownLeaderEpoch
+                | ErrorCode::NotLeaderOrFollower
+                | ErrorCode::UnknownTopicId
+                | ErrorCode::UnknownTopicOrPartition
+        );
+        let wait = wait_after(self.changed_at, now);
+        if !leader_is_late || wait >= self.backoff {
+            return None;
+        }
+        self.due = now + wait;
+        let backoff_ns = self.backoff.as_nanos() as u64;
+        Some(Instant(self.due.0.saturating_sub(backoff_ns)))
+    }
+
+    /// The maximum wait of a fetch, so that a long poll for the other partitions does not delay the retry.
+    pub fn wait_ms_max(&self, now: Instant) -> i32 {
+        if self.due <= now {
+            return i32::MAX;
+        }
+        let left_ms = self.due.since(now).as_nanos().div_ceil(1_000_000);
+        i32::try_from(left_ms).unwrap_or(i32::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fetch_ends_in_time_for_an_early_retry() {
+        let at = Instant::from_millis;
+        let mut retry = EarlyRetry::new(Duration::from_secs(1));
+        retry.changed_at = at(5000);
+        let start = retry.backoff_start(ErrorCode::KafkaStorageError, at(5008));
+        assert_eq!((start, retry.wait_ms_max(at(5008))), (None, i32::MAX));
+        let start = retry.backoff_start(ErrorCode::UnknownLeaderEpoch, at(5008));
+        assert_eq!((start, retry.wait_ms_max(at(5008))), (Some(at(4016)), 8));
+        assert_eq!(retry.wait_ms_max(at(5016)), i32::MAX);
+    }
+}

@@ -1,0 +1,147 @@
+//! Tests that no long poll, backoff or throttle keeps a follower from a partition whose high watermark waits for it.
+
+use milena_base::{ErrorCode, Timestamp};
+use milena_broker::{Answered, PeerCall, Unanswered};
+use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
+use milena_protocol::fetch_response::{FetchableTopicResponse, PartitionData};
+use milena_protocol::{ApiKey, FetchRequest, FetchResponse, Records};
+use milena_records::{BatchBuilder, Codec, NewRecord};
+
+use crate::keys::{OTHER, TIMEOUT, create_at, fetched, read, register_other, sent, set, timed};
+use crate::lone::Lone;
+
+const TOPIC: &str = "t";
+const VERSION: i16 = 11;
+const WAIT_MS: i32 = 5000;
+
+fn with_other() -> Lone {
+    let mut lone = Lone::start(&format!("{TIMEOUT}num.replica.fetchers=1"));
+    register_other(&mut lone, true);
+    lone
+}
+
+/// A fetch of the empty partition 0. A consumer has the replica id -1.
+fn long_poll(replica_id: i32) -> FetchRequest {
+    FetchRequest {
+        replica_id,
+        max_wait_ms: WAIT_MS,
+        min_bytes: 1,
+        topics: vec![FetchTopic {
+            topic: TOPIC.into(),
+            partitions: vec![FetchPartition::default()],
+            ..Default::default()
+        }],
+        ..Default::default()
+    }
+}
+
+#[test]
+fn a_new_leader_completes_the_parked_fetch_of_its_follower_only() {
+    let mut lone = with_other();
+    create_at(&mut lone, TOPIC, 1, &[1, OTHER]);
+    lone.pass(6000);
+    let parked = [OTHER, -1].map(|replica_id| {
+        let on = lone.connect();
+        (on, lone.send(on, VERSION, &long_poll(replica_id)))
+    });
+    let completed =
+        |lone: &mut Lone| parked.map(|(on, sequence)| lone.response_bytes(on, sequence).is_some());
+    create_at(&mut lone, "unreplicated", 1, &[1]);
+    assert_eq!(completed(&mut lone), [false, false]);
+    create_at(&mut lone, "replicated", 1, &[1, OTHER]);
+    assert_eq!(completed(&mut lone), [true, false]);
+}
+
+#[test]
+fn the_long_polls_of_a_follower_double_after_a_leader_change() {
+    let mut lone = with_other();
+    create_at(&mut lone, TOPIC, 1, &[1, OTHER]);
+    let request = long_poll(OTHER);
+    let waits = [(); 8].map(|()| timed(&mut lone, VERSION, &request).1);
+    assert!(waits[0] < 1000, "{waits:?}");
+    for pair in waits.windows(2) {
+        assert_eq!(pair[1], (2 * pair[0]).min(WAIT_MS as u128), "{waits:?}");
+    }
+}
+
+#[test]
+fn a_follower_that_joins_the_isr_is_not_left_in_a_long_poll() {
+    let mut lone = with_other();
+    create_at(&mut lone, TOPIC, 1, &[1, OTHER]);
+    // The follower does not fetch, so it leaves the ISR.
+    lone.pass(50_000);
+    let (response, took) = timed(&mut lone, VERSION, &long_poll(OTHER));
+    assert_eq!(response.responses[0].partitions[0].error_code, 0);
+    assert_eq!(took, 0);
+}
+
+/// Responds to a fetch of partition 0 from offset 0, and to no other request.
+fn first_fetch(call: &PeerCall, data: PartitionData) -> Result<Answered, Unanswered> {
+    if call.request.api() != ApiKey::Fetch {
+        return Err(Unanswered::Unknown);
+    }
+    let request: FetchRequest = read(call);
+    let (topic_id, first) = (request.topics[0].topic_id, &request.topics[0].partitions[0]);
+    if (first.partition, first.fetch_offset) != (0, 0) {
+        return Err(Unanswered::Unknown);
+    }
+    Ok(fetched(&FetchResponse {
+        responses: vec![FetchableTopicResponse {
+            topic_id,
+            partitions: vec![data],
+            ..Default::default()
+        }],
+        ..Default::default()
+    }))
+}
+
+fn is_not_elected_yet(call: &PeerCall) -> Result<Answered, Unanswered> {
+    let data = PartitionData {
+        error_code: ErrorCode::UnknownLeaderEpoch.code(),
+        ..Default::default()
+    };
+    first_fetch(call, data)
+}
+
+#[test]
+fn the_backoff_doubles_while_a_leader_has_not_applied_its_election() {
+    let mut lone = with_other();
+    lone.peers = is_not_elected_yet;
+    create_at(&mut lone, TOPIC, 1, &[OTHER, 1]);
+    lone.pass(3400);
+    let fetches = sent(&lone, ApiKey::Fetch);
+    let gaps: Vec<u64> = fetches.windows(2).map(|two| two[1].0 - two[0].0).collect();
+    assert_eq!(gaps, [1, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1000, 1000]);
+}
+
+fn has_a_large_record(call: &PeerCall) -> Result<Answered, Unanswered> {
+    let mut builder = BatchBuilder::new(Codec::NONE);
+    let record = NewRecord {
+        timestamp: Timestamp(1),
+        value: Some(&[0; 5000]),
+        ..Default::default()
+    };
+    builder.append(record).unwrap();
+    let data = PartitionData {
+        records: Some(Records::Bytes(builder.build().to_bytes())),
+        ..Default::default()
+    };
+    first_fetch(call, data)
+}
+
+/// Partition 0 exceeds the rate. Partition 1 has had no response from its leader, as after a leader change.
+#[test]
+fn an_in_sync_follower_is_not_throttled_before_its_first_response() {
+    let mut lone = with_other();
+    create_at(&mut lone, TOPIC, 2, &[OTHER, 1]);
+    let on = lone.connect();
+    let replicas = "follower.replication.throttled.replicas";
+    set(&mut lone, on, 2, TOPIC, replicas, "*".into());
+    let rate = "follower.replication.throttled.rate";
+    set(&mut lone, on, 4, "1", rate, "10".into());
+    lone.peers = has_a_large_record;
+    lone.pass(3000);
+    let fetches = sent(&lone, ApiKey::Fetch);
+    let last: FetchRequest = read(fetches.last().unwrap().2);
+    assert!(last.topics[0].partitions.iter().any(|p| p.partition == 1));
+}
