@@ -59,6 +59,8 @@ class Probe:
         self.connections: dict[int, socket.socket] = {}
         self.leaders: dict[int, int] = {}
         self.batch = record_batch()
+        # The milliseconds and retries of the slowest record, from its first request. They tell a stall from a backlog.
+        self.slowest = (0.0, 0)
 
     def call(self, broker: int, api_key: int, version: int, body: bytes) -> bytes:
         if broker not in self.connections:
@@ -84,14 +86,15 @@ class Probe:
     def produce(self, partition: int) -> None:
         topic = string(TOPIC) + struct.pack(">iii", 1, partition, len(self.batch)) + self.batch
         body = struct.pack(">hhii", -1, -1, 30_000, 1) + topic
-        deadline = time.monotonic() + TIMEOUT_SECONDS
+        began = time.monotonic()
         for attempt in itertools.count():
             leader = self.leaders.get(partition, -1)
             if leader >= 0:
                 response = self.call(leader, 0, 3, body)
                 if struct.unpack_from(">h", response, 4 + len(string(TOPIC)) + 8)[0] == 0:
+                    self.slowest = max(self.slowest, ((time.monotonic() - began) * 1000, attempt))
                     return
-            if time.monotonic() > deadline:
+            if time.monotonic() > began + TIMEOUT_SECONDS:
                 raise TimeoutError(f"partition {partition} accepts no record")
             time.sleep(RETRY_SECONDS if attempt else 0)
             self.find_leaders()
@@ -151,9 +154,9 @@ class Cluster:
 
 def measure(cluster: Cluster, rate: int, name: str, commands: list[str], seconds: float = 0) -> float:
     """Prints the probe's latency while the commands run, or for some seconds. Returns its 99th percentile."""
-    stop, began = threading.Event(), time.monotonic()
+    probe, stop, began = Probe(cluster.ports), threading.Event(), time.monotonic()
     with ThreadPoolExecutor(1) as pool:
-        probing = pool.submit(Probe(cluster.ports).run, rate, stop)
+        probing = pool.submit(probe.run, rate, stop)
         try:
             time.sleep(seconds)
             for command in commands:
@@ -163,7 +166,9 @@ def measure(cluster: Cluster, rate: int, name: str, commands: list[str], seconds
         latencies = sorted(probing.result())
     p50, p99 = (latencies[len(latencies) * percent // 100] for percent in (50, 99))
     took = time.monotonic() - began
-    print(f"{name:8} {took:5.1f} s  p50 {p50:7.2f} ms  p99 {p99:7.2f} ms  max {latencies[-1]:7.2f} ms", flush=True)
+    figures = f"p50 {p50:7.2f} ms  p99 {p99:7.2f} ms  max {latencies[-1]:7.2f} ms"
+    slowest, retries = probe.slowest
+    print(f"{name:8} {took:5.1f} s  {figures}  slowest record {slowest:7.2f} ms, {retries} retries", flush=True)
     return p99
 
 
