@@ -346,8 +346,8 @@ impl Fetch {
             ..self.caller.to
         };
         match counted {
-            None => self.whole_answer(waiting, self.caller.to, attempt),
-            Some(Ok(ms)) => self.whole_answer(waiting, held_back(ms), attempt),
+            None => self.whole_answer(self.caller.to, attempt),
+            Some(Ok(ms)) => self.whole_answer(held_back(ms), attempt),
             Some(Err(ms)) => self.empty_answer(waiting, held_back(ms)),
         }
     }
@@ -375,7 +375,7 @@ impl Fetch {
         }
     }
 
-    fn whole_answer(&self, waiting: &Waiting, to: ReplyTo, attempt: Attempt) -> Reply {
+    fn whole_answer(&self, to: ReplyTo, attempt: Attempt) -> Reply {
         self.count(&attempt);
         let mut results = attempt.results;
         self.context.tell(&mut results);

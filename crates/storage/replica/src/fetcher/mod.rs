@@ -544,10 +544,21 @@ impl Fetcher {
     }
 
     fn pause(&mut self, id: TopicIdPartition, now: Instant) {
+        self.pause_until(id, now + self.backoff);
+    }
+
+    /// Ends the backoff of a partition at `until` if it would last longer.
+    pub fn shorten_pause(&mut self, id: TopicIdPartition, until: Instant) {
+        if (self.partitions.get(&id)).is_some_and(|progress| progress.until > until) {
+            self.pause_until(id, until);
+        }
+    }
+
+    fn pause_until(&mut self, id: TopicIdPartition, until: Instant) {
         self.dirty.insert(id);
         if let Some(progress) = self.partitions.get_mut(&id) {
             self.delayed.remove(&(progress.until, id));
-            progress.until = now + self.backoff;
+            progress.until = until;
             self.delayed.insert((progress.until, id));
         }
     }

@@ -49,13 +49,11 @@ pub(super) fn on_fetched(
     for topic in response.responses {
         for data in topic.partitions {
             let id = TopicIdPartition::new(topic.topic_id, data.partition_index);
-            let error = code(data.error_code);
-            if let Some(start) = retry.backoff_start(error, now.mono) {
-                let divergence = None;
-                fetcher.on_partition_answer(id, PartitionAnswer { error, divergence }, start);
-                continue;
-            }
+            let early_retry = retry.after(code(data.error_code), now.mono);
             let settled = on_partition(broker, fetcher, id, data, now, out, &mut lowered);
+            if let Some(due) = early_retry {
+                fetcher.shorten_pause(id, due);
+            }
             if let Some((leader_epoch, ActionOutcome::Done { lag: ..=0 })) = settled {
                 reached(id, leader_epoch);
             }

@@ -29,8 +29,8 @@ impl EarlyRetry {
         }
     }
 
-    /// If the error calls for a shorter backoff, returns the earlier time from which the fetcher counts the full one.
-    pub fn backoff_start(&mut self, error: ErrorCode, now: Instant) -> Option<Instant> {
+    /// If the error calls for a shorter backoff, returns its end.
+    pub fn after(&mut self, error: ErrorCode, now: Instant) -> Option<Instant> {
         let leader_is_late = matches!(
             error,
             ErrorCode::UnknownLeaderEpoch
@@ -43,8 +43,7 @@ impl EarlyRetry {
             return None;
         }
         self.due = now + wait;
-        let backoff_ns = self.backoff.as_nanos() as u64;
-        Some(Instant(self.due.0.saturating_sub(backoff_ns)))
+        Some(self.due)
     }
 
     /// The maximum wait of a fetch, so that a long poll for the other partitions does not delay the retry.
@@ -66,10 +65,10 @@ mod tests {
         let at = Instant::from_millis;
         let mut retry = EarlyRetry::new(Duration::from_secs(1));
         retry.changed_at = at(5000);
-        let start = retry.backoff_start(ErrorCode::KafkaStorageError, at(5008));
-        assert_eq!((start, retry.wait_ms_max(at(5008))), (None, i32::MAX));
-        let start = retry.backoff_start(ErrorCode::UnknownLeaderEpoch, at(5008));
-        assert_eq!((start, retry.wait_ms_max(at(5008))), (Some(at(4016)), 8));
+        let due = retry.after(ErrorCode::KafkaStorageError, at(5008));
+        assert_eq!((due, retry.wait_ms_max(at(5008))), (None, i32::MAX));
+        let due = retry.after(ErrorCode::UnknownLeaderEpoch, at(5008));
+        assert_eq!((due, retry.wait_ms_max(at(5008))), (Some(at(5016)), 8));
         assert_eq!(retry.wait_ms_max(at(5016)), i32::MAX);
     }
 }
