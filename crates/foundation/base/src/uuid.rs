@@ -1,5 +1,6 @@
 //! Kafka's `Uuid`: 16 bytes, written as URL-safe base64 without padding (22 characters).
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
@@ -8,8 +9,23 @@ use crate::Prng;
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 /// Topic ids, directory ids, incarnation ids. Ordered by its bytes.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Uuid(pub [u8; 16]);
+
+/// The derived order is the same, but it calls `memcmp` at each step of a partition lookup.
+impl Ord for Uuid {
+    #[inline]
+    fn cmp(&self, other: &Uuid) -> Ordering {
+        u128::from_be_bytes(self.0).cmp(&u128::from_be_bytes(other.0))
+    }
+}
+
+impl PartialOrd for Uuid {
+    #[inline]
+    fn partial_cmp(&self, other: &Uuid) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl Uuid {
     /// No id (also `DirectoryId.MIGRATING`).
@@ -135,6 +151,13 @@ impl FromStr for Uuid {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ids_are_ordered_by_their_bytes() {
+        let ids = [(0, 1), (0, 256), (0, !0), (1, 0), (256, 0), (!0, 0)];
+        let ids = ids.map(|(high, low)| Uuid::from_parts(high, low));
+        assert!(ids.is_sorted_by(|a, b| a < b && a.0 < b.0));
+    }
 
     #[test]
     fn text_forms_match_kafka() {
