@@ -1,6 +1,7 @@
 //! Tests that unusual requests get the same responses as from Apache Kafka 4.4.0.
 
 use milena_base::{ErrorCode, Uuid};
+use milena_connection::call;
 use milena_protocol::alter_configs_request::AlterConfigsResource;
 use milena_protocol::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
@@ -14,10 +15,11 @@ use milena_protocol::{
     DescribeTopicPartitionsRequest, FindCoordinatorRequest, ListOffsetsRequest, MetadataRequest,
     Str,
 };
+use milena_records::Codec;
 use milena_testkit::free_ports;
 
 use crate::node::Home;
-use crate::wire::Wire;
+use crate::wire::{ANSWER_WITHIN, Outcome, Wire, batch, produce};
 
 /// INVALID_REQUEST.
 const INVALID: i16 = 42;
@@ -174,4 +176,34 @@ fn a_cursor_that_stands_at_none_of_the_topics_is_refused_for_each() {
         let codes: Vec<i16> = answer.topics.iter().map(|topic| topic.error_code).collect();
         assert_eq!(codes, [INVALID; 2], "{topic_name}-{partition_index}");
     }
+}
+
+#[test]
+fn a_response_does_not_wait_for_the_rest_of_the_next_request() {
+    let home = Home::new();
+    let node = home.start();
+    let mut wire = Wire::connect(&node.address);
+    wire.create_topic("t", 1, &[]);
+    let records = batch(&[&[7; 40_000]], 1_700_000_000_000, Codec::NONE);
+    let request = produce("t", records, -1);
+    let frames = [0, 1, 2, 3, 4, 5, 6].map(|id| call::encode(&request, 9, id, None).unwrap());
+    let (stream, length) = (frames.concat(), frames[0].len());
+    // Each write ends within a request, and the last one is followed by the end of the stream.
+    let (mut sent, mut answered) = (0, 0);
+    for end in [length + 4, 3 * length + 20_000, 7 * length - 1] {
+        wire.send_raw(&stream[sent..end]);
+        sent = end;
+        if end == stream.len() - 1 {
+            wire.finish();
+        }
+        while answered < end / length {
+            let Outcome::Answered(frame) = wire.outcome(ANSWER_WITHIN) else {
+                panic!("request {answered} has no response");
+            };
+            assert_eq!(call::correlation_id(&frame), Some(answered as i32));
+            answered += 1;
+        }
+    }
+    assert!(matches!(wire.outcome(ANSWER_WITHIN), Outcome::Closed));
+    assert_eq!(Wire::connect(&node.address).log_end("t"), 6);
 }

@@ -99,7 +99,8 @@ impl Input {
             // Without room for further frames, a backlog of small requests would be read and answered one by one.
             (missing.max(1), missing + self.read_ahead_bytes)
         } else {
-            (missing, missing)
+            // The next length prefix shows whether another frame follows, which is then read with one call.
+            (missing, missing + 4)
         }
     }
 
@@ -243,7 +244,12 @@ mod tests {
 
     #[test]
     fn the_buffer_for_large_frames_does_not_outgrow_them() {
-        assert_eq!(read_backlog(10, 100_000).1, 100_004);
+        assert_eq!(read_backlog(10, 100_000).1, 100_008);
+    }
+
+    #[test]
+    fn a_backlog_of_large_frames_takes_one_read_for_each() {
+        assert_eq!(read_backlog(10, 100_000).0, 11);
     }
 
     #[test]

@@ -32,6 +32,11 @@ use crate::tls::handshake::LOGIN_MAX;
 /// A TLS handshake begins with these bytes, which would be the length of a very large request.
 const TLS_HANDSHAKE: [u8; 2] = [0x16, 0x03];
 
+/// Responses wait for at most this many further reads, each for a request of at most this size. With five requests in
+/// flight, two remain to keep the broker busy while the client handles the responses.
+const PIPELINED_READS_MAX: usize = 2;
+const PIPELINED_BYTES_MAX: usize = 128 * 1024;
+
 /// A duration longer than any node runs.
 const NEVER: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
 
@@ -144,6 +149,7 @@ impl Task {
         let mut idle = pin!(sleep(login_takes.or(idle_after).unwrap_or(NEVER)));
         loop {
             self.execute().await;
+            self.execute_pipelined(&mut reading).await?;
             if !matches!(wait, Wait::Disk(_)) {
                 wait = self.send(&writing)?;
             }
@@ -172,15 +178,13 @@ impl Task {
                     if missing == 0 && self.connection.wants_input() =>
                 {
                     let count = read?;
-                    self.peer.traffic.bytes_in.add(count as u64);
-                    self.times.has_read();
+                    self.count_read(count);
                     if count == 0 {
                         if self.is_of_quorum() {
                             return Ok(()); // the quorum must learn immediately that a node is gone
                         }
                         self.connection.end_input();
                     }
-                    self.was_used = true;
                 }
                 () = pause(muted), if muted.is_some() => {}
                 () = &mut idle => match self.served_for(idle_after) {
@@ -189,6 +193,36 @@ impl Task {
                 }
             }
         }
+    }
+
+    /// Executes the next requests if they are in the socket already, so that several responses share one write. A write
+    /// wakes the client, which can cost more than appending a small batch. This never waits for the client.
+    async fn execute_pipelined(&mut self, reading: &mut ReadHalf<'_>) -> io::Result<()> {
+        for _ in 0..PIPELINED_READS_MAX {
+            let input = &self.connection.input;
+            let is_small = (input.frame_bytes()).is_some_and(|bytes| bytes <= PIPELINED_BYTES_MAX);
+            if !is_small || self.claim.missing(input) > 0 || !self.connection.wants_input() {
+                break;
+            }
+            let count = tokio::select! {
+                biased;
+                read = read_some(reading, &mut self.tls, &mut self.connection) => read?,
+                () = std::future::ready(()) => 0,
+            };
+            // The next read reports the end of the stream again.
+            if count == 0 {
+                break;
+            }
+            self.count_read(count);
+            self.execute().await;
+        }
+        Ok(())
+    }
+
+    fn count_read(&mut self, bytes: usize) {
+        self.peer.traffic.bytes_in.add(bytes as u64);
+        self.times.has_read();
+        self.was_used = true;
     }
 
     /// Logs why the connection is closed, at most once a minute because such clients keep reconnecting.
