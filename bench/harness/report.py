@@ -1,6 +1,7 @@
 """Presents results in the terminal, and as the tables of README.md and bench/README.md."""
 
 import re
+import statistics
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -16,6 +17,7 @@ NO_RESULTS = "No results are recorded. `cargo xtask bench --suite readme` measur
 UNSTABLE = "†"
 UNSTABLE_NOTE = f"{UNSTABLE} The warm-up reached its time limit before this broker's CPU time was stable."
 STANDARD_ROUNDS = 5
+FLOOR_STEPS = ("receive", "decrypt", "checksum", "decompress", "write")
 
 
 def _is_stable(measured: dict[str, Any]) -> bool:
@@ -39,11 +41,22 @@ def _compare(brokers: dict[str, Any], metric: Metric) -> Comparison | None:
     return Comparison.of(Summary.of(others[0], metric), Summary.of(brokers["milena"], metric), metric)
 
 
+def _floor(brokers: dict[str, Any]) -> dict[str, float]:
+    """The median cost of each unavoidable step. It is empty if the row has no floor, or if a broker failed."""
+    floors = brokers.get("milena", {}).get("floors")
+    if not floors or any("error" in measured for measured in brokers.values()):
+        return {}
+    return {step: statistics.median(steps[step] for steps in floors) for step in FLOOR_STEPS}
+
+
 def terminal(row: Row, brokers: dict[str, Any], seconds: float) -> str:
     lines = [f"{row.name}: {row.title} ({seconds:.0f} s)"]
     for metric in row.metrics:
         cells = "".join(f"{name} {_cell(measured, metric, True):32}" for name, measured in brokers.items())
         lines.append(f"  {metric.title:32} {cells}{_compare(brokers, metric) or ''}".rstrip())
+    if floor := _floor(brokers):
+        steps = ", ".join(f"{step} {number(cost, 2)}" for step, cost in floor.items() if cost)
+        lines.append(f"  floor: {number(sum(floor.values()))} {row.metrics[0].unit} ({steps})")
     for name, measured in brokers.items():
         if "error" in measured:
             lines.append(f"  {name}: ERROR {measured['error']}")
@@ -99,6 +112,22 @@ def summary(rows: Sequence[Row], results: Results) -> str:
     return "\n".join([*_with_note(lines), "", *_circumstances([row for row in rows if row.headline], results)])
 
 
+def floors(rows: Sequence[Row], results: Results) -> list[str]:
+    """The table that compares both brokers with the floor, if any row has one."""
+    lines = []
+    for row in rows:
+        brokers, metric = results.rows[row.name]["brokers"], row.metrics[0]
+        if floor := _floor(brokers):
+            total = sum(floor.values())
+            summaries = (Summary.of(brokers[name], metric) for name in ("kafka", "milena"))
+            ratios = [f"{number(summary.median / total, 2)}×" if summary else "–" for summary in summaries]
+            costs = [f"{cost:.3f}" if cost else "–" for cost in (*floor.values(), total)]
+            lines.append("| " + " | ".join([f"`{row.name}`: {metric.title} ({metric.unit})", *costs, *ratios]) + " |")
+    titles = ["Measurement", *map(str.capitalize, FLOOR_STEPS), "Floor", "Apache Kafka ÷ floor", "Milena ÷ floor"]
+    header = ["", "### The machine's floor", "", "| " + " | ".join(titles) + " |", "|---" * len(titles) + "|"]
+    return header + lines if lines else []
+
+
 def details(rows: Sequence[Row], results: Results) -> str:
     lines = _circumstances(rows, results)
     lines += [limit_sentence(results.limit)] if results.limit else []
@@ -109,7 +138,7 @@ def details(rows: Sequence[Row], results: Results) -> str:
             for index, metric in enumerate(row.metrics):
                 label = f"{row.title} (`{row.name}`): {metric.title}" if index == 0 else f"… {metric.title}"
                 lines.append(_line(label, results.rows[row.name]["brokers"], metric, True))
-    return "\n".join(_with_note(lines))
+    return "\n".join(_with_note(lines) + floors(rows, results))
 
 
 def replace_generated(text: str, generated: str) -> str:

@@ -16,7 +16,7 @@ TIE = 1.05
 
 
 class Results:
-    """`rows[NAME]` has the `context` of its run, and by broker its `rounds` and `warm_up`, or an `error`."""
+    """`rows[NAME]` has the `context` of its run, and by broker its `rounds`, `warm_up` and `floors`, or an `error`."""
 
     def __init__(self, path: Path | None) -> None:
         self.path = path

@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import tempfile
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -123,6 +124,14 @@ class Session:
 
         return self.measure(work)
 
+    def floor(self, tls: bool = False) -> Figures:
+        """The CPU seconds of each step that no broker can avoid for the batches of the newest topic."""
+        segments = list(self.cluster.data(1).glob(f"{self.topics[-1]}-*/*.log"))
+        # The program holds the segments in memory, and writes them once more.
+        tools.touch_memory(2 * sum(segment.stat().st_size for segment in segments))
+        with tempfile.TemporaryDirectory(dir=self.cluster.root) as scratch:
+            return json.loads(tools.run([tools.floor(), "tls" if tls else "plain", scratch, *segments]))
+
     def timed(self, work: Callable[[], None]) -> Figures:
         """Measures the duration and the CPU time of something that the brokers do by themselves."""
 
@@ -155,5 +164,7 @@ class Row:
     rounds_max: int | None = None
     # The expected time for both brokers on two cores, including warm-up. A suite divides its time in this proportion.
     seconds: int = 30
+    # Runs after each counted round of Milena, and returns the CPU seconds of the round's unavoidable steps.
+    floor: Callable[[Session], Figures] | None = None
     # The keys of the metrics that README.md and the chart show.
     headline: tuple[str, ...] = ()

@@ -184,10 +184,15 @@ class _RowRun:
         }
         return warm.last_round_s * self.round_count
 
-    def _round(self, name: str) -> Figures:
+    def _round(self, name: str, is_counted: bool = False) -> Figures:
         session = self.sessions[name]
         prepared = len(session.topics)
         figures = self.row.round(session)
+        if is_counted and name == "milena" and self.row.floor and session.scale >= 1:
+            # In the unit of the row's first metric.
+            unit = figures[self.row.metrics[0].key] / figures["cpu"]
+            steps = {step: _rounded(seconds * unit) for step, seconds in self.row.floor(session).items()}
+            self.measured[name].setdefault("floors", []).append(steps)
         session.delete_topics(keep=prepared)
         return figures
 
@@ -196,12 +201,12 @@ class _RowRun:
         if "error" in measured:
             return
         try:
-            figures = self._round(name)
+            figures = self._round(name, is_counted=True)
         except FAILURES as error:
             measured["error"] = _describe(error)
             return
         keys = [metric.key for metric in self.row.metrics] + [key for key in ("jit_share",) if key in figures]
-        measured["rounds"].append({key: float(f"{figures[key]:.4g}") for key in keys})
+        measured["rounds"].append({key: _rounded(figures[key]) for key in keys})
 
     def _clean_up(self, name: str) -> None:
         if "error" not in self.measured[name]:
@@ -211,6 +216,10 @@ class _RowRun:
                 self.sessions[name].delete_topics()
             except FAILURES as error:
                 self.measured[name]["error"] = _describe(error)
+
+
+def _rounded(figure: float) -> float:
+    return float(f"{figure:.4g}")
 
 
 def _describe(error: Exception) -> str:

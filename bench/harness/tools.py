@@ -38,22 +38,27 @@ def load() -> Path:
 
 
 @functools.cache
-def _rust_program(name: str) -> Path:
-    target = CACHE / f"limit-{source_hash(BENCH / 'limit')}"
+def _rust_program(package: str, name: str) -> Path:
+    target = CACHE / f"{package}-{source_hash(BENCH / package)}"
     program = target / "release" / name
     if not program.exists():
-        subprocess.run(["cargo", "build", "-q", "--release", "--target-dir", target], cwd=BENCH / "limit", check=True)
+        subprocess.run(["cargo", "build", "-q", "--release", "--target-dir", target], cwd=BENCH / package, check=True)
     return program
 
 
 def probe() -> Path:
     """The latency probe."""
-    return _rust_program("probe")
+    return _rust_program("limit", "probe")
 
 
 def limit() -> Path:
     """The program that measures the machine's own costs."""
-    return _rust_program("limit")
+    return _rust_program("limit", "limit")
+
+
+def floor() -> Path:
+    """The program that measures the unavoidable work for the batches of a topic."""
+    return _rust_program("floor", "floor")
 
 
 def run(command: Sequence[object], timeout_s: float = 300) -> str:

@@ -53,7 +53,8 @@ def replay(session: Session, codec: str, records: int) -> Figures:
 def json_row(codec: str, records: int) -> Row:
     title = "200-byte JSON, " + ("uncompressed" if codec == "none" else codec)
     run = partial(replay, codec=codec, records=records)
-    return Row(f"json-{codec}", JSON, title, (CPU_PER_MILLION, RECORD_RATE), run, headline=("cpu_per_million",))
+    metrics = (CPU_PER_MILLION, RECORD_RATE)
+    return Row(f"json-{codec}", JSON, title, metrics, run, floor=Session.floor, headline=("cpu_per_million",))
 
 
 def handshakes(session: Session, resumed: bool) -> Figures:
@@ -78,9 +79,18 @@ ROWS = [
         partial(produce_small_batches, size_gb=0.25),
         # It is the first row of its cluster, so it also warms up the code that all rows share.
         seconds=75,
+        floor=Session.floor,
         headline=("cpu_per_gb",),
     ),
-    Row("produce-1k", LARGE, "Produce 1 MiB batches", PER_GB, partial(produce, size_gb=0.5), headline=("cpu_per_gb",)),
+    Row(
+        "produce-1k",
+        LARGE,
+        "Produce 1 MiB batches",
+        PER_GB,
+        partial(produce, size_gb=0.5),
+        floor=Session.floor,
+        headline=("cpu_per_gb",),
+    ),
     Row(
         "consume-1k",
         LARGE,
@@ -97,6 +107,7 @@ ROWS = [
         PER_GB,
         partial(produce, size_gb=0.4, tls=True),
         seconds=50,
+        floor=partial(Session.floor, tls=True),
         headline=("cpu_per_gb",),
     ),
     Row(

@@ -86,6 +86,17 @@ class ReportTest(unittest.TestCase):
         self.assertIn("(3 rounds) | 6.00 s (5.00–9.00) † | 2.00 s (2.00–3.00) | 3.0× |", text)
         self.assertIn(report.UNSTABLE_NOTE, text)
 
+    def test_both_brokers_are_compared_with_the_floor(self):
+        steps = dict.fromkeys(report.FLOOR_STEPS, 0)
+        floors = [{**steps, "receive": receive, "write": 1} for receive in (0.4, 0.5, 9)]
+        brokers = {"kafka": measured(6), "milena": {**measured(3), "floors": floors}}
+        results = Results(None)
+        results.rows["produce-1k"] = {"brokers": brokers}
+        rows = [row for row in catalog() if row.name == "produce-1k"]
+        self.assertIn("| 0.500 | – | – | – | 1.000 | 1.500 | 4.0× | 2.0× |", report.floors(rows, results)[-1])
+        brokers["milena"]["error"] = "lost"
+        self.assertEqual(report.floors(rows, results), [])
+
     def test_a_bar_is_marked_if_a_broker_was_not_stable(self):
         row = catalog()[0]
         for stable in (True, False):
