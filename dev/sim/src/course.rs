@@ -15,6 +15,8 @@ const LOOK_EVERY: Time = 100 * MILLI;
 const BEGINS_WITHIN: Time = 60 * SECOND;
 /// After healing, the cluster must converge within this time.
 const CONVERGES_WITHIN: Time = 90 * SECOND;
+/// With this latency, a transaction takes seconds, so the clients need about as long again to finish their work.
+const SLOW_NETWORK: Time = 20 * MILLI;
 
 impl World {
     pub fn look(&mut self) {
@@ -30,7 +32,9 @@ impl World {
             Phase::Working(since) => {
                 if self.now >= since + self.plan.heals_at() {
                     self.heal();
-                    self.phase = Phase::Converging(self.now + CONVERGES_WITHIN);
+                    let is_slow = self.plan.shape.delay >= SLOW_NETWORK;
+                    let within = CONVERGES_WITHIN * if is_slow { 2 } else { 1 };
+                    self.phase = Phase::Converging(self.now + within);
                 }
             }
             Phase::Converging(until) => self.converging(until),
