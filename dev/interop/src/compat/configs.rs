@@ -15,6 +15,8 @@ const SCOPES: &[(Scope, &str)] = &[
 const NO_EFFECT_THERE: &[&str] = &[
     "crates/server/broker/tests/it/memory.rs",
     "crates/apps/client/",
+    "crates/apps/container/",
+    "crates/cluster/controller/src/log_lines.rs",
     "crates/foundation/config/",
     "crates/cluster/zk-migration/src/properties/",
     "crates/cluster/controller/tests/transcripts/configs.txt",
