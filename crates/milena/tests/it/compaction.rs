@@ -225,6 +225,22 @@ fn the_keys_of_a_topic_rule_its_compaction_as_they_change() {
 }
 
 #[test]
+fn zero_cleaner_threads_disable_compaction() {
+    let home = home()
+        .with("log.cleaner.threads", "0")
+        .with("log.cleaner.min.cleanable.ratio", "0");
+    let node = home.start();
+    let mut wire = Wire::connect(&node.address);
+    compacted(&mut wire, "kept", &[]);
+    for _ in 0..3 {
+        round(&mut wire, "kept", 20, Some("v"));
+    }
+    std::thread::sleep(Duration::from_millis(500));
+    assert_eq!(read_all(&mut wire, "kept").len(), 60);
+    node.stop();
+}
+
+#[test]
 fn the_keys_of_the_broker_rule_the_cleaner() {
     let home = home()
         .with("log.cleaner.enable", "false")

@@ -87,7 +87,8 @@ impl Cleaner {
 
     fn new(broker: Broker, owner: Owner, pool: Arc<Pool>, prng: Prng, now: Now) -> Cleaner {
         let layers = broker.view.layers();
-        let is_enabled = layers.current().boolean("log.cleaner.enable");
+        let is_enabled = layers.current().boolean("log.cleaner.enable")
+            && layers.current().int("log.cleaner.threads") > 0;
         Cleaner {
             next_look: if is_enabled {
                 now.mono + layers.current().millis("log.cleaner.backoff.ms")

@@ -84,6 +84,9 @@ impl Threads {
         };
         if config.is_broker() {
             threads.warn_of_network(config);
+            if config.int(CLEANERS) == 0 {
+                warn!("{CLEANERS}=0 disables compaction, so compacted topics grow without limit");
+            }
         }
         threads
     }
