@@ -225,22 +225,6 @@ fn the_keys_of_a_topic_rule_its_compaction_as_they_change() {
 }
 
 #[test]
-fn zero_cleaner_threads_disable_compaction() {
-    let home = home()
-        .with("log.cleaner.threads", "0")
-        .with("log.cleaner.min.cleanable.ratio", "0");
-    let node = home.start();
-    let mut wire = Wire::connect(&node.address);
-    compacted(&mut wire, "kept", &[]);
-    for _ in 0..3 {
-        round(&mut wire, "kept", 20, Some("v"));
-    }
-    std::thread::sleep(Duration::from_millis(500));
-    assert_eq!(read_all(&mut wire, "kept").len(), 60);
-    node.stop();
-}
-
-#[test]
 fn the_keys_of_the_broker_rule_the_cleaner() {
     let home = home()
         .with("log.cleaner.enable", "false")
@@ -599,4 +583,20 @@ fn the_states_of_transactions_stay_small() {
         "compaction: {COUNT} transactions, at most {most} bytes of their states, {} in the end",
         bytes_of(&home, TRANSACTIONS)
     );
+}
+
+#[test]
+fn zero_cleaner_threads_disable_compaction() {
+    let home = home()
+        .with("log.cleaner.threads", "0")
+        .with("log.cleaner.min.cleanable.ratio", "0");
+    let node = home.start();
+    let mut wire = Wire::connect(&node.address);
+    compacted(&mut wire, "kept", &[]);
+    for _ in 0..3 {
+        round(&mut wire, "kept", 20, Some("v"));
+    }
+    std::thread::sleep(Duration::from_millis(500));
+    assert_eq!(read_all(&mut wire, "kept").len(), 60);
+    node.stop();
 }
