@@ -48,7 +48,8 @@ impl Scenes {
             ("steady", "producer_byte_rate", 100_000.0),
             ("reader", "consumer_byte_rate", 100_000.0),
             ("maker", "controller_mutation_rate", 1.0),
-            ("busy", "request_percentage", 0.001),
+            // This allows 10 µs in the ten-second window, which a single request exceeds on any machine.
+            ("busy", "request_percentage", 0.0001),
         ];
         let mut setup = self.connect("setup")?;
         create(&mut setup, TOPIC, 1, 7)?;
