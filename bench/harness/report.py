@@ -71,8 +71,7 @@ def terminal(row: Row, brokers: dict[str, Any], seconds: float) -> str:
 
 def limit_sentence(limit: dict[str, float]) -> str:
     return (
-        f"The machine itself needs {number(limit['recv+crc+write'], 2)} s of CPU to receive a GB, verify its checksum and "
-        f"write it to the page cache, and {number(limit['sendfile'], 2)} s to send one. It wakes a sleeping thread after "
+        f"The machine itself needs {number(limit['sendfile'], 2)} s of CPU to send a GB. It wakes a sleeping thread after "
         f"{number(limit['wake_us_p50'] / 1000, 2)} ms (p99: {number(limit['wake_us_p99'] / 1000, 2)} ms)."
     )
 

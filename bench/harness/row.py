@@ -127,8 +127,6 @@ class Session:
     def floor(self, tls: bool = False) -> Figures:
         """The CPU seconds of each step that no broker can avoid for the batches of the newest topic."""
         segments = list(self.cluster.data(1).glob(f"{self.topics[-1]}-*/*.log"))
-        # The program holds the segments in memory, and writes them once more.
-        tools.touch_memory(2 * sum(segment.stat().st_size for segment in segments))
         with tempfile.TemporaryDirectory(dir=self.cluster.root) as scratch:
             return json.loads(tools.run([tools.floor(), "tls" if tls else "plain", scratch, *segments]))
 

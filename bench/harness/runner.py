@@ -22,7 +22,7 @@ import secure
 from . import PROJECT, BenchError, report, rounds, tools
 from .cluster import Broker, Cluster, Setup, free_base_port
 from .results import Results
-from .row import GB, Figures, Row, Session
+from .row import Figures, Row, Session
 
 # The expected time to format and start one node of each broker.
 START_S = 8
@@ -83,7 +83,6 @@ class Runner:
 
     def _measure_limit(self) -> None:
         if self.options.scale >= 1:
-            tools.touch_memory(2 * GB)
             lines = (line.split(":") for line in tools.run([tools.limit(), 1]).splitlines())
             self.results.limit = {name: float(value.split()[0]) for name, value in lines}
             print(report.limit_sentence(self.results.limit), flush=True)

@@ -22,6 +22,7 @@ use rustix::time::{ClockId, clock_gettime};
 const LENGTH_END: usize = 12;
 const ATTRIBUTES: usize = 21;
 const RECORDS: usize = 61;
+const PASSES: usize = 4;
 const READ_BYTES: usize = 256 * 1024;
 const TLS_RECORD_BYTES: usize = 16 * 1024;
 
@@ -38,21 +39,23 @@ fn main() -> io::Result<()> {
     let segments = paths.iter().map(fs::read).collect::<io::Result<Vec<_>>>()?;
     let batches = interleaved(&segments);
     let bytes = batches.iter().map(|(_, batch)| batch.len()).sum();
-    let decrypt = if protocol == "tls" {
-        decrypt(bytes)
-    } else {
-        Duration::ZERO
-    };
+    let encrypted = if protocol == "tls" { bytes } else { 0 };
+    let (files, scratch) = (segments.len(), Path::new(scratch));
     let steps = [
-        ("receive", receive(bytes)?),
-        ("decrypt", decrypt),
-        ("checksum", checksum(&batches)?),
-        ("decompress", decompress(&batches)?),
-        ("write", write(&batches, segments.len(), scratch.as_ref())?),
+        ("receive", best(|| receive(bytes))?),
+        ("decrypt", best(|| Ok(decrypt(encrypted)))?),
+        ("checksum", best(|| checksum(&batches))?),
+        ("decompress", best(|| decompress(&batches))?),
+        ("write", best(|| write(&batches, files, scratch))?),
     ];
     let steps = steps.map(|(name, time)| format!("\"{name}\": {}", time.as_secs_f64()));
     println!("{{{}}}", steps.join(", "));
     Ok(())
+}
+
+/// The shortest of several passes. In a virtual machine, a first pass can pay for pages that the host had reclaimed.
+fn best(pass: impl Fn() -> io::Result<Duration>) -> io::Result<Duration> {
+    (0..PASSES).try_fold(Duration::MAX, |best, _| Ok(best.min(pass()?)))
 }
 
 /// Takes one batch from each segment in turn, as a producer fills its partitions.
@@ -149,7 +152,11 @@ fn decompress(batches: &[Batch<'_>]) -> io::Result<Duration> {
 
 /// The time to append each batch to a file of its segment, in the page cache.
 fn write(batches: &[Batch<'_>], segments: usize, directory: &Path) -> io::Result<Duration> {
-    let create = |index: usize| File::create_new(directory.join(index.to_string()));
+    // The files have no names, so their pages are free again for the next pass.
+    let create = |index: usize| {
+        let path = directory.join(index.to_string());
+        File::create_new(&path).and_then(|file| fs::remove_file(&path).map(|()| file))
+    };
     let mut files = (0..segments).map(create).collect::<io::Result<Vec<_>>>()?;
     time_each(batches, |segment, batch| files[segment].write_all(batch))
 }
