@@ -120,6 +120,8 @@ impl Scenes {
             Ok(bytes / 1000)
         });
         let read = measured("KB read", vec![], by_second?);
+        // How many more fetches fit into the time depends on the machine's load.
+        told.truncate(3);
         Ok(vec![read, measured("throttle times", vec![], told)])
     }
 
