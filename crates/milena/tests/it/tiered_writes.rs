@@ -127,6 +127,17 @@ fn alter(address: &str, kind: i8, key: &str, value: &str) {
     assert_eq!(result.0, 0, "{result:?}");
 }
 
+/// Disables tiering for the topic, and asks for its remote segments to be deleted.
+fn disable_with_deletion(address: &str) {
+    alter(
+        address,
+        TOPIC_CONFIG,
+        "remote.log.delete.on.disable",
+        "true",
+    );
+    alter(address, TOPIC_CONFIG, "remote.storage.enable", "false");
+}
+
 fn delete_topic(address: &str, name: &'static str) {
     let request = DeleteTopicsRequest {
         topics: vec![DeleteTopicState {
@@ -438,18 +449,7 @@ fn disabling_deletes_the_objects_also_across_a_restart() {
         "remote.storage.deletion.enable",
         "false",
     );
-    alter(
-        &node.address,
-        TOPIC_CONFIG,
-        "remote.log.delete.on.disable",
-        "true",
-    );
-    alter(
-        &node.address,
-        TOPIC_CONFIG,
-        "remote.storage.enable",
-        "false",
-    );
+    disable_with_deletion(&node.address);
     node.stop();
     let node = home.start();
     wait_for_metric(&home, "remotedeletelagsegments", 5);
@@ -593,18 +593,7 @@ fn disabling_does_not_delete_what_another_broker_uploads_later() {
         home.with(METADATA_PARTITIONS, "1")
             .with("remote.storage.deletion.enable", "false")
     });
-    alter(
-        &node.address,
-        TOPIC_CONFIG,
-        "remote.log.delete.on.disable",
-        "true",
-    );
-    alter(
-        &node.address,
-        TOPIC_CONFIG,
-        "remote.storage.enable",
-        "false",
-    );
+    disable_with_deletion(&node.address);
     wait_for_metric(&home, "remotedeletelagsegments", 5);
     let log = fs::read(home.partition_file(METADATA, ".log")).unwrap();
     let first = batches(log.into()).next().unwrap().unwrap();
