@@ -4,7 +4,7 @@ FROM rust:1.95-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends cmake && rm -rf /var/lib/apt/lists/*
 WORKDIR /source
 COPY . .
-RUN cargo rustc --release --package milena -- -C lto=fat && strip target/release/milena
+RUN cargo rustc --profile dist --package milena -- -C lto=fat && strip target/dist/milena
 
 FROM debian:bookworm-slim
 RUN apt-get update \
@@ -12,7 +12,7 @@ RUN apt-get update \
     && ln -sf bash /bin/sh \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --uid 1000 --gid 0 --no-create-home --shell /bin/bash kafka
-COPY --from=build /source/target/release/milena /usr/bin/milena
+COPY --from=build /source/target/dist/milena /usr/bin/milena
 RUN milena install-tools --image /
 ENV PATH=/opt/kafka/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin KAFKA_HOME=/opt/kafka
 # An anonymous volume survives a container's recreation only if the image declares its path. These are the four images' paths.

@@ -56,18 +56,18 @@ fn compare(arguments: &[String]) -> Result<(), String> {
     beside("bench/compare", arguments)
 }
 
-/// Runs a script against a release build.
+/// Runs a script against a build with the profile of the release files.
 fn beside(script: &str, arguments: &[String]) -> Result<(), String> {
     let root = files::root();
     let built = cargo()
-        .args(["build", "--release", "--package", "milena"])
+        .args(["build", "--profile", "dist", "--package", "milena"])
         .current_dir(&root)
         .status();
-    succeeded("cargo build --release", built)?;
+    succeeded("cargo build --profile dist", built)?;
     let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| root.join("target").into());
     let status = Command::new(root.join(script))
         .args(arguments)
-        .env("MILENA_BIN", root.join(target).join("release/milena"))
+        .env("MILENA_BIN", root.join(target).join("dist/milena"))
         .current_dir(&root)
         .status();
     succeeded(script, status)

@@ -12,11 +12,7 @@ const TARGET: &str = "aarch64-apple-darwin";
 /// The prefix of a Rust installation that has the target, if the default one does not.
 const RUST: &str = "MILENA_MACOS_RUST";
 /// The settings of `--debug`, which only shows that the binary links.
-const UNOPTIMIZED: [&str; 3] = [
-    "profile.dev.package.\"*\".opt-level=0",
-    "profile.dev.debug=false",
-    "profile.dev.strip=false",
-];
+const LINK_ONLY: [&str; 2] = ["profile.dev.debug=false", "profile.dev.strip=false"];
 /// Declares what `iana-time-zone`, a dependency of `object_store`, imports from a framework that Zig does not describe.
 const CORE_FOUNDATION: &str = "--- !tapi-tbd
 tbd-version: 4
@@ -32,7 +28,7 @@ exports:
 pub fn run(arguments: &[String]) -> Result<(), String> {
     let binary = match arguments {
         [] => binary()?,
-        [flag] if flag == "--debug" => build("debug", &UNOPTIMIZED)?,
+        [flag] if flag == "--debug" => build("debug", &LINK_ONLY)?,
         _ => return Err("[--debug]".into()),
     };
     println!("macos: {} is linked, but was not run", binary.display());
@@ -41,7 +37,7 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
 
 /// Builds the release binary. The linker signs it, so it must not be stripped afterwards.
 pub fn binary() -> Result<PathBuf, String> {
-    build("release", &["profile.release.strip=false"])
+    build("dist", &["profile.dist.strip=false"])
 }
 
 /// Fails with instructions if a compiler is missing.
@@ -67,7 +63,7 @@ fn build(profile: &str, settings: &[&str]) -> Result<PathBuf, String> {
     let mut cargo = command("cargo-zigbuild");
     cargo.args(["rustc", "--package", "milena", "--bin", "milena"]);
     cargo.args(["--target", TARGET]);
-    cargo.args((profile == "release").then_some("--release"));
+    cargo.args((profile == "dist").then_some("--profile=dist"));
     cargo.args(settings.iter().flat_map(|setting| ["--config", setting]));
     // Another compiler would replace the build scripts in the usual directory.
     let dir = target_dir().join("macos");

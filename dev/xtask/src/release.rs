@@ -119,15 +119,21 @@ impl Platform {
     pub fn binary(&self) -> Result<PathBuf, String> {
         let variable = self.target.to_uppercase().replace('-', "_");
         let mut cargo = cargo();
-        cargo.args(["rustc", "--release", "--package", "milena", "--target"]);
+        cargo.args([
+            "rustc",
+            "--profile",
+            "dist",
+            "--package",
+            "milena",
+            "--target",
+        ]);
         cargo.arg(self.target).env(
             format!("CARGO_TARGET_{variable}_LINKER"),
             format!("{}-gcc", self.gnu),
         );
         // Fat LTO takes minutes longer than the profile's thin LTO, but makes the binary an eighth smaller.
         succeed(cargo.args(["--", "-C", "lto=fat"]))?;
-        let target = files::root().join("target");
-        let built = target.join(self.target).join("release/milena");
+        let built = target_dir().join(self.target).join("dist/milena");
         self.strip(&built, built.with_extension("stripped"))
     }
 
