@@ -93,6 +93,7 @@ impl World {
                 BrokerState::Offline
             },
             capacity_bytes: None,
+            log_dirs: BTreeMap::new(),
         });
         let topics = image.topics.by_name().map(|topic| {
             let partitions = topic.partitions.iter().map(|(index, partition)| {
@@ -100,6 +101,10 @@ impl World {
                     .replicas
                     .iter()
                     .filter(|id| !partition.removing_replicas.contains(id));
+                let lagging = partition
+                    .replicas
+                    .iter()
+                    .filter(|id| !partition.isr.contains(id));
                 let bytes = self
                     .scaling
                     .bytes
@@ -108,6 +113,7 @@ impl World {
                     index: *index,
                     replicas: target.map(|id| BrokerId(*id)).collect(),
                     leader: partition.has_leader().then_some(BrokerId(partition.leader)),
+                    lagging: lagging.map(|id| BrokerId(*id)).collect(),
                     bytes: bytes.copied().unwrap_or(0),
                     is_reassigning: partition.is_reassigning(),
                 }

@@ -165,13 +165,53 @@ pub async fn move_dirs(
     client: &mut Client,
     targets: &BTreeMap<Replica, String>,
 ) -> Result<BTreeSet<Replica>, DirMoveError> {
+    let mut started = BTreeSet::new();
+    for (replica, result) in alter_dirs(client, targets).await? {
+        match result {
+            Ok(()) => drop(started.insert(replica)),
+            // The broker has not created the replica yet; the caller retries.
+            Err(error) if is_replica_missing(&error) => {}
+            Err(error) => {
+                let (broker, topic, partition) = replica;
+                return Err(DirMoveError::Refused {
+                    broker,
+                    topic,
+                    partition,
+                    error,
+                });
+            }
+        }
+    }
+    Ok(started)
+}
+
+/// Names the directories in which brokers create the replicas that they are about to get. Returns the refusals.
+pub(crate) async fn prefer_dirs(
+    client: &mut Client,
+    targets: &BTreeMap<Replica, String>,
+) -> Result<BTreeMap<Replica, Error>, Error> {
+    let results = alter_dirs(client, targets).await?.into_iter();
+    let errors = results.filter_map(|(replica, result)| Some((replica, result.err()?)));
+    Ok(errors
+        .filter(|(_, error)| !is_replica_missing(error))
+        .collect())
+}
+
+fn is_replica_missing(error: &Error) -> bool {
+    error.code() == Some(ErrorCode::ReplicaNotAvailable)
+}
+
+async fn alter_dirs(
+    client: &mut Client,
+    targets: &BTreeMap<Replica, String>,
+) -> Result<Vec<(Replica, Result<(), Error>)>, Error> {
     let mut by_broker: BTreeMap<i32, BTreeMap<&str, BTreeMap<&str, Vec<i32>>>> = BTreeMap::new();
     for ((broker, topic, partition), dir) in targets {
         let dirs = by_broker.entry(*broker).or_default();
         let topics = dirs.entry(dir).or_default();
         topics.entry(topic).or_default().push(*partition);
     }
-    let mut started = BTreeSet::new();
+    let mut results = Vec::new();
     for (broker, dirs) in by_broker {
         let dir = |(path, topics): (&str, BTreeMap<&str, Vec<i32>>)| AlterReplicaLogDir {
             path: Str::copy(path),
@@ -189,23 +229,11 @@ pub async fn move_dirs(
                     topic.topic_name.to_string(),
                     partition.partition_index,
                 );
-                if partition.error_code == ErrorCode::ReplicaNotAvailable.code() {
-                    continue; // The broker has not created the replica yet; the caller retries.
-                }
-                if let Err(error) = Error::check(partition.error_code, None) {
-                    let (broker, topic, partition) = replica;
-                    return Err(DirMoveError::Refused {
-                        broker,
-                        topic,
-                        partition,
-                        error,
-                    });
-                }
-                started.insert(replica);
+                results.push((replica, Error::check(partition.error_code, None)));
             }
         }
     }
-    Ok(started)
+    Ok(results)
 }
 
 /// Hands partitions to their preferred replicas. A partition whose preferred replica is not in sync keeps its leader.

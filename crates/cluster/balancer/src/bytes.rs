@@ -247,10 +247,10 @@ impl Pair<'_> {
         let gain = shifted.min(self.gap().checked_sub(shifted)?);
         let is_worthwhile =
             gain > (given_bytes + returned_bytes).max(self.typical_bytes) / GAIN_DIVISOR;
-        if !is_worthwhile
-            || !placement.brokers[light].has_room(shifted)
-            || !self.keeps_counts_even(exchange)
-        {
+        let fits = placement.brokers[light].can_grow_by(shifted)
+            && placement.brokers[light].dirs.fit(given_bytes)
+            && placement.brokers[heavy].dirs.fit(returned_bytes);
+        if !is_worthwhile || !fits || !self.keeps_counts_even(exchange) {
             return None;
         }
         let cost = placement.cost(given, heavy, light)

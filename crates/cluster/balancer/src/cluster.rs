@@ -1,6 +1,10 @@
 //! The planner's input: the brokers and the present assignment of replicas.
 
+use std::collections::BTreeMap;
+
 use milena_base::BrokerId;
+
+use crate::DirLoad;
 
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
@@ -18,6 +22,8 @@ pub struct Broker {
     /// The bytes that this broker's replicas may take in all, or `None` if that is unknown. The caller leaves a margin
     /// for growth, and for replicas that exist twice during a move.
     pub capacity_bytes: Option<u64>,
+    /// The directories that accept replicas, by path. If this is empty, the broker chooses the directory.
+    pub log_dirs: BTreeMap<String, DirLoad>,
 }
 
 /// Only an available broker gets new replicas. A partition with a replica on any other broker is moved only if the
@@ -44,6 +50,8 @@ pub struct Partition {
     /// The preferred leader is first. During a reassignment this is the target list.
     pub replicas: Vec<BrokerId>,
     pub leader: Option<BrokerId>,
+    /// The replicas that are not in sync.
+    pub lagging: Vec<BrokerId>,
     /// The size of one replica on local disk.
     pub bytes: u64,
     /// The planner never changes a partition that is being reassigned.

@@ -5,7 +5,7 @@
 //!
 //! 1. Every partition has its replication factor, without the brokers that are drained (`required`).
 //! 2. A partition's replicas are spread over the racks (`required`).
-//! 3. No broker holds more than its capacity (`bytes`).
+//! 3. No broker holds more than its capacity (`bytes`), and each new replica fits into a log directory (`dir_choice`).
 //! 4. Each topic's replicas, and then all replicas, are spread evenly (`counts`).
 //! 5. Each broker's bytes are within 10 % of the mean (`bytes`).
 //! 6. Preferred leaders are spread evenly (`leaders`). This copies no data.
@@ -14,12 +14,13 @@
 //! run moves nothing. Each step first tries the replicas that the plan moves anyway, because changing their
 //! destination costs nothing.
 //!
-//! [`plan_log_dirs`] evens out the log directories of one broker.
+//! [`plan_log_dirs`] empties the cordoned log directories of one broker, and evens out the others.
 #![forbid(unsafe_code)]
 
 mod bytes;
 mod cluster;
 mod counts;
+mod dir_choice;
 mod leaders;
 mod log_dirs;
 mod placement;
@@ -31,6 +32,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_base::BrokerId;
 
 pub use cluster::{Broker, BrokerState, Cluster, Partition, Topic};
+pub use dir_choice::DirLoad;
 pub use log_dirs::{DirMove, LogDir, plan_log_dirs};
 use placement::Placement;
 
@@ -43,6 +45,8 @@ pub struct Request {
     pub replication_factors: BTreeMap<String, usize>,
     /// Whether to move other replicas too. If false, only the two fields above cause moves.
     pub rebalance: bool,
+    /// Whether a partition that cannot be moved goes into [`Plan::skipped`]. If false, it makes the request impossible.
+    pub allows_skipping: bool,
 }
 
 /// The result of [`plan`].
@@ -53,6 +57,8 @@ pub struct Plan {
     pub brokers: Vec<BrokerChange>,
     /// Partitions that the request must move but that are being reassigned. Plan again when that has finished.
     pub deferred: Vec<(String, i32)>,
+    /// Partitions that the request must move but cannot, with the reason.
+    pub skipped: BTreeMap<(String, i32), Impossible>,
 }
 
 impl Plan {
@@ -71,6 +77,8 @@ pub struct Move {
     pub to: Vec<BrokerId>,
     /// The size of one replica.
     pub bytes: u64,
+    /// The directory of each new replica on a broker that has [`Broker::log_dirs`].
+    pub log_dirs: BTreeMap<BrokerId, String>,
 }
 
 impl Move {
@@ -133,7 +141,7 @@ pub enum Impossible {
 pub fn plan(cluster: &Cluster, request: &Request) -> Result<Plan, Impossible> {
     let mut placement = Placement::new(cluster, request)?;
     let before = placement.loads();
-    let deferred = required::apply_request(&mut placement, cluster, request)?;
+    let unmoved = required::apply_request(&mut placement, cluster, request)?;
     // Each step lowers its own measure and raises no earlier one, so this loop ends.
     let steps = [
         required::spread_over_racks,
@@ -161,6 +169,7 @@ pub fn plan(cluster: &Cluster, request: &Request) -> Result<Plan, Impossible> {
                 after,
             })
             .collect(),
-        deferred,
+        deferred: unmoved.deferred,
+        skipped: unmoved.skipped,
     })
 }

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use milena_base::BrokerId;
 
+use crate::dir_choice::PlacedDirs;
 use crate::replica_set::{PartitionIndex, Replica, ReplicaSet, TopicIndex};
 use crate::{BrokerState, Cluster, Impossible, Load, Move, Request};
 
@@ -15,6 +16,7 @@ pub(crate) type BrokerIndex = usize;
 pub(crate) struct PlacedBroker {
     pub rack: usize,
     pub capacity_bytes: u64,
+    pub dirs: PlacedDirs,
     pub state: BrokerState,
     pub is_drained: bool,
     pub replicas: u32,
@@ -31,6 +33,10 @@ impl PlacedBroker {
     }
 
     pub fn has_room(&self, bytes: u64) -> bool {
+        self.can_grow_by(bytes) && self.dirs.fit(bytes)
+    }
+
+    pub fn can_grow_by(&self, bytes: u64) -> bool {
         bytes == 0 || self.bytes.saturating_add(bytes) <= self.capacity_bytes
     }
 }
@@ -92,6 +98,7 @@ impl Placement {
             self.brokers.push(PlacedBroker {
                 rack: *racks.entry(&broker.rack).or_insert(next_rack),
                 capacity_bytes: broker.capacity_bytes.unwrap_or(u64::MAX),
+                dirs: PlacedDirs::new(broker.log_dirs.clone()),
                 state: broker.state,
                 is_drained: request.drain.contains(&broker.id),
                 replicas: 0,
@@ -287,6 +294,7 @@ impl Placement {
         broker.movable.insert(replica);
         if !partition.original.contains(&to) {
             broker.arrived.insert(replica);
+            broker.dirs.add(index, replica.bytes);
         }
         self.changes += 1;
     }
@@ -312,7 +320,23 @@ impl Placement {
         broker.bytes -= replica.bytes;
         broker.movable.remove(replica);
         broker.arrived.remove(replica);
+        broker.dirs.remove(index, replica.bytes);
         position
+    }
+
+    /// Gives a partition its original replicas again.
+    pub fn restore(&mut self, index: PartitionIndex) {
+        let original = self.partition(index).original.clone();
+        for broker in self.partition(index).replicas.clone() {
+            if !original.contains(&broker) {
+                self.remove(index, broker);
+            }
+        }
+        for (position, broker) in original.into_iter().enumerate() {
+            if !self.partition(index).replicas.contains(&broker) {
+                self.insert(index, position, broker);
+            }
+        }
     }
 
     pub fn loads(&self) -> Vec<Load> {
@@ -342,10 +366,14 @@ impl Placement {
                 .map(move |partition| (topic, partition))
         });
         let changed = inputs
-            .zip(&self.partitions)
-            .filter(|(_, placed)| placed.is_changed());
+            .zip(self.partitions.iter().zip(0..))
+            .filter(|(_, (placed, _))| placed.is_changed());
+        let log_dir = |broker: BrokerIndex, index| {
+            let path = self.brokers[broker].dirs.path_of(index)?;
+            Some((cluster.brokers[broker].id, path.clone()))
+        };
         changed
-            .map(|((topic, partition), placed)| Move {
+            .map(|((topic, partition), (placed, index))| Move {
                 topic: topic.name.clone(),
                 partition: partition.index,
                 from: partition.replicas.clone(),
@@ -355,6 +383,11 @@ impl Placement {
                     .map(|broker| cluster.brokers[*broker].id)
                     .collect(),
                 bytes: partition.bytes,
+                log_dirs: placed
+                    .replicas
+                    .iter()
+                    .filter_map(|broker| log_dir(*broker, index))
+                    .collect(),
             })
             .collect()
     }

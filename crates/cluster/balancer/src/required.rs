@@ -1,20 +1,28 @@
 //! The moves that durability requires: draining brokers, changing replication factors, and spreading over racks.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use crate::placement::{BrokerIndex, Placement};
 use crate::replica_set::{PartitionIndex, TopicIndex};
 use crate::{BrokerState, Cluster, Impossible, Partition, Request, Topic};
 
-/// Drains brokers and changes replication factors. Returns the partitions that a reassignment in progress holds back.
+/// The partitions that the request must move and the plan does not.
+#[derive(Debug, Default)]
+pub(crate) struct Unmoved {
+    pub deferred: Vec<(String, i32)>,
+    pub skipped: BTreeMap<(String, i32), Impossible>,
+}
+
+/// Drains brokers and changes replication factors.
 pub(crate) fn apply_request(
     placement: &mut Placement,
     cluster: &Cluster,
     request: &Request,
-) -> Result<Vec<(String, i32)>, Impossible> {
+) -> Result<Unmoved, Impossible> {
     check_factors(cluster, request)?;
     let mut work = Vec::new();
-    let mut deferred = Vec::new();
+    let mut unmoved = Unmoved::default();
     for (topic, placed) in cluster.topics.iter().zip(&placement.topics) {
         let requested = request.replication_factors.get(&topic.name).copied();
         for (partition, index) in topic.partitions.iter().zip(placed.partitions.clone()) {
@@ -27,7 +35,7 @@ pub(crate) fn apply_request(
                 continue;
             }
             if partition.is_reassigning {
-                deferred.push((topic.name.clone(), partition.index));
+                unmoved.deferred.push((topic.name.clone(), partition.index));
             } else {
                 work.push((topic, partition, index, factor));
             }
@@ -36,9 +44,16 @@ pub(crate) fn apply_request(
     // The largest go first, while the brokers still have room for them.
     work.sort_by_key(|(_, partition, ..)| Reverse(partition.bytes));
     for (topic, partition, index, factor) in work {
-        reassign(placement, topic, partition, index, factor)?;
+        match reassign(placement, topic, partition, index, factor) {
+            Err(reason) if request.allows_skipping => {
+                placement.restore(index);
+                let key = (topic.name.clone(), partition.index);
+                unmoved.skipped.insert(key, reason);
+            }
+            result => result?,
+        }
     }
-    Ok(deferred)
+    Ok(unmoved)
 }
 
 fn check_factors(cluster: &Cluster, request: &Request) -> Result<(), Impossible> {
@@ -79,7 +94,7 @@ fn reassign(
         }
     }
     while placement.partition(index).replicas.len() > factor {
-        placement.remove(index, most_dispensable(placement, index));
+        placement.remove(index, most_dispensable(placement, index, partition));
     }
     while let count = placement.partition(index).replicas.len()
         && count < factor
@@ -122,13 +137,21 @@ fn load(placement: &Placement, topic: TopicIndex, broker: BrokerIndex) -> (u32, 
     )
 }
 
-/// The replica to drop first: one that is offline, then one in a crowded rack, then the one on the busiest broker.
-fn most_dispensable(placement: &Placement, index: PartitionIndex) -> BrokerIndex {
+/// The replica to drop first: one that is offline, then one that lags, then one in a crowded rack, then the one on the
+/// busiest broker.
+fn most_dispensable(
+    placement: &Placement,
+    index: PartitionIndex,
+    input: &Partition,
+) -> BrokerIndex {
     let partition = placement.partition(index);
     let key = |broker: &BrokerIndex| {
         let is_offline = placement.brokers[*broker].state == BrokerState::Offline;
+        let mut original = partition.original.iter().zip(&input.replicas);
+        let is_lagging = original.any(|(other, id)| other == broker && input.lagging.contains(id));
         (
             is_offline,
+            is_lagging,
             placement.in_rack_of(index, *broker, None),
             load(placement, partition.topic, *broker),
         )

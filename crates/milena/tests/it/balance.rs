@@ -275,6 +275,119 @@ fn an_added_log_directory_is_filled() {
     run(&node, "balance --execute");
     assert!(second.join("a-0").exists() != second.join("b-0").exists());
     assert_eq!(planned(), 0);
+
+    let cordon = format!("cordoned.log.dirs={}", home.data().display());
+    run(
+        &node,
+        &format!(
+            "kafka-configs --alter --entity-type brokers --entity-name 1 --add-config {cordon}"
+        ),
+    );
+    until("the cordon applies", || (planned() == 1).then_some(()));
+    run(&node, "balance --execute");
+    assert!(second.join("a-0").exists() && second.join("b-0").exists());
+}
+
+#[test]
+fn a_new_replica_is_created_in_the_planned_directory() {
+    let mut homes = homes(2, &free_ports::<1>(), &[]);
+    let (first, second) = (homes[0].data(), homes[0].path().join("second"));
+    homes[0].properties.set(
+        "log.dirs",
+        format!("{},{}", first.display(), second.display()),
+    );
+    homes[0].format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
+    let nodes = start(&homes);
+    let node = &nodes[0];
+    // One directory gets the most bytes and the other the most replicas, so that the broker would choose the former.
+    for (topic, assignment) in [("a", "1"), ("large", "1"), ("b", "1"), ("moved", "2")] {
+        run(
+            node,
+            &format!("kafka-topics --create --topic {topic} --replica-assignment {assignment}"),
+        );
+        run(node, &format!("kafka-get-offsets --topic {topic}"));
+    }
+    fill(node, "large", 4);
+    let planned = &query(node, "decommission --broker 2")["moves"][0]["log_dirs"][0];
+    let dir = std::path::Path::new(planned["log_dir"].as_str().unwrap());
+    assert!(dir.join("a-0").exists() && dir.join("b-0").exists());
+    run(node, "decommission --broker 2 --execute --no-wait");
+    assert!(dir.join("moved-0").exists());
+}
+
+#[test]
+fn a_resumed_decommission_replaces_a_dead_target() {
+    let homes = homes(4, &free_ports::<1>(), &[]);
+    let mut nodes = start(&homes);
+    run(
+        &nodes[0],
+        "kafka-topics --create --topic t --replica-assignment 1:2",
+    );
+    fill(&nodes[0], "t", 4);
+    let mut command = spawn(
+        &nodes[0],
+        "decommission --broker 2 --execute --throttle 1000",
+    );
+    let moves = |node: &Node| query(node, "balance --status")["moves"].clone();
+    let target = until("the move has begun", || {
+        moves(&nodes[0])[0]["adding"][0].as_u64()
+    });
+    command.kill().unwrap();
+    command.wait().unwrap();
+    nodes.remove(target as usize - 1).kill();
+    until("the move is stalled", || {
+        moves(&nodes[0])[0]["stalled"].as_str().map(drop)
+    });
+
+    let printed = run(
+        &nodes[0],
+        "decommission --broker 2 --execute --no-wait --throttle 100000000",
+    );
+    assert!(
+        printed.contains("planned again") && printed.contains("1 move, 4.0 MiB"),
+        "{printed}"
+    );
+    let expected = if target == 3 {
+        [1, 0, 0, 1]
+    } else {
+        [1, 0, 1, 0]
+    };
+    assert_eq!(loads(&nodes[0], "replicas"), expected);
+}
+
+#[test]
+fn a_decommission_that_is_refused_after_its_start_lifts_its_cordon() {
+    let homes = homes(3, &free_ports::<1>(), &[]);
+    let nodes = start(&homes);
+    let first = &nodes[0];
+    run(
+        first,
+        "kafka-topics --create --topic t --replica-assignment 1:2",
+    );
+    // Another client's reassignment keeps the command from ending before the obstacle appears.
+    nodes[2].pause();
+    let plan = homes[0].path().join("plan.json");
+    let partitions = json!({"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [1, 2, 3]}]});
+    std::fs::write(&plan, partitions.to_string()).unwrap();
+    let reassign = format!(
+        "kafka-reassign-partitions --reassignment-json-file {}",
+        plan.display()
+    );
+    run(first, &format!("{reassign} --execute"));
+    until("broker 3 is fenced", || {
+        (query(first, "decommission --broker 3 --status")["broker"]["running"] == false)
+            .then_some(())
+    });
+    let mut command = spawn(first, "decommission --broker 2 --execute");
+    let is_cordoned =
+        || query(first, "decommission --broker 2 --status")["broker"]["cordoned"] == true;
+    until("broker 2 is cordoned", || is_cordoned().then_some(()));
+    run(first, &format!("{reassign} --cancel --preserve-throttles"));
+    assert_eq!(
+        until("the command exits", || command.try_wait().unwrap()).code(),
+        Some(1)
+    );
+    until("the cordon is lifted", || (!is_cordoned()).then_some(()));
 }
 
 #[test]

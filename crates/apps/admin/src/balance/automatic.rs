@@ -1,4 +1,4 @@
-//! `balancer.mode`: fills new brokers, replaces the replicas of a lost broker, and relieves full disks.
+//! `balancer.mode`: fills new brokers, replaces the replicas of a lost broker, and relieves full and cordoned disks.
 //!
 //! It runs as a client beside the active controller. After a failover the next controller finds the unfinished work in
 //! the cluster's marks. Its timers start again, so a failover can only delay a move.
@@ -11,9 +11,9 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use super::execution::Execution;
+use super::log_dirs::{self, capacity};
 use super::marks::{self, Marks, Owner};
-use super::proposal::capacity;
-use super::{Event, Failure, Goal, POLL_INTERVAL_MIN, State, name, propose};
+use super::{Event, Failure, Goal, POLL_INTERVAL_MIN, State, Status, name, notes, propose};
 
 /// How often a settled cluster is examined. A shorter `balancer.settle.ms` shortens it.
 const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(60);
@@ -51,6 +51,8 @@ pub trait Host {
 pub(super) enum Decision {
     Idle,
     Hold(String),
+    /// A lost broker has replicas that cannot be replaced. All others have been.
+    Unrepairable(String),
     Run(Goal),
 }
 
@@ -99,11 +101,38 @@ pub(super) fn decide(state: &State, settings: &Settings, stable_for: Duration) -
         let is_new = before.replicas * 2 < after.replicas;
         is_new || is_continuous && is_full
     });
-    if is_unfinished || is_due || goal != Goal::Balance && !proposal.is_empty() {
+    let needs_dir_move =
+        || is_continuous && log_dirs::plan(state, &[]).iter().any(|it| it.is_required);
+    let has_work = match goal {
+        Goal::Balance => is_due || needs_dir_move(),
+        _ => !proposal.is_empty(),
+    };
+    if is_unfinished || has_work {
         Decision::Run(goal)
     } else {
-        Decision::Idle
+        notes::skipped(&proposal.skipped).map_or(Decision::Idle, Decision::Unrepairable)
     }
+}
+
+/// Why a command's moves keep the balancer from acting, or `None` if they do not. A command that is still running gives
+/// up a lost target by itself, so moves that are all stalled by now belong to one that was killed or has no alternative.
+pub(super) fn reason_to_yield(
+    state: &State,
+    settings: &Settings,
+    stable_for: Duration,
+) -> Option<String> {
+    let status = Status::of(state);
+    let Some(stall) = status.describe_stall() else {
+        return Some("a command is moving replicas".into());
+    };
+    let is_abandoned = status.transfers.iter().all(|it| it.obstacle.is_some())
+        && matches!(
+            decide(state, settings, stable_for),
+            Decision::Run(Goal::Replace(_))
+        );
+    (!is_abandoned).then(|| {
+        format!("a command has stalled {stall}; resume it with --execute, or use --cancel")
+    })
 }
 
 /// Balances until the node is no longer the active controller, or until the mode is off and our moves have ended.
@@ -187,8 +216,18 @@ impl Balancer<'_> {
         if owner == Some(Owner::Command)
             || owner == Some(Owner::Cancellation) && self.execution.is_none()
         {
-            self.yield_to_command(&mut client, &state).await?;
-            return Ok(false);
+            if let Some(reason) = reason_to_yield(&state, settings, self.stable_since.elapsed()) {
+                self.log_hold(&reason);
+                self.yield_to_command(&mut client, &state).await?;
+                return Ok(false);
+            }
+            warn!("the moves of a command are stalled; automatic balancing takes them over");
+            marks::set_rates(
+                &mut client,
+                &state,
+                Some((Owner::Automatic, settings.throttle)),
+            )
+            .await?;
         }
         self.idle_command = None;
         if self.execution.is_none() {
@@ -217,11 +256,15 @@ impl Balancer<'_> {
                 marks::release(client, state).await
             }
             Decision::Hold(reason) => {
-                if self.is_news(&reason) {
-                    info!("automatic balancing is on hold: {reason}");
-                }
+                self.log_hold(&reason);
                 // The rates stay, as the sign that there is work to resume.
                 marks::update(client, state, &Marks::new(), &state.marks_in_use()).await
+            }
+            Decision::Unrepairable(message) => {
+                if self.is_news(&message) {
+                    warn!("{message}");
+                }
+                marks::release(client, state).await
             }
             Decision::Run(goal) => {
                 match goal.drained_broker() {
@@ -268,13 +311,23 @@ impl Balancer<'_> {
         }
     }
 
+    fn log_hold(&mut self, reason: &str) {
+        if self.is_news(reason) {
+            info!("automatic balancing is on hold: {reason}");
+        }
+    }
+
     fn is_news(&mut self, message: &str) -> bool {
         std::mem::replace(&mut self.last_message, message.to_owned()) != message
     }
 }
 
 fn log(event: Event) {
-    if let Event::Stalled(partition, obstacle) = event {
-        warn!("the move of {} is stalled: {obstacle}", name(&partition));
+    match event {
+        Event::Stalled(partition, obstacle) => {
+            warn!("the move of {} is stalled: {obstacle}", name(&partition))
+        }
+        Event::Note(note) => warn!("{note}"),
+        _ => {}
     }
 }

@@ -11,7 +11,7 @@ use milena_protocol::{UnregisterBrokerRequest, UnregisterControllerRequest};
 use tokio::time::Instant;
 
 use super::cancel::{Cancelled, cancel_moves};
-use super::marks::{self, DRAINING, is_draining, own_config};
+use super::marks::{DRAINING, is_draining, own_config};
 use super::{Event, Failure, Goal, OUTAGE_MAX, Proposal, State, execute, propose};
 use crate::configs::{Change, Resource, alter_one};
 use crate::controller;
@@ -198,6 +198,9 @@ pub fn check(state: &State, broker: i32, throttle: Option<u64>) -> Result<Propos
         return Err(Failure::LastBroker(broker));
     }
     let mut proposal = propose(state, &Goal::Drain(broker), throttle)?;
+    if !proposal.estimated_time.is_zero() && standing.is_running {
+        proposal.estimated_time += CONFIRMATION_TIME;
+    }
     let cordon = state
         .snapshot
         .brokers
@@ -244,6 +247,7 @@ pub async fn run(
         throttle,
         waits_for_stop,
         done: BTreeSet::new(),
+        undo: None,
         changed_at: Instant::now(),
     };
     let mut last_success = Instant::now();
@@ -252,10 +256,22 @@ pub async fn run(
             Ok(true) => return Ok(()),
             Ok(false) => last_success = Instant::now(),
             Err(failure) if failure.is_transient() && last_success.elapsed() < OUTAGE_MAX => {}
-            Err(failure) => return Err(failure),
+            Err(failure) => {
+                if failure.is_refusal() {
+                    removal.withdraw(client, &state, report).await;
+                }
+                return Err(failure);
+            }
         }
         state = state.next(client).await?;
     }
+}
+
+/// The sentence for a broker whose decommission was refused and whose cordon remains.
+pub fn cordon_remains(broker: i32) -> String {
+    format!(
+        "Broker {broker} stays cordoned. `milena decommission --broker {broker} --cancel` lifts the cordon."
+    )
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -273,6 +289,8 @@ struct Removal {
     throttle: Option<u64>,
     waits_for_stop: bool,
     done: BTreeSet<Step>,
+    /// The change that reverts the cordon, if this run has set it.
+    undo: Option<(&'static str, Change)>,
     /// When the last step that changed the cluster ended.
     changed_at: Instant,
 }
@@ -304,7 +322,7 @@ impl Removal {
                 return Err(Failure::Cancelled);
             }
             if !self.done.contains(&Step::SetCordon) {
-                cordon(client, state, broker, report).await?;
+                self.cordon(client, state, broker, report).await?;
                 return self.complete(Step::SetCordon);
             }
         }
@@ -375,29 +393,60 @@ impl Removal {
         }
         Ok(false)
     }
-}
 
-/// Without cordons, a mark at least keeps our own balancing away from the broker.
-async fn cordon(
-    client: &mut Client,
-    state: &State,
-    broker: &Broker,
-    report: &mut dyn FnMut(Event),
-) -> Result<(), Error> {
-    let resource = Resource::Broker(broker.id);
-    if state.snapshot.feature("metadata.version") >= CORDONS_SINCE {
-        alter_one(client, resource, CORDON, Change::Set("*".into())).await?;
-        report(Event::Cordoned(broker.id));
-    } else if own_config(broker, DIR_RATE).is_none() {
+    /// Without cordons, a mark at least keeps our own balancing away from the broker.
+    async fn cordon(
+        &mut self,
+        client: &mut Client,
+        state: &State,
+        broker: &Broker,
+        report: &mut dyn FnMut(Event),
+    ) -> Result<(), Error> {
+        let (key, value) = if state.snapshot.feature("metadata.version") >= CORDONS_SINCE {
+            (CORDON, "*")
+        } else if own_config(broker, DIR_RATE).is_none() {
+            (DIR_RATE, DRAINING)
+        } else {
+            return Ok(());
+        };
+        // A request that fails may still take effect, so this is recorded first.
+        let previous = own_config(broker, key).map_or(Change::Delete, |it| Change::Set(it.into()));
+        self.undo.get_or_insert((key, previous));
         alter_one(
             client,
-            resource,
-            DIR_RATE,
-            Change::Set(marks::DRAINING.into()),
+            Resource::Broker(broker.id),
+            key,
+            Change::Set(value.into()),
         )
         .await?;
+        if key == CORDON {
+            report(Event::Cordoned(broker.id));
+        }
+        Ok(())
     }
-    Ok(())
+
+    /// After a refusal, restores the cordon that this run has found, unless replicas are still leaving the broker.
+    async fn withdraw(
+        &mut self,
+        client: &mut Client,
+        state: &State,
+        report: &mut dyn FnMut(Event),
+    ) {
+        let id = self.broker;
+        let is_leaving = |state: State| state.ongoing.values().any(|it| it.removing.contains(&id));
+        if let Some((key, change)) = self.undo.take()
+            && !state.next(client).await.map_or(true, is_leaving)
+            && alter_one(client, Resource::Broker(id), key, change)
+                .await
+                .is_ok()
+        {
+            report(Event::Note(format!(
+                "The cordon of broker {id} is as it was before."
+            )));
+        } else if self.done.contains(&Step::SetCordon) || self.done.contains(&Step::SeeCordon) {
+            report(Event::Note(cordon_remains(id)));
+        }
+    }
 }
 
 async fn remove_voter(

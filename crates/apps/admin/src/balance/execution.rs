@@ -1,34 +1,32 @@
-//! Carries out a goal: starts the planned moves a few at a time, follows them, and keeps their throttles in step.
+//! Carries out a goal: starts the planned moves as others finish, follows them, and keeps their throttles in step.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use milena_balancer::{BrokerState, Move};
-use milena_base::BrokerId;
+use milena_balancer::Move;
 use milena_client::{Client, Error, Target};
 use milena_protocol::{AlterPartitionReassignmentsRequest, Request};
 use tokio::time::Instant;
 
-use super::cancel::check_revert;
+use super::admission::{Admission, Verdict};
+use super::log_dirs::{self, DirMove};
 use super::marks::{self, Marks, Owner};
-use super::proposal::{self, DirMove, Goal, propose};
+use super::proposal::{self, Goal};
 use super::status::{Obstacle, Sizes, Transfer};
-use super::{Event, Failure, OUTAGE_MAX, Progress, State, name};
+use super::{
+    Event, Failure, OUTAGE_MAX, Progress, State, futile, ids, key, name, notes, reassignment,
+};
 use crate::reassignments::{self, Reassignment};
 use crate::{Replica, TopicPartition};
 
-/// This also keeps a topic's list of throttled replicas below Kafka's limit of 32,767 characters.
-const MOVES_MAX: usize = 200;
-const COPIES_PER_BROKER_MAX: usize = 10;
-const DIR_MOVES_PER_BROKER_MAX: usize = 2;
-/// Moving the leader of an internal topic's partition also moves a coordinator, which then reloads its state.
-const INTERNAL_MOVES_MAX: usize = 5;
 /// Sizes keep changing under load, so balancing ends after this many plans even if another would move something.
 const BALANCE_PLANS_MAX: usize = 3;
 /// How many plans in a row may end without one finished move.
 const FUTILE_PLANS_MAX: usize = 10;
 /// A copy that has come no closer to its leader for this long is reported.
 const STALL_TIME: Duration = Duration::from_secs(60);
+/// A target that goes offline gets this long to restart before its moves are planned again.
+const TARGET_OUTAGE_MAX: Duration = Duration::from_secs(30);
 /// A broker's metadata can lag behind the controller's, so a move that has vanished gets this long to show its result.
 const METADATA_LAG_MAX: Duration = Duration::from_secs(10);
 
@@ -91,9 +89,9 @@ impl<T> Started<T> {
     }
 
     fn advance(&mut self, transfer: Transfer, report: &mut dyn FnMut(Event)) {
+        let left = transfer.bytes_left();
         (self.bytes, self.bytes_done, self.missing_since) =
             (transfer.bytes, transfer.bytes_done, None);
-        let left = transfer.bytes.saturating_sub(transfer.bytes_done);
         if left < self.closest.0 || transfer.obstacle.is_some() {
             self.closest = (left, Instant::now());
         }
@@ -105,6 +103,15 @@ impl<T> Started<T> {
             report(Event::Stalled(transfer.partition, obstacle));
         }
         self.reported = obstacle;
+    }
+
+    /// Whether the move waits for a broker that is offline.
+    fn is_blocked(&self) -> bool {
+        let is_blocked = matches!(
+            self.reported,
+            Some(Obstacle::TargetOffline(_) | Obstacle::NoLeader)
+        );
+        is_blocked && self.missing_since.is_none()
     }
 
     fn is_overdue(&mut self) -> bool {
@@ -131,7 +138,9 @@ pub(super) struct Execution {
     heeds_cancellation: bool,
     has_seen_cordon: bool,
     plans: usize,
-    has_planned_dirs: bool,
+    dir_plans: usize,
+    /// When the moves to offline brokers are planned again. This applies at once to those that were found at the start.
+    target_deadline: Instant,
     futile_plans: usize,
     /// Why the last move was not started.
     last_refusal: String,
@@ -154,7 +163,8 @@ impl Execution {
             heeds_cancellation: false,
             has_seen_cordon: false,
             plans: 0,
-            has_planned_dirs: false,
+            dir_plans: 0,
+            target_deadline: Instant::now(),
             futile_plans: 0,
             last_refusal: "the cluster keeps changing".into(),
             waiting_for: Vec::new(),
@@ -171,20 +181,25 @@ impl Execution {
     ) -> Result<bool, Failure> {
         self.check_cancelled(state)?;
         self.adopt(state);
-        self.abandon_moves_to_drained_broker(client, state).await?;
+        if self.cancel_futile_moves(client, state).await? {
+            return Ok(false);
+        }
         let sizes = Sizes::of(state);
         let misled = self.follow(state, &sizes, report)?;
         self.follow_dirs(state, &sizes, report)?;
+        if !self.started.values().any(Started::is_blocked) {
+            self.target_deadline = Instant::now() + TARGET_OUTAGE_MAX;
+        }
         let is_idle = self.queued.is_empty()
             && self.queued_dirs.is_empty()
-            && self.started.is_empty()
-            && self.started_dirs.is_empty();
+            && self.started.values().all(Started::is_blocked)
+            && self.started_dirs.values().all(Started::is_blocked);
         // New plans wait for the next snapshot, which shows whether this one caught a partition in mid-change.
         let is_done = is_idle && self.plan(state, report)?;
         if is_idle {
             self.throttle(client, state, Marks::new(), is_done).await?;
         } else {
-            self.start_moves(client, state).await?;
+            self.start_moves(client, state, &sizes).await?;
         }
         reassignments::elect_preferred_leaders(client, &misled).await?;
         report(Event::Progress(self.progress()));
@@ -224,31 +239,31 @@ impl Execution {
         }
     }
 
-    /// Such a move is wasted, and it never ends if the broker is dead.
-    async fn abandon_moves_to_drained_broker(
+    /// Returns whether a move was cancelled, which makes `state` outdated.
+    async fn cancel_futile_moves(
         &mut self,
         client: &mut Client,
         state: &State,
-    ) -> Result<(), Error> {
-        let Some(broker) = self.goal.drained_broker() else {
-            return Ok(());
-        };
-        self.started_dirs.retain(|replica, _| replica.0 != broker);
-        let wasted = self
-            .started
-            .iter()
-            .filter(|(_, started)| started.destination.adding.contains(&broker))
-            .filter(|(key, started)| check_revert(state, key, &started.destination.adding).is_ok());
-        let targets: BTreeMap<_, _> = wasted
-            .map(|(partition, _)| (partition.clone(), None))
-            .collect();
-        if !targets.is_empty() {
-            let refused = reassignments::alter(client, &targets, true).await?;
-            self.started.retain(|partition, _| {
-                !targets.contains_key(partition) || refused.contains_key(partition)
-            });
+    ) -> Result<bool, Failure> {
+        let drained = self.goal.drained_broker();
+        self.started_dirs
+            .retain(|replica, _| Some(replica.0) != drained);
+        let mut keys = futile::to_drained_broker(state, &self.goal, self.started.keys());
+        if Instant::now() >= self.target_deadline {
+            keys.extend(futile::to_offline_broker(
+                state,
+                &self.goal,
+                self.started.keys(),
+            )?);
         }
-        Ok(())
+        if keys.is_empty() {
+            return Ok(false);
+        }
+        let targets = keys.iter().map(|key| (key.clone(), None)).collect();
+        let refused = reassignments::alter(client, &targets, true).await?;
+        keys.retain(|key| !refused.contains_key(key));
+        self.started.retain(|key, _| !keys.contains(key));
+        Ok(!keys.is_empty())
     }
 
     /// Updates the started reassignments. Returns the finished partitions that their preferred replica does not lead.
@@ -338,35 +353,79 @@ impl Execution {
         self.futile_plans = 0;
     }
 
-    /// Fills the queues, and returns whether nothing is left to do.
+    /// Fills the queues, and returns whether nothing is left to do. The only moves in progress are blocked ones.
     fn plan(&mut self, state: &State, report: &mut dyn FnMut(Event)) -> Result<bool, Failure> {
-        let proposal = propose(state, &self.goal, Some(self.rate))?;
+        let is_repair = matches!(self.goal, Goal::Replace(_));
+        let is_waiting = self.waits_for_blocked_move();
+        // What is impossible now may be possible when the broker that blocks a move has returned.
+        let plan = proposal::plan(state, &self.goal, is_repair || is_waiting)?;
         let may_plan =
             self.goal != Goal::Balance || self.plans < BALANCE_PLANS_MAX || self.futile_plans > 0;
-        if !proposal.moves.is_empty() && may_plan {
+        if !plan.moves.is_empty() && may_plan {
             if self.futile_plans >= FUTILE_PLANS_MAX {
                 return Err(Failure::NoProgress(self.last_refusal.clone()));
             }
+            let warnings = [
+                notes::shared_racks(state, &plan.moves),
+                notes::skipped(&plan.skipped).filter(|_| is_repair),
+            ];
+            warnings
+                .into_iter()
+                .flatten()
+                .map(Event::Note)
+                .for_each(report);
             self.plans += 1;
             self.futile_plans += 1;
-            self.queued = proposal.moves.into();
+            self.queued = plan.moves.into();
             return Ok(false);
         }
-        if !proposal.dir_moves.is_empty() && !self.has_planned_dirs {
-            self.has_planned_dirs = true;
-            self.queued_dirs = proposal.dir_moves.into();
+        if self.goal == Goal::Balance && !self.plan_dirs(state)? {
             return Ok(false);
         }
-        let waiting_for = match self.goal {
+        self.wait_for_other_clients(state, plan.deferred, report);
+        Ok(self.waiting_for.is_empty() && (is_repair || !is_waiting))
+    }
+
+    fn waits_for_blocked_move(&self) -> bool {
+        let mut started = self.started.iter();
+        started.any(|(key, started)| self.goal.concerns(key, &started.destination))
+            || self.goal == Goal::Balance && !self.started_dirs.is_empty()
+    }
+
+    /// Fills the queue of moves between directories, and returns whether none is needed.
+    fn plan_dirs(&mut self, state: &State) -> Result<bool, Failure> {
+        let mut moves = log_dirs::plan(state, &[]);
+        moves.retain(|moved| self.dir_plans == 0 || moved.is_required);
+        if !moves.is_empty() && self.dir_plans < BALANCE_PLANS_MAX {
+            self.dir_plans += 1;
+            self.queued_dirs = moves.into();
+            return Ok(false);
+        }
+        match log_dirs::cordoned_in_use(state).next() {
+            Some((broker, path)) if !self.waits_for_blocked_move() => Err(Failure::DirNotEmptied {
+                broker,
+                path: path.to_owned(),
+            }),
+            _ => Ok(true),
+        }
+    }
+
+    fn wait_for_other_clients(
+        &mut self,
+        state: &State,
+        deferred: Vec<TopicPartition>,
+        report: &mut dyn FnMut(Event),
+    ) {
+        let mut waiting_for = match self.goal {
             // This includes replicas that another client is moving away.
-            Goal::Drain(broker) => state.partitions_on(broker).collect(),
-            _ => proposal.deferred,
+            Goal::Drain(broker) if self.started.is_empty() => state.partitions_on(broker).collect(),
+            _ => deferred,
         };
+        waiting_for.retain(|key| !self.started.contains_key(key));
         if !waiting_for.is_empty() && waiting_for != self.waiting_for {
             report(Event::WaitingFor(waiting_for.clone()));
         }
         self.waiting_for = waiting_for;
-        Ok(self.waiting_for.is_empty())
     }
 
     /// Writes the marks of the moves in progress and of `starting`, and sets or removes the rates.
@@ -390,7 +449,7 @@ impl Execution {
                 .keys()
                 .filter_map(|replica| state.mark_for_dir_move(replica)),
         );
-        if is_done {
+        if is_done && self.started.is_empty() {
             if self.has_set_rates || state.our_rate().is_some() {
                 marks::set_rates(client, state, None).await?;
             }
@@ -405,19 +464,14 @@ impl Execution {
         Ok(())
     }
 
-    async fn start_moves(&mut self, client: &mut Client, state: &State) -> Result<(), Failure> {
-        let is_in_doubt = self
-            .started
-            .values()
-            .any(|started| started.missing_since.is_some());
-        let (moves, dir_moves) = (
-            if is_in_doubt {
-                Vec::new()
-            } else {
-                self.select(state)
-            },
-            self.select_dirs(state),
-        );
+    async fn start_moves(
+        &mut self,
+        client: &mut Client,
+        state: &State,
+        sizes: &Sizes<'_>,
+    ) -> Result<(), Failure> {
+        let (mut moves, dir_moves) = self.select(state, sizes);
+        self.name_log_dirs(client, &mut moves).await?;
         let mut starting = Marks::new();
         // A new order of the same replicas takes effect at once, and copies nothing.
         for moved in moves
@@ -433,26 +487,7 @@ impl Execution {
         );
         self.throttle(client, state, starting, false).await?;
         if !moves.is_empty() {
-            // The controller then rejects a plan that was made while a partition had its old and its new replicas.
-            let connection = client.connection(Target::Controller).await?;
-            let can_guard =
-                connection.version(AlterPartitionReassignmentsRequest::API_KEY) >= Some(1);
-            let changes_factor = matches!(self.goal, Goal::ReplicationFactor { .. });
-            let targets = moves
-                .iter()
-                .map(|moved| (key(moved), Some(ids(&moved.to))))
-                .collect();
-            let mut refused =
-                reassignments::alter(client, &targets, changes_factor || !can_guard).await?;
-            for moved in moves {
-                match refused.remove(&key(&moved)) {
-                    Some(error) => self.last_refusal = format!("{}: {error}", name(&key(&moved))),
-                    None => drop(self.started.insert(
-                        key(&moved),
-                        Started::new(reassignment(&moved), moved.bytes_copied()),
-                    )),
-                }
-            }
+            self.reassign(client, moves).await?;
         }
         let targets = dir_moves
             .iter()
@@ -469,78 +504,90 @@ impl Execution {
         Ok(())
     }
 
-    /// Takes the moves from the queue that can start now. It drops those that the cluster has outdated; the next plan
-    /// replaces them.
-    fn select(&mut self, state: &State) -> Vec<Move> {
-        let is_internal = |topic: &str| {
-            state
-                .snapshot
-                .topics
-                .get(topic)
-                .is_some_and(|topic| topic.is_internal)
-        };
-        let mut internal = self
-            .started
-            .keys()
-            .filter(|(topic, _)| is_internal(topic))
-            .count();
-        let mut incoming: BTreeMap<i32, (usize, u64)> = BTreeMap::new();
-        for started in self.started.values() {
-            for broker in &started.destination.adding {
-                let (copies, bytes) = incoming.entry(*broker).or_default();
-                (*copies, *bytes) = (
-                    *copies + 1,
-                    *bytes + started.bytes.saturating_sub(started.bytes_done),
-                );
-            }
+    /// Names the directory of each new replica to its broker, and drops the moves whose directory is refused.
+    async fn name_log_dirs(
+        &mut self,
+        client: &mut Client,
+        moves: &mut Vec<Move>,
+    ) -> Result<(), Error> {
+        let targets = moves.iter().flat_map(|moved| {
+            let dirs = moved.log_dirs.iter();
+            dirs.map(|(id, path)| ((id.0, moved.topic.clone(), moved.partition), path.clone()))
+        });
+        let mut refused = BTreeSet::new();
+        for ((broker, topic, index), error) in
+            reassignments::prefer_dirs(client, &targets.collect()).await?
+        {
+            let key = (topic, index);
+            self.last_refusal = format!(
+                "broker {broker} refused the directory for {}: {error}",
+                name(&key)
+            );
+            refused.insert(key);
         }
-        let mut selected = Vec::new();
-        for moved in std::mem::take(&mut self.queued) {
-            let load = |broker: BrokerId| incoming.get(&broker.0).copied().unwrap_or_default();
-            let lacks_space = moved
-                .added()
-                .find(|id| free_bytes(state, id.0) < load(*id).1 + moved.bytes);
-            let must_wait = self.started.len() + selected.len() >= MOVES_MAX
-                || is_internal(&moved.topic) && internal >= INTERNAL_MOVES_MAX
-                || moved
-                    .added()
-                    .any(|broker| load(broker).0 >= COPIES_PER_BROKER_MAX)
-                || lacks_space.is_some() && !(self.started.is_empty() && selected.is_empty());
-            if must_wait {
-                self.queued.push_back(moved);
-            } else if let Some(broker) = lacks_space {
-                self.last_refusal =
-                    format!("broker {} has no room for {}", broker.0, name(&key(&moved)));
-            } else if is_current(state, &moved) {
-                internal += usize::from(is_internal(&moved.topic));
-                for broker in moved.added() {
-                    let (copies, bytes) = incoming.entry(broker.0).or_default();
-                    (*copies, *bytes) = (*copies + 1, *bytes + moved.bytes);
-                }
-                selected.push(moved);
-            }
-        }
-        selected
+        moves.retain(|moved| !refused.contains(&key(moved)));
+        Ok(())
     }
 
-    fn select_dirs(&mut self, state: &State) -> Vec<DirMove> {
-        let mut selected: Vec<DirMove> = Vec::new();
-        for moved in std::mem::take(&mut self.queued_dirs) {
-            let (broker, topic, index) = &moved.replica;
-            let running = self
-                .started_dirs
-                .keys()
-                .chain(selected.iter().map(|moved| &moved.replica));
-            if running.filter(|replica| replica.0 == *broker).count() >= DIR_MOVES_PER_BROKER_MAX {
-                self.queued_dirs.push_back(moved);
-            } else if state.snapshot.is_live(*broker)
-                && !state.ongoing.contains_key(&(topic.clone(), *index))
-                && !has_future_copy(state, &moved.replica)
-            {
-                selected.push(moved);
+    async fn reassign(&mut self, client: &mut Client, moves: Vec<Move>) -> Result<(), Error> {
+        // The controller then rejects a plan that was made while a partition had its old and its new replicas.
+        let connection = client.connection(Target::Controller).await?;
+        let can_guard = connection.version(AlterPartitionReassignmentsRequest::API_KEY) >= Some(1);
+        let changes_factor = matches!(self.goal, Goal::ReplicationFactor { .. });
+        let targets = moves
+            .iter()
+            .map(|moved| (key(moved), Some(ids(&moved.to))))
+            .collect();
+        let mut refused =
+            reassignments::alter(client, &targets, changes_factor || !can_guard).await?;
+        for moved in moves {
+            match refused.remove(&key(&moved)) {
+                Some(error) => self.last_refusal = format!("{}: {error}", name(&key(&moved))),
+                None => drop(self.started.insert(
+                    key(&moved),
+                    Started::new(reassignment(&moved), moved.bytes_copied()),
+                )),
             }
         }
-        selected
+        Ok(())
+    }
+
+    /// Takes the moves that can start now from the queues.
+    fn select(&mut self, state: &State, sizes: &Sizes) -> (Vec<Move>, Vec<DirMove>) {
+        let mut admission = Admission::new(state, sizes, self.rate);
+        for (key, ongoing) in self
+            .started
+            .keys()
+            .filter_map(|key| state.ongoing.get_key_value(key))
+        {
+            admission.count(sizes, key, ongoing);
+        }
+        for (replica, started) in &self.started_dirs {
+            admission.count_dir_move(replica.0, &sizes.dir_move(replica, &started.destination));
+        }
+        let mut moves = Vec::new();
+        if !self.may_be_overridden(state) {
+            moves = take_admitted(&mut self.queued, &mut self.last_refusal, |it| {
+                admission.admit(it)
+            });
+        }
+        let admit = |moved: &DirMove| admission.admit_dir_move(moved);
+        (
+            moves,
+            take_admitted(&mut self.queued_dirs, &mut self.last_refusal, admit),
+        )
+    }
+
+    /// Whether a move has ended without its new replicas. Either the metadata lags, or another client cancelled it.
+    fn may_be_overridden(&self, state: &State) -> bool {
+        self.started.iter().any(|(key, started)| {
+            let replicas = state
+                .snapshot
+                .partition(key)
+                .map(|partition| &partition.replicas);
+            let is_added = |id| replicas.is_some_and(|replicas| replicas.contains(id));
+            started.missing_since.is_some() && !started.destination.adding.iter().all(is_added)
+        })
     }
 
     fn progress(&self) -> Progress {
@@ -574,65 +621,20 @@ impl Execution {
     }
 }
 
-fn key(moved: &Move) -> TopicPartition {
-    (moved.topic.clone(), moved.partition)
-}
-
-fn ids(brokers: &[BrokerId]) -> Vec<i32> {
-    brokers.iter().map(|id| id.0).collect()
-}
-
-/// The reassignment as the controller will list it.
-fn reassignment(moved: &Move) -> Reassignment {
-    let removing: Vec<i32> = moved
-        .from
-        .iter()
-        .filter(|id| !moved.to.contains(id))
-        .map(|id| id.0)
-        .collect();
-    Reassignment {
-        replicas: [ids(&moved.to), removing.clone()].concat(),
-        adding: moved.added().map(|id| id.0).collect(),
-        removing,
+/// Removes and returns the moves that can start, and drops those that never can. The next plan replaces them.
+fn take_admitted<T>(
+    queue: &mut VecDeque<T>,
+    last_refusal: &mut String,
+    mut admit: impl FnMut(&T) -> Verdict,
+) -> Vec<T> {
+    let mut admitted = Vec::new();
+    for moved in std::mem::take(queue) {
+        match admit(&moved) {
+            Verdict::Start => admitted.push(moved),
+            Verdict::Wait => queue.push_back(moved),
+            Verdict::Outdated => {}
+            Verdict::Refused(reason) => *last_refusal = reason,
+        }
     }
-}
-
-/// Whether a replica is moving between log directories. Another request would replace that move.
-pub(super) fn has_future_copy(state: &State, replica: &Replica) -> bool {
-    let broker = state.snapshot.brokers.get(&replica.0);
-    let dirs = broker.and_then(|broker| broker.log_dirs.as_ref().ok());
-    let mut stored = dirs.into_iter().flatten().flat_map(|dir| &dir.replicas);
-    stored.any(|copy| {
-        copy.is_future && copy.partition.0 == replica.1 && copy.partition.1 == replica.2
-    })
-}
-
-/// The free space of a broker, or the maximum if it is unknown.
-fn free_bytes(state: &State, broker: i32) -> u64 {
-    let dirs = state
-        .snapshot
-        .brokers
-        .get(&broker)
-        .into_iter()
-        .flat_map(proposal::usable_dirs);
-    dirs.map(|dir| dir.usable_bytes.unwrap_or(u64::MAX))
-        .reduce(u64::saturating_add)
-        .unwrap_or(u64::MAX)
-}
-
-/// Whether the assumptions of a planned move still hold.
-pub(super) fn is_current(state: &State, moved: &Move) -> bool {
-    let partition = state.snapshot.partition(&key(moved));
-    let state_of = |id: BrokerId| proposal::broker_state(state, id.0);
-    partition.is_some_and(|partition| {
-        partition.replicas == ids(&moved.from) && partition.leader.is_some()
-    }) && !state.ongoing.contains_key(&key(moved))
-        && moved
-            .added()
-            .all(|id| state_of(id) == BrokerState::Available)
-        && moved
-            .to
-            .iter()
-            .all(|id| state_of(*id) != BrokerState::Cordoned)
-        && proposal::check_in_sync(state, moved).is_ok()
+    admitted
 }

@@ -32,6 +32,8 @@ use crate::{Replica, TopicPartition};
 const RATES: [&str; 3] = [LEADER_RATE, FOLLOWER_RATE, DIR_RATE];
 const LISTS: [&str; 2] = [LEADER_REPLICAS, FOLLOWER_REPLICAS];
 pub(super) const DRAINING: &str = "09223372036854775807";
+/// Kafka limits a config's value to 32,767 characters. The rest is for the marks of the last move that is admitted.
+const LIST_CHARS_MAX: usize = 30_000;
 const VERSION: usize = 1;
 const ZEROS_PER_VERSION: usize = 3;
 
@@ -146,6 +148,18 @@ impl State {
     /// Whether moves of this topic can be recognized as ours.
     pub(super) fn can_mark(&self, topic: &str) -> bool {
         LISTS.iter().any(|key| self.accepts_marks(topic, key))
+    }
+
+    /// How long our marks in one of a topic's lists may become beside the operator's entries.
+    pub(super) fn mark_chars_max(&self, topic: &str) -> usize {
+        let operators = LISTS.map(|key| {
+            let items = self.throttled_replicas(topic, key);
+            let foreign = items.filter(|item| Mark::parse(topic, key, item).is_none());
+            foreign.map(|item| item.len() + 1).sum::<usize>()
+        });
+        LIST_CHARS_MAX
+            .saturating_sub(operators[0].max(operators[1]))
+            .max(1)
     }
 
     fn marks_in(&self, topic: &str) -> impl Iterator<Item = Mark> {
@@ -276,6 +290,18 @@ impl State {
             .filter(|value| parse_rate(value).is_none())
     }
 
+    /// The rate that applies to a broker if we set `ours`.
+    pub(super) fn effective_rate(&self, broker: i32, key: &str, ours: u64) -> u64 {
+        let own = self
+            .snapshot
+            .brokers
+            .get(&broker)
+            .and_then(|broker| own_config(broker, key));
+        let set = own.or(self.operators_rate(key));
+        set.and_then(|rate| rate.trim().parse().ok())
+            .unwrap_or(ours)
+    }
+
     /// The rate keys that we may set and delete.
     pub(super) fn free_rates(&self) -> impl Iterator<Item = &'static str> {
         RATES
@@ -288,6 +314,14 @@ impl State {
         self.free_rates()
             .any(|key| self.default_rate(key).is_none())
     }
+}
+
+/// The characters that a reassignment's marks add to the longer of its topic's two lists, with their commas.
+pub(super) fn chars(partition: i32, reassignment: &Reassignment) -> usize {
+    let replicas = reassignment.replicas.iter();
+    replicas
+        .map(|broker| format!("0{partition}:{broker},").len())
+        .sum()
 }
 
 fn parse_rate(value: &str) -> Option<(Owner, u64)> {

@@ -5,12 +5,18 @@
 //!
 //! Start at [`propose`] and [`execute`].
 
+mod admission;
 pub mod automatic;
 mod cancel;
 pub mod decommission;
+mod estimate;
 mod execution;
+mod futile;
+mod log_dirs;
 mod marks;
+mod notes;
 mod proposal;
+mod space;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -19,17 +25,18 @@ use std::time::Duration;
 
 use milena_balancer::Impossible;
 pub use milena_balancer::{BrokerChange, Load, Move};
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_client::{Client, Error};
 use tokio::time::{Instant, sleep};
 
 pub use cancel::{Cancelled, cancel};
 pub use execution::execute;
+pub use log_dirs::DirMove;
 pub use marks::{is_draining, is_our_rate};
-pub use proposal::{DirMove, Goal, Proposal, propose};
+pub use proposal::{Goal, Proposal, propose};
 pub use status::{Obstacle, Status, Transfer};
 
-use crate::reassignments::{DirMoveError, Reassignments};
+use crate::reassignments::{DirMoveError, Reassignment, Reassignments};
 use crate::{Snapshot, TopicPartition};
 
 /// The replication throttle of each broker if none is given, in bytes per second.
@@ -60,6 +67,10 @@ pub enum Failure {
     },
     #[error("the moves cannot be started: {0}")]
     NoProgress(String),
+    #[error(
+        "the cordoned directory {path} of broker {broker} still has replicas, which fit nowhere else or are being moved by another client"
+    )]
+    DirNotEmptied { broker: i32, path: String },
     #[error("the operation was cancelled")]
     Cancelled,
     #[error("another client cancelled or changed the move of {0}")]
@@ -105,6 +116,19 @@ impl Failure {
             }
             _ => false,
         }
+    }
+
+    /// Whether the cluster's state rules the request out.
+    fn is_refusal(&self) -> bool {
+        !matches!(
+            self,
+            Failure::Request(_)
+                | Failure::DirMove(_)
+                | Failure::Incomplete { .. }
+                | Failure::Cancelled
+                | Failure::Overridden(_)
+                | Failure::Rejoined(_)
+        )
     }
 
     fn incomplete(what: impl Into<String>, error: &Error) -> Failure {
@@ -199,10 +223,20 @@ impl State {
         }
     }
 
-    /// Waits and fetches the state again. The pause grows with the cluster, so that polling does not load it.
+    /// The pause between two snapshots grows with the cluster, so that polling does not load it.
+    fn poll_interval(&self) -> Duration {
+        (self.cost * 2).max(POLL_INTERVAL_MIN)
+    }
+
+    /// Waits and fetches the state again.
     async fn next(&self, client: &mut Client) -> Result<State, Failure> {
-        sleep((self.cost * 2).max(POLL_INTERVAL_MIN)).await;
+        sleep(self.poll_interval()).await;
         State::fetch_within(client, OUTAGE_MAX).await
+    }
+
+    fn is_internal(&self, topic: &str) -> bool {
+        let topic = self.snapshot.topics.get(topic);
+        topic.is_some_and(|topic| topic.is_internal)
     }
 
     /// The partitions that have a replica on a broker, including replicas that are being added or removed.
@@ -217,4 +251,27 @@ impl State {
 /// A partition as Kafka prints it.
 pub fn name((topic, index): &TopicPartition) -> String {
     format!("{topic}-{index}")
+}
+
+fn key(moved: &Move) -> TopicPartition {
+    (moved.topic.clone(), moved.partition)
+}
+
+fn ids(brokers: &[BrokerId]) -> Vec<i32> {
+    brokers.iter().map(|id| id.0).collect()
+}
+
+/// The reassignment as the controller will list it.
+fn reassignment(moved: &Move) -> Reassignment {
+    let removing: Vec<i32> = moved
+        .from
+        .iter()
+        .filter(|id| !moved.to.contains(id))
+        .map(|id| id.0)
+        .collect();
+    Reassignment {
+        replicas: [ids(&moved.to), removing.clone()].concat(),
+        adding: moved.added().map(|id| id.0).collect(),
+        removing,
+    }
 }

@@ -3,21 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_balancer::{self as planner, BrokerChange, BrokerState, Move, Request};
+use milena_balancer::{
+    self as planner, BrokerChange, BrokerState, Impossible, Move, Plan, Request,
+};
 use milena_base::BrokerId;
 
-use super::marks::{self, is_draining};
-use super::{DEFAULT_THROTTLE, Failure, State, name};
-use crate::snapshot::{Broker, LogDir, StoredReplica};
-use crate::throttles::{DIR_RATE, FOLLOWER_RATE, LEADER_RATE};
-use crate::{Replica, TopicPartition};
-
-/// Replicas may fill this share of the space that they can use. The rest is for growth, and for copies during moves.
-const FILL_PERCENT_MAX: u64 = 80;
+use super::log_dirs::{self, DirMove, capacity, usable_dirs};
+use super::marks::is_draining;
+use super::status::{Status, Transfer};
+use super::{DEFAULT_THROTTLE, Failure, State, estimate, futile, name, notes};
+use crate::TopicPartition;
+use crate::reassignments::Reassignment;
+use crate::throttles::FOLLOWER_RATE;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Goal {
-    /// Evens out the brokers and their log directories.
+    /// Evens out the brokers and their log directories, and empties cordoned directories.
     Balance,
     ReplicationFactor {
         topic: String,
@@ -25,7 +26,7 @@ pub enum Goal {
     },
     /// Moves every replica off a broker.
     Drain(i32),
-    /// Replaces the replicas of a lost broker, except those that have no leader to copy from.
+    /// Replaces the replicas of a lost broker, except those that cannot be replaced.
     Replace(i32),
 }
 
@@ -36,14 +37,15 @@ impl Goal {
             Goal::Balance | Goal::ReplicationFactor { .. } => None,
         }
     }
-}
 
-/// Moves a replica to another log directory of its broker.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DirMove {
-    pub replica: Replica,
-    pub to: String,
-    pub bytes: u64,
+    /// Whether the goal depends on the result of a reassignment.
+    pub(super) fn concerns(&self, key: &TopicPartition, reassignment: &Reassignment) -> bool {
+        match self {
+            Goal::Balance => true,
+            Goal::ReplicationFactor { topic, .. } => *topic == key.0,
+            Goal::Drain(broker) | Goal::Replace(broker) => reassignment.replicas.contains(broker),
+        }
+    }
 }
 
 /// What a goal requires in the present state.
@@ -52,14 +54,18 @@ pub struct Proposal {
     pub moves: Vec<Move>,
     /// Only for brokers that `moves` does not change. The others are evened out after those moves.
     pub dir_moves: Vec<DirMove>,
+    /// Our moves that have started and continue.
+    pub in_progress: Vec<Transfer>,
     pub brokers: Vec<BrokerChange>,
-    /// Partitions that the goal must move when their present reassignment has ended.
+    /// Partitions that the goal must move when another client's reassignment has ended.
     pub deferred: Vec<TopicPartition>,
+    /// Partitions that [`Goal::Replace`] cannot repair.
+    pub skipped: BTreeMap<TopicPartition, Impossible>,
     /// The rate that will apply, in bytes per second.
     pub throttle: u64,
-    /// How long the busiest broker copies at that rate. Records that arrive meanwhile add to it.
+    /// How long the moves take at that rate. Records that arrive meanwhile add to it.
     pub estimated_time: Duration,
-    /// Sentences about brokers that are excluded and throttles that take precedence.
+    /// Sentences about brokers that are excluded, racks, and throttles that take precedence.
     pub notes: Vec<String>,
 }
 
@@ -69,6 +75,15 @@ impl Proposal {
         between_brokers + self.dir_moves.iter().map(|moved| moved.bytes).sum::<u64>()
     }
 
+    /// The sentence that stands in place of a list of moves if [`Proposal::is_empty`].
+    pub fn describe_empty(&self) -> &'static str {
+        if self.in_progress.is_empty() && self.deferred.is_empty() {
+            "Nothing needs to move."
+        } else {
+            "No further move can start until those in progress have ended."
+        }
+    }
+
     pub fn is_empty(&self) -> bool {
         self.moves.is_empty() && self.dir_moves.is_empty()
     }
@@ -76,18 +91,46 @@ impl Proposal {
 
 /// Plans the moves for a goal, or names what makes it impossible. It changes nothing.
 pub fn propose(state: &State, goal: &Goal, throttle: Option<u64>) -> Result<Proposal, Failure> {
-    let mut request = Request::default();
+    let ours = state.our_reassignments();
+    let mut cancelled = futile::to_drained_broker(state, goal, ours.keys().copied());
+    cancelled.extend(futile::to_offline_broker(
+        state,
+        goal,
+        ours.keys().copied(),
+    )?);
+    let state = &*futile::reverted(state, &cancelled);
+    let plan = plan(state, goal, matches!(goal, Goal::Replace(_)))?;
+    let operators = state
+        .operators_rate(FOLLOWER_RATE)
+        .and_then(|rate| rate.trim().parse().ok());
+    let mut proposal = Proposal {
+        dir_moves: match goal {
+            Goal::Balance => log_dirs::plan(state, &plan.moves),
+            _ => Vec::new(),
+        },
+        in_progress: Status::of(state).transfers,
+        notes: notes::all(state, goal, &plan, &cancelled),
+        moves: plan.moves,
+        brokers: plan.brokers,
+        deferred: plan.deferred,
+        skipped: plan.skipped,
+        throttle: operators.unwrap_or(rate(state, throttle)),
+        estimated_time: Duration::ZERO,
+    };
+    proposal.deferred.retain(|key| !ours.contains_key(key));
+    proposal.estimated_time = estimate::time(state, &proposal);
+    Ok(proposal)
+}
+
+/// Plans the moves between brokers.
+pub(super) fn plan(state: &State, goal: &Goal, allows_skipping: bool) -> Result<Plan, Failure> {
+    let mut request = Request {
+        allows_skipping,
+        ..Request::default()
+    };
     match goal {
         Goal::Balance => {
-            // Without the sizes and cordons of every running broker, the plan could make the cluster less even.
-            for broker in state.snapshot.live_brokers() {
-                if let Err(error) = &broker.log_dirs {
-                    return Err(Failure::incomplete(
-                        format!("the log directories of broker {}", broker.id),
-                        error,
-                    ));
-                }
-            }
+            check_log_dirs_are_known(state)?;
             request.rebalance = true;
         }
         Goal::ReplicationFactor { topic, factor } => {
@@ -99,30 +142,24 @@ pub fn propose(state: &State, goal: &Goal, throttle: Option<u64>) -> Result<Prop
     }
     let cluster = planner::Cluster {
         brokers: brokers(state, goal),
-        topics: topics(state, goal)?,
+        topics: topics(state)?,
     };
     let plan = planner::plan(&cluster, &request)?;
     plan.moves
         .iter()
         .try_for_each(|moved| check_in_sync(state, moved))?;
-    let operators = state
-        .operators_rate(FOLLOWER_RATE)
-        .and_then(|rate| rate.trim().parse().ok());
-    let mut proposal = Proposal {
-        dir_moves: if request.rebalance {
-            dir_moves(state, &plan.moves)
-        } else {
-            Vec::new()
-        },
-        notes: notes(state, &cluster, goal, &plan.moves),
-        moves: plan.moves,
-        brokers: plan.brokers,
-        deferred: plan.deferred,
-        throttle: operators.unwrap_or(rate(state, throttle)),
-        estimated_time: Duration::ZERO,
-    };
-    proposal.estimated_time = estimate(state, &proposal);
-    Ok(proposal)
+    Ok(plan)
+}
+
+/// Without the sizes and cordons of every running broker, a plan could make the cluster less even.
+fn check_log_dirs_are_known(state: &State) -> Result<(), Failure> {
+    for broker in state.snapshot.live_brokers() {
+        if let Err(error) = &broker.log_dirs {
+            let what = format!("the log directories of broker {}", broker.id);
+            return Err(Failure::incomplete(what, error));
+        }
+    }
+    Ok(())
 }
 
 /// A resumed execution keeps its earlier rate, unless a new one is given.
@@ -130,37 +167,6 @@ pub(super) fn rate(state: &State, given: Option<u64>) -> u64 {
     given
         .or(state.our_rate().map(|(_, rate)| rate))
         .unwrap_or(DEFAULT_THROTTLE)
-}
-
-pub(super) fn usable_dirs(broker: &Broker) -> impl Iterator<Item = &LogDir> {
-    broker
-        .log_dirs
-        .iter()
-        .flatten()
-        .filter(|dir| dir.error.is_none() && !dir.is_cordoned)
-}
-
-fn stored_bytes(dir: &LogDir) -> u64 {
-    dir.replicas.iter().map(|replica| replica.bytes).sum()
-}
-
-/// The bytes that a broker's replicas may take. Other files on its volumes do not count as space.
-pub(super) fn capacity(broker: &Broker) -> Option<u64> {
-    let online = broker
-        .log_dirs
-        .as_ref()
-        .ok()?
-        .iter()
-        .filter(|dir| dir.error.is_none());
-    let of_dir = |dir: &LogDir| {
-        if dir.is_cordoned {
-            return Some(stored_bytes(dir));
-        }
-        Some(dir.usable_bytes?.saturating_add(stored_bytes(dir)) / 100 * FILL_PERCENT_MAX)
-    };
-    online
-        .map(of_dir)
-        .try_fold(0, |sum: u64, bytes| Some(sum.saturating_add(bytes?)))
 }
 
 pub(super) fn broker_state(state: &State, id: i32) -> BrokerState {
@@ -194,27 +200,27 @@ fn brokers(state: &State, goal: &Goal) -> Vec<planner::Broker> {
             rack: registered.and_then(|broker| broker.rack.clone()),
             state: broker_state(state, id),
             capacity_bytes: registered.and_then(capacity),
+            log_dirs: registered.map(log_dirs::choices).unwrap_or_default(),
         }
     };
     ids.into_iter().map(broker).collect()
 }
 
-fn topics(state: &State, goal: &Goal) -> Result<Vec<planner::Topic>, Failure> {
+fn topics(state: &State) -> Result<Vec<planner::Topic>, Failure> {
     let sizes = state.snapshot.partition_bytes();
     let mut topics = Vec::new();
     for (name, topic) in &state.snapshot.topics {
         let mut key = (name.clone(), 0);
         let mut partitions = Vec::new();
         for (index, partition) in &topic.partitions {
-            if partition.leader.is_none() && matches!(goal, Goal::Replace(_)) {
-                continue;
-            }
             key.1 = *index;
             let ongoing = state.ongoing.get(&key);
             let replicas =
                 ongoing.map_or_else(|| partition.replicas.clone(), |ongoing| ongoing.target());
+            let lagging = replicas.iter().filter(|id| !partition.isr.contains(id));
             partitions.push(planner::Partition {
                 index: *index,
+                lagging: lagging.copied().map(BrokerId).collect(),
                 replicas: replicas.into_iter().map(BrokerId).collect(),
                 leader: partition.leader.map(BrokerId),
                 bytes: sizes.get(&key).copied().unwrap_or(0),
@@ -257,141 +263,4 @@ pub(super) fn check_in_sync(state: &State, moved: &Move) -> Result<(), Failure> 
         });
     }
     Ok(())
-}
-
-fn dir_moves(state: &State, moves: &[Move]) -> Vec<DirMove> {
-    let mut changing: BTreeSet<i32> = BTreeSet::new();
-    for moved in moves {
-        let removed = moved
-            .from
-            .iter()
-            .copied()
-            .filter(|id| !moved.to.contains(id));
-        changing.extend(moved.added().chain(removed).map(|id| id.0));
-    }
-    changing.extend(
-        state
-            .ongoing
-            .values()
-            .flat_map(|ongoing| ongoing.adding.iter().chain(&ongoing.removing)),
-    );
-    changing.extend(
-        state
-            .snapshot
-            .stored_replicas()
-            .filter(|(.., stored)| stored.is_future)
-            .map(|(id, ..)| id),
-    );
-    let settled = state
-        .snapshot
-        .live_brokers()
-        .filter(|broker| !changing.contains(&broker.id) && !is_draining(broker));
-    settled
-        .flat_map(|broker| dir_moves_of(state, broker))
-        .collect()
-}
-
-fn dir_moves_of(state: &State, broker: &Broker) -> Vec<DirMove> {
-    // A replica that has just left the broker can still be on its disk.
-    let is_assigned = |stored: &&StoredReplica| {
-        let partition = state.snapshot.partition(&stored.partition);
-        partition.is_some_and(|partition| partition.replicas.contains(&broker.id))
-    };
-    let dirs: Vec<(&LogDir, Vec<&StoredReplica>)> = usable_dirs(broker)
-        .map(|dir| (dir, dir.replicas.iter().filter(is_assigned).collect()))
-        .collect();
-    let input = dirs.iter().map(|(dir, replicas)| planner::LogDir {
-        capacity_bytes: dir
-            .usable_bytes
-            .map(|usable| usable.saturating_add(stored_bytes(dir))),
-        replica_bytes: replicas.iter().map(|replica| replica.bytes).collect(),
-    });
-    let planned = planner::plan_log_dirs(&input.collect::<Vec<_>>());
-    let dir_move = |planned: planner::DirMove| {
-        let stored = dirs[planned.from].1[planned.replica];
-        DirMove {
-            replica: (broker.id, stored.partition.0.clone(), stored.partition.1),
-            to: dirs[planned.to].0.path.clone(),
-            bytes: stored.bytes,
-        }
-    };
-    planned.into_iter().map(dir_move).collect()
-}
-
-/// A broker's throttles for sending, receiving and moving between directories are independent.
-fn estimate(state: &State, proposal: &Proposal) -> Duration {
-    let mut bytes: BTreeMap<(i32, &str), u64> = BTreeMap::new();
-    for moved in &proposal.moves {
-        let partition = state
-            .snapshot
-            .partition(&(moved.topic.clone(), moved.partition));
-        if let Some(leader) = partition.and_then(|partition| partition.leader) {
-            *bytes.entry((leader, LEADER_RATE)).or_default() += moved.bytes_copied();
-        }
-        for broker in moved.added() {
-            *bytes.entry((broker.0, FOLLOWER_RATE)).or_default() += moved.bytes;
-        }
-    }
-    for moved in &proposal.dir_moves {
-        *bytes.entry((moved.replica.0, DIR_RATE)).or_default() += moved.bytes;
-    }
-    Duration::from_secs(
-        bytes
-            .into_values()
-            .max()
-            .unwrap_or(0)
-            .div_ceil(proposal.throttle.max(1)),
-    )
-}
-
-fn notes(state: &State, cluster: &planner::Cluster, goal: &Goal, moves: &[Move]) -> Vec<String> {
-    let mut notes = Vec::new();
-    for id in cluster
-        .brokers
-        .iter()
-        .map(|broker| broker.id.0)
-        .filter(|id| Some(*id) != goal.drained_broker())
-    {
-        let reason = match broker_state(state, id) {
-            BrokerState::Available => continue,
-            BrokerState::Offline => "is offline",
-            BrokerState::Cordoned if state.snapshot.brokers.contains_key(&id) => "is cordoned",
-            BrokerState::Cordoned => "is not registered",
-        };
-        notes.push(format!("Broker {id} {reason}. It gets no replicas, and its partitions are not moved for balance."));
-    }
-    let rates = [LEADER_RATE, FOLLOWER_RATE, DIR_RATE];
-    for (key, rate) in rates
-        .iter()
-        .filter_map(|key| Some((key, state.operators_rate(key)?)))
-    {
-        notes.push(format!(
-            "The cluster has its own {key}={rate}, which applies instead of the throttle."
-        ));
-    }
-    for broker in state.snapshot.live_brokers() {
-        let id = broker.id;
-        if let Err(error) = &broker.log_dirs {
-            notes.push(format!("The free space of broker {id} is unknown: {error}"));
-        }
-        let own = rates
-            .iter()
-            .filter_map(|key| Some((key, marks::own_config(broker, key)?)));
-        for (key, rate) in own.filter(|(_, rate)| *rate != marks::DRAINING) {
-            notes.push(format!(
-                "Broker {id} has its own {key}={rate}, which applies instead of the throttle."
-            ));
-        }
-    }
-    let moved: BTreeSet<&str> = moves.iter().map(|moved| moved.topic.as_str()).collect();
-    for topic in moved.into_iter().filter(|topic| !state.can_mark(topic)) {
-        notes.push(format!("Topic {topic} throttles all replicas with *, so --status and --cancel cannot recognize its moves."));
-    }
-    let others = state.ongoing.len() - state.our_reassignments().len();
-    if others > 0 {
-        notes.push(format!(
-            "Reassignments of other clients are in progress ({others}). They are left alone."
-        ));
-    }
-    notes
 }

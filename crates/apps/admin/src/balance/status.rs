@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::State;
 use super::marks::Owner;
+use super::{State, name};
+use crate::health::counted;
 use crate::{Replica, TopicPartition};
 
 /// Why a move does not finish.
@@ -29,6 +30,12 @@ pub struct Transfer {
     pub bytes_done: u64,
     pub bytes: u64,
     pub obstacle: Option<Obstacle>,
+}
+
+impl Transfer {
+    pub(super) fn bytes_left(&self) -> u64 {
+        self.bytes.saturating_sub(self.bytes_done)
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -69,6 +76,11 @@ impl<'a> Sizes<'a> {
         }
     }
 
+    /// The size of a partition's largest replica.
+    pub fn partition(&self, key: &TopicPartition) -> u64 {
+        self.partitions.get(key).copied().unwrap_or(0)
+    }
+
     fn stored(&self, partition: &TopicPartition, broker: i32, is_future: bool) -> u64 {
         self.replicas
             .get(&(partition, broker, is_future))
@@ -91,7 +103,7 @@ impl<'a> Sizes<'a> {
                 .iter()
                 .map(|broker| self.stored(key, *broker, false))
                 .sum(),
-            bytes: self.partitions.get(key).copied().unwrap_or(0) * adding.len() as u64,
+            bytes: self.partition(key) * adding.len() as u64,
             obstacle: offline
                 .map(|id| Obstacle::TargetOffline(*id))
                 .or(has_no_leader.then_some(Obstacle::NoLeader)),
@@ -148,5 +160,17 @@ impl Status {
                 .map(str::to_owned),
             transfers,
         }
+    }
+
+    /// Counts the moves that are stalled, and gives the reason for the first.
+    pub(super) fn describe_stall(&self) -> Option<String> {
+        let transfers = self.transfers.iter();
+        let mut stalled = transfers.filter_map(|it| Some((&it.partition, it.obstacle?)));
+        let (first, obstacle) = stalled.next()?;
+        let moves = counted(1 + stalled.count(), "move", "moves");
+        Some(format!(
+            "{moves}, such as that of {} ({obstacle})",
+            name(first)
+        ))
     }
 }

@@ -4,9 +4,11 @@ use std::time::Duration;
 use milena_client::{Address, Error};
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
 
-use super::automatic::{Decision, Mode, Settings, decide};
+use super::admission::{self, Admission, Verdict};
+use super::automatic::{Decision, Mode, Settings, decide, reason_to_yield};
 use super::decommission::{self, Standing};
 use super::marks::{self, Marks, Owner};
+use super::status::Sizes;
 use super::*;
 use crate::configs::{Change, Configs, Level, Resource};
 use crate::reassignments::Reassignment;
@@ -237,34 +239,32 @@ fn a_lower_replication_factor_keeps_min_insync_replicas() {
         .unwrap()
         .moves
         .remove(0);
-    assert!(execution::is_current(&state(&snapshot), &moved));
+    assert!(admission::is_current(&state(&snapshot), &moved));
     partition(&mut snapshot, 0)
         .isr
         .retain(|id| *id != moved.to[1].0);
-    assert!(!execution::is_current(&state(&snapshot), &moved));
-    assert!(matches!(
-        propose(&state(&snapshot), &goal, None),
-        Err(Failure::BelowMinInsyncReplicas { .. })
-    ));
+    assert!(!admission::is_current(&state(&snapshot), &moved));
+    let replanned = propose(&state(&snapshot), &goal, None).unwrap();
+    assert_eq!(ids(&replanned.moves[0].to), partition(&mut snapshot, 0).isr);
 }
 
 #[test]
 fn the_estimate_follows_the_busiest_broker_and_the_operators_rate() {
     let mut snapshot = cluster(3, &[&[1, 2], &[1, 2]]);
     let seconds = |snapshot: &Snapshot| {
-        propose(&state(snapshot), &Goal::Drain(2), Some(GIB))
+        propose(&state(snapshot), &Goal::Drain(2), Some(GIB / 100))
             .unwrap()
             .estimated_time
             .as_secs()
     };
-    assert_eq!(seconds(&snapshot), 2);
+    assert_eq!(seconds(&snapshot), 197);
     set(
         &mut snapshot.default_configs,
         Level::Cluster,
         FOLLOWER_RATE,
-        &(GIB / 4).to_string(),
+        &(GIB / 400).to_string(),
     );
-    assert_eq!(seconds(&snapshot), 8);
+    assert_eq!(seconds(&snapshot), 797);
 }
 
 #[test]
@@ -335,18 +335,21 @@ fn a_move_between_directories_is_noticed_without_a_mark() {
     let mut snapshot = cluster(2, &[&[1, 2]]);
     dirs(&mut snapshot, 1)[0].replicas[0].is_future = true;
     let state = state(&snapshot);
-    assert!(execution::has_future_copy(&state, &(1, "t".to_owned(), 0)));
-    assert!(!execution::has_future_copy(&state, &(2, "t".to_owned(), 0)));
+    assert!(admission::has_future_copy(&state, &(1, "t".to_owned(), 0)));
+    assert!(!admission::has_future_copy(&state, &(2, "t".to_owned(), 0)));
 }
 
-fn decision(snapshot: &Snapshot, mode: Mode, stable_for: Duration) -> Decision {
-    let settings = Settings {
+fn settings(mode: Mode) -> Settings {
+    Settings {
         mode,
         settle_time: Duration::ZERO,
         broker_lost_time: HOUR,
         throttle: 1,
-    };
-    decide(&state(snapshot), &settings, stable_for)
+    }
+}
+
+fn decision(snapshot: &Snapshot, mode: Mode, stable_for: Duration) -> Decision {
+    decide(&state(snapshot), &settings(mode), stable_for)
 }
 
 #[test]
@@ -467,5 +470,200 @@ fn an_unlisted_broker_counts_as_running_while_it_fetches_metadata() {
         assert_eq!(Standing::of(&state, 3).unwrap().is_running, is_running);
         let checked = decommission::check(&state, 3, None);
         assert_eq!(matches!(checked, Err(Failure::NotListed(3))), is_running);
+    }
+}
+
+/// Partition 0 moves from broker 1 to `target`, with a command's marks.
+fn start_our_move(snapshot: &mut Snapshot, target: i32) {
+    reassign(snapshot, target);
+    partition(snapshot, 0).replicas = vec![target, 2, 1];
+    set_list(snapshot, LEADER_REPLICAS, &format!("00:1,00:2,00:{target}"));
+    set_list(snapshot, FOLLOWER_REPLICAS, &format!("00:{target}"));
+    set(
+        &mut snapshot.default_configs,
+        Level::Cluster,
+        LEADER_RATE,
+        "01000",
+    );
+}
+
+fn add_dir(snapshot: &mut Snapshot, broker: i32, path: &str, usable_bytes: u64) {
+    dirs(snapshot, broker).push(LogDir {
+        path: path.into(),
+        usable_bytes: Some(usable_bytes),
+        ..Default::default()
+    });
+}
+
+fn drain(snapshot: &Snapshot, broker: i32) -> Proposal {
+    propose(&state(snapshot), &Goal::Drain(broker), None).unwrap()
+}
+
+/// The verdicts on `moves` if they are admitted in order.
+fn verdicts(snapshot: &Snapshot, moves: &[Move], rate: u64) -> Vec<Verdict> {
+    let state = state(snapshot);
+    let mut admission = Admission::new(&state, &Sizes::of(&state), rate);
+    moves.iter().map(|moved| admission.admit(moved)).collect()
+}
+
+fn count_started(verdicts: &[Verdict]) -> usize {
+    verdicts.iter().filter(|it| **it == Verdict::Start).count()
+}
+
+#[test]
+fn space_is_planned_and_checked_for_each_directory() {
+    let mut snapshot = cluster(3, &[&[1, 2], &[1, 2]]);
+    add_dir(&mut snapshot, 3, "/small", GIB / 2);
+    let moves = drain(&snapshot, 2).moves;
+    assert!(
+        moves
+            .iter()
+            .all(|moved| moved.log_dirs[&BrokerId(3)] == "/a")
+    );
+    dirs(&mut snapshot, 3)[0].usable_bytes = Some(2 * GIB);
+    assert_eq!(
+        verdicts(&snapshot, &moves, GIB),
+        [Verdict::Start, Verdict::Wait]
+    );
+
+    // Together the directories have room, but neither has enough.
+    dirs(&mut snapshot, 3)[0].usable_bytes = Some(GIB);
+    dirs(&mut snapshot, 3)[1].usable_bytes = Some(GIB);
+    add_dir(&mut snapshot, 3, "/third", GIB);
+    let refusal = Verdict::Refused("broker 3 has no room for t-0 in /a".into());
+    assert_eq!(verdicts(&snapshot, &moves, GIB)[0], refusal);
+    assert!(propose(&state(&snapshot), &Goal::Drain(2), None).is_err());
+}
+
+#[test]
+fn the_copy_of_another_client_counts_against_the_free_space() {
+    let mut snapshot = cluster(3, &[&[1, 2], &[1, 2]]);
+    let moves = drain(&snapshot, 2).moves;
+    dirs(&mut snapshot, 3)[0].usable_bytes = Some(2 * GIB);
+    assert_eq!(verdicts(&snapshot, &moves[1..], GIB), [Verdict::Start]);
+    reassign(&mut snapshot, 3);
+    assert!(matches!(
+        verdicts(&snapshot, &moves[1..], GIB)[0],
+        Verdict::Refused(_)
+    ));
+}
+
+#[test]
+fn moves_are_limited_by_the_bytes_in_flight() {
+    let mut snapshot = cluster(3, &[&[1, 2][..]; 30]);
+    let moves = drain(&snapshot, 2).moves;
+    assert_eq!(count_started(&verdicts(&snapshot, &moves, 1)), 4);
+    assert_eq!(count_started(&verdicts(&snapshot, &moves, 2 * GIB)), 20);
+
+    snapshot = cluster(3, &vec![&[1, 2][..]; 5000]);
+    for broker in [1, 2] {
+        dirs(&mut snapshot, broker)[0].replicas.clear();
+    }
+    let proposal = drain(&snapshot, 2);
+    assert_eq!(
+        count_started(&verdicts(&snapshot, &proposal.moves, 1)),
+        1000
+    );
+    assert!(proposal.estimated_time > Duration::from_secs(5));
+
+    // The operator's entries leave room for the marks of a few moves only.
+    set_list(&mut snapshot, LEADER_REPLICAS, &"1:1,".repeat(7490));
+    assert_eq!(count_started(&verdicts(&snapshot, &proposal.moves, 1)), 3);
+}
+
+#[test]
+fn a_cordoned_directory_is_emptied_within_its_broker_or_to_others() {
+    let mut snapshot = cluster(3, &[&[1, 2], &[2, 3], &[3, 1]]);
+    add_dir(&mut snapshot, 1, "/b", 100 * GIB);
+    dirs(&mut snapshot, 1)[0].is_cordoned = true;
+    let within = propose(&state(&snapshot), &Goal::Balance, None).unwrap();
+    assert_eq!((within.moves.len(), within.dir_moves.len()), (0, 2));
+    assert!(within.dir_moves.iter().all(|moved| moved.to == "/b"));
+    assert_eq!(decision(&snapshot, Mode::OnJoin, HOUR), Decision::Idle);
+    assert_eq!(
+        decision(&snapshot, Mode::Continuous, HOUR),
+        Decision::Run(Goal::Balance)
+    );
+    dirs(&mut snapshot, 1)[1].usable_bytes = Some(GIB);
+    let to_others = propose(&state(&snapshot), &Goal::Balance, None).unwrap();
+    assert_eq!(to_others.brokers[0].after.replicas, 0);
+}
+
+#[test]
+fn a_move_to_a_dead_broker_gets_another_target_if_there_is_one() {
+    let mut snapshot = cluster(4, &[&[1, 2]]);
+    start_our_move(&mut snapshot, 3);
+    let running = drain(&snapshot, 1);
+    assert!(running.is_empty() && running.describe_empty().contains("in progress"));
+    fence(&mut snapshot, 3);
+    let replanned = drain(&snapshot, 1);
+    assert_eq!(Vec::from_iter(replanned.moves[0].added()), [BrokerId(4)]);
+    assert_eq!(ids(&replanned.moves[0].from), [2, 1]);
+    assert!(replanned.in_progress.is_empty());
+    fence(&mut snapshot, 4);
+    let waiting = drain(&snapshot, 1);
+    assert!(waiting.is_empty() && waiting.in_progress.len() == 1);
+    assert!(
+        waiting
+            .notes
+            .iter()
+            .any(|note| note.contains("t-0 (broker 3 is offline)"))
+    );
+}
+
+#[test]
+fn a_plan_warns_if_two_replicas_must_share_a_rack() {
+    let mut snapshot = cluster(4, &[&[1, 2]]);
+    for (id, broker) in &mut snapshot.brokers {
+        broker.rack = Some(format!("rack-{}", id % 2));
+    }
+    let warns = |snapshot: &Snapshot| {
+        drain(snapshot, 2)
+            .notes
+            .iter()
+            .any(|note| note.contains("one rack (t-0)"))
+    };
+    assert!(!warns(&snapshot));
+    fence(&mut snapshot, 4);
+    assert!(warns(&snapshot));
+}
+
+#[test]
+fn continuous_repairs_what_it_can_and_reports_the_rest() {
+    let mut snapshot = cluster(3, &[&[1, 2, 3], &[1, 2]]);
+    fence(&mut snapshot, 2);
+    assert_eq!(
+        decision(&snapshot, Mode::Continuous, HOUR),
+        Decision::Run(Goal::Replace(2))
+    );
+    let repair = propose(&state(&snapshot), &Goal::Replace(2), None).unwrap();
+    assert_eq!(
+        Vec::from_iter(repair.moves.iter().map(key)),
+        [("t".to_owned(), 1)]
+    );
+    partition(&mut snapshot, 1).replicas = vec![1, 3];
+    let message = "1 partition cannot be repaired (t-0): topic t needs 3 replicas, but only 2 brokers can hold them.";
+    assert_eq!(
+        decision(&snapshot, Mode::Continuous, HOUR),
+        Decision::Unrepairable(message.into())
+    );
+}
+
+#[test]
+fn continuous_takes_over_a_command_whose_target_is_lost() {
+    let reason = |snapshot: &Snapshot, mode, stable_for| {
+        reason_to_yield(&state(snapshot), &settings(mode), stable_for)
+    };
+    let mut snapshot = cluster(4, &[&[1, 2]]);
+    start_our_move(&mut snapshot, 3);
+    assert!(reason(&snapshot, Mode::Continuous, HOUR).is_some());
+    fence(&mut snapshot, 3);
+    assert_eq!(reason(&snapshot, Mode::Continuous, HOUR), None);
+    for (mode, stable_for) in [(Mode::Continuous, HOUR / 2), (Mode::OnJoin, HOUR)] {
+        assert!(
+            reason(&snapshot, mode, stable_for)
+                .unwrap()
+                .contains("broker 3 is offline")
+        );
     }
 }

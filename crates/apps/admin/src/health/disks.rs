@@ -82,11 +82,13 @@ fn cordons(broker: &Broker, dirs: &[LogDir], command: CommandLine<'_>, report: &
         );
         format!("run `{}`", command("kafka-configs", &arguments))
     };
-    report.advice(
-        ABOUT,
-        message,
-        format!("Unless you are draining it, {action}."),
-    );
+    let remedy = if broker.is_cordoned() {
+        format!("Unless you are draining it, {action}.")
+    } else {
+        let balance = command("balance", "--execute");
+        format!("To use them again, {action}. To empty them, run `{balance}`.")
+    };
+    report.advice(ABOUT, message, remedy);
 }
 
 /// Collects the directories that have little free space.

@@ -6,6 +6,7 @@
 mod brokers;
 mod disks;
 mod quorum;
+mod racks;
 mod reassignments;
 mod remote_storage;
 mod replication;
@@ -16,6 +17,7 @@ mod tests;
 
 pub use disks::{DISK_REMEDY, DiskUsage};
 pub use quorum::{VoterStatus, voter_status};
+pub(crate) use racks::{count_racks, crowding};
 pub use replication::under_replicated;
 pub use report::{Finding, Level, Report, Unchecked, abbreviated, counted};
 pub use safe_to_stop::safe_to_stop;
@@ -47,6 +49,7 @@ pub fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report)
     quorum::check(snapshot, command, report);
     brokers::check(snapshot, command, report);
     replication::check(snapshot, command, report);
+    racks::check(snapshot, command, report);
     reassignments::check(snapshot, command, report);
     disks::check(snapshot, command, report);
     remote_storage::check(snapshot, command, report);

@@ -146,6 +146,32 @@ fn a_missing_part_is_never_healthy() {
 }
 
 #[test]
+fn replicas_that_share_a_rack_needlessly_are_reported() {
+    let mut snapshot = cluster(5);
+    add_topic(&mut snapshot, "spread", &[1, 2, 3], &[1, 2, 3], "2");
+    add_topic(&mut snapshot, "exposed", &[2, 1, 4], &[2, 1, 4], "2");
+    add_topic(&mut snapshot, "crowded", &[3, 2, 5], &[3, 2, 5], "1");
+    assert_findings(&checked(&snapshot), &[]);
+    for id in 1..=5 {
+        broker(&mut snapshot, id).rack = Some(format!("rack-{}", id % 3));
+    }
+    let report = checked(&snapshot);
+    assert_findings(
+        &report,
+        &[
+            "1 partition (exposed-0) has so many",
+            "1 partition (crowded-0) has several",
+        ],
+    );
+    assert_eq!(report.count(Level::Problem), 1);
+    broker(&mut snapshot, 4).rack = None;
+    assert_findings(
+        &checked(&snapshot),
+        &["Broker 4 has no rack", "1 partition (crowded-0)"],
+    );
+}
+
+#[test]
 fn each_partition_is_reported_under_its_most_severe_state() {
     let mut snapshot = cluster(3);
     add_topic(&mut snapshot, "a", ALL, &[], "1");

@@ -158,7 +158,7 @@ fn plan(proposal: &Proposal) -> Markup {
     html! {
         (table(&columns, proposal.brokers.iter().map(row)))
         @for note in &proposal.notes { p { (note) } }
-        @if proposal.is_empty() { p.well { "Nothing needs to move." } }
+        @if proposal.is_empty() { p.well { (proposal.describe_empty()) } }
         @else {
             p {
                 (many(proposal.moves.len() + proposal.dir_moves.len(), "move")) ", " (bytes(proposal.bytes() as i64))

@@ -30,9 +30,12 @@ pub fn proposal(proposal: &Proposal) -> String {
         json!({"id": broker.id.0, "before": load(broker.before), "after": load(broker.after)})
     });
     let moves = proposal.moves.iter().map(|moved| {
+        let log_dirs = moved.log_dirs.iter();
+        let log_dirs = log_dirs.map(|(id, path)| json!({"broker": id.0, "log_dir": path}));
         json!({
             "topic": moved.topic, "partition": moved.partition,
             "from": ids(&moved.from), "to": ids(&moved.to), "bytes": moved.bytes_copied(),
+            "log_dirs": log_dirs.collect::<Value>(),
         })
     });
     let dir_moves = proposal.dir_moves.iter().map(|moved| {
@@ -47,7 +50,7 @@ pub fn proposal(proposal: &Proposal) -> String {
         "deferred": partitions(&proposal.deferred),
         "bytes": proposal.bytes(),
         "throttle": proposal.throttle,
-        "estimated_seconds": proposal.estimated_time.as_secs(),
+        "estimated_seconds": proposal.estimated_time.as_secs_f64().round() as u64,
         "notes": proposal.notes,
     }))
 }

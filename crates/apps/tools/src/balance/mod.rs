@@ -218,7 +218,18 @@ impl Command {
 
     fn propose(&self, state: &State) -> Result<Proposal, Failure> {
         match self.goal {
-            Goal::Drain(broker) => decommission::check(state, broker, self.throttle),
+            Goal::Drain(broker) => {
+                decommission::check(state, broker, self.throttle).inspect_err(|_| {
+                    if state
+                        .snapshot
+                        .brokers
+                        .get(&broker)
+                        .is_some_and(balance::is_draining)
+                    {
+                        err(format_args!("{}\n", decommission::cordon_remains(broker)));
+                    }
+                })
+            }
             _ => balance::propose(state, &self.goal, self.throttle),
         }
     }
@@ -290,6 +301,7 @@ impl Command {
             last_line: None,
             began: Instant::now(),
             has_finished: false,
+            plan_notes: proposal.notes,
         };
         let report = &mut |event| printer.print(&event);
         match self.goal {
@@ -342,10 +354,15 @@ struct Printer {
     began: Instant,
     /// Whether all moves had finished at the last report.
     has_finished: bool,
+    /// The execution repeats some of the notes that were printed with the plan.
+    plan_notes: Vec<String>,
 }
 
 impl Printer {
     fn print(&mut self, event: &Event) {
+        if matches!(event, Event::Note(note) if self.plan_notes.contains(note)) {
+            return;
+        }
         if let Event::Progress(progress) = event {
             if progress.moves == 0 || self.has_finished && progress.moves_done == progress.moves {
                 return;

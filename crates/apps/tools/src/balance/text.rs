@@ -26,7 +26,7 @@ fn bytes(bytes: u64) -> String {
 }
 
 fn duration(duration: Duration) -> String {
-    match duration.as_secs() {
+    match duration.as_secs_f64().round() as u64 {
         seconds @ ..120 => format!("{seconds} s"),
         seconds @ ..7200 => format!("{} min", seconds / 60),
         seconds => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
@@ -89,7 +89,7 @@ pub fn proposal(proposal: &Proposal) -> String {
         ));
     }
     sentences.push(if proposal.is_empty() {
-        "Nothing needs to move.".into()
+        proposal.describe_empty().into()
     } else {
         format!(
             "{}, {} to copy: about {} at {}/s per broker.",

@@ -4,7 +4,9 @@ mod synthetic;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_balancer::{BrokerState, Cluster, Impossible, Load, Partition, Plan, Request, plan};
+use milena_balancer::{
+    BrokerState, Cluster, DirLoad, Impossible, Load, Partition, Plan, Request, plan,
+};
 use milena_base::{BrokerId, Prng};
 use synthetic::{MIB, Shape};
 
@@ -305,6 +307,89 @@ fn a_replication_factor_changes_without_other_moves() {
         );
         assert_eq!(changed.bytes(), copied);
     }
+}
+
+#[test]
+fn a_lower_replication_factor_removes_lagging_replicas_first() {
+    for in_sync in 0..3 {
+        let mut cluster = small_cluster(5, 4);
+        for partition in &mut cluster.topics[0].partitions {
+            partition.lagging = partition.replicas.clone();
+            partition.leader = Some(partition.lagging.remove(in_sync));
+        }
+        let lowered = plan(&cluster, &set_factor("topic-0", 1)).unwrap();
+        assert_eq!(lowered.moves.len(), cluster.topics[0].partitions.len());
+        assert!(
+            lowered
+                .moves
+                .iter()
+                .all(|step| step.to == [step.from[in_sync]])
+        );
+    }
+}
+
+#[test]
+fn every_new_replica_gets_a_log_directory_that_it_fits_into() {
+    for seed in 0..SEEDS {
+        let random = &mut Prng::new(seed);
+        let mut cluster = random_shape(random).generate(random);
+        for broker in &mut cluster.brokers {
+            let mut dir = |path: &str| {
+                let load = DirLoad {
+                    capacity_bytes: MIB << random.below(14),
+                    bytes: 0,
+                    replicas: 0,
+                };
+                (path.to_owned(), load)
+            };
+            broker.log_dirs = BTreeMap::from([dir("/a"), dir("/b"), dir("/c")]);
+        }
+        let request = Request {
+            rebalance: true,
+            allows_skipping: true,
+            ..drain(&[0])
+        };
+        let moves = plan(&cluster, &request).unwrap().moves;
+        assert!(
+            moves.iter().any(|step| step.bytes_copied() > 0),
+            "seed {seed}"
+        );
+        for step in moves {
+            assert_eq!(step.log_dirs.len(), step.added().count(), "seed {seed}");
+            for id in step.added() {
+                let dirs = &mut cluster.brokers[id.0 as usize].log_dirs;
+                let dir = dirs.get_mut(&step.log_dirs[&id]).unwrap();
+                dir.bytes += step.bytes;
+                assert!(dir.bytes <= dir.capacity_bytes, "seed {seed}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_partition_that_cannot_move_is_skipped_and_the_others_move() {
+    let mut cluster = small_cluster(4, 3);
+    cluster.brokers[3].capacity_bytes = Some(1 << 40);
+    cluster.topics[0].partitions[0].leader = None;
+    cluster.topics[1].partitions[0].bytes = 1 << 41;
+    cluster.topics[2].partitions[0].replicas.push(BrokerId(3));
+    let request = Request {
+        allows_skipping: true,
+        ..drain(&[0])
+    };
+    let partial = plan(&cluster, &request).unwrap();
+    assert!(matches!(
+        Vec::from_iter(partial.skipped.values())[..],
+        [
+            Impossible::NoLeader { .. },
+            Impossible::NoRoom { .. },
+            Impossible::TooFewBrokers { .. }
+        ]
+    ));
+    assert_eq!(
+        (partial.moves.len(), partial.brokers[0].after.replicas),
+        (57, 3)
+    );
 }
 
 #[test]

@@ -23,6 +23,7 @@ impl Shape {
             rack: (self.racks > 1).then(|| format!("rack-{}", id % self.racks)),
             state: BrokerState::Available,
             capacity_bytes: None,
+            log_dirs: Default::default(),
         };
         let (mut topics, mut left) = (Vec::new(), self.partitions);
         while left > 0 {
@@ -61,6 +62,7 @@ impl Shape {
             index,
             leader: Some(replicas[0]),
             replicas,
+            lagging: Vec::new(),
             bytes: bytes / 2 + random.below(bytes),
             is_reassigning: false,
         }

@@ -1,0 +1,206 @@
+//! Decides which of the planned moves can start now.
+
+use std::collections::BTreeMap;
+
+use milena_balancer::{BrokerState, Move};
+use milena_base::BrokerId;
+
+use super::log_dirs::DirMove;
+use super::space::Space;
+use super::status::{Sizes, Transfer};
+use super::{State, ids, key, marks, name, proposal, reassignment};
+use crate::reassignments::Reassignment;
+use crate::{Replica, TopicPartition};
+
+/// This bounds the size of a request and of the controller's batch of records.
+pub(super) const MOVES_MAX: usize = 1000;
+pub(super) const DIR_MOVES_PER_BROKER_MAX: usize = 200;
+/// Moving the leader of an internal topic's partition also moves a coordinator, which then reloads its state.
+pub(super) const INTERNAL_MOVES_MAX: usize = 5;
+/// A broker has at most as many bytes in flight as the throttle allows in this time.
+const IN_FLIGHT_SECONDS_MAX: u64 = 10;
+/// This many copies run at once whatever their size, because one alone cannot fill a link with a long round trip.
+const COPIES_MIN: usize = 4;
+const DIR_COPIES_MIN: usize = 2;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Start,
+    /// The move can start when others have finished.
+    Wait,
+    /// The cluster has changed since the move was planned. The next plan replaces it.
+    Outdated,
+    Refused(String),
+}
+
+/// The copies that one broker receives.
+#[derive(Clone, Copy, Debug, Default)]
+struct InFlight {
+    copies: usize,
+    bytes: u64,
+}
+
+impl InFlight {
+    fn add(&mut self, bytes: u64) {
+        self.copies += 1;
+        self.bytes += bytes;
+    }
+}
+
+/// The moves in progress at one snapshot, and those that have been admitted since. A move that is blocked by an offline
+/// broker copies nothing, so it delays no other.
+pub(super) struct Admission<'a> {
+    state: &'a State,
+    space: Space<'a>,
+    bytes_max: u64,
+    moves: usize,
+    internal_moves: usize,
+    incoming: BTreeMap<i32, InFlight>,
+    between_dirs: BTreeMap<i32, InFlight>,
+    /// The characters that are left for marks in the lists of each topic that has moves.
+    mark_chars_left: BTreeMap<String, usize>,
+}
+
+impl<'a> Admission<'a> {
+    pub fn new(state: &'a State, sizes: &Sizes, rate: u64) -> Admission<'a> {
+        Admission {
+            state,
+            space: Space::of(state, sizes),
+            bytes_max: rate.saturating_mul(IN_FLIGHT_SECONDS_MAX),
+            moves: 0,
+            internal_moves: 0,
+            incoming: BTreeMap::new(),
+            between_dirs: BTreeMap::new(),
+            mark_chars_left: BTreeMap::new(),
+        }
+    }
+
+    /// Counts a reassignment of ours that is in progress.
+    pub fn count(&mut self, sizes: &Sizes, key: &TopicPartition, ongoing: &Reassignment) {
+        self.count_marks(key, ongoing);
+        let transfer = sizes.reassignment(key, &ongoing.adding, &ongoing.removing);
+        if transfer.obstacle.is_none() {
+            let bytes = transfer.bytes_left() / ongoing.adding.len().max(1) as u64;
+            self.count_copies(&key.0, &ongoing.adding, bytes);
+        }
+    }
+
+    pub fn count_dir_move(&mut self, broker: i32, transfer: &Transfer) {
+        if transfer.obstacle.is_none() {
+            let in_flight = self.between_dirs.entry(broker).or_default();
+            in_flight.add(transfer.bytes_left());
+        }
+    }
+
+    fn count_marks(&mut self, key: &TopicPartition, reassignment: &Reassignment) {
+        let left = self.mark_chars_left.entry(key.0.clone());
+        let left = left.or_insert_with(|| self.state.mark_chars_max(&key.0));
+        *left = left.saturating_sub(marks::chars(key.1, reassignment));
+    }
+
+    fn count_copies(&mut self, topic: &str, brokers: &[i32], bytes: u64) {
+        self.moves += 1;
+        self.internal_moves += usize::from(self.state.is_internal(topic));
+        for broker in brokers {
+            self.incoming.entry(*broker).or_default().add(bytes);
+        }
+    }
+
+    pub fn admit(&mut self, moved: &Move) -> Verdict {
+        if self.must_wait(moved) {
+            return Verdict::Wait;
+        }
+        if !is_current(self.state, moved) {
+            return Verdict::Outdated;
+        }
+        let dir = |id: BrokerId| moved.log_dirs.get(&id).map(String::as_str);
+        let mut added = moved.added();
+        if let Some(id) = added.find(|id| !self.space.fits(id.0, dir(*id), moved.bytes)) {
+            return self.lack_of_space(id.0, dir(id), &key(moved));
+        }
+        for id in moved.added() {
+            self.space.reserve(id.0, dir(id), moved.bytes);
+        }
+        let reassignment = reassignment(moved);
+        self.count_marks(&key(moved), &reassignment);
+        self.count_copies(&moved.topic, &reassignment.adding, moved.bytes);
+        Verdict::Start
+    }
+
+    fn must_wait(&self, moved: &Move) -> bool {
+        let is_busy =
+            |id: BrokerId| self.is_busy(self.incoming.get(&id.0), COPIES_MIN, moved.bytes);
+        self.moves >= MOVES_MAX
+            || self.internal_moves >= INTERNAL_MOVES_MAX && self.state.is_internal(&moved.topic)
+            || moved.added().any(is_busy)
+            || self.mark_chars_left.get(&moved.topic) == Some(&0)
+    }
+
+    fn is_busy(&self, in_flight: Option<&InFlight>, copies_min: usize, bytes: u64) -> bool {
+        in_flight.is_some_and(|it| it.copies >= copies_min && it.bytes + bytes > self.bytes_max)
+    }
+
+    pub fn admit_dir_move(&mut self, moved: &DirMove) -> Verdict {
+        let (broker, key) = (moved.replica.0, (moved.replica.1.clone(), moved.replica.2));
+        let in_flight = self.between_dirs.get(&broker);
+        if self.is_busy(in_flight, DIR_COPIES_MIN, moved.bytes)
+            || in_flight.is_some_and(|it| it.copies >= DIR_MOVES_PER_BROKER_MAX)
+        {
+            return Verdict::Wait;
+        }
+        if !self.state.snapshot.is_live(broker)
+            || self.state.ongoing.contains_key(&key)
+            || has_future_copy(self.state, &moved.replica)
+        {
+            return Verdict::Outdated;
+        }
+        if !self.space.fits(broker, Some(&moved.to), moved.bytes) {
+            return self.lack_of_space(broker, Some(&moved.to), &key);
+        }
+        self.space.reserve(broker, Some(&moved.to), moved.bytes);
+        self.between_dirs
+            .entry(broker)
+            .or_default()
+            .add(moved.bytes);
+        Verdict::Start
+    }
+
+    /// A move in progress may free the space.
+    fn lack_of_space(&self, broker: i32, dir: Option<&str>, key: &TopicPartition) -> Verdict {
+        if self.moves > 0 || !self.between_dirs.is_empty() {
+            return Verdict::Wait;
+        }
+        let dir = dir.map(|dir| format!(" in {dir}")).unwrap_or_default();
+        Verdict::Refused(format!(
+            "broker {broker} has no room for {}{dir}",
+            name(key)
+        ))
+    }
+}
+
+/// Whether a replica is moving between log directories. Another request would replace that move.
+pub(super) fn has_future_copy(state: &State, replica: &Replica) -> bool {
+    let broker = state.snapshot.brokers.get(&replica.0);
+    let dirs = broker.and_then(|broker| broker.log_dirs.as_ref().ok());
+    let mut stored = dirs.into_iter().flatten().flat_map(|dir| &dir.replicas);
+    stored.any(|copy| {
+        copy.is_future && copy.partition.0 == replica.1 && copy.partition.1 == replica.2
+    })
+}
+
+/// Whether the assumptions of a planned move still hold.
+pub(super) fn is_current(state: &State, moved: &Move) -> bool {
+    let partition = state.snapshot.partition(&key(moved));
+    let state_of = |id: BrokerId| proposal::broker_state(state, id.0);
+    partition.is_some_and(|partition| {
+        partition.replicas == ids(&moved.from) && partition.leader.is_some()
+    }) && !state.ongoing.contains_key(&key(moved))
+        && moved
+            .added()
+            .all(|id| state_of(id) == BrokerState::Available)
+        && moved
+            .to
+            .iter()
+            .all(|id| state_of(*id) != BrokerState::Cordoned)
+        && proposal::check_in_sync(state, moved).is_ok()
+}

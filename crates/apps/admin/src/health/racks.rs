@@ -1,0 +1,94 @@
+//! Partitions whose replicas are in fewer racks than they could be.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::report::partitions_have;
+use super::{CommandLine, Report, abbreviated, replication};
+use crate::Snapshot;
+use crate::balance::is_draining;
+use crate::snapshot::Broker;
+
+const ABOUT: &str = "racks";
+
+/// All brokers without a rack count as one rack, as in Kafka's replica placement.
+pub(crate) fn count_racks<'a>(brokers: impl Iterator<Item = &'a Broker>) -> usize {
+    BTreeSet::from_iter(brokers.map(|broker| &broker.rack)).len()
+}
+
+/// The most replicas that share a rack, if the replicas could be in more of the cluster's `racks`. A broker that is
+/// not registered has an unknown rack, so its partitions give `None`.
+pub(crate) fn crowding(snapshot: &Snapshot, replicas: &[i32], racks: usize) -> Option<usize> {
+    let mut counts: BTreeMap<&Option<String>, usize> = BTreeMap::new();
+    for id in replicas {
+        *counts.entry(&snapshot.brokers.get(id)?.rack).or_default() += 1;
+    }
+    let is_crowded = counts.len() < racks.min(replicas.len());
+    counts.into_values().max().filter(|_| is_crowded)
+}
+
+pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
+    missing_racks(snapshot, report);
+    let racks = count_racks(
+        snapshot
+            .brokers
+            .values()
+            .filter(|broker| !is_draining(broker)),
+    );
+    if racks < 2 {
+        return;
+    }
+    let [mut exposed, mut crowded] = [const { Vec::new() }; 2];
+    for (topic, index, partition) in snapshot.partitions() {
+        let ongoing = snapshot.reassignments.as_ref().ok();
+        let ongoing = ongoing.and_then(|all| all.get(&(topic.to_owned(), index)));
+        let replicas = ongoing.map_or_else(|| partition.replicas.clone(), |it| it.target());
+        if let Some(in_one_rack) = crowding(snapshot, &replicas, racks) {
+            let required = replication::required_isr(snapshot, topic, partition).unwrap_or(1);
+            let is_exposed = replicas.len() - in_one_rack < required.max(1);
+            let names = if is_exposed {
+                &mut exposed
+            } else {
+                &mut crowded
+            };
+            names.push(format!("{topic}-{index}"));
+        }
+    }
+    let remedy = format!(
+        "Run `{}` while all brokers are online.",
+        command("balance", "--execute")
+    );
+    if !exposed.is_empty() {
+        let state = "so many replicas in one rack that its failure stops writes with acks=all";
+        report.problem(
+            ABOUT,
+            format!("{} {state}.", partitions_have(&exposed)),
+            &remedy,
+        );
+    }
+    if !crowded.is_empty() {
+        let state = "several replicas in one rack and none in another";
+        report.advice(
+            ABOUT,
+            format!("{} {state}.", partitions_have(&crowded)),
+            &remedy,
+        );
+    }
+}
+
+fn missing_racks(snapshot: &Snapshot, report: &mut Report) {
+    let without = snapshot
+        .brokers
+        .values()
+        .filter(|broker| broker.rack.is_none());
+    let ids: Vec<i32> = without.map(|broker| broker.id).collect();
+    if !ids.is_empty() && ids.len() < snapshot.brokers.len() {
+        report.advice(
+            ABOUT,
+            format!(
+                "Broker {} has no rack, although other brokers have one.",
+                abbreviated(ids)
+            ),
+            "Set broker.rack in its properties file and restart it.",
+        );
+    }
+}
